@@ -6,9 +6,10 @@ import dataclasses
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from plays.cold_starts import await_named, since_the_start
+from plays.cold_starts import since_the_start
 from plays.logs import lines_since
 from plays.lonely_start import DISTRIBUTION, WAITING, listens_on, served_on
+from plays.remaining import await_written
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import ToolFailed
@@ -45,7 +46,7 @@ def a_broker_is_killed_twice_while_it_boots(stage: Stage) -> Interrupted:
     served: list[Ports] = []
 
     with workload.running():
-        await_named(stage.cluster, "quorum.load")
+        await_written(stage.cluster, "quorum.load")
         with stage.chaos.inject(_killed_while_it_boots(stage.cluster, victim, moments, served)):
             workload.await_progress(within=seconds(15))
         whole = since_the_start(stage)

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from plays.both_kinds import Objects, declare_both_kinds, objects_of
 from plays.lonely_start import Lonely, watched_alone
+from plays.remaining import await_written
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
@@ -23,7 +24,6 @@ from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
 PERSISTENT, TRANSIENT = 100, 40
-NAMED = 'grep -qaF "$1" /var/lib/rabbitmq/mnesia/*/quorum/*/names.dets'
 NO_PROMISE = ("transient.durable", "persistent.fleeting")
 
 
@@ -89,26 +89,13 @@ def everything_is_killed_and_one_starts_alone(stage: Stage) -> OneAlone:
     workload = _load(stage, others[0])
 
     with workload.running():
-        await_named(stage.cluster, "quorum.load")
+        await_written(stage.cluster, "quorum.load")
         with stage.chaos.inject(_killed_with_one_first(stage.cluster, first)):
             started = clock.now()
             start_in_order((first,))
             lonely = watched_alone(first, started, stage.line)
         whole = since_the_start(stage)
     return OneAlone(workload.history, lonely, whole)
-
-
-def await_named(cluster: Cluster, queue: str) -> None:
-    """Every member's name is in Ra's file: a member that is killed before comes back new and empty (docs/known-behaviour.md)."""
-    name = f"{cluster.vhost}_{queue}"
-    await_match(
-        lambda: [
-            str(n) for n in cluster.nodes if n.containers.exec(n.service, "sh", "-c", NAMED, "sh", name).code != 0
-        ],
-        lambda unnamed: not unnamed,
-        what=f"the name of {queue} on every broker's disk",
-        within=seconds(15),
-    )
 
 
 def _load(stage: Stage, home: Node) -> Workload:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from plays.cold_starts import await_named
 from plays.leader_killed import declare_everything, exported
 from plays.node_types import DISC, RAM, of_type, types
+from plays.remaining import await_written
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
@@ -39,7 +39,7 @@ def a_disc_node_is_killed(stage: Stage) -> WithoutIt:
     refused = ""
 
     with workload.running():
-        await_named(cluster, "quorum.load")
+        await_written(cluster, "quorum.load")
         with stage.chaos.inject(killed(cluster, victim)):
             workload.await_progress(within=seconds(15))
             try:

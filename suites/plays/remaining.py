@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.waiting import await_match, seconds
+
+NAMED = 'grep -qaF "$1" /var/lib/rabbitmq/mnesia/*/quorum/*/names.dets'
 
 
 def remaining(cluster: Cluster, queue: str, via: Node) -> int | None:
@@ -13,7 +16,23 @@ def remaining(cluster: Cluster, queue: str, via: Node) -> int | None:
 
 def write_down(*nodes: Node) -> None:
     """Whatever these brokers know of queues is on their disks (0.2 s each): Mnesia keeps its log in memory for up to 2 s, and a
-    SIGKILL in that time takes more than a scenario means to.
+    SIGKILL in that time takes more than a scenario means to. Khepri writes before it answers.
     """
     for node in nodes:
-        node.evaluate("mnesia:sync_log().")
+        node.evaluate("case mnesia:system_info(is_running) of yes -> mnesia:sync_log(); Not -> Not end.")
+
+
+def await_written(cluster: Cluster, queue: str) -> None:
+    """Every broker has everything declared on its disk, and every member of this quorum queue its name in Ra's file: one that is
+    killed before comes back new and empty (docs/known-behaviour.md).
+    """
+    cluster.at_once(write_down)
+    name = f"{cluster.vhost}_{queue}"
+    await_match(
+        lambda: [
+            str(n) for n in cluster.nodes if n.containers.exec(n.service, "sh", "-c", NAMED, "sh", name).code != 0
+        ],
+        lambda unnamed: not unnamed,
+        what=f"the name of {queue} on every broker's disk",
+        within=seconds(15),
+    )

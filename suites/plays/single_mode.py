@@ -9,7 +9,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from plays.both_kinds import Objects, declare_both_kinds, objects_of
-from plays.cold_starts import await_named, states_of_queues
+from plays.cold_starts import states_of_queues
+from plays.remaining import await_written
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.expectations.line import Line, line_for
 from pytest_rmqha.faults.fault import Fault
@@ -69,7 +70,7 @@ def _through(stage: Stage, strike: Callable[[Cluster, Node], Fault]) -> Seen:
     workload.publish_some(parked, TRANSIENT, stream="transient.quorum", persistent=False)
     before = objects_of(only, vhost)
     if strike is killed:  # a broker that stops in good order closes Ra's file itself
-        await_named(stage.cluster, parked)
+        await_written(stage.cluster, parked)
 
     with workload.running():
         with stage.chaos.inject(strike(stage.cluster, only)):

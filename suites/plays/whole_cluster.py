@@ -15,6 +15,7 @@ from dataclasses import dataclass
 
 from plays.logins import logged_in
 from plays.lonely_start import Lonely, watched_alone
+from plays.remaining import await_written
 from plays.up_alone import Alone, started_alone
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
@@ -150,14 +151,16 @@ def the_first_stopped_starts_and_the_last_one_joins_in_time(stage: Stage) -> See
 
 
 def everything_is_killed_at_once(stage: Stage) -> Seen:
-    workload, owed, left, whole = through(stage, killed_whole(stage.cluster), transient=TRANSIENT)
+    workload, owed, left, whole = through(stage, killed_whole(stage.cluster), transient=TRANSIENT, sudden=True)
     return Seen(workload.history, left, owed, whole, transient_before=TRANSIENT)
 
 
-def through(stage: Stage, fault: Fault, transient: int = 0) -> tuple[Workload, dict[str, int], dict[str, int], float]:
+def through(
+    stage: Stage, fault: Fault, transient: int = 0, *, sudden: bool = False
+) -> tuple[Workload, dict[str, int], dict[str, int], float]:
     """Load, parked messages, the fault, and what is left of the parked ones afterwards: owed, left, seconds until all was whole.
 
-    A quorum queue writes every message to disk, whatever its publisher asked for.
+    A quorum queue writes every message to disk, whatever its publisher asked for. ``sudden``: no broker has the time to write.
     """
     first = stage.cluster.nodes[0]
     parked = (stage.replicated("parked.ha", home=first), stage.cluster.declare("parked.plain", home=first))
@@ -170,6 +173,8 @@ def through(stage: Stage, fault: Fault, transient: int = 0) -> tuple[Workload, d
 
     for queue in parked:
         stage.cluster.await_messages(queue, PERSISTENT + transient)
+    if sudden:
+        await_written(stage.cluster, "quorum.load")
     with workload.running():
         with stage.chaos.inject(fault):
             pass

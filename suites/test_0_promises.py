@@ -56,8 +56,8 @@ def whole(rmq_stack: Any, rmq_settings: Any) -> declared.Whole:
 
 
 @pytest.mark.rmq_scenario("G10")
-def test_everything_that_the_files_declare_is_on_every_node(whole, patience):
-    everything_is_whole(whole)
+def test_everything_that_the_files_declare_is_on_every_node(whole, patience, blamed):
+    everything_is_whole(whole, blamed)
 
 
 @pytest.mark.rmq_scenario("G3")
@@ -226,12 +226,12 @@ def test_a_client_that_falls_silent_is_noticed(patience, budget, blamed):
 
 
 @pytest.mark.rmq_scenario("G11")
-def test_everything_that_the_files_declare_is_still_on_every_node_at_the_end(whole, rmq_stack):
+def test_everything_that_the_files_declare_is_still_on_every_node_at_the_end(whole, rmq_stack, blamed):
     tried(
         faults_since_it_was_built(rmq_stack.timeline.events),
         "no fault of this session has struck this stack: run it behind scenarios that do, in one session",
     )
-    everything_is_whole(whole)
+    everything_is_whole(whole, blamed)
 
 
 def faults_since_it_was_built(events):
@@ -239,7 +239,7 @@ def faults_since_it_was_built(events):
     return [e for e in events if e.kind == "fault.gone" and e.at > built]
 
 
-def everything_is_whole(seen):
+def everything_is_whole(seen, blamed):
     tried(
         seen.declared, "the configuration declares nothing: name users and queues in definitions.json or topology.json"
     )
@@ -254,12 +254,16 @@ def everything_is_whole(seen):
             not alone,
             f"members as each node sees them: {named({n: len(p) for n, p in seen.members.items()})}, each has to see all",
         ),
-        observed(
-            "declared_things_are_there", not missing, gone if missing else f"all {seen.declared} of them, on each node"
+        kept(
+            "declared_things_are_there",
+            not missing,
+            gone if missing else f"all {seen.declared} of them, on each node",
+            blamed("declared things"),
         ),
-        observed(
+        kept(
             "somebody_can_log_in",
             bool(seen.able),
             f"{len(seen.able)} users of the configuration have permissions in a vhost, 1 is needed",
+            blamed("logins"),
         ),
     )

@@ -286,6 +286,14 @@ MEASURES: Mapping[str, tuple[Rule, ...]] = {
         Rule("haproxy.cfg", r"\s*stats\s+(uri|auth)\b", "asks nobody for a password", harms=harm.is_open_to_all),
         Rule("definitions.json", r'.*"name":\s*"guest"', "the default user"),
     ),
+    "logins": (
+        Rule(
+            "definitions.json",
+            "",
+            "nobody has permissions, and a broker with definitions makes no default user",
+            r'.*"configure"',
+        ),
+    ),
     **OF_THE_VIP,
     **OF_QUEUES,
     **OF_WHOLENESS,

@@ -78,6 +78,10 @@ OF_QUEUES: Mapping[str, tuple[Rule, ...]] = {
             for file in ("definitions.json", "topology.json")
         ),
     ),
+    "declared things": tuple(
+        Rule(file, r'.*"durable"\s*:\s*false', "gone when its broker stops")
+        for file in ("definitions.json", "topology.json")
+    ),
     "synchronisation": (
         Rule("definitions.json", r'.*"ha-sync-mode":\s*"manual"', "mirrors catch up by hand only", needs=_MIRRORS),
         Rule("definitions.json", "", "mirrors catch up by hand only", SYNCHRONISES, needs=_MIRRORS),

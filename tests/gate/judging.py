@@ -5,14 +5,14 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 CAUGHT, OTHERWISE, NO_VERDICT, MISSED = "caught", "red for another reason", "no verdict", "missed"
 REFUSED, GREEN, FALSE_ALARM = "refused by the preflight", "green", "FALSE ALARM"
 PASSED, FAILED = "passed", "failed"
-LONGEST = 400
+LONGEST = 900
 _BUDGET = re.compile(r"budget\s+([\d.]+ ?(?:s|%)?)|of ([\d.]+ s)\b|, (all|1|\d+) (?:are|is) needed")
 _VALUE = re.compile(r"(\d+(?:\.\d+)? ?(?:s|%)?)\b")
 
@@ -21,7 +21,7 @@ _VALUE = re.compile(r"(\d+(?:\.\d+)? ?(?:s|%)?)\b")
 class Result:
     """``line``: the red line that counts, ``id`` the scenario that it is of. ``value`` and ``budget`` as it states them.
 
-    ``preflight``: whether the preflight named one of the changed files; None if this project has no preflight to ask.
+    ``preflight``: whether the preflight said anything, which it does not of the reference; None if the run never came to it.
     ``asked_of``: fingerprint of the reference, the change and the tests; another one than today's means: run it again.
     """
 
@@ -80,8 +80,21 @@ def of_harmless(change: str, manifest: Mapping[str, Any] | None, said: str, aske
     return Result(**{**seen.as_dict(), "outcome": GREEN if seen.outcome == MISSED else FALSE_ALARM})
 
 
+def with_preflight(result: Result, manifest: Mapping[str, Any] | None) -> Result:
+    """With the first thing that the run's own preflight said."""
+    if result.outcome == REFUSED:
+        return replace(result, preflight=True, preflight_said=result.line)
+    if manifest is None or "preflight" not in manifest:
+        return result
+    said = [line for line in manifest["preflight"] if ": warning: " in line]
+    return replace(result, preflight=bool(said), preflight_said="".join(said[:1])[:LONGEST])
+
+
 def _not_run(change: str, said: str) -> Result:
-    last = [line for line in said.splitlines() if line.startswith(("ERROR", "Exit:", "!", "E ")) or "expected" in line]
+    errors = [line.strip() for line in said.splitlines() if ": error: " in line]
+    last = errors[:1] or [
+        line for line in said.splitlines() if line.startswith(("ERROR", "Exit:", "!", "E ")) or "expected" in line
+    ]
     line = " ".join(last[:3])[:LONGEST] or said.strip()[-LONGEST:]
     refused = "before anything was started" in said
     return Result(
@@ -99,7 +112,7 @@ def told(line: str) -> tuple[str, str, str]:
     return measure, value[1] if value else "", next((g for g in limit.groups() if g), "") if limit else ""
 
 
-def manifest_in(reports: Path) -> Mapping[str, Any] | None:
-    """The manifest of the one run in a reports folder."""
+def manifest_in(reports: Path, without: str = "") -> Mapping[str, Any] | None:
+    """The manifest of the one run in a reports folder. ``without``: a temporary path, which is taken out of it."""
     found = sorted(reports.glob("*/manifest.json"))
-    return json.loads(found[-1].read_text(encoding="utf-8")) if found else None
+    return json.loads(found[-1].read_text(encoding="utf-8").replace(without, "")) if found else None

@@ -12,53 +12,51 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from functools import cache
 from pathlib import Path
 
 from tests.gate import judging, table
 from tests.gate.expiry import fingerprint, is_current
 from tests.gate.harmless import CONTROLS, HARMLESS
 from tests.gate.judging import Result
-from tests.gate.mutant import Harmless, Mutant, base
+from tests.gate.mutant import Harmless, Mutant
 from tests.gate.mutants import MUTANTS
 from tests.gate.public_stacks import PUBLIC_STACKS
 from tests.gate.scenarios import answered_by, expression
 
 ROOT = Path(__file__).resolve().parents[2]
 RESULTS, PAGE = ROOT / "tests" / "gate" / "results.json", ROOT / "tests" / "gate" / "README.md"
-LIMIT, CHECK_LIMIT = 1500, 180
+LIMIT = 1500
 """Seconds: a whole gate is at most 720, a subset that hangs must not stop the bench."""
 GOOD = (judging.CAUGHT, judging.REFUSED, judging.GREEN)
 Change = Mutant | Harmless
 
 
-def run(change: Change, *, whole: bool, budget_scale: str) -> Result:
-    """The gate on one change. What the runs leave is in a temporary folder that is gone afterwards.
+def run(change: Change, *, whole: bool, budget_scale: str, evidence: Path | None = None) -> Result:
+    """The gate on one change. Its files and what the runs leave are gone afterwards, or in a folder of its id in ``evidence``.
 
     A mutant's run ends with its first red: one that names the right measure is enough. After any other the rest is asked, too.
     """
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="rmqha-gate-") as place:
         folder = change.write(Path(place) / "config")
-        seen, said = preflight(folder, change)
-        options = [f"--rmq-budget-scale={budget_scale}"]
+        options = [f"--rmq-budget-scale={budget_scale}", f"--rmq-dump={'on-failure' if evidence else 'never'}"]
         if not whole:
             options += ["-k", expression(change.scenarios, answered_by())]
         is_short = isinstance(change, Mutant) and not whole
         result = _gate(change, folder, Path(place) / "reports", *options, *["--exitfirst"] * is_short)
         if is_short and result.ran and result.outcome in (judging.OTHERWISE, judging.NO_VERDICT):
             result = _gate(change, folder, Path(place) / "reports-of-all", *options)
+        if evidence is not None:
+            shutil.copytree(place, evidence / change.id, dirs_exist_ok=True)
     return replace(
         result,
-        line=result.line.replace(f"{folder}/", ""),
-        preflight=seen,
-        preflight_said=said,
         seconds=round(time.monotonic() - began, 1),
         asked_of=fingerprint(change),
     )
@@ -67,7 +65,7 @@ def run(change: Change, *, whole: bool, budget_scale: str) -> Result:
 def _gate(change: Change, folder: Path, reports: Path, *options: str) -> Result:
     command = [
         sys.executable, "-m", "pytest", "suites/", "--rmq-topology=3node", f"--rmq-config={folder}",
-        f"--rmq-reports={reports}", "--rmq-dump=never", "-q", "--tb=line", "-p", "no:cacheprovider",
+        f"--rmq-reports={reports}", "-q", "--tb=line", "-p", "no:cacheprovider",
         f"--rmq-version={change.line}", "--rmq-profile=gate", *options,
     ]  # fmt: skip
     try:
@@ -76,42 +74,13 @@ def _gate(change: Change, folder: Path, reports: Path, *options: str) -> Result:
         output = done.stdout + done.stderr
     except subprocess.TimeoutExpired:
         output = f"ERROR: the gate did not end within {LIMIT} s"
-    manifest = judging.manifest_in(reports)
+    reports.with_suffix(".txt").write_text(output, encoding="utf-8")
+    manifest, output = judging.manifest_in(reports, without=f"{folder}/"), output.replace(f"{folder}/", "")
     if isinstance(change, Mutant):
-        return judging.of_mutant(change.id, change.because, manifest, output)
-    return judging.of_harmless(change.id, manifest, output, change.scenarios)
-
-
-def preflight(folder: Path, change: Change) -> tuple[bool | None, str]:
-    """(whether it says more of this folder than of the reference, its first such line); None if there is no such command."""
-    mutant, good = _findings(folder, change.line), _said_of_the_reference(change.line)
-    if mutant is None or good is None:
-        return None, ""
-    new = [said for line in mutant if (said := line.replace(str(folder), "")) not in good]
-    return bool(new), new[0][: judging.LONGEST] if new else ""
-
-
-@cache
-def _said_of_the_reference(line: str) -> frozenset[str] | None:
-    with tempfile.TemporaryDirectory(prefix="rmqha-gate-") as place:
-        reference = base(line, Path(place) / "reference")
-        found = _findings(reference, line)
-    return None if found is None else frozenset(said.replace(str(reference), "") for said in found)
-
-
-def _findings(folder: Path, line: str) -> list[str] | None:
-    command = [sys.executable, "-m", "pytest_rmqha.cli", "config", "check", str(folder), f"--version={line}"]
-    try:
-        done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=CHECK_LIMIT)
-    except subprocess.TimeoutExpired:
-        return None
-    if "invalid choice" in done.stderr or "unrecognized arguments" in done.stderr:
-        return None
-    return [
-        line.strip()
-        for line in (done.stdout + done.stderr).splitlines()
-        if ": warning: " in line or ": error: " in line
-    ]
+        result = judging.of_mutant(change.id, change.because, manifest, output)
+    else:
+        result = judging.of_harmless(change.id, manifest, output, change.scenarios)
+    return judging.with_preflight(result, manifest)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -128,6 +97,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--missing", action="store_true", help="only those without a result that still counts; the control first"
     )
     parser.add_argument("--budget-scale", default="1", help="as --rmq-budget-scale, for a busy machine")
+    parser.add_argument("--evidence", type=Path, metavar="DIR", help="keep the files, output and reports of each there")
     parser.add_argument("--list", action="store_true", help="ids and what they change, without running anything")
     parser.add_argument(
         "--table", action="store_true", help="write the tables of README.md from the results that are there"
@@ -149,7 +119,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if not asked.table:
         chosen = with_control(chosen, results)
     for change in [] if asked.table else chosen:
-        result = run(change, whole=asked.whole, budget_scale=asked.budget_scale)
+        result = run(change, whole=asked.whole, budget_scale=asked.budget_scale, evidence=asked.evidence)
         results[change.id] = result
         RESULTS.write_text(
             json.dumps({n: r.as_dict() for n, r in results.items()}, indent=1, ensure_ascii=False) + "\n"

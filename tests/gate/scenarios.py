@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
@@ -30,23 +31,64 @@ def _ids(function: ast.FunctionDef) -> Iterable[str]:
 
 
 def sources_of(ids: Iterable[str], suites: Path = SUITES) -> str:
-    """The text of the tests that answer the ids, and of the plays that they import and name."""
-    wanted, found = set(ids), []
-    for file in sorted(suites.glob("test_*.py")):
-        text = file.read_text(encoding="utf-8")
-        tree = ast.parse(text)
-        plays = {
-            alias.asname or alias.name: suites / f"{node.module.replace('.', '/')}.py"
-            for node in tree.body
-            if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("plays.") and node.module
-            for alias in node.names
-        }
-        for function in tree.body:
-            if isinstance(function, ast.FunctionDef) and wanted & {*_ids(function)}:
-                named = {node.id for node in ast.walk(function) if isinstance(node, ast.Name)}
-                found.append(ast.get_source_segment(text, function) or "")
-                found += [play.read_text(encoding="utf-8") for play in sorted({plays[n] for n in named & plays.keys()})]
-    return "\n".join(found)
+    """The text of the tests that answer the ids, and of all in ``suites/`` that they use: fixtures, plays, and what these use."""
+    wanted = set(ids)
+    modules = {
+        ".".join(file.relative_to(suites).with_suffix("").parts): _module(file.read_text(encoding="utf-8"))
+        for file in suites.rglob("*.py")
+    }
+    ahead = [(at, name) for at, its in modules.items() for name, one in its.items() if wanted & one.ids]
+    found: dict[tuple[str, str], str] = {}
+    while ahead:
+        at, name = ahead.pop()
+        if (at, name) in found or (one := modules.get(at, {}).get(name)) is None:
+            continue
+        found[at, name] = one.text
+        ahead += [(module or at, used) for module, used in one.uses]
+    return "\n".join(text for _, text in sorted(found.items()) if text)
+
+
+@dataclass(frozen=True)
+class _Definition:
+    """``uses``: (module, name), without a module for its own. An imported name has no text."""
+
+    text: str
+    uses: tuple[tuple[str, str], ...]
+    ids: frozenset[str] = frozenset()
+
+
+@cache
+def _module(text: str) -> Mapping[str, _Definition]:
+    lines, found, imported = text.splitlines(), dict[str, _Definition](), dict[str, str]()
+    for node in ast.parse(text).body:
+        if isinstance(node, ast.Import):
+            imported |= {alias.asname or alias.name: alias.name for alias in node.names}
+        elif isinstance(node, ast.ImportFrom):
+            for alias in node.names:
+                imported[alias.asname or alias.name] = f"{node.module}.{alias.name}"
+                found[alias.asname or alias.name] = _Definition("", ((node.module or "", alias.name),))
+        else:
+            begins = min(one.lineno for one in (node, *getattr(node, "decorator_list", ())))
+            ids = frozenset(_ids(node) if isinstance(node, ast.FunctionDef) else ())
+            its = _Definition("\n".join(lines[begins - 1 : node.end_lineno]), tuple(_uses(node, imported)), ids)
+            found |= dict.fromkeys(_defined_by(node), its)
+    return found
+
+
+def _defined_by(node: ast.stmt) -> list[str]:
+    if isinstance(node, ast.FunctionDef | ast.ClassDef):
+        return [node.name]
+    return [one.id for one in ast.walk(node) if isinstance(one, ast.Name) and isinstance(one.ctx, ast.Store)]
+
+
+def _uses(node: ast.stmt, imported: Mapping[str, str]) -> Iterable[tuple[str, str]]:
+    for one in ast.walk(node):
+        if isinstance(one, ast.Name):
+            yield "", one.id
+        elif isinstance(one, ast.arg):  # it may be a fixture
+            yield from (("", one.arg), ("conftest", one.arg))
+        elif isinstance(one, ast.Attribute) and isinstance(one.value, ast.Name) and one.value.id in imported:
+            yield imported[one.value.id], one.attr
 
 
 def expression(ids: Iterable[str], known: Mapping[str, tuple[str, ...]]) -> str:

@@ -76,3 +76,24 @@ def test_the_plays_of_a_test_are_part_of_what_was_asked(tmp_path: Path) -> None:
 
     assert sources_of(["G1"], tmp_path) != before[0]
     assert sources_of(["G2"], tmp_path) == before[1]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "expires"),
+    [("LONG = 5", "LONG = 6", True), ("return 1", "return 2", True), ("return 7", "return 8", False)],
+    ids=["what a play uses", "what a fixture uses", "another play of the same file"],
+)
+def test_a_result_expires_with_whatever_its_tests_use_and_nothing_else(tmp_path, before, after, expires):
+    (tmp_path / "plays").mkdir()
+    (tmp_path / "plays" / "one.py").write_text("from plays.two import wait\ndef act(): wait()\n")
+    two = tmp_path / "plays" / "two.py"
+    two.write_text("LONG = 5\ndef wait(): return LONG\ndef look(): return 1\ndef other(): return 7\n")
+    (tmp_path / "test_x.py").write_text(
+        "from plays import two\nfrom plays.one import act\n@pytest.fixture\ndef whole(): return two.look()\n"
+        "@pytest.mark.rmq_scenario('G1')\ndef test_a(observe, whole):\n    observe(act)\n"
+    )
+    asked = sources_of(["G1"], tmp_path)
+
+    two.write_text(two.read_text().replace(before, after))
+
+    assert (sources_of(["G1"], tmp_path) != asked) is expires

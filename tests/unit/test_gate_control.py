@@ -146,7 +146,6 @@ def test_a_mutant_is_asked_everything_only_when_its_first_red_names_another_reas
         return answers[len(asked) - 1]
 
     monkeypatch.setattr(run_mutants, "_gate", gate)
-    monkeypatch.setattr(run_mutants, "preflight", lambda *_: (False, ""))
 
     result = run_mutants.run(mutant, whole=False, budget_scale="1")
 

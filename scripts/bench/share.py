@@ -32,7 +32,7 @@ BOOT, GONE, STEADY, HELD, DELETED, RESTART, SHOWN = (
     "restarts for a variant",
     "waits that a scenario names",
 )
-OURS_OF_BRING_UP = ("create containers", "link proxies", "queues of the configuration")
+OURS_OF_BRING_UP = ("create containers", "link proxies", "queues of the configuration", "files in place")
 LABELS: tuple[tuple[re.Pattern[str], str], ...] = (
     (re.compile(r"^bring-up: steady state$|^steady state"), STEADY),
     (re.compile(r"^bring-up: (?!" + "|".join(OURS_OF_BRING_UP) + r")"), BOOT),

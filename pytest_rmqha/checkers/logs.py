@@ -16,6 +16,7 @@ from dataclasses import dataclass
 SHOWN, LONGEST = 3, 240
 ENDED = re.compile(r"start-broker: the broker ended with \d+ by itself")
 DUMPED = re.compile(r"[Cc]rash dump is being written")
+_WHY = re.compile(r"(?:Error during startup: |\s(?:exit|error|throw):)([{a-z].*)")
 JUST_AFTER = 5
 """Lines after an end in which its crash dump is still told."""
 CAUSES = ("incompatible_feature_flags",)
@@ -89,6 +90,18 @@ def unexpected(role: str, text: str, allowed: Iterable[AllowedLog] = ()) -> tupl
         if any(pattern.search(line) for pattern in UNEXPECTED.get(role, ()))
         and not any(pattern.search(line) for pattern in excused)
     )
+
+
+def failed_boots(text: str) -> tuple[str, ...]:
+    """Why the broker ended, each time that it did so by itself and for no known cause: in its own words, where it had some."""
+    found, why = [], ""
+    for line in _with_causes(text.splitlines()):
+        if said := _WHY.search(line):
+            why = why or said[1].strip()
+        elif ended := ENDED.search(line):
+            found += [] if any(cause in line for cause in CAUSES) else [(why or ended[0])[:LONGEST]]
+            why = ""
+    return tuple(found)
 
 
 def diagnoses(text: str) -> tuple[str, ...]:

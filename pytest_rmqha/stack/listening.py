@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import itertools
 import socket
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from pytest_rmqha.adapters.route import refuse_unreachable
+from pytest_rmqha.checkers.logs import failed_boots
 from pytest_rmqha.config.suspects import suspects
 from pytest_rmqha.errors import StackNotUp, UserInputError
 from pytest_rmqha.expectations.problems import Measure, blaming
@@ -13,6 +15,9 @@ from pytest_rmqha.node import Node
 from pytest_rmqha.stack.override import CLIENT_HOST, host_of
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.waiting import await_match, seconds
+
+LOGS_EVERY = 15
+"""Looks at the ports for each look at the logs."""
 
 
 def refuse_unreachable_client(stack: Parts) -> None:
@@ -27,7 +32,9 @@ def await_listeners(stack: Parts) -> None:
     wanted = (stack.services.amqp.port, stack.services.management.port)
     ports = " and ".join(map(str, wanted))
 
-    def look() -> dict[Node, list[int]]:
+    looks = itertools.count(1)
+
+    def look() -> str:
         nonlocal closed
         for node in stack.nodes:
             if node.state() == "exited":
@@ -36,7 +43,9 @@ def await_listeners(stack: Parts) -> None:
                 )
         found = {node: [port for port in wanted if not _open(node.address, port)] for node in stack.nodes}
         closed = {node: ports for node, ports in found.items() if ports}
-        return closed
+        if next(looks) % LOGS_EVERY == 0:
+            _refuse_failing_boots(stack, closed)
+        return ", ".join(f"{node} not on {' and '.join(map(str, ports))}" for node, ports in closed.items())
 
     try:
         with blaming([Measure.FORMED]):
@@ -59,6 +68,14 @@ def await_listeners(stack: Parts) -> None:
                 "switch the AMQP listener and the plugin rabbitmq_management on",
             ) from None
         raise
+
+
+def _refuse_failing_boots(stack: Parts, nodes: Iterable[Node]) -> None:
+    """A service manager starts such a broker again and again, so its container never ends."""
+    for node in nodes:
+        failed = failed_boots(stack.engine.logs(node.service))
+        if len(failed) > 1 and failed[-1] == failed[-2]:
+            raise StackNotUp(f"the broker ended with the same error twice while {node} booted: {failed[-1]}")
 
 
 def _out_of_reach(stack: Parts, closed: Mapping[Node, Sequence[int]]) -> str:

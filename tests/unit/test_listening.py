@@ -32,7 +32,9 @@ class Brokers:
         self.nodes = [Named(name) for name in ports]
         self.link_map = ("a link",)
         self.services, self.line = USUAL, Line("3.10")
-        self.engine = SimpleNamespace(state=lambda _: "running", exec=lambda *_: SimpleNamespace(code=0))
+        self.engine = SimpleNamespace(
+            state=lambda _: "running", exec=lambda *_: SimpleNamespace(code=0), logs=lambda _: ""
+        )
         conf = ConfigFile(
             "rabbitmq.conf", Path("/theirs/b/rabbitmq.conf"), "/etc/rabbitmq/rabbitmq.conf", LOOPBACK, 0o644
         )
@@ -110,3 +112,26 @@ def test_brokers_that_do_not_come_up_are_governed_by_what_forms_the_cluster(monk
     with pytest.raises(StackNotUp, match="every broker listening on 5672 and 15672") as told:
         listening.await_listeners(stack)
     assert told.value.measures == (Measure.FORMED,)
+
+
+def boot(error: str) -> str:
+    return f"BOOT FAILED\nError during startup: {{error,{error}}}\nstart-broker: the broker ended with 1 by itself\n"
+
+
+@pytest.mark.parametrize(
+    ("log", "said"),
+    [
+        (boot("no_policy") * 2, "the same error twice while b booted: {error,no_policy}"),
+        (boot("no_policy"), "last seen: 'b not on 5672 and 15672'"),
+        (boot("no_policy") + boot("timeout"), "waited in vain"),
+        (boot("{incompatible_feature_flags,x}") * 2, "waited in vain"),
+    ],
+    ids=["twice", "once", "two errors", "a known race"],
+)
+def test_nobody_waits_for_a_broker_whose_boot_fails_again_in_the_same_way(monkeypatch, log, said):
+    stack: Any = Brokers(monkeypatch, a={5672, 15672}, b=set())
+    stack.engine.exec, stack.engine.logs = lambda *_: SimpleNamespace(code=69), lambda _: log
+
+    with pytest.raises(StackNotUp) as told:
+        listening.await_listeners(stack)
+    assert said in str(told.value)

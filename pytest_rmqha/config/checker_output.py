@@ -17,6 +17,7 @@ _HAPROXY_PLACE = re.compile(r"(?:parsing )?\[(/[^\]]*?):(\d+)\]\s*:?\s*")
 _KEEPALIVED_PLACE = re.compile(r"\((?:([^()]*?): )?Line (\d+)\) (.*)")
 _CANT_RUN = re.compile(r"Non-existent interface specified in configuration")
 _AFTER_LINE = re.compile(r"Syntax error in (\S+) after line (\d+)")
+_TRANSLATED = re.compile(r"[Tt]ranslation for '?\w+\.(\w+(?:\.\w+)*)")
 _SUM_UPS = re.compile(r"(Fatal errors found in configuration|Error\(s\) found in configuration file)\b")
 
 
@@ -79,5 +80,11 @@ def _place_of_key(text: str, target: str, files: Files) -> tuple[str, int]:
     """Of the setting that is in force; advanced.config is put on top only after cuttlefish has read everything else."""
     words, quoted = set(re.findall(r"[\w.$-]+", text)), set(re.findall(r'"([^"]+)"', text))
     read = settings_of([file for file in files if not file.name.endswith(".config")]).values.values()
-    found = (one for one in read if one.key in words or one.value in quoted)
+    translated = _TRANSLATED.findall(text)
+    found = (one for one in read if one.key in words or one.value in quoted or _becomes(one.key, translated))
     return next(((one.file.target, one.line) for one in found), (target, 0))
+
+
+def _becomes(key: str, translated: Iterable[str]) -> bool:
+    """A translation is called after the Erlang key that it makes: ``classic_queue_default_version`` of ``classic_queue.default_version``."""
+    return any(f"{key}.".replace(".", "_").startswith(f"{name}.".replace(".", "_")) for name in translated)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -10,6 +9,7 @@ from pytest_rmqha.config.broker_settings import Settings, settings_of
 from pytest_rmqha.config.config_file import ConfigFile
 from pytest_rmqha.config.defined import Defined, reaches
 from pytest_rmqha.config.definitions_json import definitions_of, parsed, unreadable
+from pytest_rmqha.config.definitions_lines import line_of
 from pytest_rmqha.config.findings import ERROR, WARNING, Finding, about, errors
 from pytest_rmqha.config.origin import Files, imported_definitions
 from pytest_rmqha.config.patterns import of_policy
@@ -68,7 +68,8 @@ def importable(file: ConfigFile, line: str = "") -> list[Finding]:
         for entry in entries:
             if lacking := [key for key in needed if key not in entry and key not in usual]:
                 name = entry.get("name", entry.get("user", "one of them"))
-                found.append(about(file, 0, f"{section}: {name}: without {', '.join(lacking)}", DEFINITIONS, severity))
+                text = f"{section}: {name}: without {', '.join(lacking)}"
+                found.append(about(file, line_of(file, section, entry), text, DEFINITIONS, severity))
     users = body.get("users", [])
     return [*found, *(one for user in users if isinstance(user, dict) for one in _refused_user(file, user))]
 
@@ -85,10 +86,11 @@ def _of_one_vhost(file: ConfigFile, line: str) -> Finding:
 def _refused_user(file: ConfigFile, user: Mapping[str, Any]) -> Iterator[Finding]:
     """``put_user`` in rabbit_auth_backend_internal.erl. One without a password is fine: it comes with a certificate."""
     if "tags" not in user and "administrator" not in user:
-        yield about(file, 0, f'users: {user.get("name")}: without tags; "tags": "" gives it none', DEFINITIONS, ERROR)
+        text = f'users: {user.get("name")}: without tags; "tags": "" gives it none'
+        yield about(file, line_of(file, "users", user), text, DEFINITIONS, ERROR)
     if "password" in user and "password_hash" in user:
         text = f"users: {user.get('name')}: has both password and password_hash; leave one"
-        yield about(file, 0, text, DEFINITIONS, ERROR)
+        yield about(file, line_of(file, "users", user), text, DEFINITIONS, ERROR)
 
 
 def _unknown_names(files: Files, line: str) -> Iterator[Finding]:
@@ -106,7 +108,7 @@ def _unknown_names(files: Files, line: str) -> Iterator[Finding]:
                 named = {"user": entry.get("user"), "vhost": entry.get("vhost")}
                 for key in (key for key, name in named.items() if name is not None and name not in known[f"{key}s"]):
                     text = f"{section}: {key} {named[key]} is not among the {key}s of the definitions: the import fails"
-                    yield about(file, 0, text, DEFINITIONS, ERROR)
+                    yield about(file, line_of(file, section, entry, key), text, DEFINITIONS, ERROR)
 
 
 def declares_alone(settings: Settings, brokers: int) -> bool:
@@ -123,7 +125,8 @@ def replicas_said(files: Files, brokers: int) -> Iterator[Finding]:
             names = ", ".join(str(queue.get("name")) for queue in queues[:MOST])
             more = f" and {len(queues) - MOST} more" if len(queues) > MOST else ""
             text = f"{names}{more}: declared by the first broker while it is alone, and left with a single replica"
-            yield about(file, 0, f"{text}; {SIZE_HINT} = {brokers} lets the last one declare them", DEFINITIONS)
+            number = line_of(file, "queues", queues[0], "x-queue-type")
+            yield about(file, number, f"{text}; {SIZE_HINT} = {brokers} lets the last one declare them", DEFINITIONS)
 
 
 def fleeting_said(files: Files) -> Iterator[Finding]:
@@ -131,8 +134,7 @@ def fleeting_said(files: Files) -> Iterator[Finding]:
     for file in imported_definitions(files):
         for queue in definitions_of(file).get("queues", []):
             if queue.get("durable") is False and queue.get("auto_delete") is not True:
-                name = json.dumps(queue.get("name"), ensure_ascii=False)
-                number = next((number for number, text in file.bare_lines if name in text), 0)
+                number = line_of(file, "queues", queue, "durable")
                 text = f"queue {queue.get('name')} is not durable: its messages are gone when its broker stops"
                 yield about(file, number, text, "rabbitmq.com/docs/queues")
 
@@ -160,7 +162,7 @@ def policies_said(files: Files, line: str, imported: ConfigFile | None = None) -
         gone = sorted(key for key in definition if key.startswith("ha-")) if isinstance(definition, dict) else []
         if gone and not Line(line).has_mirrors:
             text = f"policy {name}: {', '.join(gone)} were removed in 4.0: its classic queues have one copy"
-            found.append(about(file, 0, text, "RabbitMQ 4.0 release notes"))
+            found.append(about(file, line_of(file, "policies", policy, gone[0]), text, "RabbitMQ 4.0 release notes"))
         if not queues or policy.get("apply-to") == "exchanges":
             continue
         if is_each_reached and vhost not in (its for its, _ in queues):
@@ -171,5 +173,6 @@ def policies_said(files: Files, line: str, imported: ConfigFile | None = None) -
         if vhost not in reached:
             other = f"; in vhost {', '.join(dict.fromkeys(reached))} it would match" if reached else ""
             text = f"policy {name}: {pattern} matches none of the queues of vhost {vhost} here{other}"
-            found.append(about(file, 0, text, "rabbitmq.com/docs/parameters"))
+            number = line_of(file, "policies", policy, "vhost" if reached else "pattern")
+            found.append(about(file, number, text, "rabbitmq.com/docs/parameters"))
     return found

@@ -35,4 +35,4 @@ def _is_about(rule: Rule, name: str) -> bool:
 
 def _states(rule: Rule, text: str) -> bool:
     usual = rule.of_ports(USUAL_AMQP)
-    return any(re.match(pattern, text) for pattern in (usual.shows, usual.unless) if pattern)
+    return rule.entries is None and any(re.match(pattern, text) for pattern in (usual.shows, usual.unless) if pattern)

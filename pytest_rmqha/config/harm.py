@@ -13,7 +13,7 @@ from typing import Any
 from pytest_rmqha.config.conditions import Client, is_met
 from pytest_rmqha.config.config_file import member_of
 from pytest_rmqha.config.context import Context
-from pytest_rmqha.config.defined import mirrors, reaches
+from pytest_rmqha.config.defined import Entry, mirrors, reaches
 from pytest_rmqha.config.definitions import RAFT, declares_alone
 from pytest_rmqha.config.definitions_json import from_text
 from pytest_rmqha.config.haproxy_cfg import PROXIES, Section, seconds_of
@@ -21,6 +21,7 @@ from pytest_rmqha.config.haproxy_words import words_of
 from pytest_rmqha.config.listeners import LOOPBACK, amqp_ports, management_ports
 from pytest_rmqha.config.listens import addresses_of
 from pytest_rmqha.config.peers import CLASSIC
+from pytest_rmqha.config.whole_stack import GUEST
 from pytest_rmqha.objectives import SHORT_TICK
 from pytest_rmqha.topology import AMQP
 
@@ -180,6 +181,19 @@ def leaves_out_a_queue(entry: str, context: Context) -> bool:
         policy in same if policy is not None else makers and not any(reaches(one, queue) for one in makers)
         for queue, policy in context.stack.defined.unmirrored
     )
+
+
+def is_in_another_vhost(policy: Entry, context: Context) -> bool:
+    """A policy that would make the mirrors of a queue without any, whose own vhost has no policy that makes some."""
+    defined = context.stack.defined
+    served = {str(one.get("vhost")) for one in defined.policies if mirrors(one)}
+    left = (queue for queue, _ in defined.unmirrored or () if str(queue.get("vhost")) not in served)
+    return mirrors(policy) and any(reaches({**policy, "vhost": queue.get("vhost")}, queue) for queue in left)
+
+
+def lets_nobody_in(_: str, context: Context) -> bool:
+    """Nobody but guest has permissions."""
+    return all(one.get("user") == GUEST for one in context.stack.defined.every("permissions"))
 
 
 def drops_early(entry: str, _: Context) -> bool:

@@ -45,6 +45,12 @@ def tracks_an_unknown_check(line: str, context: Context) -> bool:
     return any(at.text == line for one in context.instances for at in one.tracked.unknown.values())
 
 
+def is_not_executable(line: str, context: Context) -> bool:
+    """The program of a ``script`` line; what is handed to a shell need not be."""
+    program = re.findall(r"""[^\s"']+""", line)[1:2]
+    return any([file.target] == program and not file.mode & 0o100 for file in context.own)
+
+
 def is_outweighed(line: str, context: Context) -> bool:
     """The weight of a check that does not exceed the gap between the priorities."""
     found = re.search(r"weight\s+([+-]?\d+)", line)
@@ -104,6 +110,18 @@ def differs_between_balancers(line: str, context: Context) -> bool:
         return any(one.advertised != other.advertised for one, other, _ in pairs)
     found = [[_agreed(one.values.get(key, (None, ""))[1]) for one in pair[:2]] for pair in pairs]
     return not any(any(both) for both in found) or any(mine != its for mine, its in found)
+
+
+def advertises_at_its_own_pace(line: str, context: Context) -> bool:
+    """Neither the default nor its partner's, in VRRP 2, which hears no such peer."""
+
+    def pace(one: VrrpInstance) -> str:
+        return re.sub(r"^0+|\.0*$", "", one.values.get("advert_int", (None, "1"))[1])
+
+    mine = [one for one in context.instances if "advert_int" in one.values and one.values["advert_int"][0].text == line]
+    return any(
+        one.version == "2" and pace(one) not in ("1", pace(other)) for one in mine for other, _ in context.partners(one)
+    )
 
 
 def _agreed(value: str) -> str:

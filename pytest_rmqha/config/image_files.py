@@ -65,7 +65,18 @@ def files_said(most: str, files: Files) -> list[Finding]:
         f"maxconn {maxconn} needs about {2 * maxconn + FILES_BESIDE} open files, and the container may have {most}: state more with "
         "ulimits in the compose file, raise the engine's own limit (LimitNOFILE of docker.service), or try a smaller maxconn"
     )
+    if not _has_strict_limits(haproxy):
+        text = (
+            f"maxconn {maxconn} is more than {most} open files allow; by 'no strict-limits' haproxy starts all the same"
+        )
+        return [about(haproxy, line, text, "ulimit -Hn")]
     return [about(haproxy, line, text, "ulimit -Hn", ERROR)]
+
+
+def _has_strict_limits(haproxy: ConfigFile) -> bool:
+    """As it has by default since 2.3; the last word counts."""
+    stated = [words for s in sections_in(haproxy) if s.kind == "global" for _, _, words in s.lines]
+    return [words for words in stated if "strict-limits" in words[:2]][-1:] != [["no", "strict-limits"]]
 
 
 def _maxconn(haproxy: ConfigFile) -> tuple[int, int]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pytest_rmqha.config import harm, harm_by_servers, harm_to_the_vip
+from pytest_rmqha.config.measures_of_logins import OF_LOGINS
 from pytest_rmqha.config.measures_of_queues import OF_QUEUES, SYNCHRONISES
 from pytest_rmqha.config.measures_of_the_vip import OF_THE_VIP, SLOW_TAKE_OVER
 from pytest_rmqha.config.measures_of_wholeness import (
@@ -276,24 +277,7 @@ MEASURES: Mapping[str, tuple[Rule, ...]] = {
             needs=_MIRRORS,
         ),
     ),
-    "open doors": (
-        Rule(
-            "rabbitmq.conf",
-            r"\s*(loopback_users|default_user|default_pass)\b",
-            "lets the default user in from afar",
-            harms=harm.lets_guest_in,
-        ),
-        Rule("haproxy.cfg", r"\s*stats\s+(uri|auth)\b", "asks nobody for a password", harms=harm.is_open_to_all),
-        Rule("definitions.json", r'.*"name":\s*"guest"', "the default user"),
-    ),
-    "logins": (
-        Rule(
-            "definitions.json",
-            "",
-            "nobody has permissions, and a broker with definitions makes no default user",
-            r'.*"configure"',
-        ),
-    ),
+    **OF_LOGINS,
     **OF_THE_VIP,
     **OF_QUEUES,
     **OF_WHOLENESS,

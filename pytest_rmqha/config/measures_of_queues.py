@@ -61,6 +61,13 @@ OF_QUEUES: Mapping[str, tuple[Rule, ...]] = {
         Rule("definitions.json", "", "without a policy a classic queue has one copy", r'.*"ha-mode"', needs=_MIRRORS),
         Rule(
             "definitions.json",
+            r'.*"vhost"',
+            "a policy holds in its own vhost alone, and the queue is in another",
+            entries=("policies", harm.is_in_another_vhost),
+            needs=_MIRRORS,
+        ),
+        Rule(
+            "definitions.json",
             r'.*"(pattern|apply-to)"',
             "decides whose mirrors a policy makes",
             harms=harm.leaves_out_a_queue,

@@ -21,6 +21,12 @@ OF_THE_VIP: Mapping[str, tuple[Rule, ...]] = {
     "take-over": (
         Rule(
             "keepalived.conf",
+            r"\s*script\s",
+            "that file is not executable, and keepalived leaves the check out",
+            harms=harm_to_the_vip.is_not_executable,
+        ),
+        Rule(
+            "keepalived.conf",
             _WEIGHT,
             "with a weight keepalived leaves the check out, for the sync group or the priority of 255",
             harms=harm_to_the_vip.leaves_a_check_out,

@@ -36,6 +36,13 @@ OF_WHOLENESS: Mapping[str, tuple[Rule, ...]] = {
     Measure.HEALED: (
         Rule(
             "rabbitmq.conf",
+            rf"{_STRATEGY}\.pause_if_all_down\.nodes\.",
+            "no broker is called so, and nobody pauses for it",
+            harms=harm.looks_for_strangers,
+            needs="has_partition_strategies",
+        ),
+        Rule(
+            "rabbitmq.conf",
             rf"{_STRATEGY}\s*=\s*ignore\b",
             "the parts of a cut cluster stay apart",
             needs="has_partition_strategies",
@@ -70,7 +77,15 @@ OF_WHOLENESS: Mapping[str, tuple[Rule, ...]] = {
             harms=harm_by_limits.wants_much_disk,
         ),
     ),
-    Measure.HELD_ONCE: (MUST_FIT,),
+    Measure.HELD_ONCE: (
+        MUST_FIT,
+        Rule(
+            "keepalived.conf",
+            r"\s*advert_int\b",
+            "must fit on both balancers",
+            harms=harm_to_the_vip.advertises_at_its_own_pace,
+        ),
+    ),
     Measure.HAPROXY: (
         Rule(NOTIFIED, _STOPS, _STOPPED),
         Rule("keepalived.conf", rf"\s*notify(?!_stop)\w*\s{_STOPS}", _STOPPED),

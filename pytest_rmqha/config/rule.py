@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 
 from pytest_rmqha.config import harm
+from pytest_rmqha.config.context import Context
+from pytest_rmqha.config.defined import Entry
 from pytest_rmqha.expectations.line import Line
 
 PORTS = "AMQP_PORTS"
@@ -23,7 +25,7 @@ class Rule:
     line is in force, too, ``without``: only where none is. ``amqp``: only the sections of a haproxy.cfg that serve AMQP
     count, and what they inherit. ``harms``: only a line counts whose value can do what ``why`` says; ``usual``: the line that
     holds where ``unless`` is not stated, and is asked for then. ``needs``: the fact of a RabbitMQ line (``expectations.line``)
-    without which it does nothing.
+    without which it does nothing. ``entries``: of definitions, a section and the test of its entries; only those that pass it count.
     """
 
     file: str
@@ -36,6 +38,7 @@ class Rule:
     harms: harm.Harms | None = None
     usual: str = ""
     needs: str = ""
+    entries: tuple[str, Callable[[Entry, Context], bool]] | None = None
 
     def of_ports(self, ports: Iterable[int]) -> Rule:
         """With the ports where the brokers listen for AMQP, for which ``AMQP_PORTS`` stands in a pattern."""

@@ -6,11 +6,14 @@ govern the measure and whose values can do it harm. They are suspects, not proof
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from pytest_rmqha.config.config_file import ConfigFile, haproxy_texts, member_of
 from pytest_rmqha.config.context import Context
+from pytest_rmqha.config.definitions_json import definitions_of
+from pytest_rmqha.config.definitions_lines import line_of
 from pytest_rmqha.config.haproxy_cfg import Lines
 from pytest_rmqha.config.keepalived_conf import ReadLine, read
 from pytest_rmqha.config.measures import MEASURES as MEASURES
@@ -68,7 +71,7 @@ def _lines_of(rule: Rule, context: Context) -> Mapping[ConfigFile, Lines]:
         names, read_there = context.keepalived
         return {file: _with_addresses([line for line in read_there if line.file == file]) for file in names}
     if rule.file == "definitions.json":
-        return {file: _live(file) for file in imported_definitions(files)}
+        return {file: _of_definitions(file, rule, context) for file in imported_definitions(files)}
     if rule.file == "rabbitmq.conf":
         stated = [(one.file, (one.line, f"{one.key} = {one.value}")) for one in context.settings.values.values()]
         return {file: [line for of, line in stated if of == file] for file in context.settings.files}
@@ -79,6 +82,19 @@ def _lines_of(rule: Rule, context: Context) -> Mapping[ConfigFile, Lines]:
     if rule.file == "haproxy.cfg":
         return {cfg: serving if rule.amqp else everything for cfg, everything, serving in context.haproxy}
     return {file: _live(file) for file in files if _is_of(rule, file)}
+
+
+def _of_definitions(file: ConfigFile, rule: Rule, context: Context) -> Lines:
+    """Every line, or each key of the entries that the rule is about, with its value."""
+    if rule.entries is None:
+        return _live(file)
+    section, counts = rule.entries
+    return [
+        (line_of(file, section, entry, key), json.dumps({key: value}, ensure_ascii=False))
+        for entry in definitions_of(file).get(section, [])
+        if counts(entry, context)
+        for key, value in entry.items()
+    ]
 
 
 def _with_addresses(lines: Iterable[ReadLine]) -> Lines:

@@ -11,9 +11,10 @@ import traceback
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
-from pytest_rmqha.checkers.logs import AllowedLog, blamed_on_the_version
+from pytest_rmqha.checkers.logs import ENDED, AllowedLog, blamed_on_the_version
 from pytest_rmqha.config.suspects import see
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict, StackNotUp
+from pytest_rmqha.expectations.problems import Measure
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import LOAD_USER, LeasedStack, Stage
 from pytest_rmqha.steady import OURS
@@ -147,8 +148,10 @@ def _refuse_blind(stack: LeasedStack) -> None:
 
 def _audit_logs(stack: LeasedStack, stage: Stage) -> None:
     if bad := stack.unexpected_logs(stage.started, stage.allowed_logs):
+        places = stack.suspects([Measure.FORMED]) if any(map(ENDED.search, bad)) else []
         raise InvariantNotUpheld(
             f"a member said what no fault of this scenario explains (rmq_allows_log excuses what it causes): {'; '.join(bad)}"
+            + see(places)
         )
 
 

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
+from pytest_rmqha.config.suspects import SEE
 from pytest_rmqha.errors import HarnessError, NoVerdict
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs import manifest
@@ -122,7 +123,8 @@ def note_phase(item: pytest.Item, call: pytest.CallInfo[None]) -> ScenarioRecord
     phases.seconds += call.duration
     if error is not None and not phases.error:
         first = (clean(str(error)).strip().splitlines() or [""])[0]
-        phases.error = f"{type(error).__name__}: {first[:LONGEST]}"
+        # However long what was seen is, the lines to look at are not cut off with it.
+        phases.error = f"{type(error).__name__}: {''.join(part[:LONGEST] for part in first.partition(SEE))}"
     if call.when == "teardown":
         item.user_properties += properties(found := record_of(item))
         return found

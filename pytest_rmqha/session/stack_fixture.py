@@ -11,7 +11,7 @@ import pytest
 from pytest_rmqha.adapters import allure
 from pytest_rmqha.config.config_file import ConfigFile
 from pytest_rmqha.config.consistency import across
-from pytest_rmqha.config.findings import Finding, refused_in
+from pytest_rmqha.config.findings import UNCHECKED, Finding, refused_in
 from pytest_rmqha.config.suspects import SEE, see
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, StackNotUp, UserInputError
 from pytest_rmqha.runs.manifest import REFUSED
@@ -105,15 +105,21 @@ def leave_or_keep(stack: Stack, settings: Settings, run: Run, *, is_up: bool, fa
 def judged(error: StackNotUp, findings: Sequence[Finding], suspects: Sequence[str] = ()) -> InvariantNotUpheld:
     """What was seen, then the lines to look at; the whole error stands below.
 
-    First those that the preflight had doubts about, which are the surer ones, then those that govern what was seen.
+    First those that govern what was seen, in the words of the preflight where it had doubts about them. Its other doubts come
+    last: they may be about anything.
     """
     first, _, named = str(error).partition("\n")[0].partition(SEE)
     seen = shortened(first.removeprefix("waited in vain for "), 190)
-    doubts = findings[:MOST]
-    places = [f"{finding.place.rpartition('/config/')[2]}: {finding.text}" for finding in doubts]
-    places += [named] if named else []
-    places += [one for one in suspects if not any(_is_at(finding, one) for finding in doubts)]
+    sure = [finding for finding in findings if any(_is_at(finding, one) for one in suspects)][:MOST]
+    others = sorted((finding for finding in findings if finding not in sure), key=lambda one: one.severity == UNCHECKED)
+    places = [*map(_told, sure), *([named] if named else [])]
+    places += [one for one in suspects if not any(_is_at(finding, one) for finding in sure)]
+    places += map(_told, others[: MOST - len(sure)])
     return InvariantNotUpheld(f"{NOT_UP}: {seen}{see(places)}\n{error}")
+
+
+def _told(finding: Finding) -> str:
+    return f"{finding.place.rpartition('/config/')[2]}: {finding.text}"
 
 
 def _is_at(finding: Finding, suspect: str) -> bool:

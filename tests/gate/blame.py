@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.gate.edits import OwnCopy
 from tests.gate.mutant import Mutant
 
-THE_LINE, ITS_FILE, ELSEWHERE, NOTHING = "the changed line", "another line of its file", "another file", "no line"
+THE_LINE, ITS_FILE, ELSEWHERE, NOTHING = "the line to blame", "another line of its file", "another file", "no line"
 _PLACE = re.compile(r"(?P<file>[\w./-]+\.\w+):(?:(?P<number>\d+):| nothing says (?P<lacks>[\w-]+))")
 
 
@@ -43,10 +43,16 @@ def changes(mutant: Mutant) -> dict[str, Changed]:
     copies = {edit.file: edit.name for edit in mutant.edits if isinstance(edit, OwnCopy)}
     with tempfile.TemporaryDirectory() as place:
         good, bad = mutant.without_mistake(Path(place) / "good"), mutant.write(Path(place) / "bad")
-        return {
+        found = {
             edit.file: _changed(_lines(good / copies.get(edit.file, edit.file)), _lines(bad / edit.file))
             for edit in mutant.edits
         }
+        if mutant.blamed is not None:
+            file, text = mutant.blamed
+            (number,) = (number for number, line in enumerate(_lines(bad / file), 1) if text in line)
+            its = found.get(file, Changed(frozenset(), ()))
+            found[file] = Changed(its.numbers | {number}, its.gone)
+    return found
 
 
 def _lines(file: Path) -> list[str]:

@@ -154,7 +154,7 @@ MISTAKES: Mapping[str, Mistake] = {
         "the mirroring policy matches no queue: each has one copy",
         (Replaced(OBJECTS, '"pattern": ".*"', '"pattern": "^ha\\\\."'),),
         CHECK,
-        r"definitions\.json: warning: policy copies: \^ha\\\. matches none of the queues of vhost hrsystem",
+        r"definitions\.json:\d+: warning: policy copies: \^ha\\\. matches none of the queues of vhost hrsystem",
         ("G3",),
     ),
     "fleeting-queue": Mistake(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from tests.gate.edits import Edit, copied, written
@@ -29,6 +29,9 @@ class Mutant:
 
     ``missed``: why no scenario of the gate sees it; empty if one does. A mutant that is expected to be missed is run all the
     same: the day it turns red the text is wrong. ``line``: the RabbitMQ line whose reference is changed.
+
+    ``blamed``: (file, text) of the line that is to blame beside the changed ones: the heading of a list that has lost an entry,
+    the line that runs a file whose mode is wrong. It decides nothing of a run, so no result expires with it.
     """
 
     id: str
@@ -39,6 +42,7 @@ class Mutant:
     because: str
     missed: str = ""
     line: str = "3.10"
+    blamed: tuple[str, str] | None = field(default=None, repr=False)
 
     def write(self, folder: Path) -> Path:
         return written(REFERENCE, folder, self.edits, over=_over(self.line))

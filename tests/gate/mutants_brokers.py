@@ -277,5 +277,6 @@ ALL: tuple[Mutant, ...] = (
         (Replaced(DEFINITIONS, USER, ""), Replaced(DEFINITIONS, PERMISSION, "")),
         ("G10",),
         r"somebody_can_log_in",
+        blamed=(DEFINITIONS, '"permissions"'),
     ),
 )

@@ -91,6 +91,7 @@ ALL: tuple[Mutant, ...] = (
         (Mode("check_haproxy.sh", 0o644),),
         ("G7", "V4"),
         NOT_TAKEN,
+        blamed=(ONE, "check_haproxy.sh"),
     ),
     Mutant(
         "K13",
@@ -123,6 +124,7 @@ ALL: tuple[Mutant, ...] = (
         (Replaced(ONE, "        198.18.40.44\n", "        198.18.40.45\n"),),
         BRING_UP,
         HOLDERS,
+        blamed=(ONE, "unicast_peer {"),
     ),
     Mutant(
         "K25",

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.config.suspects import see
 from tests.gate import judging
 from tests.gate.blame import ELSEWHERE, ITS_FILE, NOTHING, THE_LINE, first_named
 from tests.gate.expiry import fingerprint, is_current
@@ -14,6 +15,7 @@ from tests.gate.judging import Result
 from tests.gate.mutant import LINES, REFERENCE
 from tests.gate.mutants import BY_ID
 from tests.gate.scenarios import sources_of
+from tests.unit.read_folders import places
 
 
 def number_of(text: str, file: str = "rabbitmq.conf") -> int:
@@ -97,3 +99,24 @@ def test_a_result_expires_with_whatever_its_tests_use_and_nothing_else(tmp_path,
     two.write_text(two.read_text().replace(before, after))
 
     assert (sources_of(["G1"], tmp_path) != asked) is expires
+
+
+@pytest.mark.parametrize(
+    ("mutant", "measure"),
+    [
+        ("P01", "replicas"),
+        ("P19", "replicas"),
+        ("P05", "policy"),
+        ("P08", "policy"),
+        ("P09", "policy"),
+        ("P23", "declared things"),
+        ("P25", "logins"),
+        ("R12", "cold start"),
+        ("H20", "connections served"),
+        ("K12", "take-over"),
+    ],
+)
+def test_the_measure_that_a_mistake_breaks_leads_to_its_line_first(mutant, measure, tmp_path):
+    said = see(places(BY_ID[mutant].write(tmp_path / "config"), [measure]))
+
+    assert first_named(BY_ID[mutant], said) == THE_LINE, said

@@ -116,10 +116,10 @@ def test_the_table_says_what_red_public_stacks_name_first(tmp_path: Path) -> Non
     rows = {
         stack.id: next(row for row in text.splitlines() if row.startswith(f"| {stack.id} |")) for stack in PUBLIC_STACKS
     }
-    assert "name first: 1 the changed line, 1 another line of its file, 0 another file, 0 no line." in text
+    assert "name first: 1 the line to blame, 1 another line of its file, 0 another file, 0 no line." in text
     assert (
         "| red | named it | caught † |" in rows["nopreempt-weight"]
-        and "| the changed line |" in rows["nopreempt-weight"]
+        and "| the line to blame |" in rows["nopreempt-weight"]
     )
     assert "| green | silent | green † |" in rows["two-vips"]
     assert f"| green | | {table.NOT_RUN} |" in rows["one-active"]

@@ -134,7 +134,9 @@ def seen_in(amiss: Callable[[World], None], patch: pytest.MonkeyPatch) -> StackN
         ("K25", without_a_page, "pkill -TERM -x haproxy"),
         ("R13", alone, "nodes.1 = rabbit@rqm1 (whom a blank broker looks for)"),
         ("R01", parted, "cluster_partition_handling = ignore (the parts of a cut cluster stay apart)"),
-        ("R04", parted, "cluster_partition_handling.pause_if_all_down.recover = ignore (who did not pause stays apart"),
+        ("R04", parted, "pause_if_all_down.nodes.1 = rabbit@rqm1 (no broker is called so"),
+        ("K05", held_twice, "lb2/keepalived.conf:25: advert_int 3 (must fit"),
+        ("K20", held_twice, "unicast_peer { 198.18.40.45 }"),
         ("K01", held_twice, "auth_pass *** (must fit on both balancers)"),
     ],
 )
@@ -239,3 +241,9 @@ def test_what_a_block_raises_knows_each_broken_measure_once() -> None:
         raise InvariantNotUpheld("not whole")
     assert raised.value.measures == (Measure.DISK, Measure.UP)
     assert re.fullmatch(r"rmq1: a", seen[0].of("rmq1")) and seen[0].of("rmq1").measure == Measure.DISK
+
+
+def test_a_doubt_about_something_else_comes_behind_what_governs_the_problem() -> None:
+    said = str(judged(StackNotUp(SEEN), findings("lb1"), ["config/rabbitmq.conf:9: disk_free_limit.absolute = 9TB"]))
+
+    assert "; see config/rabbitmq.conf:9: disk_free_limit.absolute = 9TB, lb1/keepalived.conf:22: " in said

@@ -223,11 +223,11 @@ def policy(pattern: str, vhost: str, **definition: object) -> dict[str, Any]:
         ('{"queues": {"a": 1}}', 0, ERROR, "queues: a list of objects"),
         (
             '{"queues": [{"name": "a", "vhost": "/"}], "bindings": [{"vhost": "/"}]}',
-            0,
+            1,
             WARNING,
             "bindings: one of them: without source",
         ),
-        ('{"permissions": [{"user": "a", "vhost": "/"}]}', 0, ERROR, "permissions: a: without configure, write, read"),
+        ('{"permissions": [{"user": "a", "vhost": "/"}]}', 1, ERROR, "permissions: a: without configure, write, read"),
     ],
 )
 def test_definitions_that_cannot_be_imported(text: str, line: int, severity: str, words: str) -> None:
@@ -360,3 +360,20 @@ def test_errors_end_the_session_with_everything_that_was_found() -> None:
     ):
         refuse([warning, error])
     assert lines([warning, error, warning], most=1) == ["b:2: error: e [haproxy -c]", "and 1 more"]
+
+
+@pytest.mark.parametrize(
+    ("stated", "severity"),
+    [("no strict-limits", WARNING), ("# no strict-limits", ERROR), ("no strict-limits\n strict-limits", ERROR)],
+)
+def test_without_strict_limits_haproxy_starts_with_too_few_files(stated, severity):
+    (found,) = files_said("20000", [file("haproxy.cfg", f"global\n maxconn 20000\n {stated}\n")])
+
+    assert (found.line, found.severity) == (2, severity)
+
+
+def test_a_refused_translation_is_traced_to_the_key_that_it_translates():
+    text = "Translation for 'rabbit.classic_queue_default_version' found invalid configuration: no longer supported"
+    conf = file("rabbitmq.conf", "heartbeat = 20\nclassic_queue.default_version = 1\n")
+
+    assert [found.line for found in broker_said([(ERROR, conf.target, "0", text)], [conf])] == [2]

@@ -19,7 +19,7 @@ from tests.unit.read_folders import blamed, read, said
 BY_ID = {stack.id: stack for stack in PUBLIC_STACKS}
 HARMS = {stack.id: stack for stack in PUBLIC_STACKS if isinstance(stack, Mutant)}
 SAID = {
-    "quorum-loaded-alone": r"definitions\.json: warning: events: declared by the first broker while it is alone",
+    "quorum-loaded-alone": r"definitions\.json:\d+: warning: events: declared by the first broker while it is alone",
     "nopreempt-weight": r"lb1/keepalived\.conf:15: warning: weight 2 of chk_haproxy beside nopreempt",
     "advanced-heartbeat": r"advanced\.config:6: warning: heartbeat 0",
     "windows-definitions": r"definitions\.json:1: warning: begins with a byte order mark",

@@ -468,6 +468,7 @@ def test_a_check_without_an_ending_is_a_script_and_ending_a_program_is_no_check(
         WEIGHED.format(flag="", script="/usr/local/bin/alive").replace("    weight 2\n", "")
     )
     (tmp_path / "alive").write_text(script)
+    (tmp_path / "alive").chmod(0o755)
 
     said = told("take-over", tmp_path)
     assert f"/alive:{line}" in said if line else said == ""

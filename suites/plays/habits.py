@@ -7,14 +7,12 @@ lost was on its way through it.
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 from dataclasses import dataclass
 
 from plays.nowhere import Nowhere, publish_and_get
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.cluster import Node
-from pytest_rmqha.errors import BudgetSpent
 from pytest_rmqha.faults.node import frozen, killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
@@ -79,7 +77,7 @@ def unsafe_clients_share_a_broker_that_dies(stage: Stage) -> Habits:
         taken,
         streams[TRANSIENT],
         streams[PERSISTENT],
-        _left(workload),
+        sum(stage.cluster.settled_messages(queue, keeper) for queue in workload.queues),
         nowhere,
     )
 
@@ -106,13 +104,6 @@ def _begin(workload: Workload, victim: Node) -> None:
     workload.publish(UNCONFIRMED, stream=UNCONFIRMED, host=at, rate=500, confirms=False, reconnect=False)
     _await(workload, CAREFUL, "delivered", 1)
     _await(workload, UNCONFIRMED, "attempted", 100)
-
-
-def _left(workload: Workload) -> int:
-    """Statistics lag by some seconds: what still waits once they have had the time to say that nothing does."""
-    with contextlib.suppress(BudgetSpent):
-        await_match(lambda: workload.pending(()), lambda n: n == 0, what="every queue empty", within=seconds(15))
-    return workload.pending(())
 
 
 def _count(workload: Workload, stream: str, what: str) -> int:

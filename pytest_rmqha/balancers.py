@@ -8,12 +8,13 @@ from dataclasses import dataclass, field
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import HarnessError, ToolFailed
-from pytest_rmqha.outside import BackendStates, Containers, Filter
+from pytest_rmqha.outside import BackendStates, Containers, Filter, Hosts
 
 UNRESOLVED = "MAINT (resolution)"
 """haproxy finds no address for the server's name, and takes it out of service by itself."""
 OUT_ON_PURPOSE = ("MAINT", "DRAIN")
 """``disabled`` and ``weight 0`` in somebody's haproxy.cfg: nothing here takes a server out of service at run time."""
+DISCARD = 9
 SENT = 'cat /proc/uptime; exec pkill "$@"'
 
 
@@ -31,6 +32,7 @@ class Balancer:
     page: BackendStates = field(repr=False, compare=False)
     filter: Filter = field(repr=False, compare=False)
     elsewhere: frozenset[str] = field(default=frozenset(), repr=False, compare=False)
+    hosts: Hosts | None = field(default=None, repr=False, compare=False)
 
     def __str__(self) -> str:
         return self.service
@@ -45,6 +47,10 @@ class Balancer:
 
     def state(self) -> str:
         return self.containers.state(self.service)
+
+    def dialled(self) -> str:
+        """What another member of the network gets that dials a port of nobody's: refused (the host stands) or silent."""
+        return "unknown" if self.hosts is None else self.hosts.answer(self.address, DISCARD)
 
     def signal(self, program: str, signal: str) -> float | None:
         """Send a signal to every process called exactly ``program``; the moment at which it was sent, where the host tells.

@@ -39,7 +39,13 @@ def _alone_is_down(balancer: Balancer, program: str) -> bool:
     return not balancer.runs(program) and balancer.state() == "running"
 
 
-def killed(balancer: Balancer, vip: Vip) -> Fault:
+def _is_silent(balancer: Balancer) -> bool:
+    """To a peer that dials it; to us, where there is none to ask."""
+    answer = balancer.dialled()
+    return _mute(balancer) if answer == "unknown" else answer == "silent"
+
+
+def host_killed(balancer: Balancer, vip: Vip) -> Fault:
     """The whole balancer host dies silently; heal boots it again."""
 
     def heal() -> None:
@@ -50,13 +56,17 @@ def killed(balancer: Balancer, vip: Vip) -> Fault:
         title=f"{balancer} killed (whole host)",
         inject=balancer.kill,
         heal=heal,
-        in_effect=lambda: balancer.state() == "exited" and _mute(balancer),
+        in_effect=lambda: balancer.state() == "exited" and _is_silent(balancer),
         is_gone=lambda: _whole(balancer, vip),
         within=seconds(10),
         gone_within=seconds(30),
         targets=(balancer.service,),
         undone=lambda: balancer.state() == "running",
     )
+
+
+killed = host_killed
+"""A balancer has two services, each with faults of its own: without a program's name the host is meant."""
 
 
 def haproxy_killed(balancer: Balancer, vip: Vip) -> Fault:

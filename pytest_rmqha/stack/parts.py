@@ -26,7 +26,7 @@ from pytest_rmqha.config.vrrp import vips_beside
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.links import Detour, Link, Links
-from pytest_rmqha.outside import ClientWire
+from pytest_rmqha.outside import ClientWire, Hosts
 from pytest_rmqha.stack.accounts import ADMIN, Secrets
 from pytest_rmqha.stack.hosts import LinkAddress
 from pytest_rmqha.stack.member_logs import MemberLogs
@@ -74,7 +74,11 @@ def nodes_of(files: Configuration, engine: Engine, secrets: Secrets, image: str)
 
 
 def balancers_of(
-    files: Configuration, engine: Engine, secrets: Secrets, filter_on: Callable[[str], PacketFilter]
+    files: Configuration,
+    engine: Engine,
+    secrets: Secrets,
+    filter_on: Callable[[str], PacketFilter],
+    hosts: Hosts | None,
 ) -> tuple[Balancer, ...]:
     """The balancers, in the order of the compose file; each is asked through the statistics page that is ours."""
     return tuple(
@@ -86,6 +90,7 @@ def balancers_of(
             StatisticsPage(b.address, "stats", secrets.statistics, OWN_PORT, OWN_URI),
             filter_on(b.service),
             files.servers_elsewhere(b.service),
+            hosts,
         )
         for b in files.topology.balancers
     )
@@ -218,7 +223,9 @@ class Parts:
     def _make_handles(self) -> None:
         self.nodes = nodes_of(self.configuration, self.engine, self.secrets, self.images["balancer"])
         self.cluster = Cluster(self.nodes, self.timeline)
-        self.balancers = balancers_of(self.configuration, self.engine, self.secrets, self.filter_on)
+        self.balancers = balancers_of(
+            self.configuration, self.engine, self.secrets, self.filter_on, self.nodes[0].hosts
+        )
         self.vip = Vip(self.topology.vip, self.balancers) if self.topology.vip else None
         self.other_vips = tuple(Vip(address, self.balancers) for address in self._vips_beside())
         self.proxies = proxies_of(self.topology, self.link_map)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -196,3 +198,13 @@ def test_a_haproxy_that_has_not_looked_yet_is_not_back(world: World) -> None:
 
     for fault_of in OF_A_BALANCER:
         assert not fault_of(world.balancers[0], world.vip).is_gone()
+
+
+@pytest.mark.parametrize(("answer", "is_dead"), [("silent", True), ("refused", False)])
+def test_a_host_is_dead_only_when_a_peer_gets_no_answer(world: World, answer: str, is_dead: bool) -> None:
+    fault = vip.host_killed(replace(world.balancers[0], hosts=SimpleNamespace(answer=lambda *_: answer)), world.vip)
+
+    fault.inject()
+    world.pages["lb1"].servers = None
+
+    assert fault.in_effect() is is_dead

@@ -57,10 +57,10 @@ def keeping(blamed: Blamed = nobody) -> tuple[Checker, ...]:
 
 
 def lost_of(stream: Stream) -> int:
-    """Confirmed messages that are gone. No verdict where they may be in a queue with more than could be read."""
+    """Confirmed messages that are gone. No verdict where they may be in a queue that was not read to the end."""
     if unseen := stream.unseen.count():
         raise NoVerdict(
-            f"{unseen} confirmed messages of {stream.name} did not arrive, and {stream.queue} had more than could be read"
+            f"{unseen} confirmed messages of {stream.name} did not arrive, and {stream.queue} could not be read to the end"
         )
     return stream.lost.count()
 

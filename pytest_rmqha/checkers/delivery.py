@@ -17,7 +17,7 @@ REPEAT = "repeats_say_so"
 
 def nothing_confirmed_is_lost(history: History) -> Verdict:
     """Each confirmed message was delivered, or found late or dead-lettered. Undecided if none was confirmed, or
-    if what is missing may be among more messages than could be read.
+    if what is missing may be in a queue that was not read to the end.
     """
     attempted = sum(stream.attempted for stream in history.streams)
     confirmed = sum(stream.confirmed.count() for stream in history.streams)
@@ -38,7 +38,7 @@ def nothing_confirmed_is_lost(history: History) -> Verdict:
         return Verdict(Outcome.BROKEN, LOSS, reason, tuple(evidence), lost, 0)
     if unseen := sum(stream.unseen.count() for stream in history.streams):
         reason = f"{unseen} of {confirmed} confirmed messages did not arrive, and {history.why_undecided}"
-        remedy = "" if history.is_broken_off else " after the load: give it a rate that its consumers keep up with"
+        remedy = "" if history.is_broken_off else " after the load: out of reach, or filled faster than it was consumed"
         return Verdict(Outcome.UNDECIDED, LOSS, reason + remedy)
     reason = f"0 of {confirmed} confirmed messages were lost; {_rest(history)}{_silent(history)}"
     return Verdict(Outcome.HELD, LOSS, reason, (), 0, 0)

@@ -15,7 +15,7 @@ def observed(name: str, holds: bool, reason: str) -> Verdict:
 
 def loss_is_seen(stream: Stream, at_least: int) -> Verdict:
     """For demonstrations: the unsafe thing must cost messages, and the ledger must see it. Undecided if none was confirmed, or if
-    the missing ones may be in a queue with more than could be read.
+    the missing ones may be in a queue that was not read to the end.
     """
     confirmed, lost = stream.confirmed.count(), stream.lost.count()
     if not confirmed:

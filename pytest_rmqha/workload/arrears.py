@@ -12,6 +12,8 @@ from pytest_rmqha.waiting import Budget, await_match, seconds
 
 LATE = seconds(75)
 MOST_SWEPT = 100_000
+GONE = "NOT_FOUND - no queue"
+"""Of one whose home is down, or whose process is stopped, a broker says NOT_FOUND in other words."""
 Queues = Sequence[str]
 
 
@@ -41,13 +43,16 @@ def drained(wire: ClientWire, timeline: Timeline, holds: Callable[[Queues], bool
 def sweep(wire: ClientWire, queues: Queues, broker: Callable[[], str]) -> frozenset[str]:
     """Nothing is lost that is still in its queue. No consumer got to it, so a broker is asked past the balancers.
 
-    Returns the queues that had more than could be taken out of them.
+    Returns the queues that nobody has seen empty or gone: they had more than could be taken out, or were out of reach.
     """
-    fuller = set()
-    for queue in queues:
-        with contextlib.suppress(HarnessError):
-            answer = wire.ask("get", queue=queue, host=broker(), limit=MOST_SWEPT, within=60)
-            # The client of a kept stack may be an older one, which says nothing of it.
-            if not answer.get("is_empty", True):
-                fuller.add(queue)
-    return frozenset(fuller)
+    return frozenset(queue for queue in queues if not _is_emptied(wire, queue, broker))
+
+
+def _is_emptied(wire: ClientWire, queue: str, broker: Callable[[], str]) -> bool:
+    try:
+        answer = wire.ask("get", queue=queue, host=broker(), limit=MOST_SWEPT, within=60)
+    except HarnessError as error:
+        return GONE in str(error)
+    return bool(
+        answer.get("is_empty", True)
+    )  # the client of a kept stack may be an older one, which says nothing of it

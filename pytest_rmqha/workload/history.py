@@ -143,7 +143,7 @@ class History:
         if self.is_broken_off:
             return "the play was broken off"
         more = f" and {len(queues) - MOST_NAMED} more" if len(queues) > MOST_NAMED else ""
-        return f"{', '.join(queues[:MOST_NAMED])}{more} had more than could be read"
+        return f"{', '.join(queues[:MOST_NAMED])}{more} could not be read to the end"
 
     @staticmethod
     def from_dump(dump: Mapping[str, Any]) -> History:

@@ -99,7 +99,7 @@ def test_what_may_still_be_in_a_fuller_queue_is_undecided_and_hides_no_loss_else
 
     verdict = nothing_confirmed_is_lost(History(found.streams[:1]))
     assert (verdict.outcome, verdict.measured) == (Outcome.UNDECIDED, None)
-    assert verdict.reason.startswith("2 of 3 confirmed messages did not arrive, and slow had more than could be read")
+    assert verdict.reason.startswith("2 of 3 confirmed messages did not arrive, and slow could not be read to the end")
     assert nothing_confirmed_is_lost(found).measured == 1
     assert [loss_is_seen(found.streams[0], most).outcome for most in (2, 3)] == [Outcome.UNDECIDED, Outcome.BROKEN]
 

@@ -233,9 +233,9 @@ def test_a_red_play_comes_last_and_tells_each_outcome() -> None:
 
 def test_a_safe_run_says_of_how_many_messages_nobody_knows() -> None:
     unread = replace(
-        KILL, measured=replace(KILL.measured, undecided=12, why_undecided="big had more than could be read")
+        KILL, measured=replace(KILL.measured, undecided=12, why_undecided="big could not be read to the end")
     )
 
-    assert "No confirmed message was seen lost, but of 12 nobody knows (big had more than could be read);" in said(
+    assert "No confirmed message was seen lost, but of 12 nobody knows (big could not be read to the end);" in said(
         unread
     )

@@ -244,9 +244,9 @@ def test_what_nobody_read_is_undecided_in_every_report(tmp_path: Path) -> None:
 
     found = present(observed(history), tmp_path)
 
-    assert (found.lost, found.undecided, found.why_undecided) == (0, 1, "q had more than could be read")
-    assert "lost 0, undecided 1 (q had more than could be read)" in (tmp_path / "scenarios" / "p.txt").read_text()
-    assert "1 undecided, q had more than could be read" in (tmp_path / "scenarios" / "p.svg").read_text()
+    assert (found.lost, found.undecided, found.why_undecided) == (0, 1, "q could not be read to the end")
+    assert "lost 0, undecided 1 (q could not be read to the end)" in (tmp_path / "scenarios" / "p.txt").read_text()
+    assert "1 undecided, q could not be read to the end" in (tmp_path / "scenarios" / "p.svg").read_text()
 
 
 @pytest.mark.parametrize(("breaks", "lost", "undecided"), [(True, 0, 1), (False, 1, 0)])

@@ -104,5 +104,5 @@ def test_what_may_still_be_in_a_queue_is_neither_lost_nor_kept(oracle: Any) -> N
     (unread,) = History((missing,)).with_more_in({"slow"}).streams
 
     assert oracle.lost_of(missing) == 2
-    with pytest.raises(NoVerdict, match="2 confirmed messages of pinned did not arrive, and slow had more"):
+    with pytest.raises(NoVerdict, match="2 confirmed messages of pinned did not arrive, and slow could not be read"):
         oracle.lost_of(unread)

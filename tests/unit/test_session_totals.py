@@ -52,7 +52,7 @@ def test_who_keeps_a_stack_is_told_how_to_get_in() -> None:
 
 
 def test_an_undecided_message_is_never_told_as_nothing_lost() -> None:
-    why = "big had more than could be read"
+    why = "big could not be read to the end"
     unread = record("n1", "promise", play="kill", outage=1.5, undecided=12, why_undecided=why)
     worse = record("n1", "promise", play="kill", outage=1.5, lost=3, undecided=12, why_undecided=why)
 

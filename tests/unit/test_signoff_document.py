@@ -279,7 +279,7 @@ def test_the_small_run_is_like_a_real_one() -> None:
 
 def test_undecided_messages_stand_beside_the_lost_ones(tmp_path: Path) -> None:
     found = older()
-    unread = {"undecided": 12, "why_undecided": "big had more than could be read"}
+    unread = {"undecided": 12, "why_undecided": "big could not be read to the end"}
     found["scenarios"][0]["measured"].update(unread)
 
-    assert "confirmed messages lost (12 undecided: big had more than could be read)" in made(tmp_path, found).text
+    assert "confirmed messages lost (12 undecided: big could not be read to the end)" in made(tmp_path, found).text

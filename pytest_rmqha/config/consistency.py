@@ -89,7 +89,7 @@ def vrrp_said(
     names = {name: hosts.get(name, name).partition(".")[0] for name in balancers}
     read = {name: vrrp for name, files in balancers.items() if (vrrp := vrrp_of(files, names[name])) is not None}
     for name, vrrp in read.items():
-        found += _said_of_one(vrrp, vip)
+        found += _said_of_one(vrrp, vip, [one for other in read if other != name for one in read[other].instances])
         others = {address: other for other, address in addresses.items() if other != name}
         for instance in (instance for instance in vrrp.instances if instance.source in others):
             text = f"unicast_src_ip of {instance.name} is the address of {others[instance.source]}: nobody hears {name}"
@@ -104,7 +104,7 @@ def vrrp_said(
     return found
 
 
-def _said_of_one(vrrp: Vrrp, vip: str) -> Iterator[Finding]:
+def _said_of_one(vrrp: Vrrp, vip: str, elsewhere: list[VrrpInstance]) -> Iterator[Finding]:
     if vrrp.security and not vrrp.script_user:
         text = "enable_script_security without script_user: scripts run as keepalived_script, or not at all"
         yield _at(vrrp.security, text)
@@ -113,8 +113,8 @@ def _said_of_one(vrrp: Vrrp, vip: str) -> Iterator[Finding]:
     for line, why in vrrp.passed_over:
         yield _at(line, why)
     for instance in vrrp.instances:
-        # A backup that never preempts ignores a master of lower priority (vrrp_state_backup in vrrp.c).
-        for check, (line, weight) in instance.weights.items() if instance.never_preempts else ():
+        partners = [one for one in elsewhere if one.vips & instance.vips]
+        for check, (line, weight) in instance.weights.items() if instance.keeps_the_vip(partners) else ():
             if weight:
                 text = f"weight {weight} of {check} beside nopreempt in {instance.name}: no weight ever moves the VIP"
                 yield _at(line, f"{text}; without one a failed check does")

@@ -52,11 +52,27 @@ def is_not_executable(line: str, context: Context) -> bool:
 
 
 def is_outweighed(line: str, context: Context) -> bool:
-    """The weight of a check that does not exceed the gap between the priorities."""
+    """The weight of a check that does not exceed the gap between the priorities, where a larger one would help."""
     found = re.search(r"weight\s+([+-]?\d+)", line)
-    tracking = [one for one in context.instances if any(at.text == line for at, _ in one.weights.values())]
+    tracking = [one for one in _weighed_by(line, context) if _may_be_outbid(one, context)]
     gaps = [abs(_priority(one) - _priority(other)) for one in tracking for other, _ in context.partners(one)]
     return bool(tracking) and (not gaps or found is None or abs(int(found[1])) <= max(gaps))
+
+
+def moves_nothing(line: str, context: Context) -> bool:
+    """A weight, however large."""
+    return any(one.keeps_the_vip([other for other, _ in context.partners(one)]) for one in _weighed_by(line, context))
+
+
+def _weighed_by(line: str, context: Context) -> list[VrrpInstance]:
+    return [one for one in context.instances if any(at.text == line for at, _ in one.weights.values())]
+
+
+def _may_be_outbid(one: VrrpInstance, context: Context) -> bool:
+    """Not one that never preempts beside a partner of a higher priority: it gets no VIP by a weight, so it has none to lose."""
+    partners = [other for other, _ in context.partners(one)]
+    is_second = one.never_preempts and any(_priority(other) > _priority(one) for other in partners)
+    return not is_second and not one.keeps_the_vip(partners)
 
 
 def _priority(instance: Any) -> int:

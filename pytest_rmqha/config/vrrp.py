@@ -51,6 +51,13 @@ class VrrpInstance:
         """``nopreempt`` is dropped where the initial state is MASTER (keepalived.conf(5))."""
         return "nopreempt" in self.values and self.values.get("state", (self.line, ""))[1] != MASTER
 
+    def keeps_the_vip(self, partners: Sequence[VrrpInstance]) -> bool:
+        """However low its priority falls: a backup that never preempts ignores that (vrrp_state_backup in vrrp.c).
+
+        Where no partner is known, it is taken to be like this one.
+        """
+        return all(one.never_preempts for one in partners or (self,))
+
 
 @dataclass(frozen=True)
 class Vrrp:

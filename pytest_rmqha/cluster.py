@@ -13,7 +13,7 @@ from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.node import Node, connected, is_at_peace, unacknowledged
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.waiting import Budget, await_match, seconds
+from pytest_rmqha.waiting import Budget, await_match, seconds, with_grace
 
 __all__ = ["Cluster", "Node"]
 
@@ -73,7 +73,7 @@ class Cluster:
             ask,
             lambda leader: leader not in (None, other_than.name),
             what=f"a leader of {queue} other than {other_than}",
-            within=within,
+            within=with_grace(within),
             every=0.1,
             ignore=(ToolFailed, KeyError),
             error=InvariantNotUpheld,

@@ -142,6 +142,11 @@ class Objectives:
         follow = delivery_after if measure == "delivery" else connecting_after
         return follow(self(situation, "publishing"))
 
+    @property
+    def longest_absence(self) -> tuple[float, str]:
+        """The most seconds that consumers may be kept away, and in which situation."""
+        return max((self(one, "delivery"), one) for one in SITUATIONS if "delivery" in measures_of(one))
+
     def rows(self) -> list[dict[str, object]]:
         """Every one of them as it counts here, JSON-able."""
         return [

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
-from pytest_rmqha.waiting import Budget, await_match, seconds
+from pytest_rmqha.waiting import Budget, await_match, seconds, with_grace
 
 
 @dataclass(frozen=True)
@@ -53,7 +53,7 @@ class Vip:
             self.holders,
             lambda h: h == (balancer,),
             what=f"{self.address} held by {balancer} alone",
-            within=within,
+            within=with_grace(within),
             every=0.1,
             ignore=(ToolFailed,),
             error=InvariantNotUpheld,

@@ -70,6 +70,21 @@ def seconds(n: float) -> Budget:
     return Budget(n)
 
 
+class _Grace:
+    """Seconds that the session's agreement allows beyond a default service level, at most."""
+
+    seconds = 0.0
+
+
+def grant_grace(more: float) -> None:
+    _Grace.seconds = more
+
+
+def with_grace(budget: Budget) -> Budget:
+    """For how long to look at something whose time a verdict judges: whatever was agreed has to be seen to its end."""
+    return Budget(budget.stated + _Grace.seconds, budget.measure)
+
+
 @dataclass(frozen=True, eq=False)
 class Wait:
     """A wait that goes on: for what, until when, and the clock that says so."""

@@ -30,7 +30,7 @@ from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL, SILENT_CLIENT
 from pytest_rmqha.session.agreed import objectives_of
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.waiting import seconds, with_grace
 
 pytestmark = pytest.mark.rmq_requires("two_nodes", "vip", "two_balancers")
 
@@ -125,9 +125,9 @@ def test_each_durable_queue_outlives_its_home_node(observe, budget, blamed):
     dead = [*map(str, leaderless)]
     slowest = max((after for after in seen.led_after.values() if after is not None), default=0.0)
     said = (
-        f"{', '.join(dead)} had no leader within {LED_WITHIN} of the death of its home {seen.victim}"
+        f"{', '.join(dead)} had no leader within {with_grace(LED_WITHIN)} of the death of its home {seen.victim}"
         if dead
-        else f"{len(seen.led_after)} queues led by another node after {slowest:.1f} s at most, budget {LED_WITHIN}"
+        else f"{len(seen.led_after)} queues led by another node after {slowest:.1f} s at most, budget {with_grace(LED_WITHIN)}"
         + (f"; not tried, for nothing stands for them: {listed(seen.untried)}" if seen.untried else "")
     )
     late = "; ".join(f"{seen.queues[name]} {why}" for name, why in seen.behind.items())
@@ -147,7 +147,7 @@ def test_each_durable_queue_outlives_its_home_node(observe, budget, blamed):
 
 
 @pytest.mark.rmq_scenario("G12")
-def test_confirmed_messages_wait_for_their_consumers_as_long_as_a_fail_over_may_take(observe, blamed):
+def test_confirmed_messages_wait_for_their_consumers_as_long_as_a_fail_over_may_take(observe, budget, blamed):
     seen = observe(the_home_of_queues_like_theirs_is_killed)
 
     tried(
@@ -157,6 +157,12 @@ def test_confirmed_messages_wait_for_their_consumers_as_long_as_a_fail_over_may_
     short = [str(one) for one in seen.waiting if one.left < one.confirmed]
     said = "; ".join(short) if short else f"all that {len(seen.waiting)} kinds of queues had confirmed was there"
     judge(kept("confirmed_messages_wait", not short, said, blamed("dropped")))
+    away, situation = budget.objectives.longest_absence
+    brief = [
+        f"{one.queue} keeps them for {one.lifetime:g} s ({one.drops})" for one in seen.waiting if one.lifetime < away
+    ]
+    said = f"consumers may be away for {away:g} s ({situation}): {'; '.join(brief) or 'nothing expires before'}"
+    judge(kept("confirmed_messages_wait_for_the_longest_outage", not brief, said, blamed("dropped")))
 
 
 @pytest.mark.rmq_scenario("G5")
@@ -170,7 +176,7 @@ def test_the_remaining_brokers_carry_everybody(observe, budget, blamed):
         kept(
             "the_others_carry_the_load",
             seen.served_again,
-            f"publishers of {load} were {'' if seen.served_again else 'not '}served within {SERVED_WITHIN} while "
+            f"publishers of {load} were {'' if seen.served_again else 'not '}served within {with_grace(SERVED_WITHIN)} while "
             f"{seen.victim} was dead",
             blamed("sessions"),
         ),
@@ -193,7 +199,7 @@ def test_each_balancer_carries_the_load_when_it_is_its_turn(observe, budget, bla
             judge(
                 within("each_vip_is_taken_over", math.inf if after is None else after, limit, who, blamed("take-over"))
             )
-        said = f"clients of {turn.heir} were {'' if turn.served else 'not '}served within 10 s of its turn"
+        said = f"clients of {turn.heir} were {'' if turn.served else 'not '}served within {with_grace(seconds(10))} of its turn"
         judge(
             observed(
                 "its_clients_are_served", turn.served, said + ("" if turn.served else blamed("connections served"))

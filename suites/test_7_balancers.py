@@ -28,7 +28,7 @@ from pytest_rmqha.checkers.observed import named, observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.checkers.vip import one_holder_outside_transitions
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BALANCER_HANDOVER, BROKER_FREEZE, BROKER_KILL
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.waiting import seconds, with_grace
 
 pytestmark = pytest.mark.rmq_requires("vip", "quorum")
 blamed = limits.blamed
@@ -38,6 +38,8 @@ TRANSITION = seconds(5)
 def the_vip_moved_once_and_nobody_lost_anything(seen, budget, blamed, moves_within=None):
     limit = moves_within or budget.of(BALANCER_FAILOVER, "failover")
     moves = f"the VIP moved {seen.interruptions} times, budget 1"
+    # How long nobody holds it is a service level; our own reference has to be through with everything in one transition.
+    unheld = None if budget.objectives.is_reference else with_grace(limit)
     judge(
         kept(
             "the_vip_moves_once",
@@ -46,7 +48,10 @@ def the_vip_moved_once_and_nobody_lost_anything(seen, budget, blamed, moves_with
             blamed("return" if seen.interruptions else "take-over"),
         ),
         within("the_vip_is_taken_over", seen.moved_after, limit, "the VIP moved", blamed("take-over")),
-        blame(one_holder_outside_transitions(seen.events, TRANSITION, window=seen.window), blamed("one holder")),
+        blame(
+            one_holder_outside_transitions(seen.events, TRANSITION, window=seen.window, unheld=unheld),
+            blamed("one holder"),
+        ),
     )
     served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
     verify(seen.history, *universal(budget, BALANCER_FAILOVER, blamed), served)

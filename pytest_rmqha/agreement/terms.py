@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from datetime import date
 
 from pytest_rmqha.checkers.verdict import Answer, Verdict
-from pytest_rmqha.objectives import Objectives
+from pytest_rmqha.objectives import SILENT_CLIENT, Objectives
 from pytest_rmqha.waiting import Budget
 
 
@@ -36,6 +36,13 @@ class Agreement:
 
     def covering(self, scenario: str, measure: str) -> Deviation | None:
         return next((one for one in self.deviations if (one.scenario, one.measure) == (scenario, measure)), None)
+
+    @property
+    def grace(self) -> float:
+        """The most seconds that it allows beyond a default. A deviation names no situation, so all of its seconds count."""
+        usual = Objectives()
+        more = [agreed - usual(*what) for what, agreed in self.objectives.items() if what[0] != SILENT_CLIENT]
+        return max([0.0, *more, *(one.seconds for one in self.deviations)])
 
     def as_dict(self, objectives: Objectives) -> dict[str, object]:
         """For the manifest, with the ``objectives`` that count. Which deviations were applied stands with the scenarios."""

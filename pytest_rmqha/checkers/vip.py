@@ -89,11 +89,12 @@ def interruptions(found: Sequence[Stretch]) -> int:
 
 
 def one_holder_outside_transitions(
-    events: Iterable[Event], allowed: Budget, *, window: Window | None = None
+    events: Iterable[Event], allowed: Budget, *, window: Window | None = None, unheld: Budget | None = None
 ) -> Verdict:
     """Each address seen has exactly one holder; a stretch with none or several lasts for at most ``allowed``.
 
     A transition of several steps (two holders, then none) is one stretch. Undecided if no holder was ever seen.
+    ``unheld``: so long without any holder does not count, where a service level judges that time.
     """
     known = tuple(events)
     by_address = {address: stretches(known, address, window) for address in _addresses(known)}
@@ -102,14 +103,18 @@ def one_holder_outside_transitions(
     outcome, longest, evidence = Outcome.HELD, 0.0, []
     for address, found in by_address.items():
         for transition in _transitions(found):
-            length = transition[-1].end - transition[0].start
+            spared = (
+                min(unheld.seconds, sum(part.seconds for part in transition if _is_unheld(part))) if unheld else 0.0
+            )
+            length = max(0.0, transition[-1].end - transition[0].start - spared)
             longest = max(longest, length)
             if length > allowed.seconds:
                 certain = sum(part.seconds for part in transition if part.outcome is Outcome.BROKEN)
                 outcome = max(outcome, Outcome.BROKEN if certain > allowed.seconds else Outcome.UNDECIDED)
                 evidence += [f"{address}: {part.told(found[0].start)}" for part in transition]
     count = sum(interruptions(found) for found in by_address.values())
-    reason = f"the longest stretch without exactly one holder: {longest:.1f} s, budget {allowed}; {count} interruptions"
+    beside = f", beside {unheld} for a take-over" if unheld else ""
+    reason = f"the longest stretch without exactly one holder{beside}: {longest:.1f} s, budget {allowed}; {count} interruptions"
     return Verdict(outcome, ONE_HOLDER, reason, tuple(evidence), round(longest, 3), allowed.seconds)
 
 
@@ -142,6 +147,11 @@ def holder_moved(
     if times is not None and count != times:
         return Verdict(Outcome.BROKEN, MOVED, f"{reason}, not {times}", evidence, count, times)
     return Verdict(Outcome.HELD, MOVED, reason, evidence, count, times)
+
+
+def _is_unheld(stretch: Stretch) -> bool:
+    """Two members that did not answer may both have held it."""
+    return not stretch.holders and len(stretch.unknown) < 2
 
 
 def _addresses(events: Iterable[Event]) -> tuple[str, ...]:

@@ -22,7 +22,7 @@ from pytest_rmqha.config.listeners import LOOPBACK, amqp_ports, management_ports
 from pytest_rmqha.config.listens import addresses_of
 from pytest_rmqha.config.peers import CLASSIC
 from pytest_rmqha.config.whole_stack import GUEST
-from pytest_rmqha.objectives import SHORT_TICK
+from pytest_rmqha.objectives import SHORT_TICK, Objectives
 from pytest_rmqha.topology import AMQP
 
 Harms = Callable[[str, Context], bool]
@@ -31,7 +31,7 @@ SHORT_HEARTBEAT, QUICKEST_HEARTBEAT = 20, 5
 """Seconds: what notices a silent client soon enough for anybody, and below which a busy one is cut off (rabbitmq.com/docs/heartbeats)."""
 LOADS_FOR = {"mnesia_table_loading_retry_limit": 10, "mnesia_table_loading_retry_timeout": 30_000}
 """RabbitMQ's own: 10 times 30 s."""
-FAILOVER, MESSAGES = 60_000, 100
+FAILOVER, MESSAGES = 1000 * Objectives().longest_absence[0], 100
 """How many ms, and how many messages, a queue has to keep for its consumers while they come back."""
 _NOBODYS = r"\(?(?:amq\\\.|(?:\.\*)?_fanout_|reply_)(?:\.\*)?\)?"
 REACHES_ALL = re.compile(rf"\^?(?:\(\?!\(?{_NOBODYS}(?:\|{_NOBODYS})*\)?\))?(?:\.[*+]\$?)?")

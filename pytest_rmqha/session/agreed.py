@@ -14,12 +14,15 @@ from pytest_rmqha.checkers.verdict import Answer, Verdict, accepting
 from pytest_rmqha.objectives import Objectives
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import AGREEMENT, RUN, SETTINGS, TOPOLOGY
+from pytest_rmqha.waiting import grant_grace
 
 
 def agree(config: pytest.Config, scenarios: Collection[str]) -> None:
     """Takes in ``--rmq-agreement``. UserInputError when the file can't be used."""
     settings = config.stash[SETTINGS]
     config.stash[AGREEMENT] = read_agreement(settings.agreement, scenarios) if settings.agreement else Agreement()
+    grant_grace(config.stash[AGREEMENT].grace)
+    config.add_cleanup(lambda: grant_grace(0.0))
 
 
 def note_what_counts(config: pytest.Config) -> None:

@@ -16,7 +16,7 @@ from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.outside import ClientWire
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import Way
-from pytest_rmqha.waiting import Budget, await_match, seconds
+from pytest_rmqha.waiting import Budget, await_match, seconds, with_grace
 from pytest_rmqha.workload.arrears import drained, sweep
 from pytest_rmqha.workload.history import HELD, IDLE, PROBER, History
 from pytest_rmqha.workload.unserved import unserved
@@ -229,7 +229,7 @@ class Workload:
                     idle,
                     lambda names: not names,
                     what="progress (new confirms and deliveries) on every queue",
-                    within=within,
+                    within=with_grace(within),
                     error=NoProgress,
                 )
         except NoProgress as stalled:

@@ -23,7 +23,7 @@ from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.vip import Vip
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.waiting import await_match, seconds, with_grace
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
@@ -154,7 +154,7 @@ def _when_down(servers: Mapping[Balancer, frozenset[str]], since: float) -> dict
             ask,
             lambda seen: len(seen) == len(servers),
             what="a frozen broker DOWN on every balancer",
-            within=DOWN_WITHIN,
+            within=with_grace(DOWN_WITHIN),
             every=0.1,
             ignore=(ToolFailed,),
         )

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import math
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -37,6 +38,10 @@ class Kept:
     after: float
     drops: str
 
+    @property
+    def lifetime(self) -> float:
+        return lifetime_in(self.queue)
+
     def __str__(self) -> str:
         why = f", {self.drops}" if self.drops else ""
         return f"{self.left} of {self.confirmed} messages like those of {self.queue} were there after {self.after:.0f} s{why}"
@@ -63,14 +68,20 @@ def dropping(queue: Queue) -> dict[str, object]:
     return found
 
 
+def lifetime_in(queue: Queue) -> float:
+    """Seconds after which a message that nobody consumes has expired, or its queue has; by what the broker has in force."""
+    limits = (dropping(queue).get(key) for key in ("message-ttl", "expires"))
+    return min((ms / 1000 for ms in limits if isinstance(ms, int)), default=math.inf)
+
+
 def park(stage: Stage, workload: Workload, theirs: Sequence[Queue]) -> Parked:
     """One queue for each kind of theirs, filled; nobody consumes it. The workload has to be prepared."""
     kinds: dict[str, Queue] = {}
     for queue in theirs:
         if queue.type in PLAYED and not _is_kept_elsewhere(stage, queue):
             kinds.setdefault(json.dumps([queue.kind, dropping(queue)], sort_keys=True), queue)
-    # Those that drop anything come first: of the others one is as good as the next.
-    chosen = sorted(kinds.values(), key=lambda queue: not dropping(queue))[:MOST]
+    # Those that drop anything come first, the soonest before the rest: of the others one is as good as the next.
+    chosen = sorted(kinds.values(), key=lambda queue: (not dropping(queue), lifetime_in(queue)))[:MOST]
     parked = {f"{PREFIX}{number}": queue for number, queue in enumerate(chosen)}
     for name, queue in parked.items():
         if queue.kept_policy:
@@ -106,7 +117,7 @@ def _word(text: object) -> str:
 
 
 def looked_at(stage: Stage, parked: Parked) -> tuple[Kept, ...]:
-    """What is left, no sooner than after the longest fail-over that is allowed by default.
+    """What is left, no sooner than after what a broker's fail-over may take by default.
 
     The queues go then: a mirror that nobody synchronises never catches up on one that still holds messages, and whether *their* queues
     catch up is the question of others.

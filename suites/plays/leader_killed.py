@@ -20,7 +20,7 @@ from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, NoVerdict, Tool
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.waiting import await_match, seconds, with_grace
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
@@ -174,7 +174,7 @@ def _await_reconnected(stage: Stage, clients: tuple[str, ...]) -> tuple[str, ...
         lambda: _reconnected(stage),
         lambda back: set(clients) <= set(back),
         what=f"{', '.join(clients)} connected again",
-        within=seconds(15),
+        within=with_grace(seconds(15)),
         error=InvariantNotUpheld,
     )
 
@@ -209,7 +209,7 @@ def when_marked_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> dic
             ask,
             lambda seen: max(seen.values()) < math.inf,
             what="the victim DOWN on every balancer",
-            within=DOWN_WITHIN,
+            within=with_grace(DOWN_WITHIN),
         )
     except BudgetSpent:
         return ask()

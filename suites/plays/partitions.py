@@ -16,7 +16,7 @@ from pytest_rmqha.faults.network import isolated, pair_cut
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.node import partition_strategy
 from pytest_rmqha.objectives import LATEST
-from pytest_rmqha.waiting import Budget, await_match, seconds
+from pytest_rmqha.waiting import Budget, await_match, seconds, with_grace
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
@@ -176,7 +176,11 @@ def await_pause(stage: Stage, node: Node, within: Budget = NOTICED_AT_ONCE) -> f
     with stage.timeline.waiting(f"{node} to pause"):
         try:
             await_match(
-                lambda: _listens(node), lambda open_: not open_, what=f"{node} paused", within=within, every=0.1
+                lambda: _listens(node),
+                lambda open_: not open_,
+                what=f"{node} paused",
+                within=with_grace(within),
+                every=0.1,
             )
         except BudgetSpent:
             return math.inf
@@ -184,12 +188,13 @@ def await_pause(stage: Stage, node: Node, within: Budget = NOTICED_AT_ONCE) -> f
 
 
 def _await_drained(stage: Stage, node: Node) -> None:
-    """Every balancer has the node DOWN: what follows is the cluster without it."""
+    """Every balancer that has the node in service has it DOWN: what follows is the cluster without it."""
     await_match(
-        lambda: [b for b in stage.balancers if b.sees(node) != {"DOWN"}],
+        lambda: [b for b in stage.balancers if b.servers_of(node) and b.sees(node) != {"DOWN"}],
         lambda still: not still,
         what=f"{node} DOWN on every balancer",
-        within=seconds(15),
+        within=with_grace(seconds(15)),
+        ignore=(HarnessError,),
     )
 
 

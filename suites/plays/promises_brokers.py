@@ -20,7 +20,7 @@ from pytest_rmqha.errors import BudgetSpent, HarnessError, InvariantNotUpheld, N
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.waiting import Budget, await_match, seconds
+from pytest_rmqha.waiting import Budget, await_match, seconds, with_grace
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
@@ -121,7 +121,7 @@ def _led_by_another(stage: Stage, queues: tuple[str, ...], victim: str) -> Mappi
         return led
 
     with stage.timeline.waiting("other leaders"):
-        _last(ask, lambda found: len(found) == len(queues), LED_WITHIN, otherwise=led)
+        _last(ask, lambda found: len(found) == len(queues), with_grace(LED_WITHIN), otherwise=led)
     return {queue: led.get(queue) for queue in queues}
 
 

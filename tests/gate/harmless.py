@@ -9,7 +9,9 @@ from tests.gate.mutants import MUTANTS
 from tests.gate.mutants_brokers import CONF, DEFINITIONS, HEARTBEAT, USER, VHOST
 from tests.gate.mutants_haproxy import AMQP_SERVERS, CFG
 from tests.gate.mutants_keepalived import ONE, TWO
+from tests.gate.public_stacks import PUBLIC_STACKS
 
+ASKED = (*MUTANTS, *PUBLIC_STACKS)
 STATIC = ("G3", "G6", "G9", "G10")
 BROKERS = (*STATIC, "G4", "G5")
 BALANCERS = (*STATIC, "G7", "G8", "V4")
@@ -20,7 +22,7 @@ CONTROLS = {
         "control" if line == "3.10" else f"control-{line}",
         f"nothing changed{'' if line == '3.10' else f' on line {line}'}: whatever a mutant is asked",
         (),
-        tuple(sorted({name for mutant in MUTANTS if mutant.line == line for name in mutant.scenarios}, key=order)),
+        tuple(sorted({name for one in ASKED if one.line == line for name in one.scenarios}, key=order)),
         untouched=True,
         line=line,
     )

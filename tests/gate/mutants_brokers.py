@@ -271,6 +271,14 @@ ALL: tuple[Mutant, ...] = (
         r"confirmed_messages_wait",
     ),
     Mutant(
+        "P26a",
+        "messages that expire after a minute: longer than a fail-over, shorter than a cold start may take",
+        "COLD",
+        (Replaced(DEFINITIONS, ALL_NODES, ALL_NODES + '        "message-ttl": 60000,\n'),),
+        ("G12",),
+        r"confirmed_messages_wait_for_the_longest_outage",
+    ),
+    Mutant(
         "P25",
         "definitions without users on a blank node",
         "BOOT",

@@ -253,6 +253,30 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
         line="4.3",
     ),
     Harmless(
+        "default-ticks",
+        "no `advanced.config`, so a silent cut is noticed after a minute",
+        (Removed(ADVANCED),),
+        ("P2", "P3"),
+    ),
+    Harmless(
+        "slow-adverts",
+        "`advert_int 2`, and a `maxconn` beyond the open files with `no strict-limits`",
+        (
+            *(Replaced(file, "advert_int 1", "advert_int 2") for file in (ONE, TWO)),
+            Replaced(CFG, "    maxconn 8000\n", "    maxconn 600000\n    no strict-limits\n"),
+        ),
+        ("V2",),
+    ),
+    MutantOfStack(
+        "master-and-nopreempt",
+        "a weight on a `state MASTER` whose partner has `nopreempt`",
+        "HAKILL",
+        tuple(Replaced(file, FALL, f"{FALL}    weight -20\n") for file in (ONE, TWO)),
+        ("V4",),
+        NOT_TAKEN,
+        around=(Replaced(ONE, "    state BACKUP\n", "    state MASTER\n"), Replaced(ONE, "    nopreempt\n", "")),
+    ),
+    Harmless(
         "erlang-terms",
         "a `rabbitmq.config` in Erlang terms",
         (Removed(CONF), Removed(ADVANCED), Added(CLASSIC, TERMS)),

@@ -40,7 +40,9 @@ def test_only_the_control_may_change_nothing(tmp_path: Path) -> None:
 
 
 def test_the_control_is_asked_whatever_a_mutant_is_asked() -> None:
-    assert set(CONTROL.scenarios) == {name for mutant in MUTANTS if mutant.line == "3.10" for name in mutant.scenarios}
+    assert set(CONTROL.scenarios) == {
+        name for mutant in (*MUTANTS, *PUBLIC_STACKS) if mutant.line == "3.10" for name in mutant.scenarios
+    }
     assert HARMLESS[0] is CONTROL
 
 

@@ -127,3 +127,15 @@ def test_what_was_looked_at_is_gone_afterwards_also_where_it_had_expired(play: A
     assert [(k.confirmed, k.left) for k in kept] == [(100, 40), (100, 0)]
     assert not there
     assert asked == [("DELETE", "queues/v/waits.0"), ("DELETE", "queues/v/waits.1")]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "in_force", "lifetime"),
+    [
+        ({"x-max-length": 10}, {}, float("inf")),
+        ({"x-message-ttl": 0}, {}, 0),
+        ({"x-message-ttl": 90_000}, {"expires": 60_000}, 60),
+    ],
+)
+def test_a_message_lives_until_it_or_its_queue_expires(play, arguments, in_force, lifetime):
+    assert play("plays.kept_waiting").lifetime_in(queue(play, arguments, in_force)) == lifetime

@@ -21,6 +21,7 @@ HARMS = {stack.id: stack for stack in PUBLIC_STACKS if isinstance(stack, Mutant)
 SAID = {
     "quorum-loaded-alone": r"definitions\.json:\d+: warning: events: declared by the first broker while it is alone",
     "nopreempt-weight": r"lb1/keepalived\.conf:15: warning: weight 2 of chk_haproxy beside nopreempt",
+    "master-and-nopreempt": r"lb1/keepalived\.conf:15: warning: weight -20 of chk_haproxy beside nopreempt",
     "advanced-heartbeat": r"advanced\.config:6: warning: heartbeat 0",
     "windows-definitions": r"definitions\.json:1: warning: begins with a byte order mark",
 }
@@ -140,3 +141,10 @@ def test_a_certificate_is_made_when_it_is_written(tmp_path: Path) -> None:
     ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(stack.write(tmp_path / "config") / "tls" / "rabbitmq.pem")
 
     assert "PRIVATE KEY" not in repr(stack)
+
+
+def test_it_is_the_partners_nopreempt_that_makes_a_weight_useless(tmp_path: Path) -> None:
+    found = blamed(written("master-and-nopreempt", tmp_path), "take-over")
+
+    assert found.startswith("; see lb1/keepalived.conf:15: weight -20 (no weight moves the VIP")
+    assert "larger" not in found

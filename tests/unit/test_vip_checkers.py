@@ -127,3 +127,12 @@ def test_an_end_that_could_not_be_asked_is_undecided() -> None:
     events = [*START, vip(20, "lb1", "unanswered"), END]
 
     assert holder_moved(events, VIP, before="lb1", after="lb2").outcome is Outcome.UNDECIDED
+
+
+def test_the_time_for_a_take_over_excuses_no_second_holder() -> None:
+    def judged(*events: Event) -> Outcome:
+        return one_holder_outside_transitions([*START, *events, END], seconds(5), unheld=seconds(10)).outcome
+
+    assert judged(vip(20, "lb1", "not held"), vip(27, "lb2", "held")) is Outcome.HELD
+    assert judged(vip(20, "lb1", "not held"), vip(47, "lb2", "held")) is Outcome.BROKEN
+    assert judged(vip(20, "lb2", "held"), vip(27, "lb1", "not held")) is Outcome.BROKEN

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pytest_rmqha.config.comments import of_keepalived
 from pytest_rmqha.config.config_file import ConfigFile, named
 from pytest_rmqha.config.patterns import WILD, matches, without_braces
-from pytest_rmqha.config.references import KEEPALIVED_INCLUDE, resolved
+from pytest_rmqha.config.references import KEEPALIVED_INCLUDE, WITH_PARAMETER, paths_in, resolved
 
 DEEPEST = 10
 """Files that include one another, and parameters that name one another, are followed so far."""
@@ -46,7 +46,8 @@ class Statement:
 @dataclass
 class Reading:
     """``files`` in the order in which they are read; ``unread``: lines that are not understood here;
-    ``passed_over``: lines whose files keepalived does not read, and why; ``elsewhere``: includes that are none of the files.
+    ``passed_over``: lines whose files keepalived does not read, and why; ``elsewhere``: includes that are none of the files;
+    ``included``: each include with an absolute path or pattern that it asks for.
     """
 
     files: list[ConfigFile] = field(default_factory=list)
@@ -54,6 +55,7 @@ class Reading:
     unread: list[ReadLine] = field(default_factory=list)
     passed_over: list[tuple[ReadLine, str]] = field(default_factory=list)
     elsewhere: list[ReadLine] = field(default_factory=list)
+    included: list[tuple[ReadLine, str]] = field(default_factory=list)
 
     @property
     def is_whole(self) -> bool:
@@ -70,6 +72,18 @@ def read(files: Sequence[ConfigFile], host: str | None = None) -> Reading:
     if main := named(files, "keepalived.conf"):
         reader.read(main)
     return reader.found
+
+
+def paths_read(files: Sequence[ConfigFile], host: str = "") -> Iterator[tuple[ConfigFile, str]]:
+    """(file, path or pattern) of what is named once conditions and parameters are applied, includes first.
+
+    Without a host: on each one that a condition names, and on any other.
+    """
+    conditions = (_CONDITION.match(line.strip()) for file in files for line in file.lines)
+    for name in [host] if host else sorted({"*", *(found[2] for found in conditions if found)}):
+        reading = read(files, name)
+        yield from ((line.file, path) for line, path in reading.included)
+        yield from ((line.file, path) for line in reading.lines for path in paths_in(WITH_PARAMETER.sub("", line.text)))
 
 
 @dataclass
@@ -91,10 +105,8 @@ class _Reader:
             if self.unfinished:
                 self.parameters[self.unfinished] += "\n" + text.removesuffix("\\").rstrip(" \t")
                 self.unfinished = self.unfinished if text.endswith("\\") else ""
-            elif include := KEEPALIVED_INCLUDE.fullmatch(text):
-                self._include(ReadLine(file, number, text), include[1].strip("\"' \t"), depth)
             elif text:
-                self._take(ReadLine(file, number, text))
+                self._take(ReadLine(file, number, text), depth)
 
     def _include(self, line: ReadLine, pattern: str, depth: int) -> None:
         """What a pattern finds, in glob's order. Files that may be executed are passed over (check_glob_file in lib/parser.c)."""
@@ -105,6 +117,7 @@ class _Reader:
         if depth >= DEEPEST or not wanted:
             self.found.unread.append(line)
             return
+        self.found.included += [(line, one) for one in wanted if "$" not in one]
         found = [other for one in wanted for target, other in sorted(self.places.items()) if matches(target, one)]
         if not found and not WILD.search(pattern) and pattern.startswith("/"):  # it is looked for in the image
             self.found.elsewhere.append(line)
@@ -117,8 +130,9 @@ class _Reader:
             else:
                 self.read(other, depth + 1)
 
-    def _take(self, line: ReadLine, depth: int = 0) -> None:
-        """A line's conditions and parameters, until there is nothing left to replace."""
+    def _take(self, line: ReadLine, depth: int, turns: int = 0) -> None:
+        """A line's conditions and parameters, until there is nothing left to replace; only then is it seen to be an include."""
+        self.parameters["_PWD"] = resolved(line.file, ".")
         text = line.text
         if text.startswith("@"):
             condition = _CONDITION.fullmatch(text)
@@ -131,9 +145,11 @@ class _Reader:
             self.unfinished = name if value.endswith("\\") else ""
         elif text.startswith("~"):
             self.found.unread.append(line)
-        elif depth < DEEPEST and (replaced := _USES.sub(self._value, text)) != text:
+        elif turns < DEEPEST and (replaced := _USES.sub(self._value, text)) != text:
             for part in filter(None, (of_keepalived(part).strip(" \t") for part in replaced.split("\n"))):
-                self._take(ReadLine(line.file, line.number, part), depth + 1)
+                self._take(ReadLine(line.file, line.number, part), depth, turns + 1)
+        elif include := KEEPALIVED_INCLUDE.fullmatch(text):
+            self._include(ReadLine(line.file, line.number, text), include[1].strip("\"' \t"), depth)
         else:
             self.found.lines.append(ReadLine(line.file, line.number, text))
 

@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 
 from pytest_rmqha.config.config_file import BROKER_TARGETS, DROP_INS, TARGETS, ConfigFile, read_file
+from pytest_rmqha.config.keepalived_conf import paths_read
 from pytest_rmqha.config.patterns import WILD
 from pytest_rmqha.config.references import HaproxyPaths, haproxy_paths, language_of, of_crt_list, references
 from pytest_rmqha.config.tree import Tree, files_below
@@ -57,7 +58,7 @@ def dealt(
             for name in _replaced(Tree(brought), others):
                 layers = [{key: path for key, path in layer.items() if key != name} for layer in layers]
         layers += brought
-    return _Dealt(Tree(layers), role, own, others, environment or {}).files()
+    return _Dealt(Tree(layers), role, own, others, environment or {}).files(hostname.partition(".")[0])
 
 
 def _brought(files: Mapping[str, Path], member: str, hostname: str, members: Collection[str]) -> list[dict[str, Path]]:
@@ -87,7 +88,7 @@ class _Dealt:
         self.targets: set[str] = set()
         self.asked: set[tuple[str, bool]] = set()
 
-    def files(self) -> dict[str, ConfigFile]:
+    def files(self, host: str) -> dict[str, ConfigFile]:
         usual = {target: path for target in TARGETS[self.role].values() if (path := self.tree.at(target))}
         unread = self._take(usual) + self._take(self.tree.matching(DROP_INS[self.role]))
         is_balancer = self.role == "balancer"
@@ -95,10 +96,17 @@ class _Dealt:
         is_theirs = any(file.name.endswith(".cfg") and self._is_theirs(file.origin) for file in self.found.values())
         unread += [new for path in haproxy.named for new in self._named(path, is_theirs)]
         self._follow(unread, haproxy)
+        while more := self._worked_out(host):
+            self._follow(more, haproxy)
         if is_balancer:
             for place in (*self._folders_of_scripts(), SCRIPT_FOLDER):
                 self._follow(self._take(self.tree.matching(f"{place}/*.sh"), only_new=True), haproxy)
         return self.found
+
+    def _worked_out(self, host: str) -> list[ConfigFile]:
+        """The next files whose path a program puts together. One path at a time: its files may decide the next one."""
+        paths = paths_read(list(self.found.values()), host)
+        return next(filter(None, (self._named(path, self._is_theirs(file.origin)) for file, path in paths)), [])
 
     def _folders_of_scripts(self) -> list[str]:
         """A script may read others that stand beside it, by names that only a shell understands."""

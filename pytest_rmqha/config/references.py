@@ -16,6 +16,7 @@ from pytest_rmqha.config.haproxy_cfg import Section, sections_in
 _PATH = re.compile(r"(?<![\w./:~*-])/(?:[\w.+@%-]+/)*[\w+@%-][\w.+@%-]*")
 _NO_PATTERN = re.compile(r"(?!/?[\w.+@%/-]*[*?\[{])")
 KEEPALIVED_INCLUDE = re.compile(r"include[rmwba]?[ \t]+(.+)")
+WITH_PARAMETER = re.compile(r"(?<![^\s\"'])[^\s\"']*\$\{[^\s\"']*")
 CUTTLEFISH_INCLUDE = re.compile(r"[ \t]*include[ \t]+([\w.*/-]+)[ \t]*", re.ASCII)
 VALUE_IN_A_FILE = re.compile(r"\$\(<\s*([^)]+?)\s*\)")
 VARIABLE = re.compile(r"\$\(\s*([^()<\s][^()]*?)\s*\)")
@@ -38,8 +39,25 @@ def named_paths(file: ConfigFile) -> Iterator[tuple[int, str]]:
 
     It knows no syntax: a URI such as ``/haproxy-stats`` is found, too, and whoever asks decides what a path is.
     """
-    for number, line in file.bare_lines:
+    for number, line in _plain_lines(file):
         yield from ((number, found.rstrip(".")) for found in _PATH.findall(line))
+
+
+def _plain_lines(file: ConfigFile) -> Sequence[tuple[int, str]]:
+    """Without the words that keepalived has to put together: ``${D}/two.conf`` does not name ``/two.conf``."""
+    if not _may_be_keepaliveds(file):
+        return file.bare_lines
+    return [(number, WITH_PARAMETER.sub("", line)) for number, line in file.bare_lines]
+
+
+def _may_be_keepaliveds(file: ConfigFile) -> bool:
+    path = PurePosixPath(file.target)
+    return not (file.is_script or path.suffix in (".cfg", ".config", ".json") or "rabbitmq" in path.parts)
+
+
+def paths_in(line: str) -> Iterator[str]:
+    """The absolute paths of a line, without those that begin a pattern."""
+    return (match[0].rstrip(".") for match in _PATH.finditer(line) if _NO_PATTERN.match(line, match.end()))
 
 
 def paths_wanted(files: Iterable[ConfigFile]) -> Iterator[tuple[ConfigFile, int, str]]:
@@ -69,14 +87,12 @@ def references(file: ConfigFile, environment: Mapping[str, str]) -> Iterator[str
     ``environment``: the variables by which a rabbitmq.conf may name a part of a path.
     """
     has_variables = is_cuttlefish(file.target)
-    for _, stated in file.bare_lines:
-        line = VARIABLE.sub(lambda v: environment.get(v[1], v[0]), stated) if has_variables else stated
-        found = (match for match in _PATH.finditer(line) if _NO_PATTERN.match(line, match.end()))
-        yield from (match[0].rstrip(".") for match in found)
-    if PurePosixPath(file.target).suffix not in (".cfg", ".config", ".json", ".sh"):
-        language = CUTTLEFISH_INCLUDE if is_cuttlefish(file.target) else KEEPALIVED_INCLUDE
-        yield from (path for _, path in includes(file, language))
+    for _, line in _plain_lines(file):
+        yield from paths_in(VARIABLE.sub(lambda v: environment.get(v[1], v[0]), line) if has_variables else line)
+    if _may_be_keepaliveds(file):
+        yield from (path for _, path in includes(file, KEEPALIVED_INCLUDE) if "$" not in path)
     if is_cuttlefish(file.target):
+        yield from (path for _, path in includes(file, CUTTLEFISH_INCLUDE))
         yield from (resolved(file, name) for _, line in file.bare_lines for name in VALUE_IN_A_FILE.findall(line))
 
 

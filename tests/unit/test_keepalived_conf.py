@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from pytest_rmqha.config.config_file import MemberFiles
@@ -11,6 +13,7 @@ from pytest_rmqha.config.keepalived_conf import read
 from pytest_rmqha.config.passwords import passwords_of
 from pytest_rmqha.config.suspects import suspects
 from pytest_rmqha.config.vrrp import VrrpInstance, vips_beside, vrrp_of
+from tests.unit import read_folders
 from tests.unit.rewritten import by_other_hands, file
 
 ADDRESSES = {"lb1": "192.0.2.3", "lb2": "192.0.2.4"}
@@ -339,3 +342,40 @@ def test_only_the_instance_that_differs_is_blamed_and_before_what_is_not_stated(
 
     assert said.startswith("; see mine/keepalived.conf:6: virtual_router_id 6 (must fit on both balancers)")
     assert "virtual_router_id 5" not in said
+
+
+@pytest.mark.parametrize(
+    ("text", "place", "hosts"),
+    [
+        ("@lb1 include /etc/keepalived/two.conf", "/etc/keepalived/two.conf", ["lb1"]),
+        ("@lb1 include two.conf", "/etc/keepalived/two.conf", ["lb1"]),
+        ("@^lb2 include tw*.conf", "/etc/keepalived/two.conf", ["lb1"]),
+        ("$D=/opt/vrrp\ninclude ${D}/two.conf", "/opt/vrrp/two.conf", ["lb1", "lb2"]),
+        ("include ${_PWD}/two.conf", "/etc/keepalived/two.conf", ["lb1", "lb2"]),
+        ("$MORE=include two.conf\n$MORE", "/etc/keepalived/two.conf", ["lb1", "lb2"]),
+        ("@lb1 include of-${_INSTANCE}.conf", "/etc/keepalived/of-lb1.conf", ["lb1"]),
+        ("@lb1 $F=two\n@lb2 $F=three\n@lb1 include ${F}.conf", "/etc/keepalived/two.conf", ["lb1"]),
+    ],
+)
+def test_conditions_and_parameters_come_before_an_include(
+    text: str, place: str, hosts: list[str], tmp_path: Path
+) -> None:
+    included = tmp_path / Path(place).name
+    included.write_text("vrrp_instance two {\n virtual_ipaddress { 192.0.2.7 }\n}\n")
+    (tmp_path / "keepalived.conf").write_text(text)
+
+    balancers = read_folders.read(tmp_path)[1].balancers
+
+    assert [one.target for one in balancers["lb1"] if one.origin == included] == [place]
+    assert [name for name, its in balancers.items() if vips_beside("", {name: its}) == ("192.0.2.7",)] == hosts
+    assert read_folders.said(tmp_path) == ""
+
+
+def test_a_script_stands_where_a_parameter_of_an_included_file_puts_it(tmp_path: Path) -> None:
+    (tmp_path / "keepalived.conf").write_text('@lb1 include site.conf\nvrrp_script a { script "${D}/alive.sh" }\n')
+    (tmp_path / "site.conf").write_text("$D=/opt/checks\n")
+    (tmp_path / "alive.sh").write_text("#!/bin/sh\n")
+
+    files = read_folders.read(tmp_path)[1].members["lb1"]
+
+    assert [one.target for one in files if one.name == "alive.sh"] == ["/opt/checks/alive.sh"]

@@ -13,6 +13,7 @@ from pytest_rmqha.config.folder import files_of_members
 from pytest_rmqha.config.listeners import amqp_ports, management_ports, plugin_ports
 from pytest_rmqha.config.origin import imported_file, left_out, not_judged, origin_lines
 from pytest_rmqha.config.served import header_lines, servers_elsewhere, services_of
+from pytest_rmqha.config.vrrp import vips_beside
 from pytest_rmqha.topology import Services, Topology
 
 Files = Mapping[str, list[ConfigFile]]
@@ -55,7 +56,9 @@ class Configuration:
     def services(self) -> Services:
         """Where clients find AMQP and the management. UserInputError where the run could not come in as they do."""
         environments = {b.service: dict(b.environment) for b in self.topology.members}
-        return services_of(self.brokers, self.balancers, self.topology.vip, environments)
+        vip, balancers = self.topology.vip, self.topology.balancers
+        moved = vips_beside(vip or "", self.balancers, {b.service: b.hostname for b in balancers})
+        return services_of(self.brokers, self.balancers, vip, environments, {*moved} - {b.address for b in balancers})
 
     def servers_elsewhere(self, balancer: str) -> frozenset[str]:
         """ "backend/server" of what a balancer's haproxy has besides for services that are none of the brokers'."""

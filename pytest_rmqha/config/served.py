@@ -41,9 +41,9 @@ class Bound:
     by_request: bool = False
     redirects: bool = False
 
-    def __str__(self) -> str:
-        its, line = self.file.place(self.line)
-        return f"port {self.port} ({its.origin}:{line})"
+    def shown(self, with_host: bool) -> str:
+        host = f" of {self.host}" if with_host else ""
+        return f"port {self.port}{host} ({self.file.where(self.line)})"
 
     @property
     def is_open(self) -> bool:
@@ -80,23 +80,37 @@ class Bound:
 
 
 def services_of(
-    brokers: Files, balancers: Files, vip: str | None, environments: Mapping[str, Mapping[str, str]] | None = None
+    brokers: Files,
+    balancers: Files,
+    vip: str | None,
+    environments: Mapping[str, Mapping[str, str]] | None = None,
+    other_vips: Collection[str] = (),
 ) -> Services:
-    """UserInputError where the run could not come in the way that clients do. ``environments``: member -> its variables."""
+    """UserInputError where the run could not come in the way that clients do. ``environments``: member -> its variables.
+
+    ``other_vips``: what keepalived moves besides. No client of the run comes there.
+    """
     known = environments or {}
     each = [listeners_of(files, known.get(name)) for name, files in brokers.items()]
     amqp, management = _of_most([one.amqp for one in each]), _of_most([one.management for one in each])
     if not balancers:
         return Services(amqp[0], management[0], None, None)
     bound = [list(bound_by(files, known.get(name, {}))) for name, files in balancers.items()]
-    amqp_at_vip = _behind_the_vip(bound, amqp, USUAL_AMQP, vip or "")
-    management_at_vip = _behind_the_vip(bound, management, USUAL_MANAGEMENT, vip or "")
+    aside = [one for of_one in bound for one in of_one if one.host in other_vips]
+    amqp_at_vip = _behind_the_vip(bound, amqp, USUAL_AMQP, vip or "", aside)
+    management_at_vip = _behind_the_vip(bound, management, USUAL_MANAGEMENT, vip or "", aside)
+    if amqp_at_vip is None and (other := next((one for one in aside if one.way_to(amqp, USUAL_AMQP)), None)):
+        raise UserInputError(
+            f"AMQP in {other.file.where(other.line)}",
+            f"{other.host}:{other.port}, at another VIP only",
+            f"AMQP at {vip}, the VIP that the run's clients come through",
+            f"give each balancer the label rmqha.vip: {other.host} in the compose file (--rmq-topology)",
+        )
     if amqp_at_vip is None and management_at_vip is None:
         amqp_at_vip = AMQP  # a VIP that leads to no broker is a mistake, and its clients have to feel it
     taken = {way.port for way in (amqp_at_vip, management_at_vip) if way}
-    others = tuple(
-        dict.fromkeys(str(one) for of_one in bound for one in of_one if one.is_open and one.port not in taken)
-    )
+    left = [one for of_one in bound for one in of_one if one.is_open and (one in aside or one.port not in taken)]
+    others = tuple(dict.fromkeys(one.shown(with_host=one in aside) for one in left))
     return Services(amqp[0], management[0], amqp_at_vip, management_at_vip, others)
 
 
@@ -217,12 +231,15 @@ def _servers(section: Section) -> Iterator[tuple[int | None, bool]]:
 
 
 def _behind_the_vip(
-    balancers: Sequence[Sequence[Bound]], ways: Sequence[Way], usual: Sequence[int], vip: str
+    balancers: Sequence[Sequence[Bound]], ways: Sequence[Way], usual: Sequence[int], vip: str, aside: Sequence[Bound]
 ) -> Way | None:
     """The way that clients of the VIP have on every balancer; in the clear and on the usual port where there are several.
 
-    The usual port where a line can't be read: it may be the one.
+    The usual port where a line can't be read: it may be the one. ``aside``: what is bound at other VIPs; any other
+    address that misses the VIP is a mistake, and to be judged.
     """
+    local = LOOPBACK if any(one.way_to(ways, usual) for one in aside) else ()
+    balancers = [[one for one in its if one not in aside and not one.host.startswith(local)] for its in balancers]
     found = [{way: one for one in of_one if (way := one.way_to(ways, usual))} for of_one in balancers]
     everywhere = [way for way in found[0] if all(way in other for other in found)] or [w for of in found for w in of]
     if not everywhere:

@@ -13,6 +13,7 @@ from pytest_rmqha.config.listens import listens
 from pytest_rmqha.config.served import header_lines, servers_elsewhere, services_of
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import Services, Way
+from tests.unit.read_folders import read
 
 VIP = "192.0.2.100"
 SERVERS = "  server a 192.0.2.1:5672 check\n"
@@ -305,3 +306,29 @@ def test_a_certificate_that_haproxy_asks_of_each_client_is_refused_with_the_line
     cfg = "listen mq\n  bind *:5671 ssl crt /a.pem ca-file /ca.pem verify required\n" + SERVERS
     with pytest.raises(UserInputError, match=r"haproxy\.cfg:2.*verify required"):
         served(cfg)
+
+
+def with_two_vips(folder: Path, amqp: str, management: str = ":15672") -> Services:
+    (folder / "keepalived.conf").write_text("vrrp_instance a {\nvirtual_ipaddress {\n198.18.40.46\n198.18.40.47\n}\n}")
+    (folder / "haproxy.cfg").write_text(f"listen mq\n  bind {amqp}\n{SERVERS}listen ui\n  bind {management}\n{PAGES}")
+    return read(folder)[1].services
+
+
+def test_what_is_bound_at_another_vip_is_named_and_not_judged(tmp_path: Path) -> None:
+    found = with_two_vips(tmp_path, "198.18.40.46:5672,198.18.40.47:5672", "198.18.40.47:15672")
+
+    assert (found.amqp_at_vip, found.management_at_vip) == (Way(5672), None)
+    assert found.others == (
+        f"port 5672 of 198.18.40.47 ({tmp_path}/haproxy.cfg:2)",
+        f"port 15672 of 198.18.40.47 ({tmp_path}/haproxy.cfg:5)",
+    )
+
+
+@pytest.mark.parametrize("besides", ["", ",127.0.0.1:5672"])
+def test_amqp_at_another_vip_alone_is_refused_with_the_label(besides: str, tmp_path: Path) -> None:
+    with pytest.raises(UserInputError, match=r"haproxy\.cfg:2: .*another VIP only.*rmqha\.vip: 198\.18\.40\.47"):
+        with_two_vips(tmp_path, f"198.18.40.47:5672{besides}")
+
+
+def test_amqp_at_a_balancers_own_address_is_left_to_the_run(tmp_path: Path) -> None:
+    assert with_two_vips(tmp_path, "198.18.40.43:5672") == Services()

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
+from pytest_rmqha.config.bound import EVERYWHERE, bound_by
 from pytest_rmqha.config.broker_settings import Settings, settings_of
 from pytest_rmqha.config.config_file import ConfigFile, MemberFiles, haproxy_text, member_of
 from pytest_rmqha.config.haproxy_cfg import (
@@ -24,7 +25,7 @@ from pytest_rmqha.config.haproxy_words import typed, words_of
 from pytest_rmqha.config.keepalived_conf import ReadLine, read, statements
 from pytest_rmqha.config.listens import binds, is_open
 from pytest_rmqha.config.origin import Files
-from pytest_rmqha.config.served import EVERYWHERE, bound_by, servers_elsewhere
+from pytest_rmqha.config.served import servers_elsewhere
 from pytest_rmqha.config.vrrp import VrrpInstance
 from pytest_rmqha.config.whole_stack import WholeStack
 

@@ -2,81 +2,19 @@
 
 from __future__ import annotations
 
-import itertools
-import re
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping, Sequence
 
-from pytest_rmqha.config.conditions import Client, is_met
+from pytest_rmqha.config.bound import EVERYWHERE, USUAL_AMQP, USUAL_MANAGEMENT, Bound, bound_by
 from pytest_rmqha.config.config_file import ConfigFile, haproxy_text
-from pytest_rmqha.config.haproxy_cfg import Section, backends_of, sections_in, serving_amqp, unused_backends
+from pytest_rmqha.config.haproxy_cfg import sections_in, serving_amqp, unused_backends
 from pytest_rmqha.config.listeners import LOOPBACK, OF_PLUGINS, listeners_of
-from pytest_rmqha.config.listens import FAMILY, NO_TCP_PORT, PORT, addresses_of
+from pytest_rmqha.config.listens import FAMILY
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import AMQP, MANAGEMENT, Services, Way
 
-EVERYWHERE = ("", "*", "0.0.0.0", "::", "[::]")  # noqa: S104 - what somebody else binds to
-USUAL_AMQP, USUAL_MANAGEMENT = (AMQP.port, 5671), (MANAGEMENT.port, 15671)
 MOST = 4
-_TO_TLS = re.compile(r"\bredirect\s+(?:scheme\s+https\b|(?:prefix|location)\s+https://)")
 Files = Mapping[str, Sequence[ConfigFile]]
-
-
-@dataclass(frozen=True)
-class Bound:
-    """An address that a haproxy binds, with what it says besides (``options``), and its servers: port and whether haproxy
-    speaks TLS to them. A port is None where it can't be told.
-
-    ``by_request``: it has more servers for requests of a certain host or path, which those of the run are not; ``redirects``:
-    it answers them with an address of ``https``.
-    """
-
-    file: ConfigFile
-    line: int
-    host: str
-    port: int | None
-    options: tuple[str, ...]
-    servers: tuple[tuple[int | None, bool], ...]
-    by_request: bool = False
-    redirects: bool = False
-
-    def shown(self, with_host: bool) -> str:
-        host = f" of {self.host}" if with_host else ""
-        return f"port {self.port}{host} ({self.file.where(self.line)})"
-
-    @property
-    def is_open(self) -> bool:
-        """Others than the balancer itself find a server here, on a port that can be told."""
-        is_used = bool(self.servers) or self.by_request
-        return is_used and self.port is not None and not self.host.startswith(LOOPBACK)
-
-    @property
-    def asks_certificate(self) -> bool:
-        """Of each client."""
-        return ("verify", "required") in itertools.pairwise(self.options)
-
-    @property
-    def expects_proxy(self) -> bool:
-        """The PROXY protocol, which speaks who stands before the balancers, and no client."""
-        return "accept-proxy" in self.options
-
-    def way_to(self, ways: Sequence[Way], usual: Sequence[int]) -> Way | None:
-        """How a client comes to a service of the brokers here; None where this leads elsewhere.
-
-        A usual port, here or of a server, counts for its service even where no broker has it: the mistake is to be judged.
-        """
-        if self.port is None or (self.redirects and "ssl" not in self.options):
-            return None
-        ends = {way.port: way for way in ways}
-        for port, by_tls in self.servers:
-            if (end := ends.get(port if port is not None else self.port)) is not None:
-                return Way(self.port, "ssl" in self.options or (end.tls and not by_tls), end.prefix)
-        others = {*USUAL_AMQP, *USUAL_MANAGEMENT} - {*usual}
-        known = {self.port, *(port for port, _ in self.servers)}
-        if not known.isdisjoint(usual) and not any(port in others for port, _ in self.servers):
-            return Way(self.port, "ssl" in self.options, ways[0].prefix)
-        return None
 
 
 def services_of(
@@ -133,31 +71,6 @@ def _of_most(ways: Sequence[tuple[Way, ...]]) -> tuple[Way, ...]:
     return Counter(ways).most_common(1)[0][0]
 
 
-def bound_by(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[Bound]:
-    """Every address that the haproxy of one balancer binds."""
-    haproxy = haproxy_text(files)
-    sections = sections_in(haproxy, environment) if haproxy else []
-    for section in (s for s in sections if s.kind in ("frontend", "listen") and not s.is_disabled):
-        used = {*backends_of(section)}
-        words = {number: tuple(of_line[1:]) for number, _, of_line in section.lines}
-        for number, _, address in addresses_of(section):
-            if haproxy is not None and not NO_TCP_PORT.match(address):
-                stated = PORT.fullmatch(address)
-                port = int(stated[1]) if stated else None
-                usual = _reached(section, port)
-                ends = [section, *(s for s in sections if s.kind in ("backend", "listen") and s.name in usual)]
-                yield Bound(
-                    haproxy,
-                    number,
-                    address.rpartition(":")[0],
-                    port,
-                    words[number],
-                    tuple(server for end in ends for server in _servers(end)),
-                    usual != used,
-                    any(end.is_http and _redirects(end, port) for end in ends),
-                )
-
-
 def servers_elsewhere(
     files: Sequence[ConfigFile],
     environment: Mapping[str, str],
@@ -201,33 +114,6 @@ def _is_a_brokers(
     if number in ports or (is_its_host and (of_plugins is None or number is None or number in of_plugins)):
         return True
     return False if number is not None and "$" not in host else None
-
-
-def _reached(section: Section, port: int | None) -> frozenset[str]:
-    """The backends that it may use for clients who come by address to that port: in its order, up to one that is used for sure."""
-    found = set()
-    for _, words in section.all_stated("use_backend"):
-        is_used = is_met(words, section, Client(port=port)) if len(words) > 1 else False
-        found |= {words[1]} if is_used is not False else set()
-        if is_used:
-            return frozenset(found)
-    default = section.stated("default_backend")
-    return frozenset(found | {*default[1][1:2]} if default else found)
-
-
-def _redirects(section: Section, port: int | None) -> bool:
-    """Whether it sends the run's clients from the clear to ``https``."""
-    stated = [*section.all_stated("redirect"), *section.all_stated("http-request", "redirect")]
-    to_tls = [words for _, words in stated if _TO_TLS.search(" ".join(words))]
-    return any(is_met(words, section, Client(tls=False, port=port)) is not False for words in to_tls)
-
-
-def _servers(section: Section) -> Iterator[tuple[int | None, bool]]:
-    """A server without a port gets its client's."""
-    for server in section.servers:
-        port = PORT.fullmatch(server.address)
-        by_tls = [word for word in server.options if word in ("ssl", "no-ssl")]
-        yield int(port[1]) if port else None, by_tls[-1:] == ["ssl"]
 
 
 def _behind_the_vip(

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
+from pytest_rmqha.config.bound import bound_by
 from pytest_rmqha.config.broker_environment import node_name, variable_of
 from pytest_rmqha.config.broker_settings import Settings, settings_of
 from pytest_rmqha.config.config_file import MemberFiles, haproxy_texts, member_of
@@ -15,7 +16,7 @@ from pytest_rmqha.config.definitions_json import definitions_of
 from pytest_rmqha.config.haproxy_cfg import idle_limits, of_amqp, sections_in, words_by_line
 from pytest_rmqha.config.listeners import amqp_ports, management_ports, plugin_ports
 from pytest_rmqha.config.origin import Files, imported_definitions
-from pytest_rmqha.config.served import bound_by, services_of
+from pytest_rmqha.config.served import services_of
 from pytest_rmqha.config.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.vrrp import Vrrp, VrrpInstance, vrrp_of
 from pytest_rmqha.errors import UserInputError

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_rmqha.config.bound import bound_by
 from pytest_rmqha.config.consistency import across
 from pytest_rmqha.config.findings import UNCHECKED
 from pytest_rmqha.config.haproxy_cfg import idle_limits, waiting_servers
 from pytest_rmqha.config.haproxy_words import words_of
 from pytest_rmqha.config.health_checks import logins_said, protocols_said
 from pytest_rmqha.config.listens import listens
-from pytest_rmqha.config.served import bound_by
 from tests.unit.rewritten import by_other_hands, file
 
 SHORT = "defaults\n  timeout client 50000\n  timeout server 50s\n"

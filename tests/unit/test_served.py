@@ -332,3 +332,26 @@ def test_amqp_at_another_vip_alone_is_refused_with_the_label(besides: str, tmp_p
 
 def test_amqp_at_a_balancers_own_address_is_left_to_the_run(tmp_path: Path) -> None:
     assert with_two_vips(tmp_path, "198.18.40.43:5672") == Services()
+
+
+@pytest.mark.parametrize(
+    ("server", "bind", "way"),
+    [
+        ("abnsz@in", "abnsz@in", Way(5670)),
+        ("abns@in send-proxy-v2", "abns@in accept-proxy", Way(5670)),
+        ("unix@/run/in.sock", "/run/in.sock", Way(5670)),
+        ("/run/in.sock", "stream+unix@/run/in.sock", Way(5670)),
+        ("127.0.0.1:7000", "127.0.0.1:7000", Way(5670)),
+        ("abns@in send-proxy", "abns@in accept-proxy ssl crt /a.pem", Way(5670, True)),
+        ("abns@in ssl", "abns@in ssl crt /a.pem verify required", Way(5670)),
+        ("abns@a\nlisten between\n  bind abns@a\n  server s abns@in", "abns@in", Way(5670)),
+        ("abns@a\nlisten ring\n  bind abns@a\n  server s abns@a", "abns@in", None),
+        ("abns@in", "abnsz@in", None),
+        ("abns@in", "abns@in\n  disabled", None),
+    ],
+)
+def test_a_chain_of_proxies_is_followed(server: str, bind: str, way: Way | None) -> None:
+    inner = f"frontend inner\n  bind {bind}\n  default_backend mq\nbackend mq\n{SERVERS}"
+    found = served(f"listen outer\n  bind :5670\n  server s {server}\n{inner}listen ui\n  bind :15672\n{PAGES}")
+
+    assert found.amqp_at_vip == way

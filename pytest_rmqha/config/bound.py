@@ -1,0 +1,171 @@
+"""The addresses that one haproxy binds, each with the servers that its clients come to. Pure."""
+
+from __future__ import annotations
+
+import itertools
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from pytest_rmqha.config.conditions import Client, is_met
+from pytest_rmqha.config.config_file import ConfigFile, haproxy_text
+from pytest_rmqha.config.haproxy_cfg import Section, backends_of, sections_in
+from pytest_rmqha.config.listeners import LOOPBACK
+from pytest_rmqha.config.listens import FAMILY, NO_TCP_PORT, PORT, addresses_of
+from pytest_rmqha.topology import AMQP, MANAGEMENT, Way
+
+EVERYWHERE = ("", "*", "0.0.0.0", "::", "[::]")  # noqa: S104 - what somebody else binds to
+USUAL_AMQP, USUAL_MANAGEMENT = (AMQP.port, 5671), (MANAGEMENT.port, 15671)
+_TO_TLS = re.compile(r"\bredirect\s+(?:scheme\s+https\b|(?:prefix|location)\s+https://)")
+_SOCKET = re.compile(r"(?:stream\+)?(?:(abnsz?@)|unix@|uxst@|(?=/))(.+)")
+
+
+@dataclass(frozen=True)
+class Bound:
+    """An address that a haproxy binds, with what it says besides (``options``), and its servers: port and whether haproxy
+    speaks TLS to them. A port is None where it can't be told.
+
+    ``by_request``: it has more servers for requests of a certain host or path, which those of the run are not; ``redirects``:
+    it answers them with an address of ``https``.
+    """
+
+    file: ConfigFile
+    line: int
+    host: str
+    port: int | None
+    options: tuple[str, ...]
+    servers: tuple[tuple[int | None, bool], ...]
+    by_request: bool = False
+    redirects: bool = False
+
+    def shown(self, with_host: bool) -> str:
+        host = f" of {self.host}" if with_host else ""
+        return f"port {self.port}{host} ({self.file.where(self.line)})"
+
+    @property
+    def is_open(self) -> bool:
+        """Others than the balancer itself find a server here, on a port that can be told."""
+        is_used = bool(self.servers) or self.by_request
+        return is_used and self.port is not None and not self.host.startswith(LOOPBACK)
+
+    @property
+    def asks_certificate(self) -> bool:
+        """Of each client."""
+        return ("verify", "required") in itertools.pairwise(self.options)
+
+    @property
+    def expects_proxy(self) -> bool:
+        """The PROXY protocol, which speaks who stands before the balancers, and no client."""
+        return "accept-proxy" in self.options
+
+    def way_to(self, ways: Sequence[Way], usual: Sequence[int]) -> Way | None:
+        """How a client comes to a service of the brokers here; None where this leads elsewhere.
+
+        A usual port, here or of a server, counts for its service even where no broker has it: the mistake is to be judged.
+        """
+        if self.port is None or (self.redirects and "ssl" not in self.options):
+            return None
+        ends = {way.port: way for way in ways}
+        for port, by_tls in self.servers:
+            if (end := ends.get(port if port is not None else self.port)) is not None:
+                return Way(self.port, "ssl" in self.options or (end.tls and not by_tls), end.prefix)
+        others = {*USUAL_AMQP, *USUAL_MANAGEMENT} - {*usual}
+        known = {self.port, *(port for port, _ in self.servers)}
+        if not known.isdisjoint(usual) and not any(port in others for port, _ in self.servers):
+            return Way(self.port, "ssl" in self.options, ways[0].prefix)
+        return None
+
+
+@dataclass(frozen=True)
+class _Bind:
+    section: Section
+    line: int
+    address: str
+    options: tuple[str, ...]
+
+
+@dataclass
+class _Chain:
+    """What is behind a front end, as ``Bound`` has it; each server with the options of an inner bind that ends the client's TLS."""
+
+    servers: list[tuple[int | None, bool, tuple[str, ...]]]
+    by_request: bool
+    redirects: bool
+
+
+def bound_by(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[Bound]:
+    """Every address that the haproxy of one balancer binds."""
+    haproxy = haproxy_text(files)
+    if haproxy is None:
+        return
+    sections = sections_in(haproxy, environment)
+    for bind in (bind for bind in _binds(sections) if not NO_TCP_PORT.match(bind.address)):
+        host, port = bind.address.rpartition(":")[0], _port(bind.address)
+        chain = _chain(bind.section, port, sections)
+        servers = tuple((at, by_tls) for at, by_tls, _ in chain.servers)
+        inner = min((options for _, _, options in chain.servers), key=len, default=())  # in the clear, if any is
+        yield Bound(haproxy, bind.line, host, port, bind.options + inner, servers, chain.by_request, chain.redirects)
+
+
+def _reached(section: Section, port: int | None) -> frozenset[str]:
+    """The backends that it may use for clients who come by address to that port: in its order, up to one that is used for sure."""
+    found = set()
+    for _, words in section.all_stated("use_backend"):
+        is_used = is_met(words, section, Client(port=port)) if len(words) > 1 else False
+        found |= {words[1]} if is_used is not False else set()
+        if is_used:
+            return frozenset(found)
+    default = section.stated("default_backend")
+    return frozenset(found | {*default[1][1:2]} if default else found)
+
+
+def _redirects(section: Section, port: int | None) -> bool:
+    """Whether it sends the run's clients from the clear to ``https``."""
+    stated = [*section.all_stated("redirect"), *section.all_stated("http-request", "redirect")]
+    to_tls = [words for _, words in stated if _TO_TLS.search(" ".join(words))]
+    return any(is_met(words, section, Client(tls=False, port=port)) is not False for words in to_tls)
+
+
+def _chain(front: Section, port: int | None, sections: Sequence[Section]) -> _Chain:
+    """A server at an address that the same haproxy binds stands for the servers behind that address."""
+    usual = _reached(front, port)
+    ends = [front, *(s for s in sections if s.kind in ("backend", "listen") and s.name in usual)]
+    found = _Chain([], usual != {*backends_of(front)}, any(end.is_http and _redirects(end, port) for end in ends))
+    rest = [section for section in sections if section is not front]  # so that a ring ends
+    for server in (server for end in ends for server in end.servers):
+        by_tls = server.last_of("ssl", "no-ssl") == "ssl"
+        is_local = _SOCKET.match(server.address) or FAMILY.sub("", server.address).startswith(LOOPBACK)
+        link = next(
+            (bind for bind in _binds(rest if is_local else ()) if _leads_to(server.address, bind.address)), None
+        )
+        if link is None:
+            found.servers.append((_port(server.address), by_tls, ()))
+            continue
+        inner = _chain(link.section, _port(link.address) or port, rest)
+        ends_tls = "ssl" in link.options
+        own = tuple(word for word in link.options if ends_tls and word != "accept-proxy")
+        for at, tls, options in inner.servers:
+            found.servers.append((at, tls or (by_tls and not ends_tls), () if by_tls else own or options))
+        found.by_request |= inner.by_request
+        found.redirects |= inner.redirects and not ends_tls
+    return found
+
+
+def _binds(sections: Sequence[Section]) -> Iterator[_Bind]:
+    for section in (s for s in sections if s.kind in ("frontend", "listen") and not s.is_disabled):
+        words = {number: tuple(of_line[1:]) for number, _, of_line in section.lines}
+        yield from (_Bind(section, number, address, words[number]) for number, _, address in addresses_of(section))
+
+
+def _leads_to(server: str, bound: str) -> bool:
+    """By a socket or the loopback. ``abns@`` pads its name and ``abnsz@`` does not, so they never meet (the manual, "bind")."""
+    if socket := _SOCKET.fullmatch(server):
+        return (other := _SOCKET.fullmatch(bound)) is not None and socket.groups() == other.groups()
+    host, _, port = FAMILY.sub("", server).rpartition(":")
+    return bound in (f"{at}:{port}" for at in (host, *EVERYWHERE))
+
+
+def _port(address: str) -> int | None:
+    """A server without one gets its client's."""
+    stated = PORT.fullmatch(address)
+    return int(stated[1]) if stated else None

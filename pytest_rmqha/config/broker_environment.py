@@ -7,18 +7,20 @@ container's own variable, and what has none yields to it (rabbitmq-env, rabbit_e
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.config.config_file import ConfigFile, member_of, named
-from pytest_rmqha.config.haproxy_words import filled
-from pytest_rmqha.config.shell_words import LITERAL, assigned_in, whole_lines
+from pytest_rmqha.config.config_file import ConfigFile, member_of
+from pytest_rmqha.config.env_conf import Assignment, env_conf_of
+from pytest_rmqha.config.shell_words import LITERAL
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import Topology
 
 PREFIX = "RABBITMQ_"
 ARGUMENTS = re.compile(r"RABBITMQ_SERVER_(?:(?:ADDITIONAL_)?ERL|START)_ARGS")
+LOOKED_AT = ("NODENAME", "USE_LONGNAME", "NODE_PORT", "NODE_IP_ADDRESS", "DIST_PORT", "ENABLED_PLUGINS", "DEFAULT_USER")
+"""The variables that a run goes by, beside Erlang's arguments."""
 YES = ("1", "yes", "true")
 _SAID_BY = r"(?:\$\(\s*(?:{0})\s*\)|`\s*(?:{0})\s*`)"
 _SHORT = re.compile(
@@ -35,7 +37,7 @@ def node_name(files: Sequence[ConfigFile], hostname: str, environment: Mapping[s
     is_long = variable_of("USE_LONGNAME", files, environment)[0].strip().lower() in YES
     host = hostname if is_long else hostname.partition(".")[0]
     stated, place = _variable_of("NODENAME", files, environment)
-    name = filled(_WHOLE.sub(hostname, _SHORT.sub(hostname.partition(".")[0], stated)), environment)
+    name = _WHOLE.sub(hostname, _SHORT.sub(hostname.partition(".")[0], stated))
     if re.search(rf"[$`{LITERAL}]", name):
         raise UserInputError(
             f"node name in {place}",
@@ -93,17 +95,15 @@ def arguments_given(files: Sequence[ConfigFile]) -> ConfigFile | None:
     That file is sourced by the script that starts RabbitMQ: with the prefix a name of it replaces the container's variable
     unless it repeats it, without the prefix it yields (rabbitmq-env).
     """
-    conf = named(files, "rabbitmq-env.conf")
-    replaced = {
-        name
-        for _, line in whole_lines(conf.lines if conf else ())
-        for name in re.findall(r"^\s*(?:export\s+)?(RABBITMQ_\w+)=", line)
-        if not re.search(rf"\$\{{?{name}\b", line)
-    }
+    made = env_conf_of(files, member_of(files).environment).made
+    replaced = {one.name for one in made if one.value == one.added}
     given = {name: text for name, text in member_of(files).environment.items() if ARGUMENTS.fullmatch(name) and text}
     lines = [f"{name}={' '.join(text.split())}" for name, text in given.items() if name not in replaced]
-    origin = Path("the compose file's environment")
-    return Variables("environment", origin, "", "\n".join(lines).encode(), 0o644) if lines else None
+    return _variables(lines) if lines else None
+
+
+def _variables(lines: Sequence[str]) -> Variables:
+    return Variables("environment", Path("the compose file's environment"), "", "\n".join(lines).encode(), 0o644)
 
 
 def variable_of(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> tuple[str, str]:
@@ -114,13 +114,41 @@ def variable_of(name: str, files: Sequence[ConfigFile], environment: Mapping[str
 
 def _variable_of(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> tuple[str, str]:
     """With ``LITERAL`` for what begins no variable."""
-    conf = named(files, "rabbitmq-env.conf")
-    found: dict[str, tuple[str, str]] = {}
-    for number, line in whole_lines(conf.lines if conf else ()):
-        for stated, text in assigned_in(line):
-            if usual := re.fullmatch(rf"\$\{{{PREFIX}{name}:?[-=](.*)\}}", text):
-                before = found.get(PREFIX + name, ("", ""))[0]
-                text = before or environment.get(PREFIX + name) or usual[1]
-            found[stated] = text, f"{conf.origin if conf else ''}:{number}"
-    given = environment.get(PREFIX + name, ""), f"{PREFIX}{name} of the compose file"
-    return next((one for one in (found.get(PREFIX + name), given, found.get(name)) if one and one[0]), ("", ""))
+    found = in_force(name, files, environment)
+    if found is None:
+        return "", ""
+    is_given = isinstance(found.file, Variables)
+    return found.value, f"{found.name} of the compose file" if is_given else found.file.where(found.line)
+
+
+def in_force(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Assignment | None:
+    """The assignment that RabbitMQ goes by, in a file or the container's variables. ``name``: without the prefix."""
+    last, text = env_conf_of(files, environment).last, environment.get(PREFIX + name, "")
+    given = Assignment(PREFIX + name, text, text, _variables([f"{PREFIX}{name}={text}"]), 1)
+    return next((one for one in (last.get(PREFIX + name), given, last.get(name)) if one and one.value), None)
+
+
+def may_be_set(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> bool:
+    """Also under a condition that only a shell can decide."""
+    doubtful = {one.name.removeprefix(PREFIX) for one in env_conf_of(files, environment).doubtful}
+    return name in doubtful or in_force(name, files, environment) is not None
+
+
+def left_to_a_shell(files: Sequence[ConfigFile]) -> Iterator[tuple[ConfigFile, int, str]]:
+    """File, line and why of what the run would go by and can't tell. A node's name of that kind is ``node_name``'s to refuse."""
+    conf = env_conf_of(files, member_of(files).environment)
+    yield from conf.unread
+    for one in filter(_is_looked_at, conf.doubtful):
+        yield (
+            one.file,
+            one.line,
+            f"only a shell can tell whether {one.name} is set here: the run assumes that it is not",
+        )
+    for one in filter(_is_looked_at, conf.last.values()):
+        if re.search("[$`]", one.added) and not one.name.endswith("NODENAME"):
+            yield one.file, one.line, f"only a shell can tell the value of {one.name}: write it out"
+
+
+def _is_looked_at(assignment: Assignment) -> bool:
+    name = assignment.name.removeprefix(PREFIX)
+    return name in LOOKED_AT or ARGUMENTS.fullmatch(PREFIX + name) is not None

@@ -15,12 +15,12 @@ from functools import lru_cache
 
 from pytest_rmqha.config.broker_environment import PREFIX, arguments_given
 from pytest_rmqha.config.config_file import ConfigFile, MemberFiles, is_drop_in, member_of, named
+from pytest_rmqha.config.env_conf import env_conf_of
 from pytest_rmqha.config.erlang_settings import settings_of_terms, variable_of
 from pytest_rmqha.config.erlang_terms import Unreadable
 from pytest_rmqha.config.patterns import matches
 from pytest_rmqha.config.rabbitmq_conf import settings_in
 from pytest_rmqha.config.references import CUTTLEFISH_INCLUDE, VALUE_IN_A_FILE, VARIABLE, includes, resolved
-from pytest_rmqha.config.shell_words import whole_lines
 
 _QUOTED = r""""[^\s"]*"|'[^\s']*'"""
 _ARGUMENTS = re.compile(
@@ -128,20 +128,20 @@ class _Reading:
             self.values |= {key: Setting(key, value, file, line) for key, value, line in stated}
 
 
-def _in_arguments(environment: ConfigFile, but: Collection[str] = ()) -> Iterator[Setting]:
-    """What the server's Erlang is told as ``-APPLICATION NAME VALUE``, where that is an Erlang term.
-
-    ``but``: variables that are set elsewhere, and not here.
-    """
-    for number, line in whole_lines(environment.lines):
-        if line.strip().removeprefix("export ").lstrip().startswith(tuple(but)):
-            continue
-        for application, said in _ARGUMENTS.findall(line.replace('\\"', '"')) if "CTL_ERL_ARGS" not in line else ():
+def _in_arguments(files: MemberFiles) -> Iterator[Setting]:
+    """What the server's Erlang is told as ``-APPLICATION NAME VALUE``, where that is an Erlang term; the compose file's first."""
+    given = arguments_given(files)
+    texts = [(given, number, line) for number, line in enumerate(given.lines, 1)] if given else []
+    taken = {line.partition("=")[0].removeprefix(PREFIX) for _, _, line in texts}
+    made = [one for one in env_conf_of(files, files.environment).made if "CTL_ERL_ARGS" not in one.name]
+    texts += [(one.file, one.line, one.added) for one in made if one.name not in taken]
+    for file, number, line in texts:
+        for application, said in _ARGUMENTS.findall(line.replace('\\"', '"')):
             words = said.split()
             for name, value in zip(words[::2], words[1::2], strict=False):
                 with contextlib.suppress(Unreadable):
                     for _, stated in settings_of_terms(f"[{{{application}, [{{{name}, {value}}}]}}]."):
-                        yield from (Setting(key, text, environment, number) for key, text, _ in stated)
+                        yield from (Setting(key, text, file, number) for key, text, _ in stated)
 
 
 def states_settings(file: ConfigFile) -> bool:
@@ -157,10 +157,7 @@ def settings_of(files: Sequence[ConfigFile]) -> Settings:
 @lru_cache(maxsize=MEMBERS)
 def _settings_of(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, str], ...]) -> Settings:
     files = MemberFiles(own, environment=dict(environment))
-    given, conf = arguments_given(files), named(files, "rabbitmq-env.conf")
-    taken = [f"{line.partition('=')[0].removeprefix(PREFIX)}=" for line in given.lines] if given else []
-    arguments = {one.key: one for one in (_in_arguments(given) if given else ())}
-    arguments |= {one.key: one for one in (_in_arguments(conf, taken) if conf else ())}
+    arguments = {one.key: one for one in _in_arguments(files)}
     reading = _Reading(files, values=dict(arguments))
     classic = named(files, "rabbitmq.config")
     main = None if classic else named(files, "rabbitmq.conf")

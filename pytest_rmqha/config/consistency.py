@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
+from pytest_rmqha.config.broker_environment import left_to_a_shell
 from pytest_rmqha.config.broker_settings import settings_of
 from pytest_rmqha.config.characters import characters_said, quotes_said
 from pytest_rmqha.config.config_file import ConfigFile, haproxy_text, member_of, named
@@ -60,7 +61,7 @@ def heartbeats_said(broker: Files, balancer: Files, line: str) -> list[Finding]:
 def settings_said(broker: Files) -> Iterator[Finding]:
     """What is not read here, and files that RabbitMQ leaves aside."""
     settings = settings_of(broker)
-    for file, number, why in settings.unread:
+    for file, number, why in (*settings.unread, *left_to_a_shell(broker)):
         yield about(file, number, why, "", UNCHECKED)
     for file, number, why in settings.passed_over:
         yield about(file, number, why, "cuttlefish_conf.erl")

@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 
 from pytest_rmqha.config.config_file import BROKER_TARGETS, DROP_INS, TARGETS, ConfigFile, read_file
+from pytest_rmqha.config.env_conf import env_conf_of
 from pytest_rmqha.config.keepalived_conf import paths_read
 from pytest_rmqha.config.patterns import WILD
 from pytest_rmqha.config.references import HaproxyPaths, haproxy_paths, language_of, of_crt_list, references
@@ -105,7 +106,8 @@ class _Dealt:
 
     def _worked_out(self, host: str) -> list[ConfigFile]:
         """The next files whose path a program puts together. One path at a time: its files may decide the next one."""
-        paths = paths_read(list(self.found.values()), host)
+        files = list(self.found.values())
+        paths = paths_read(files, host) if self.role == "balancer" else env_conf_of(files, self.environment).sourced
         return next(filter(None, (self._named(path, self._is_theirs(file.origin)) for file, path in paths)), [])
 
     def _folders_of_scripts(self) -> list[str]:

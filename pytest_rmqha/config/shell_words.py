@@ -1,4 +1,4 @@
-"""What a file assigns that a shell sources, as rabbitmq-env.conf: its words without quotes. Pure."""
+"""A file that a shell sources, as rabbitmq-env.conf: its lines, commands and words without quotes. Pure."""
 
 from __future__ import annotations
 
@@ -9,10 +9,9 @@ LITERAL = "\ue000"
 """Stands for a ``$`` or a backquote that begins nothing: it is in single quotes or behind a backslash."""
 _ASKS = r"\$\((?:[^()]|\([^()]*\))*\)|`[^`]*`|\$\{[^}]*\}"
 _QUOTED = rf"\"(?:\\.|{_ASKS}|[^\"\\])*\"|'[^']*'|\\."
-_WORD = re.compile(rf"(?:{_ASKS}|{_QUOTED}|[^\s;&|\"'`\\])+")
+_TOKEN = re.compile(rf"(&&|\|\||[;&|()])|(?:{_ASKS}|{_QUOTED}|[<>]&|[^\s;&|()\"'`\\])+")
 _PIECE = re.compile(rf"{_ASKS}|{_QUOTED}")
 _INSIDE = re.compile(rf"{_ASKS}|\\([$`\"\\])")
-_ASSIGNS = re.compile(r"([A-Za-z_]\w*)=(.*)", re.DOTALL)
 _NEXT = {"": re.compile(r"\\.|[\\\"']|(?:^|(?<=[\s;]))#"), '"': re.compile(r"\\.|[\\\"]"), "'": re.compile("'")}
 """What decides how a line goes on: outside of quotes, and within those that are open."""
 
@@ -49,11 +48,16 @@ def _read(line: str, quote: str) -> tuple[str, str, bool]:
     return line + "\n" * bool(quote), quote, bool(quote)
 
 
-def assigned_in(line: str) -> Iterator[tuple[str, str]]:
-    """(name, value) of each assignment, in the order of the line. ``line``: without its comment."""
-    for word in _WORD.findall(line):
-        if found := _ASSIGNS.fullmatch(word):
-            yield found[1], _PIECE.sub(_bare, found[2])
+def commands_in(line: str) -> Iterator[tuple[str, list[str], str]]:
+    """(operator before, words without quotes, operator behind) of each command, also an empty one. ``line``: without comment."""
+    before, words = "", list[str]()
+    for found in _TOKEN.finditer(line):
+        if found[1]:
+            yield before, words, found[1]
+            before, words = found[1], []
+        else:
+            words.append(_PIECE.sub(_bare, found[0]))
+    yield before, words, ""
 
 
 def _bare(piece: re.Match[str]) -> str:

@@ -12,7 +12,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from pytest_rmqha.config.broker_environment import variable_of
+from pytest_rmqha.config.broker_environment import may_be_set
 from pytest_rmqha.config.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import KHEPRI_FLAG, MNESIA, Line
@@ -95,7 +95,7 @@ def usual_distribution_port(topology: Topology, files: Mapping[str, Sequence[Con
     (rabbit_env.erl). ``files``: service -> its files.
     """
     stated = (
-        variable_of(name, files[broker.service], dict(broker.environment))[0]
+        may_be_set(name, files[broker.service], dict(broker.environment))
         for broker in topology.brokers
         for name in ("NODE_PORT", "DIST_PORT")
     )

@@ -10,7 +10,7 @@ from pytest_rmqha.config.broker_settings import settings_of
 from pytest_rmqha.config.config_file import ConfigFile
 from pytest_rmqha.config.findings import Finding, about
 from pytest_rmqha.config.haproxy_words import filled
-from pytest_rmqha.config.references import haproxy_paths
+from pytest_rmqha.config.references import haproxy_paths, listed_in
 
 _OF_BROKER = ("certfile", "keyfile", "cacertfile")
 
@@ -22,11 +22,12 @@ class Lacking:
     file: ConfigFile
     line: int
     path: str
+    is_folder: bool = False
 
     @property
     def place(self) -> str:
         """Where a certificate has to stand, so that it is found."""
-        return self.path if PurePosixPath(self.path).suffix else f"{self.path.rstrip('/')}/rmqha.pem"
+        return f"{self.path}/rmqha.pem" if self.is_folder else self.path
 
     @property
     def said(self) -> Finding:
@@ -43,7 +44,7 @@ def lacking(
     """
     brought = [PurePosixPath(file.target) for file in files]
     found: dict[str, Lacking] = {}
-    for file, line, stated in _named(files, environment or {}):
+    for file, line, stated, may_be_folder in _named(files, environment or {}):
         name = filled(stated, environment or {})
         path = PurePosixPath(name)
         is_there = any(own == path or path in own.parents for own in brought)
@@ -53,12 +54,17 @@ def lacking(
             and not is_there
             and not any(path.is_relative_to(place) for place in mounted)
         ):
-            found.setdefault(name, Lacking(file, line, name))
+            is_folder = may_be_folder and (name.endswith("/") or path.suffix in ("", ".d"))
+            found.setdefault(str(path), Lacking(file, line, str(path), is_folder))
     return tuple(found.values())
 
 
-def _named(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[tuple[ConfigFile, int, str]]:
-    yield from haproxy_paths(files, environment).certificates
+def _named(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[tuple[ConfigFile, int, str, bool]]:
+    """File, line, path, and whether a folder would do there."""
+    haproxy = haproxy_paths(files, environment)
+    yield from ((*one, True) for one in haproxy.certificates)
+    for file in (file for file in files if file.target in haproxy.lists):
+        yield from ((file, line, path, False) for line, path in listed_in(file, haproxy))
     for key, setting in settings_of(files).values.items():
         if key.rpartition(".")[2] in _OF_BROKER:
-            yield setting.file, setting.line, setting.value
+            yield setting.file, setting.line, setting.value, False

@@ -102,7 +102,7 @@ class HaproxyPaths:
 
     ``lists``: crt-lists, whose lines name certificates from ``crt_base``. ``drops_crt``: what is looked for beside ``a.crt`` is
     ``a.key`` and not ``a.crt.key`` (its manual, ssl-load-extra-del-ext). ``certificates``: file, line and path of what has to
-    be there for haproxy to start.
+    be there for haproxy to start, with the slash at its end if it has one.
     """
 
     named: tuple[str, ...] = ()
@@ -130,7 +130,8 @@ def haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, str] | 
             for number, _, words in section.lines:
                 for key, value in itertools.pairwise(words):
                     if key in _CERTIFICATES and not value.startswith("@"):
-                        certificates.append((cfg, number, _from(ca_base if key in _OF_CA_BASE else own, value)))
+                        path = _from(ca_base if key in _OF_CA_BASE else own, value)
+                        certificates.append((cfg, number, path + "/" * value.endswith("/")))
                     elif key == "key" and "crt" in words:
                         certificates.append((cfg, number, _from(keys, value)))
                     if key in _OF_CRT_BASE:
@@ -143,12 +144,18 @@ def haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, str] | 
     return HaproxyPaths(tuple(dict.fromkeys(named)), frozenset(lists), crt_base, drops_crt, tuple(certificates))
 
 
-def of_crt_list(file: ConfigFile, haproxy: HaproxyPaths) -> Iterator[str]:
-    """The certificates of a crt-list: the first word of each line."""
-    for line in file.lines:
+def listed_in(file: ConfigFile, haproxy: HaproxyPaths) -> Iterator[tuple[int, str]]:
+    """(line number, path) of the certificates of a crt-list: the first word of each line (haproxy's src/ssl_crtlist.c)."""
+    for number, line in enumerate(file.lines, 1):
         words = line.split()
-        if words and not words[0].startswith("#"):
-            yield from _certificate(haproxy.crt_base, words[0], haproxy.drops_crt)
+        if words and not words[0].startswith(("#", "@")):
+            yield number, _from(haproxy.crt_base, words[0])
+
+
+def of_crt_list(file: ConfigFile, haproxy: HaproxyPaths) -> Iterator[str]:
+    """These certificates, and what haproxy looks for beside them."""
+    for _, path in listed_in(file, haproxy):
+        yield from _certificate("/", path, haproxy.drops_crt)
 
 
 def _certificate(base: str, name: str, drops_crt: bool) -> list[str]:

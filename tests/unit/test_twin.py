@@ -151,3 +151,20 @@ def test_what_a_member_reads_of_its_host_is_known() -> None:
 def nothing_else_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
     """These containers say nothing, which is a finding of its own for each check."""
     monkeypatch.setattr("pytest_rmqha.stack.preflight.across", lambda *_: [])
+
+
+@pytest.mark.parametrize("folder", ["/certs.d/", "/certs.d", "/tls/example.org/"])
+def test_a_folder_with_a_dot_in_its_name_gets_a_certificate_inside(folder: str) -> None:
+    (found,) = lacking([haproxy(f"listen a\n  bind :1 ssl crt {folder}\n")])
+
+    assert found.place == str(Path(folder) / "rmqha.pem")
+
+
+def test_what_a_crt_list_names_and_nobody_brings_is_lacking_with_its_line() -> None:
+    cfg = haproxy("global\n  crt-base /tls\nlisten a\n  bind :1 ssl crt-list /list\n")
+    listed = ConfigFile("list", Path("list"), "/list", b"# ours\na.pem mq.org\nb.pem\n@store/c\n/other/mq\n", 0o644)
+    brought = ConfigFile("b.pem", Path("b.pem"), "/tls/b.pem", b"", 0o644)
+
+    found = [(one.said.place, one.place) for one in lacking([cfg, listed, brought])]
+
+    assert found == [("list:2", "/tls/a.pem"), ("list:5", "/other/mq")]

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
-from pytest_rmqha.config.broker_environment import PREFIX, arguments_given
+from pytest_rmqha.config.broker_environment import PREFIX, arguments_given, in_force
 from pytest_rmqha.config.config_file import ConfigFile, MemberFiles, is_drop_in, member_of, named
 from pytest_rmqha.config.env_conf import env_conf_of
 from pytest_rmqha.config.erlang_settings import settings_of_terms, variable_of
@@ -21,11 +21,13 @@ from pytest_rmqha.config.erlang_terms import Unreadable
 from pytest_rmqha.config.patterns import matches
 from pytest_rmqha.config.rabbitmq_conf import settings_in
 from pytest_rmqha.config.references import CUTTLEFISH_INCLUDE, VALUE_IN_A_FILE, VARIABLE, includes, resolved
+from pytest_rmqha.topology import AMQP
 
 _QUOTED = r""""[^\s"]*"|'[^\s']*'"""
 _ARGUMENTS = re.compile(
     rf"""(?<![\w-])-(kernel|rabbit|rabbitmq_management)((?:\s+(?:{_QUOTED}|[^\s"'-])(?:{_QUOTED}|[^\s"'])*)+)"""
 )
+BY_VARIABLES = "listeners.tcp.by_variables"
 DEEPEST = 10
 """Files that include one another are followed so far."""
 MEMBERS = 16
@@ -144,6 +146,16 @@ def _in_arguments(files: MemberFiles) -> Iterator[Setting]:
                         yield from (Setting(key, text, file, number) for key, text, _ in stated)
 
 
+def _listener_by_variables(files: MemberFiles) -> Setting | None:
+    """The one that NODE_IP_ADDRESS and NODE_PORT stand for, where no setting states another (rabbit_env.erl)."""
+    address, port = (in_force(name, files, files.environment) for name in ("NODE_IP_ADDRESS", "NODE_PORT"))
+    port = port if port and port.value.isdecimal() else None
+    number = port.value if port else str(AMQP.port)
+    if address and address.value != "auto" and re.fullmatch(r"[\w.:-]+", address.value):
+        return Setting(BY_VARIABLES, f"{address.value}:{number}", address.file, address.line)
+    return Setting(BY_VARIABLES, number, port.file, port.line) if port else None
+
+
 def states_settings(file: ConfigFile) -> bool:
     """Whether a broker has its settings there, and not only what it puts on top."""
     return file.name in ("rabbitmq.conf", "rabbitmq.config") or is_drop_in(file, "broker")
@@ -167,5 +179,7 @@ def _settings_of(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, str]
     reading.fill_in(files.environment)
     if terms := classic or named(files, "advanced.config"):
         reading.terms(terms)
+    if not any(key.startswith("listeners.tcp") for key in reading.values) and (one := _listener_by_variables(files)):
+        reading.values[one.key] = arguments[one.key] = one
     reading.read += dict.fromkeys(one.file for one in arguments.values())
     return Settings(tuple(reading.read), reading.values, tuple(reading.unread), tuple(reading.passed_over))

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.config.broker_environment import variable_of
-from pytest_rmqha.config.broker_settings import Setting, settings_of
-from pytest_rmqha.config.config_file import ConfigFile, member_of
+from pytest_rmqha.config.broker_settings import BY_VARIABLES, Setting, settings_of
+from pytest_rmqha.config.config_file import ConfigFile, MemberFiles, member_of
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import AMQP, MANAGEMENT, Way
 
@@ -30,11 +30,8 @@ class Listeners:
 
 def listeners_of(files: Sequence[ConfigFile], environment: Mapping[str, str] | None = None) -> Listeners:
     """``environment``: the variables that its container has. UserInputError where the run could not come in: no AMQP at all, or a certificate is asked of each client."""
-    values = settings_of(files).values
-    _refuse_own_host_alone(files, values, environment or {})
-    port = variable_of("NODE_PORT", files, environment or {})[0]
-    usual = int(port) if port.isdecimal() else AMQP.port
-    amqp = [*_ports(values, "listeners.tcp", usual), *_ports(values, "listeners.ssl", None, tls=True)]
+    values = _values(files, environment)
+    amqp = _amqp(values)
     if not amqp:
         off = values["listeners.tcp"]
         raise UserInputError(
@@ -56,12 +53,22 @@ def listeners_of(files: Sequence[ConfigFile], environment: Mapping[str, str] | N
     return Listeners(tuple(amqp), tuple(management))
 
 
-def _refuse_own_host_alone(
-    files: Sequence[ConfigFile], values: Mapping[str, Setting], environment: Mapping[str, str]
-) -> None:
-    """A stated listener wins over the variable, and its line is judged as any other (rabbit_env.erl)."""
-    address, where = variable_of("NODE_IP_ADDRESS", files, environment)
-    if address.startswith(LOOPBACK) and not any(key.startswith("listeners.") for key in values):
+def _values(files: Sequence[ConfigFile], environment: Mapping[str, str] | None) -> Mapping[str, Setting]:
+    return settings_of(MemberFiles(files, environment={**member_of(files).environment, **(environment or {})})).values
+
+
+def _amqp(values: Mapping[str, Setting]) -> list[Way]:
+    return [*_ports(values, "listeners.tcp", AMQP.port), *_ports(values, "listeners.ssl", None, tls=True)]
+
+
+def refuse_own_hosts_alone(brokers: Sequence[tuple[Sequence[ConfigFile], Mapping[str, str]]]) -> None:
+    """UserInputError where a variable keeps every broker to its own host. ``brokers``: files and variables of each.
+
+    Some among others are a mistake, and to be judged.
+    """
+    each = [[one for key, one in _values(*broker).items() if key.startswith("listeners.")] for broker in brokers]
+    if all(its and all(one.key == BY_VARIABLES and one.value.startswith(LOOPBACK) for one in its) for its in each):
+        address, where = variable_of("NODE_IP_ADDRESS", *brokers[0])
         raise UserInputError(
             f"AMQP by {where}",
             address,
@@ -72,14 +79,7 @@ def _refuse_own_host_alone(
 
 def amqp_ports(members: Iterable[Sequence[ConfigFile]]) -> tuple[int, ...]:
     """Every port where brokers listen for AMQP. ``members``: the files of each; others than brokers have none."""
-    found = set()
-    for files in members:
-        values = settings_of(files)
-        port = variable_of("NODE_PORT", files, member_of(files).environment)[0]
-        if values.files or port:
-            usual = int(port) if port.isdecimal() else AMQP.port
-            ways = [*_ports(values.values, "listeners.tcp", usual), *_ports(values.values, "listeners.ssl", None)]
-            found |= {way.port for way in ways}
+    found = {way.port for settings in map(settings_of, members) if settings.files for way in _amqp(settings.values)}
     return tuple(sorted(found)) or (AMQP.port,)
 
 

@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from pytest_rmqha.config.bound import EVERYWHERE, USUAL_AMQP, USUAL_MANAGEMENT, Bound, bound_by
 from pytest_rmqha.config.config_file import ConfigFile, haproxy_text
 from pytest_rmqha.config.haproxy_cfg import sections_in, serving_amqp, unused_backends
-from pytest_rmqha.config.listeners import LOOPBACK, OF_PLUGINS, listeners_of
+from pytest_rmqha.config.listeners import LOOPBACK, OF_PLUGINS, listeners_of, refuse_own_hosts_alone
 from pytest_rmqha.config.listens import FAMILY
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import AMQP, MANAGEMENT, Services, Way
@@ -29,6 +29,7 @@ def services_of(
     ``other_vips``: what keepalived moves besides. No client of the run comes there.
     """
     known = environments or {}
+    refuse_own_hosts_alone([(files, known.get(name, {})) for name, files in brokers.items()])
     each = [listeners_of(files, known.get(name)) for name, files in brokers.items()]
     amqp, management = _of_most([one.amqp for one in each]), _of_most([one.management for one in each])
     if not balancers:

@@ -10,7 +10,9 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.config.config_file import MemberFiles
 from pytest_rmqha.config.folder import ConfigFile
+from pytest_rmqha.config.served import services_of
 from pytest_rmqha.errors import StackNotUp, UserInputError
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.expectations.problems import Measure
@@ -18,6 +20,7 @@ from pytest_rmqha.stack import listening
 from pytest_rmqha.topology import USUAL, Services, Way
 from pytest_rmqha.waiting import await_match
 from tests.unit.fakes import Hands
+from tests.unit.rewritten import file
 
 LOOPBACK = b"# ours\nlisteners.tcp.local = 127.0.0.1:5672\n"
 
@@ -135,3 +138,25 @@ def test_nobody_waits_for_a_broker_whose_boot_fails_again_in_the_same_way(monkey
     with pytest.raises(StackNotUp) as told:
         listening.await_listeners(stack)
     assert said in str(told.value)
+
+
+@pytest.mark.parametrize(
+    ("text", "environment", "named"),
+    [
+        ("#\nNODE_IP_ADDRESS=127.0.0.1", {}, "mine/rabbitmq-env.conf:2: NODE_IP_ADDRESS=127.0.0.1"),
+        ("NODE_PORT=5673", {}, "mine/rabbitmq-env.conf:1: NODE_PORT=5673"),
+        ("", {"RABBITMQ_NODE_IP_ADDRESS": "::1"}, "the compose file's environment: RABBITMQ_NODE_IP_ADDRESS=::1"),
+    ],
+)
+def test_one_broker_that_a_variable_puts_out_of_reach_is_red_with_its_line(
+    text: str, environment: dict[str, str], named: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={15672}, c={5672, 15672})
+    conf = file("rabbitmq-env.conf", text, "/etc/rabbitmq/rabbitmq-env.conf")
+    stack.config_files["b"] = MemberFiles([conf], environment=environment)
+    stack.services = services_of(stack.config_files, {}, None)
+
+    with pytest.raises(StackNotUp) as told:
+        listening.await_listeners(stack)
+
+    assert str(told.value).startswith(f"broker b runs, and nobody reaches it on 5672; see {named} (decides")

@@ -273,11 +273,11 @@ def test_the_port_may_be_a_variable_which_settings_win_over() -> None:
     assert listeners_of([env, stated]).amqp == (Way(5680),)
 
 
-def test_a_broker_that_only_its_own_host_reaches_is_refused_by_the_variable() -> None:
+def test_brokers_that_all_keep_to_their_own_hosts_are_refused_by_the_variable() -> None:
     alone = {"RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1"}
 
     with pytest.raises(UserInputError, match=r"AMQP by RABBITMQ_NODE_IP_ADDRESS of the compose file: got 127\.0\.0\.1"):
-        listeners_of([], alone)
+        services_of({"a": [], "b": []}, {}, None, {"a": alone, "b": alone})
     assert listeners_of([file("rabbitmq.conf", "listeners.tcp.1 = 5680")], alone).amqp == (Way(5680),)
     assert listeners_of([], {"RABBITMQ_NODE_IP_ADDRESS": "0.0.0.0"}).amqp == (Way(5672),)
 

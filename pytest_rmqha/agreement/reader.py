@@ -20,11 +20,12 @@ import yaml
 from pytest_rmqha.agreement.form import DEVIATIONS, FIELDS, OBJECTIVES, SAFETY
 from pytest_rmqha.agreement.terms import Agreement, Deviation
 from pytest_rmqha.budgets import BUDGETS
+from pytest_rmqha.config.yaml_loader import TabTolerantLoader
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.objectives import SITUATIONS, measures_of
 
 LIKE_BLANKS = {**dict.fromkeys((0xA0, 0x2007, 0x202F, 0x3000), " "), **dict.fromkeys((0x200B, 0xFEFF))}
-TABBED = re.compile(r" *\t")
+TABBED = re.compile(r" *\t\s*[^\s#]")
 SEPARATED = re.compile(r"[\s_-]+")
 LONGEST = 60
 
@@ -82,7 +83,7 @@ class _Reader:
 
     def _parsed(self, text: str) -> yaml.Node | None:
         try:
-            found: yaml.Node | None = yaml.compose(text, Loader=yaml.SafeLoader)
+            found: yaml.Node | None = yaml.compose(text, Loader=TabTolerantLoader)
         except yaml.reader.ReaderError as error:
             line = text[: error.position].count("\n") + 1
             got = f"the character U+{ord(text[error.position]):04X}"

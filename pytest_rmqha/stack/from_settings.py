@@ -27,6 +27,7 @@ from pytest_rmqha.config.interpolation import interpolated
 from pytest_rmqha.config.logins import refuse_without_passwords
 from pytest_rmqha.config.passwords import passwords_of
 from pytest_rmqha.config.plugins import refuse_without_management
+from pytest_rmqha.config.yaml_loader import TabTolerantLoader
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import line_for
 from pytest_rmqha.images import store as image_store
@@ -191,7 +192,7 @@ def declared_topology(settings: Settings, *, with_docker: bool) -> Topology:
         return compose_file.from_compose(read_config(file, {}), settings.topology_name)
     learn_project(file)
     try:
-        config = yaml.safe_load(file.read_bytes())
+        config = yaml.load(file.read_bytes(), TabTolerantLoader)  # noqa: S506 - a SafeLoader
     except (OSError, ValueError, yaml.YAMLError) as error:
         raise UserInputError("compose file", str(file), "a readable compose file", f"correct it: {error}") from None
     if not isinstance(config, dict):

@@ -134,10 +134,7 @@ def _chain(front: Section, port: int | None, sections: Sequence[Section]) -> _Ch
     rest = [section for section in sections if section is not front]  # so that a ring ends
     for server in (server for end in ends for server in end.servers):
         by_tls = server.last_of("ssl", "no-ssl") == "ssl"
-        is_local = _SOCKET.match(server.address) or FAMILY.sub("", server.address).startswith(LOOPBACK)
-        link = next(
-            (bind for bind in _binds(rest if is_local else ()) if _leads_to(server.address, bind.address)), None
-        )
+        link = _link(server.address, rest)
         if link is None:
             found.servers.append((_port(server.address), by_tls, ()))
             continue
@@ -149,6 +146,20 @@ def _chain(front: Section, port: int | None, sections: Sequence[Section]) -> _Ch
         found.by_request |= inner.by_request
         found.redirects |= inner.redirects and not ends_tls
     return found
+
+
+def unchecked_links(sections: Sequence[Section]) -> Iterator[str]:
+    """ "backend/server" of those without a check that are the next proxy of a chain. They need none: it is the same process."""
+    for section in sections:
+        for server in section.servers:
+            if server.last_of("check", "no-check") != "check" and _link(server.address, sections):
+                yield from (f"{section.name}/{name}" for name in server.names)
+
+
+def _link(server: str, sections: Sequence[Section]) -> _Bind | None:
+    if not (_SOCKET.match(server) or FAMILY.sub("", server).startswith(LOOPBACK)):
+        return None
+    return next((bind for bind in _binds(sections) if _leads_to(server, bind.address)), None)
 
 
 def _binds(sections: Sequence[Section]) -> Iterator[_Bind]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 
-from pytest_rmqha.config.bound import EVERYWHERE, USUAL_AMQP, USUAL_MANAGEMENT, Bound, bound_by
+from pytest_rmqha.config.bound import EVERYWHERE, USUAL_AMQP, USUAL_MANAGEMENT, Bound, bound_by, unchecked_links
 from pytest_rmqha.config.config_file import ConfigFile, haproxy_text
 from pytest_rmqha.config.haproxy_cfg import sections_in, serving_amqp, unused_backends
 from pytest_rmqha.config.listeners import LOOPBACK, OF_PLUGINS, listeners_of, refuse_own_hosts_alone
@@ -80,7 +80,7 @@ def servers_elsewhere(
     of_plugins: Collection[int] = OF_PLUGINS,
 ) -> frozenset[str]:
     """ "backend/server" of those that a haproxy has for nobody, and for other services: neither at one of a broker's ports nor, for
-    AMQP, at its host.
+    AMQP, at its host. The unchecked links of a chain are among them.
 
     Beside a broker's server such an address is a mistake, and to be judged, unless it waits for all others to die (``backup``).
     ``hosts``: names and addresses of the brokers, where a database and others may be, too; ``ports``: where they serve AMQP and
@@ -99,7 +99,7 @@ def servers_elsewhere(
         for server, is_a_brokers in servers:
             if is_a_brokers is False and (not has_brokers or "backup" in server.options):
                 found |= {f"{section.name}/{name}" for name in server.names}
-    return frozenset(found)
+    return frozenset(found).union(unchecked_links(sections))
 
 
 def _is_a_brokers(

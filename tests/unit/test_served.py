@@ -355,3 +355,10 @@ def test_a_chain_of_proxies_is_followed(server: str, bind: str, way: Way | None)
     found = served(f"listen outer\n  bind :5670\n  server s {server}\n{inner}listen ui\n  bind :15672\n{PAGES}")
 
     assert found.amqp_at_vip == way
+
+
+def test_no_check_is_asked_of_a_link_of_a_chain() -> None:
+    outer = "listen outer\n  bind :5670\n  server s abns@in\n  server checked abns@in check\n  server typo abns@im\n"
+    files = [file("haproxy.cfg", f"{outer}listen inner\n  bind abns@in\n{SERVERS}")]
+
+    assert servers_elsewhere(files, {}, {"192.0.2.1"}, {5672}) == {"outer/s"}

@@ -161,7 +161,7 @@ def policies_said(files: Files, line: str, imported: ConfigFile | None = None) -
         definition = policy.get("definition")
         gone = sorted(key for key in definition if key.startswith("ha-")) if isinstance(definition, dict) else []
         if gone and not Line(line).has_mirrors:
-            text = f"policy {name}: {', '.join(gone)} were removed in 4.0: its classic queues have one copy"
+            text = f"policy {name}: {', '.join(gone)} were removed in 4.0: they make no copy, and 4.3 does not boot with them"
             found.append(about(file, line_of(file, "policies", policy, gone[0]), text, "RabbitMQ 4.0 release notes"))
         if not queues or policy.get("apply-to") == "exchanges":
             continue

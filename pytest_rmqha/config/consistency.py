@@ -91,6 +91,9 @@ def vrrp_said(
     read = {name: vrrp for name, files in balancers.items() if (vrrp := vrrp_of(files, names[name])) is not None}
     for name, vrrp in read.items():
         found += _said_of_one(vrrp, vip, [one for other in read if other != name for one in read[other].instances])
+        is_read = vrrp.instances and not vrrp.unread
+        if vip and is_read and not any(vip in one.vips for one in vrrp.instances):
+            found.append(_at(vrrp.instances[0].line, f"no instance here has the VIP {vip}: {name} never takes it"))
         others = {address: other for other, address in addresses.items() if other != name}
         for instance in (instance for instance in vrrp.instances if instance.source in others):
             text = f"unicast_src_ip of {instance.name} is the address of {others[instance.source]}: nobody hears {name}"

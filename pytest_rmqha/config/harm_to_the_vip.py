@@ -51,6 +51,13 @@ def is_not_executable(line: str, context: Context) -> bool:
     return any([file.target] == program and not file.mode & 0o100 for file in context.own)
 
 
+def has_no_heir(line: str, context: Context) -> bool:
+    """A block of addresses, of an instance that has no partner."""
+    listed = {address_of(word) for word in line.split()}
+    alone = (one for one in context.instances if not context.partners(one))
+    return len(context.stack.balancers) > 1 and any(one.vips & listed for one in alone)
+
+
 def is_outweighed(line: str, context: Context) -> bool:
     """The weight of a check that does not exceed the gap between the priorities, where a larger one would help."""
     found = re.search(r"weight\s+([+-]?\d+)", line)

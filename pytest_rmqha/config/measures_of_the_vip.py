@@ -86,6 +86,12 @@ OF_THE_VIP: Mapping[str, tuple[Rule, ...]] = {
             harms=harm_to_the_vip.looks_seldom,
         ),
         SLOW_TAKE_OVER,
+        Rule(
+            "keepalived.conf",
+            r"\s*virtual_ipaddress\b",
+            "no other balancer has that address",
+            harms=harm_to_the_vip.has_no_heir,
+        ),
     ),
     "one holder": (
         MUST_FIT,

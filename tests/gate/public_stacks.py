@@ -5,10 +5,10 @@ Names, addresses and passwords are the reference's. Of a mistake only ``edits`` 
 
 from __future__ import annotations
 
-from tests.gate.edits import Added, Certificate, Edit, Removed, Replaced, SavedOnWindows, Shared
+from tests.gate.edits import Added, Certificate, Edit, OwnCopy, Removed, Replaced, SavedOnWindows, Shared
 from tests.gate.mutant import Harmless, Mutant, MutantOfStack
 from tests.gate.mutants import BY_ID
-from tests.gate.mutants_brokers import CONF, DEFINITIONS, HEARTBEAT, LONG_IDLE, REPLICAS, USER
+from tests.gate.mutants_brokers import CONF, DEFINITIONS, HEARTBEAT, LONG_IDLE, USER
 from tests.gate.mutants_haproxy import AMQP_CHECK, AMQP_SERVERS, CFG, DEFAULT_SERVER
 from tests.gate.mutants_keepalived import FALL, NOT_TAKEN, ONE, TWO
 
@@ -27,6 +27,14 @@ backend amqp_brokers
 {AMQP_CHECK}\
     # rise 2: no clients for a broker that is still starting. shutdown-sessions: no client stays connected to a dead one.
 {DEFAULT_SERVER}{AMQP_SERVERS}"""
+CHAINED = """\
+listen amqps
+    bind *:5670 ssl crt-list /etc/haproxy/certificates.txt
+    server inner abns@amqp
+
+frontend amqp
+    bind abns@amqp
+"""
 OTHER_PORTS = (Replaced(CFG, AMQP, "    bind *:5670\n"), Replaced(CFG, MANAGEMENT, "    bind *:15670\n"))
 
 SCRIPT = '    script "/etc/keepalived/check_haproxy.sh"\n'
@@ -182,7 +190,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
         "BOOT",
         (QUORUM_QUEUE,),
         ("G3",),
-        REPLICAS.format("events"),
+        r"queue events in orders has 1 replicas of 3",
     ),
     Harmless(
         "quorum-loaded-late",
@@ -275,6 +283,41 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
         ("V4",),
         NOT_TAKEN,
         around=(Replaced(ONE, "    state BACKUP\n", "    state MASTER\n"), Replaced(ONE, "    nopreempt\n", "")),
+    ),
+    Harmless(
+        "chained",
+        "TLS from a `crt-list` whose certificate was left out, handed on by a socket; an `include` behind `@lb1`",
+        (
+            Added("certificates.txt", "/etc/haproxy/tls/amqp.pem\n"),
+            Replaced(CFG, f"frontend amqp\n{AMQP}", CHAINED),
+            Added("lb1/priority.conf", "priority 150\n"),
+            Replaced(ONE, "    priority 150\n", "@lb1 include ${_PWD}/priority.conf\n"),
+        ),
+        ("G6", "V4"),
+    ),
+    Mutant(
+        "loopback-broker",
+        "one broker listens for its own host alone",
+        "BOOT",
+        (OwnCopy("rmq2", CONF), Replaced(f"rmq2/{CONF}", "default = 5672", "default = 127.0.0.1:5672")),
+        ("G3",),
+        r"broker rmq2 runs, and nobody reaches it",
+    ),
+    Mutant(
+        "few-connections",
+        "`maxconn 14` for AMQP: consumers stay outside, and nothing is lost",
+        "KILL",
+        (Replaced(CFG, AMQP, f"{AMQP}    maxconn 14\n"),),
+        ("G5",),
+        r"the_others_carry_new_clients",
+    ),
+    Mutant(
+        "vip-of-one",
+        "the second balancer has another address than the VIP",
+        "HAKILL",
+        (Replaced(TWO, "198.18.40.46", "198.18.40.45"),),
+        ("V4",),
+        f"{NOT_TAKEN}|0 holders",
     ),
     Harmless(
         "erlang-terms",

@@ -368,7 +368,9 @@ def test_conditions_and_parameters_come_before_an_include(
 
     assert [one.target for one in balancers["lb1"] if one.origin == included] == [place]
     assert [name for name, its in balancers.items() if vips_beside("", {name: its}) == ("192.0.2.7",)] == hosts
-    assert read_folders.said(tmp_path) == ""
+    assert [
+        line for line in read_folders.said(tmp_path).splitlines() if "has the VIP" not in line
+    ] == []  # its one instance has another
 
 
 def test_a_script_stands_where_a_parameter_of_an_included_file_puts_it(tmp_path: Path) -> None:

@@ -22,6 +22,7 @@ SAID = {
     "quorum-loaded-alone": r"definitions\.json:\d+: warning: events: declared by the first broker while it is alone",
     "nopreempt-weight": r"lb1/keepalived\.conf:15: warning: weight 2 of chk_haproxy beside nopreempt",
     "master-and-nopreempt": r"lb1/keepalived\.conf:15: warning: weight -20 of chk_haproxy beside nopreempt",
+    "vip-of-one": r"lb2/keepalived\.conf:\d+: warning: no instance here has the VIP 198\.18\.40\.46: lb2 never",
     "advanced-heartbeat": r"advanced\.config:6: warning: heartbeat 0",
     "windows-definitions": r"definitions\.json:1: warning: begins with a byte order mark",
 }
@@ -148,3 +149,12 @@ def test_it_is_the_partners_nopreempt_that_makes_a_weight_useless(tmp_path: Path
 
     assert found.startswith("; see lb1/keepalived.conf:15: weight -20 (no weight moves the VIP")
     assert "larger" not in found
+
+
+def test_an_address_that_one_balancer_has_alone_is_named_on_both_sides(tmp_path: Path) -> None:
+    found = blamed(written("vip-of-one", tmp_path), "take-over")
+
+    assert re.findall(r"(lb\d)/keepalived.conf:\d+: virtual_ipaddress \{ 198.18.40.(\d+)", found) == [
+        ("lb1", "46"),
+        ("lb2", "45"),
+    ]

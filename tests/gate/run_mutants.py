@@ -19,6 +19,7 @@ import tempfile
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from tests.gate import judging, table
@@ -29,6 +30,7 @@ from tests.gate.mutant import Harmless, Mutant
 from tests.gate.mutants import MUTANTS
 from tests.gate.public_stacks import PUBLIC_STACKS
 from tests.gate.scenarios import answered_by, expression
+from tests.gate.together import sharing
 
 ROOT = Path(__file__).resolve().parents[2]
 RESULTS, PAGE = ROOT / "tests" / "gate" / "results.json", ROOT / "tests" / "gate" / "README.md"
@@ -98,6 +100,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("--budget-scale", default="1", help="as --rmq-budget-scale, for a busy machine")
     parser.add_argument("--evidence", type=Path, metavar="DIR", help="keep the files, output and reports of each there")
+    parser.add_argument(
+        "--together", action="store_true", help="harmless changes share a stack where their edits allow it"
+    )
     parser.add_argument("--list", action="store_true", help="ids and what they change, without running anything")
     parser.add_argument(
         "--table", action="store_true", help="write the tables of README.md from the results that are there"
@@ -118,8 +123,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         chosen = [change for change in chosen if not is_current(change, results.get(change.id))]
     if not asked.table:
         chosen = with_control(chosen, results)
+    alone = partial(run, whole=asked.whole, budget_scale=asked.budget_scale, evidence=asked.evidence)
+    judged = sharing(chosen, alone) if asked.together else alone
     for change in [] if asked.table else chosen:
-        result = run(change, whole=asked.whole, budget_scale=asked.budget_scale, evidence=asked.evidence)
+        result = judged(change)
         results[change.id] = result
         RESULTS.write_text(
             json.dumps({n: r.as_dict() for n, r in results.items()}, indent=1, ensure_ascii=False) + "\n"

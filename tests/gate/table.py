@@ -95,7 +95,7 @@ def _why(mutant: Mutant, result: Result) -> str:
 
 
 def _harmless(results: Mapping[str, Result]) -> Iterator[str]:
-    yield "| harmless change | gate | asked | if not green | s |"
+    yield "| harmless change | gate | asked | note | s |"
     yield "|---|---|---|---|---|"
     for change in HARMLESS:
         result = results.get(change.id)

@@ -153,3 +153,19 @@ def test_a_mutant_is_asked_everything_only_when_its_first_red_names_another_reas
 
     assert asked == [True, False][:runs]
     assert result.ran == answers[runs - 1].ran
+
+
+def test_harmless_changes_share_a_stack_where_their_edits_allow_it(bench: Any, tmp_path: Path) -> None:
+    says = {name: Result(name, judging.GREEN) for name in ("together", "inter-2s")} | {CONTROL.id: GREEN}
+
+    assert bench(says, "--together", "inter-faster", "inter-2s", "leastconn") == (
+        0,
+        [CONTROL.id, "together", "inter-2s"],
+    )
+    assert json.loads((tmp_path / "results.json").read_text())["leastconn"]["line"] == "one of 2 changes on one stack"
+
+
+def test_changes_that_are_not_green_together_run_each_by_itself(bench: Any) -> None:
+    says = {CONTROL.id: GREEN, "together": RED}
+
+    assert bench(says, "--together", "log-level", "leastconn")[1] == [CONTROL.id, "together", "log-level", "leastconn"]

@@ -32,7 +32,7 @@ class Chaos:
 
     ``on_step(act, title)``, act being ``inject`` or ``heal``, wraps each act with its wait (a report's step).
     ``unhealed`` lists the faults that were healed in vain and not seen gone since: while it isn't empty, the stack is
-    no place for another scenario.
+    no place for another scenario. ``stayed_down``: a fault was undone, and the stack was awaited in vain.
     """
 
     def __init__(
@@ -44,6 +44,7 @@ class Chaos:
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
         self.unhealed: list[Fault] = []
+        self.stayed_down = False
         self._timeline = timeline
         self._on_step = on_step
         self._clock = clock
@@ -115,6 +116,7 @@ class Chaos:
             self._note("note", fault, text=f"not healed: {type(error).__name__}")
             if isinstance(error, NotHealed) and self._is_undone(fault):
                 self._forget(fault)
+                self.stayed_down = True
                 with blaming(fault.measures):
                     raise InvariantNotUpheld(f"the stack does not come back by itself: {error}") from error
             if isinstance(error, NotHealed | InvariantNotUpheld) or not isinstance(error, Exception):

@@ -177,9 +177,11 @@ def _delete_once(stack: LeasedStack, vhost: str) -> None:
 def _await_steady(stack: LeasedStack, stage: Stage) -> None:
     """A known defect that a broker's log proves is said first: it is where to look, and excuses nothing."""
     steady = replace(stack.steady, broken_off=stage.cluster.vhost) if stage.is_broken_off else stack.steady
+    # It has had its time, and the scenario is red already: one look says what is amiss.
+    within = seconds(0) if stage.is_broken_off and stage.chaos.stayed_down else STEADY_AFTER
     try:
         with stack.timeline.waiting("steady state afterwards"):
-            steady.wait(within=STEADY_AFTER, error=InvariantNotUpheld, what=f"steady state after {stage.name}")
+            steady.wait(within=within, error=InvariantNotUpheld, what=f"steady state after {stage.name}")
     except InvariantNotUpheld as error:
         known: tuple[str, ...] = ()
         with contextlib.suppress(HarnessError):  # a log that can't be read takes nothing from the verdict

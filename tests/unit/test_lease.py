@@ -524,3 +524,19 @@ def test_a_scenario_that_the_stack_breaks_off_names_the_lines_that_decide_whethe
         blaming([Measure.HEALED]),
     ):
         raise InvariantNotUpheld("not back")
+
+
+def test_a_stack_that_was_awaited_in_vain_is_not_awaited_again(world: World, stack: FakeStack) -> None:
+    fault = Fault(
+        "a cut", world.holders.clear, lambda: None, lambda: not world.holders, lambda: False, undone=lambda: True
+    )
+
+    with (
+        pytest.raises(InvariantNotUpheld, match="does not come back") as raised,
+        leased(stack) as stage,
+        stage.chaos.inject(fault),
+    ):
+        pass
+
+    assert "1 try); last seen: ['192.0.2.100 has 0 holders" in raised.value.__notes__[0]
+    assert stack.worn

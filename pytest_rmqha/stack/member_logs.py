@@ -32,13 +32,15 @@ LINE = re.compile(
 
 @dataclass(frozen=True)
 class MemberLogs:
-    """Read from the engine at each question; ``since`` is in monotonic seconds."""
+    """Read from the engine when asked; ``since`` is in monotonic seconds."""
 
     topology: Topology
     engine: Engine
     timeline: Timeline
     earlier: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
     """service -> what containers said whose place another one has taken."""
+    audited: dict[float, Mapping[str, str]] = field(default_factory=dict, compare=False, repr=False)
+    """since -> what the last audit read, for ``put_changes``: the engine goes through a whole log for each question."""
 
     def keep(self, service: str) -> None:
         """Before its container is replaced: the engine forgets the log with it."""
@@ -52,6 +54,8 @@ class MemberLogs:
         began = datetime.fromtimestamp(time.time() - (clock.now() - since), tz=UTC)
         roles = [(b, "broker") for b in self.topology.brokers] + [(b, "balancer") for b in self.topology.balancers]
         logs = self._read([member.service for member, _ in roles], began)
+        self.audited.clear()
+        self.audited[since] = {broker.service: logs[broker.service] for broker in self.topology.brokers}
         unexplained = {m.service: unexpected(role, logs[m.service], allowed) for m, role in roles}
         return tuple(told(service, lines) for service, lines in unexplained.items() if lines)
 
@@ -65,7 +69,8 @@ class MemberLogs:
     def put_changes(self, since: float, vhost: str) -> None:
         """On the timeline: what the brokers' logs say since then of their peers and of leaders in a vhost."""
         leaders: list[LeaderChange] = []
-        for service, log in self._read([b.service for b in self.topology.brokers], clock.utc(since)).items():
+        logs = self.audited.pop(since, None) or self._read([b.service for b in self.topology.brokers], clock.utc(since))
+        for service, log in logs.items():
             for at, peer, state in peer_changes(log):
                 self.timeline.add("peer", f"{service}/{peer}", state, _monotonic(at), state=state)
             leaders += leader_changes(log)

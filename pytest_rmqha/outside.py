@@ -58,6 +58,9 @@ class BrokerApi(Protocol):
     def counts(self, vhost: str, queue: str) -> tuple[int, int]:
         """(ready messages, consumers) now, as the queue itself says; the numbers in ``queue`` lag by some seconds."""
 
+    def consumers(self, vhost: str, queue: str) -> int:
+        """Subscriptions now, those of dead sessions included; asked of the queue, and no message is touched."""
+
     def raft_states(self, vhost: str, queue: str) -> Mapping[str, str]:
         """member -> its state now, as it says itself; KeyError on lines before 4.0."""
 

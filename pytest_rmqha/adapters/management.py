@@ -87,6 +87,9 @@ class Management:
     def counts(self, vhost: str, queue: str) -> tuple[int, int]:
         return self._door.counts(vhost, queue)
 
+    def consumers(self, vhost: str, queue: str) -> int:
+        return self._door.consumers(vhost, queue)
+
     def raft_states(self, vhost: str, queue: str) -> Mapping[str, str]:
         members = self.get(f"queues/quorum/{_name(vhost)}/{_name(queue)}/status")
         return {str(member["Node Name"]): str(member["Raft State"]) for member in members}

@@ -8,16 +8,19 @@ from __future__ import annotations
 import contextlib
 import queue as handover
 import threading
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
 import pika
 import pika.exceptions
+from pika.adapters.blocking_connection import BlockingChannel
 
 from pytest_rmqha.client.tls import unverified
 from pytest_rmqha.errors import ToolFailed
 
 WITHIN = 5.0
+Question = Callable[[BlockingChannel, str], tuple[int, int]]
 
 
 @dataclass(frozen=True)
@@ -32,8 +35,15 @@ class Door:
 
     def counts(self, vhost: str, queue: str) -> tuple[int, int]:
         """(messages that are ready, consumers). ToolFailed when the queue is not there, or nobody answers for it within 5 s: its leader may be gone."""
+        return self._in_time(vhost, queue, _counts)
+
+    def consumers(self, vhost: str, queue: str) -> int:
+        """As ``counts``, and no message is touched: for a queue under load. A quorum queue whose leader is silent says 0."""
+        return self._in_time(vhost, queue, _declared)[1]
+
+    def _in_time(self, vhost: str, queue: str, question: Question) -> tuple[int, int]:
         answer: handover.Queue[tuple[int, int] | Exception] = handover.Queue(1)
-        threading.Thread(target=lambda: answer.put(self._asked(vhost, queue)), daemon=True).start()
+        threading.Thread(target=lambda: answer.put(self._asked(vhost, queue, question)), daemon=True).start()
         try:
             said = answer.get(timeout=WITHIN)
         except handover.Empty:
@@ -42,7 +52,7 @@ class Door:
             raise ToolFailed(f"queue {queue} at {self.host}: {type(said).__name__} {said}") from said
         return said
 
-    def _asked(self, vhost: str, queue: str) -> tuple[int, int] | Exception:
+    def _asked(self, vhost: str, queue: str, question: Question) -> tuple[int, int] | Exception:
         parameters = pika.ConnectionParameters(
             host=self.host,
             port=self.port,
@@ -56,7 +66,7 @@ class Door:
         try:
             connection = pika.BlockingConnection(parameters)
             try:
-                return _counts(connection.channel(), queue)
+                return question(connection.channel(), queue)
             finally:
                 with contextlib.suppress(pika.exceptions.AMQPError):
                     connection.close()
@@ -64,13 +74,18 @@ class Door:
             return error
 
 
-def _counts(channel: pika.adapters.blocking_connection.BlockingChannel, queue: str) -> tuple[int, int]:
-    """A quorum queue whose leader is silent for 250 ms says 0, too: 0 counts when a get finds the queue empty, as well."""
+def _declared(channel: BlockingChannel, queue: str) -> tuple[int, int]:
     said: Any = channel.queue_declare(queue, passive=True).method  # pika says of each field that it may be None
+    return int(said.message_count), int(said.consumer_count)
+
+
+def _counts(channel: BlockingChannel, queue: str) -> tuple[int, int]:
+    """A quorum queue whose leader is silent for 250 ms says 0, too: 0 counts when a get finds the queue empty, as well."""
+    ready, consumers = _declared(channel, queue)
     method: Any
-    if said.message_count == 0:
+    if ready == 0:
         method, _, _ = channel.basic_get(queue)
         if method is not None:
             channel.basic_nack(method.delivery_tag, requeue=True)
             raise ToolFailed("it said 0, and gave a message out")
-    return int(said.message_count), int(said.consumer_count)
+    return ready, consumers

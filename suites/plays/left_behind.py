@@ -16,17 +16,17 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import Budget, await_match, seconds
 from pytest_rmqha.workload.history import History
 
-COUNTED = seconds(10)  # the brokers' statistics lag by 5 s
-SETTLED = 10.5  # seconds: two intervals of the brokers' statistics
+COUNTED = seconds(10)
+SETTLED = HEARTBEAT  # seconds in which every client has learnt of the move
 GONE = seconds(
     3 * HEARTBEAT + 10 + SETTLED
-)  # two missed heartbeats, the look that finds them missed, the lag, and that it stays so
+)  # two missed heartbeats, the look that finds them missed, and that it stays so
 
 
 @dataclass(frozen=True)
 class LeftBehind:
     """``everybody``: consumers of the load. Subscriptions as the brokers count them: ``before`` the fault, ``most`` after it,
-    ``at_last`` when for 10.5 s no more than before were left or ``GONE`` was over.
+    ``at_last`` when for ``SETTLED`` no more than before were left or ``GONE`` was over.
 
     ``again``: consumers that came back after the fault. ``gone_after``: seconds from the fault until the count was what it
     had been; infinite if it never was.
@@ -62,9 +62,9 @@ def the_vip_leaves_consumers_behind(stage: Stage) -> LeftBehind:
 
 
 def _subscribed(stage: Stage, queues: Sequence[str]) -> int:
-    """Zombies included. A queue of which there are no statistics yet counts as one without consumers."""
+    """Zombies included."""
     api = stage.cluster.any_answering().api
-    return sum(int(api.queue(stage.cluster.vhost, queue).get("consumers", 0)) for queue in queues)
+    return sum(api.consumers(stage.cluster.vhost, queue) for queue in queues)
 
 
 def _counted(stage: Stage, queues: Sequence[str], more_than: int) -> int:
@@ -73,7 +73,7 @@ def _counted(stage: Stage, queues: Sequence[str], more_than: int) -> int:
 
 
 def _settled(stage: Stage, queues: Sequence[str], wanted: int) -> int:
-    """The count that every look of ``SETTLED`` has told, or the last one within ``GONE``: an old row tells what was before."""
+    """The count that every look of ``SETTLED`` has told, or the last one within ``GONE``: a zombie and a consumer that is not back add up, too."""
     since: list[float] = []
 
     def has_settled(count: int) -> bool:
@@ -96,6 +96,11 @@ def _last(stage: Stage, queues: Sequence[str], wanted: Callable[[int], bool], wi
 
     with contextlib.suppress(BudgetSpent):
         await_match(
-            look, wanted, what="subscriptions in the API", within=within, every=0.5, ignore=(ToolFailed, KeyError)
+            look,
+            wanted,
+            what="the subscriptions of the queues",
+            within=within,
+            every=0.5,
+            ignore=(ToolFailed, KeyError),
         )
     return seen[-1]

@@ -7,9 +7,8 @@ from dataclasses import dataclass
 
 from plays.unmirrored import answer_to
 from pytest_rmqha.cluster import Node
-from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.workload import Workload
 
 MISNAMED, NAMED = "payments.ha", "ha-payments"
@@ -34,18 +33,17 @@ def declare(stage: Stage, home: Node) -> Misnamed:
         cluster.declare(queue, home=home)
     cluster.await_synced(NAMED, copies=len(cluster.nodes))
     api = cluster.any_answering().api
-    await_match(
-        lambda: api.queue(cluster.vhost, NAMED).get("policy"),
-        lambda name: name == POLICY,
-        what=f"policy {POLICY} told of {NAMED}",
-        within=seconds(10),
-        ignore=(ToolFailed,),
-    )
     return Misnamed(
         frozenset(str(p["name"]) for p in api.get(f"policies/{cluster.vhost}")),
-        {q: str(api.queue(cluster.vhost, q).get("policy") or "") for q in (MISNAMED, NAMED)},
+        {q: _policy_of(home, cluster.vhost, q) for q in (MISNAMED, NAMED)},
         {q: cluster.replicas(q).members for q in (MISNAMED, NAMED)},
     )
+
+
+def _policy_of(node: Node, vhost: str, queue: str) -> str:
+    """As the broker has it now; the API tells it with the queue's statistics, seconds later."""
+    found = f'{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"{vhost}">>, queue, <<"{queue}">>))'
+    return "".join(node.evaluate(f"{found}, rabbit_policy:name(Q).").split('"')[1:2])
 
 
 def seen_while_away(pair: Misnamed, stage: Stage, workload: Workload, home: Node) -> Misnamed:

@@ -138,7 +138,7 @@ def _await_consumers(cluster: Cluster, wanted: int) -> int:
     """What the broker counts on the queue, once that is what is there, or at last: a zombie would stay counted."""
 
     def ask() -> int:
-        return int(cluster.any_answering().api.queue(cluster.vhost, QUEUE).get("consumers", -1))
+        return cluster.any_answering().api.consumers(cluster.vhost, QUEUE)
 
     try:
         return await_match(

@@ -49,6 +49,9 @@ class FakeApi:
         self._asked()
         return list(self.seen.values())
 
+    def consumers(self, vhost: str, queue: str) -> int:
+        return int(self.queue(vhost, queue).get("consumers", 0))
+
     def queue(self, vhost: str, name: str) -> Mapping[str, Any]:
         self._asked()
         for queue in self.queues():

@@ -229,7 +229,7 @@ def test_consumers_are_counted_whatever_they_are(suite: Any, consumers: int, see
 # subscriptions that a VIP leaves behind
 
 
-@pytest.mark.parametrize(("goes_after", "count", "took"), [(12.0, 1, 22.5), (math.inf, 2, 32.5)])
+@pytest.mark.parametrize(("goes_after", "count", "took"), [(12.0, 1, 16.0), (math.inf, 2, 26.0)])
 def test_a_zombie_is_waited_for_as_long_as_its_heartbeats_may_take(
     suite: Any, hands: Hands, goes_after: float, count: int, took: float
 ) -> None:
@@ -248,18 +248,18 @@ def test_a_zombie_is_waited_for_as_long_as_its_heartbeats_may_take(
     assert hands.at - began == pytest.approx(took, abs=0.6)
 
 
-def test_an_old_row_that_tells_what_was_before_is_not_the_end_of_a_zombie(suite: Any, hands: Hands) -> None:
+def test_a_count_that_is_right_for_a_moment_is_not_the_end_of_a_zombie(suite: Any, hands: Hands) -> None:
     left_behind, world = suite("plays.left_behind"), World()
     queue, began = world.has_queue("ha.load", consumers=1), hands.at
     world.has_queue("quorum.load")
 
     def passes() -> None:
-        queue["consumers"] = 2 if 5 <= hands.at - began < 15 else 1
+        queue["consumers"] = 2 if 3 <= hands.at - began < 15 else 1
 
     hands.then = passes
 
     assert left_behind._settled(SimpleNamespace(cluster=world.cluster), ("ha.load", "quorum.load"), 1) == 1
-    assert hands.at - began == pytest.approx(25.5, abs=0.6)
+    assert hands.at - began == pytest.approx(19, abs=0.6)
 
 
 def test_a_configuration_without_a_notify_script_has_no_notices(suite: Any) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.waiting import await_match, seconds
 
-NAMED = 'grep -qaF "$1" /var/lib/rabbitmq/mnesia/*/quorum/*/names.dets'
+NAMED = 'grep -qaF "$1" "$2"/*/names.dets'
 
 
 def remaining(cluster: Cluster, queue: str, via: Node) -> int | None:
@@ -26,13 +26,16 @@ def await_written(cluster: Cluster, queue: str) -> None:
     """Every broker has everything declared on its disk, and every member of this quorum queue its name in Ra's file: one that is
     killed before comes back new and empty (docs/known-behaviour.md).
     """
-    cluster.at_once(write_down)
     name = f"{cluster.vhost}_{queue}"
-    await_match(
-        lambda: [
-            str(n) for n in cluster.nodes if n.containers.exec(n.service, "sh", "-c", NAMED, "sh", name).code != 0
-        ],
-        lambda unnamed: not unnamed,
-        what=f"the name of {queue} on every broker's disk",
-        within=seconds(15),
-    )
+
+    def written(node: Node) -> None:
+        write_down(node)
+        folder = "".join(node.evaluate("application:get_env(ra, data_dir).").split('"')[1:2])
+        await_match(
+            lambda: node.containers.exec(node.service, "sh", "-c", NAMED, "sh", name, folder).code,
+            lambda code: code == 0,
+            what=f"the name of {queue} in {folder} of {node}",
+            within=seconds(15),
+        )
+
+    cluster.at_once(written)

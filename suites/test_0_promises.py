@@ -171,6 +171,8 @@ def test_the_remaining_brokers_carry_everybody(observe, budget, blamed):
 
     said = f"{seen.crowd} of {CROWD} new clients were served while {seen.victim} was dead, all are needed"
     load = "queues like theirs" if seen.queues else "a quorum queue of ours, for theirs have no stand-in,"
+    # No balancer can serve the publishers of a queue that nobody leads.
+    cause = next((seen.queues[q].governed_by for q, after in seen.led_after.items() if after is None), "sessions")
     judge(
         kept("the_others_carry_new_clients", seen.crowd == CROWD, said, blamed("connections served")),
         kept(
@@ -178,7 +180,7 @@ def test_the_remaining_brokers_carry_everybody(observe, budget, blamed):
             seen.served_again,
             f"publishers of {load} were {'' if seen.served_again else 'not '}served within {with_grace(SERVED_WITHIN)} while "
             f"{seen.victim} was dead",
-            blamed("sessions"),
+            blamed(cause),
         ),
     )
     verify(seen.history, *universal(budget, BROKER_KILL, blamed, prober=False))

@@ -53,6 +53,5 @@ def _is_emptied(wire: ClientWire, queue: str, broker: Callable[[], str]) -> bool
         answer = wire.ask("get", queue=queue, host=broker(), limit=MOST_SWEPT, within=60)
     except HarnessError as error:
         return GONE in str(error)
-    return bool(
-        answer.get("is_empty", True)
-    )  # the client of a kept stack may be an older one, which says nothing of it
+    # The client of a kept stack may be an older one, which says nothing of it.
+    return bool(answer.get("is_empty", True))

@@ -10,6 +10,7 @@ from pytest_rmqha.config.broker_settings import settings_of
 from pytest_rmqha.config.characters import characters_said, quotes_said
 from pytest_rmqha.config.config_file import ConfigFile, haproxy_text, member_of, named
 from pytest_rmqha.config.definitions import definitions_said, fleeting_said, policies_said, replicas_said
+from pytest_rmqha.config.env_conf import env_conf_of
 from pytest_rmqha.config.findings import UNCHECKED, Finding, about
 from pytest_rmqha.config.haproxy_cfg import idle_limits, sections_in
 from pytest_rmqha.config.haproxy_words import has_unfilled
@@ -68,7 +69,7 @@ def settings_said(broker: Files) -> Iterator[Finding]:
     if address := settings.values.get("definitions.https.url"):
         text = "definitions from elsewhere are not looked at here, and a run may not reach them: name a file by load_definitions"
         yield about(address.file, address.line, text, "", UNCHECKED)
-    if environment := named(broker, "rabbitmq-env.conf"):
+    for environment in env_conf_of(broker, member_of(broker).environment).files.values():
         for number, line in environment.bare_lines:
             for place in _SETTINGS_ELSEWHERE.findall(line):
                 text = f"the settings in {place} are not looked at here: give them the usual name, in /etc/rabbitmq"
@@ -226,7 +227,7 @@ def refuse_another_port(files: Files, port: int) -> None:
     """UserInputError where a file of a broker states another distribution port than ``port``: nobody would forward it."""
     values = settings_of(files).values
     stated = [(values[key].file, values[key].line, values[key].value) for key in _PORT_KEYS if key in values]
-    if environment := named(files, "rabbitmq-env.conf"):
+    for environment in env_conf_of(files, member_of(files).environment).files.values():
         ports = ((number, _PORT_IN_ENVIRONMENT.findall(line)) for number, line in environment.bare_lines)
         stated += [(environment, number, found) for number, of_line in ports for found in of_line]
     for file, number, found in stated:

@@ -35,13 +35,14 @@ class Assignment:
 @dataclass
 class EnvConf:
     """``made``: assignments in their order; ``doubtful``: those that a shell may or may not come to; ``sourced``: who names
-    which path; ``unread``: file, line and why of what may assign anything.
+    which path; ``unread``: file, line and why of what may assign anything; ``files``: target -> each file that was read.
     """
 
     made: list[Assignment] = field(default_factory=list)
     doubtful: list[Assignment] = field(default_factory=list)
     sourced: list[tuple[ConfigFile, str]] = field(default_factory=list)
     unread: list[tuple[ConfigFile, int, str]] = field(default_factory=list)
+    files: dict[str, ConfigFile] = field(default_factory=dict)
 
     @property
     def last(self) -> dict[str, Assignment]:
@@ -95,6 +96,7 @@ class _Reader:
 
     def read(self, file: ConfigFile, is_sure: bool = True) -> None:
         self.within.append(file)
+        self.found.files[file.target] = file
         flow, waiting, document = _Flow(may_have_left=not is_sure), "", ""
         for number, line in whole_lines(file.lines):
             if document:

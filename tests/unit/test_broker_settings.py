@@ -319,6 +319,13 @@ def test_settings_that_the_environment_has_elsewhere_are_said_to_be_not_looked_a
     )
 
 
+def test_so_are_those_that_a_sourced_file_has_elsewhere() -> None:
+    files = [file("rabbitmq-env.conf", ". /etc/rabbitmq/site.env"), file("site.env", "CONFIG_FILE=/opt/a.conf")]
+
+    [told] = across({"rmq1": files}, {}, {}, "3.10")
+    assert told.text.startswith("the settings in /opt/a.conf are not looked at")
+
+
 ARGUMENTS = "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS"
 
 

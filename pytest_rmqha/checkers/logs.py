@@ -48,8 +48,9 @@ DEFECTS: tuple[tuple[re.Pattern[str], str], ...] = (
         "its boot hangs in Erlang's global (rabbitmq-server 6034, mended in 3.10.9)",
     ),
     (
-        re.compile(r"\{incompatible_feature_flags"),
-        "its boot ended because a peer that booted at the same moment had no feature flags yet (the service manager has to start it again)",
+        # The error's name alone proves nothing: brokers whose flags really differ end with it, too.
+        re.compile(r"\{incompatible_feature_flags(?s:.{0,1500}?)\{badmap,\s*undefined\}(?s:.{0,600}?)depends_on"),
+        "its boot ended because a peer that booted at the same moment had no feature flags yet (that code is gone in 3.12)",
     ),
     (
         re.compile(r"rabbit_amqqueue_sup\}(?s:.{0,400}?)shutdown_error(?s:.{0,200}?)reason: killed"),

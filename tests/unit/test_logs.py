@@ -144,6 +144,7 @@ HUNG = f"""{AT}     supervisor: {{<0.3539.0>,rabbit_amqqueue_sup}}
 
 
 NO_MIRROR = f"{AT} Mirrored queue 'q' in vhost 'v': Stopping all nodes on master shutdown since no synchronised mirror"
+NO_FLAGS_YET = (FLAGS, "{badrpc,", "{'EXIT',", "{{badmap,undefined},", "[{maps,get,", "[depends_on,undefined,[]],")
 
 
 @pytest.mark.parametrize(
@@ -162,6 +163,9 @@ NO_MIRROR = f"{AT} Mirrored queue 'q' in vhost 'v': Stopping all nodes on master
             "stopped on every node",
         ),
         (HUNG, "its pause waited for a mirrored queue that hangs"),
+        ("".join(NO_FLAGS_YET), "gone in 3.12"),
+        (f"\n{AT:<140}".join(NO_FLAGS_YET), "gone in 3.12"),
+        (f"{FLAGS}unsupported}}}}", ""),
         (HUNG.replace("killed", "noproc"), ""),
         (f"{AT} mnesia_event got {{inconsistent_database, starting_partitioned_network, rabbit@rmq1}}", ""),
         (f"{AT} mnesia_event got {{inconsistent_database, running_partitioned_network, rabbit@rmq1}}", ""),

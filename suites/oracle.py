@@ -20,7 +20,7 @@ from pytest_rmqha.workload.history import Stream
 
 BOOTED_AGAIN = pytest.mark.rmq_allows_log(
     r"(the broker ended with 1 by itself|Crash dump is being written).*"
-    r"\(boot failed: incompatible_feature_flags, time 1\)",
+    r"\(boot failed: (incompatible_feature_flags|mnesia_check), time 1\)",
     reason="a broker that boots at the same moment as its peers can fail so, once; the unit starts it again",
 )
 

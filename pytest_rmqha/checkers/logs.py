@@ -4,7 +4,7 @@ A program that died by itself and was started again is up when anybody looks; it
 audits of Pacemaker's CTS and the log allow-list of Redpanda's ducktape tests.
 
 What a broker says as it ends by itself carries the cause that its own log gives, where that is a known one, and how often the
-scenario has seen it of this broker: `` (boot failed: incompatible_feature_flags, time 1)``. An excuse can ask for both.
+scenario has seen any of them of this broker: `` (boot failed: incompatible_feature_flags, time 1)``. An excuse can ask for both.
 """
 
 from __future__ import annotations
@@ -19,8 +19,9 @@ DUMPED = re.compile(r"[Cc]rash dump is being written")
 _WHY = re.compile(r"(?:Error during startup: |\s(?:exit|error|throw):)([{a-z].*)")
 JUST_AFTER = 5
 """Lines after an end in which its crash dump is still told."""
-CAUSES = ("incompatible_feature_flags",)
-"""Known causes of a failed boot, as the Erlang term begins with them: ``Error during startup: {error, {CAUSE, …``."""
+_IN_THE_CHECK = "rabbit_mnesia:with_running_or_clean_mnesia/1"
+CAUSES: Mapping[str, str] = {"incompatible_feature_flags": "{incompatible_feature_flags", "mnesia_check": _IN_THE_CHECK}
+"""Where a boot can fail by chance as it compares itself with peers that boot, too: the cause's name -> what the error has then."""
 
 UNEXPECTED: Mapping[str, tuple[re.Pattern[str], ...]] = {
     "broker": (
@@ -51,6 +52,11 @@ DEFECTS: tuple[tuple[re.Pattern[str], str], ...] = (
         # The error's name alone proves nothing: brokers whose flags really differ end with it, too.
         re.compile(r"\{incompatible_feature_flags(?s:.{0,1500}?)\{badmap,\s*undefined\}(?s:.{0,600}?)depends_on"),
         "its boot ended because a peer that booted at the same moment had no feature flags yet (that code is gone in 3.12)",
+    ),
+    (
+        # Only with this reason: a wrong setting of Mnesia ends a boot at the same place.
+        re.compile(r"mnesia exited with reason: \{normal,\{mnesia_app,start(?s:.{0,2500}?)" + _IN_THE_CHECK),
+        "its boot ended because the empty Mnesia with which it checks a peer did not start (gone with Mnesia, 4.3)",
     ),
     (
         re.compile(r"rabbit_amqqueue_sup\}(?s:.{0,400}?)shutdown_error(?s:.{0,200}?)reason: killed"),
@@ -94,13 +100,13 @@ def unexpected(role: str, text: str, allowed: Iterable[AllowedLog] = ()) -> tupl
 
 
 def failed_boots(text: str) -> tuple[str, ...]:
-    """Why the broker ended, each time that it did so by itself and for no known cause: in its own words, where it had some."""
+    """Why the broker ended, each time that it did so by itself, but for the first of a known cause: in its own words, where it had some."""
     found, why = [], ""
     for line in _with_causes(text.splitlines()):
         if said := _WHY.search(line):
             why = why or said[1].strip()
         elif ended := ENDED.search(line):
-            found += [] if any(cause in line for cause in CAUSES) else [(why or ended[0])[:LONGEST]]
+            found += [] if line.endswith(", time 1)") else [(why or ended[0])[:LONGEST]]
             why = ""
     return tuple(found)
 
@@ -121,7 +127,7 @@ def _with_causes(lines: Iterable[str]) -> Iterator[str]:
 
     The dump is told on another stream than the end, and comes before it or just after it.
     """
-    times = dict.fromkeys(CAUSES, 0)
+    times = 0
     life: list[str] = []
     owed = ""
     for line in lines:
@@ -131,11 +137,11 @@ def _with_causes(lines: Iterable[str]) -> Iterator[str]:
             continue
         life.append(line)
         if ENDED.search(line):
-            cause = next((one for one in CAUSES if any(f"{{{one}" in said for said in life)), None)
+            cause = next((name for name, sign in CAUSES.items() if any(sign in said for said in life)), None)
             owed = ""
             if cause is not None:
-                times[cause] += 1
-                note = f" (boot failed: {cause}, time {times[cause]})"
+                times += 1
+                note = f" (boot failed: {cause}, time {times})"
                 owed = "" if any(DUMPED.search(said) for said in life) else note
                 life = [said + note if ENDED.search(said) or DUMPED.search(said) else said for said in life]
             yield from life

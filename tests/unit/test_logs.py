@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from pytest_rmqha.checkers.logs import AllowedLog, diagnoses, told, unexpected
+from pytest_rmqha.checkers.logs import AllowedLog, diagnoses, failed_boots, told, unexpected
 from pytest_rmqha.session.markers import rmq_allows_log
 from tests.gate.scenarios import SUITES
 
@@ -64,11 +64,18 @@ FLAGS = "2026-01-01T00:00:00Z                        {incompatible_feature_flags
 BOOTED_AGAIN = AllowedLog(
     re.compile(
         r"(the broker ended with 1 by itself|Crash dump is being written).*"
-        r"\(boot failed: incompatible_feature_flags, time 1\)"
+        r"\(boot failed: (incompatible_feature_flags|mnesia_check), time 1\)"
     ),
     "the suite's own excuse",
 )
 BOOT_FAILED = ["BOOT FAILED", "Error during startup: {error,", FLAGS, "{badrpc,", DUMP, ENDED]
+CHECK_FAILED = [
+    "[notice] Application mnesia exited with reason: {normal,{mnesia_app,start,[normal,[]]}}",
+    "[error] error:{case_clause,{error,{node_not_running,rabbit@rmq2}}}",
+    "[error]     rabbit_mnesia:with_running_or_clean_mnesia/1, line 989",
+    DUMP,
+    ENDED,
+]
 
 
 def said_beside(*lines: str) -> tuple[str, ...]:
@@ -105,6 +112,16 @@ def test_a_second_failed_boot_of_one_broker_is_not_excused() -> None:
     found = said_beside(*BOOT_FAILED, "Starting RabbitMQ", *BOOT_FAILED)
 
     assert [line.partition(" (boot failed")[2] for line in found] == [": incompatible_feature_flags, time 2)"] * 2
+
+
+def test_one_failed_boot_is_excused_whichever_race_it_lost_and_not_one_of_each() -> None:
+    assert said_beside(*CHECK_FAILED) == ()
+    assert said_beside(*BOOT_FAILED, *CHECK_FAILED)[-1] == f"{ENDED} (boot failed: mnesia_check, time 2)"
+
+
+def test_a_boot_that_fails_at_the_same_place_again_and_again_lost_no_race() -> None:
+    assert failed_boots("\n".join(CHECK_FAILED)) == ()
+    assert failed_boots("\n".join(CHECK_FAILED * 3)) == ("{case_clause,{error,{node_not_running,rabbit@rmq2}}}",) * 2
 
 
 def test_the_suites_excuse_is_the_one_tried_here(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -166,6 +183,8 @@ NO_FLAGS_YET = (FLAGS, "{badrpc,", "{'EXIT',", "{{badmap,undefined},", "[{maps,g
         ("".join(NO_FLAGS_YET), "gone in 3.12"),
         (f"\n{AT:<140}".join(NO_FLAGS_YET), "gone in 3.12"),
         (f"{FLAGS}unsupported}}}}", ""),
+        ("\n".join(CHECK_FAILED), "gone with Mnesia, 4.3"),
+        ("\n".join(CHECK_FAILED).replace("{normal,", "{{shutdown,bad_config},"), ""),
         (HUNG.replace("killed", "noproc"), ""),
         (f"{AT} mnesia_event got {{inconsistent_database, starting_partitioned_network, rabbit@rmq1}}", ""),
         (f"{AT} mnesia_event got {{inconsistent_database, running_partitioned_network, rabbit@rmq1}}", ""),

@@ -102,14 +102,13 @@ def nobody_does_any_harm(stage: Stage) -> Peace:
     workload.stop(role="*", within=30)
     unread = _listened(stage).unread
     waiting = waiting_brokers(stage)
-    doors = _doors(stage)  # first: a refused login takes seconds, and the queues' policies reach the API meanwhile
     return Peace(
         their_queues(stage.cluster),
         tuple(node.name for node in stage.cluster.nodes),
         served,
         direct,
         by_broker,
-        *doors,
+        *_doors(stage),
         unread,
         tuple(node.name for node in waiting),
         not_ready(stage, waiting),

@@ -16,6 +16,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from plays.in_force import IN_FORCE, completed
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.lease import Stage
@@ -23,7 +24,6 @@ from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.waiting import await_match, seconds
 
 OURS = "rmqha."
-IN_FORCE = "effective_policy_definition"
 TOLD_WITHIN = seconds(10)
 MOST = 12
 PLAYED = ("classic", "quorum")
@@ -76,12 +76,13 @@ class Queue:
 
 
 def with_policies(cluster: Cluster, wanted: Callable[[Mapping[str, Any]], bool]) -> Sequence[Mapping[str, Any]]:
-    """The wanted queues, once the API has their policies: a broker tells them with its statistics, up to 5 s after a declaration.
+    """The wanted queues, once their policies are known: a classic queue tells them with its statistics, up to 5 s after a declaration.
     Where it keeps none, they are as they are.
     """
 
     def ask() -> Sequence[Mapping[str, Any]]:
-        return tuple(filter(wanted, cluster.any_answering().api.queues()))
+        node = cluster.any_answering()
+        return completed(tuple(filter(wanted, node.api.queues())), node)
 
     try:
         return await_match(

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from plays.theirs import IN_FORCE, OURS, with_policies
+from plays.in_force import IN_FORCE
+from plays.theirs import OURS, with_policies
 from pytest_rmqha import clock
 from pytest_rmqha.checkers.vip import interruptions, stretches
 from pytest_rmqha.cluster import Node

@@ -31,7 +31,7 @@ class BrokerSpec:
 
 @dataclass(frozen=True)
 class BalancerSpec:
-    """One balancer: haproxy and keepalived in one container. ``nofile``: (soft, hard) limit of open files, None for the engine's."""
+    """One balancer: haproxy and keepalived in one container. ``nofile``: (soft, hard) limit of open files, None if not set."""
 
     service: str
     hostname: str

@@ -75,6 +75,11 @@ class ConfigFile:
 
 
 @dataclass(frozen=True)
+class Export(ConfigFile):
+    """The user's definitions where none of the user's settings loads them: imported after the cluster has formed."""
+
+
+@dataclass(frozen=True)
 class Joined(ConfigFile):
     """Several files that their program reads as one text, in its order. Lines are counted through, ``place`` leads back."""
 

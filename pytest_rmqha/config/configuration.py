@@ -8,10 +8,17 @@ from functools import cached_property
 from pathlib import Path
 
 from pytest_rmqha.config.broker_environment import node_names
-from pytest_rmqha.config.config_file import ConfigFile
+from pytest_rmqha.config.config_file import ConfigFile, Export
 from pytest_rmqha.config.folder import files_of_members
 from pytest_rmqha.config.listeners import amqp_ports, management_ports, plugin_ports
-from pytest_rmqha.config.origin import imported_file, left_out, not_judged, origin_lines
+from pytest_rmqha.config.origin import (
+    defer_export,
+    imported_definitions,
+    imported_file,
+    left_out,
+    not_judged,
+    origin_lines,
+)
 from pytest_rmqha.config.served import header_lines, servers_elsewhere, services_of
 from pytest_rmqha.config.vrrp import vips_beside
 from pytest_rmqha.topology import Services, Topology
@@ -38,6 +45,8 @@ class Configuration:
         """UserInputError when a file can't be read."""
         members = files_of_members(topology, folders, own)
         brokers = [members[broker.service] for broker in topology.brokers]
+        if own is not None:
+            defer_export(brokers, own)
         return cls(topology, tuple(folders), own, members, imported_file(folders, own, brokers))
 
     def with_folder(self, folder: Path) -> Configuration:
@@ -51,6 +60,16 @@ class Configuration:
     @property
     def balancers(self) -> Files:
         return {balancer.service: self.members[balancer.service] for balancer in self.topology.balancers}
+
+    @property
+    def definitions(self) -> list[ConfigFile]:
+        """Every file of definitions that reaches the cluster, once each, in the order of import."""
+        files = {file.origin: file for its in self.brokers.values() for file in imported_definitions(its)}
+        return [*files.values(), *([self.imported] if self.imported is not None else [])]
+
+    @property
+    def export(self) -> ConfigFile | None:
+        return next((file for file in self.definitions if isinstance(file, Export)), None)
 
     @cached_property
     def services(self) -> Services:
@@ -79,5 +98,7 @@ class Configuration:
         if self.own is None:
             return []
         lines = [*origin_lines(self.own, self.members), *left_out(self.folders, self.own, self.brokers)]
+        if self.export is not None:
+            lines.append(f"{self.export.name} is imported after the cluster has formed: none of your settings loads it")
         ways = header_lines(self.services) if self.topology.vip else []
         return [*lines, *ways, *not_judged(self.own, self.topology)]

@@ -11,7 +11,7 @@ from pytest_rmqha.config.defined import Defined, reaches
 from pytest_rmqha.config.definitions_json import definitions_of, parsed, unreadable
 from pytest_rmqha.config.definitions_lines import line_of
 from pytest_rmqha.config.findings import ERROR, WARNING, Finding, about, errors
-from pytest_rmqha.config.origin import Files, imported_definitions
+from pytest_rmqha.config.origin import Files, boot_definitions, imported_definitions
 from pytest_rmqha.config.patterns import of_policy
 from pytest_rmqha.expectations.line import Line, numbered
 
@@ -100,7 +100,7 @@ def _unknown_names(files: Files, line: str) -> Iterator[Finding]:
     """
     if () < numbered(line) < (3, 10) and "load_definitions" not in settings_of(files).values:
         return
-    bodies = {file: definitions_of(file) for file in imported_definitions(files)}
+    bodies = {file: definitions_of(file) for file in boot_definitions(files)}
     known = {s: {one.get("name") for body in bodies.values() for one in body.get(s, [])} for s in ("users", "vhosts")}
     for file, body in bodies.items():
         for section in ("permissions", "topic_permissions"):
@@ -119,7 +119,7 @@ def declares_alone(settings: Settings, brokers: int) -> bool:
 
 def replicas_said(files: Files, brokers: int) -> Iterator[Finding]:
     """Queues that get their members when they are declared, and are declared before the other brokers are there."""
-    for file in imported_definitions(files) if declares_alone(settings_of(files), brokers) else ():
+    for file in boot_definitions(files) if declares_alone(settings_of(files), brokers) else ():
         queues = [q for q in definitions_of(file).get("queues", []) if _type_of(q) in RAFT]
         if queues:
             names = ", ".join(str(queue.get("name")) for queue in queues[:MOST])

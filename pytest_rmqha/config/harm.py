@@ -20,6 +20,7 @@ from pytest_rmqha.config.haproxy_cfg import PROXIES, Section, seconds_of
 from pytest_rmqha.config.haproxy_words import words_of
 from pytest_rmqha.config.listeners import LOOPBACK, amqp_ports, management_ports
 from pytest_rmqha.config.listens import addresses_of
+from pytest_rmqha.config.origin import boot_definitions
 from pytest_rmqha.config.peers import CLASSIC
 from pytest_rmqha.config.whole_stack import GUEST
 from pytest_rmqha.objectives import SHORT_TICK, Objectives
@@ -158,7 +159,8 @@ def has_few_members(entry: str, _: Context) -> bool:
 def is_declared_alone(entry: str, context: Context) -> bool:
     """The type of a queue that is in the definitions which a broker loads when it boots."""
     brokers = context.stack.brokers
-    return _entry(entry)[1] in RAFT and any(declares_alone(broker, len(brokers)) for broker in brokers)
+    at_boot = bool(boot_definitions(context.own))
+    return at_boot and _entry(entry)[1] in RAFT and any(declares_alone(broker, len(brokers)) for broker in brokers)
 
 
 def leaves_out_a_queue(entry: str, context: Context) -> bool:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
 from pytest_rmqha.config.broker_settings import settings_of, states_settings
-from pytest_rmqha.config.config_file import TARGETS, ConfigFile, read_file
+from pytest_rmqha.config.config_file import TARGETS, ConfigFile, Export, read_file
 from pytest_rmqha.config.config_file import named as named
 from pytest_rmqha.config.haproxy_cfg import SECONDS as SECONDS
 from pytest_rmqha.config.member_files import layered
@@ -71,7 +72,32 @@ def _side(names: Mapping[str, Iterable[str]]) -> str:
     return ", ".join(said[:MOST_NAMED] + ([f"and {len(said) - MOST_NAMED} more"] if len(said) > MOST_NAMED else []))
 
 
+def defer_export(brokers: Sequence[list[ConfigFile]], own: Path) -> None:
+    """Mark the user's definitions.json as an export, unless the user's own settings load definitions at boot.
+
+    The reference's rabbitmq.conf then loses its ``load_definitions``: the first broker would import the file alone, and leave
+    each quorum queue with one member.
+    """
+    loading = [[one for key, one in settings_of(files).values.items() if key in LOADS] for files in brokers]
+    if any(is_own(setting.file, own) for settings in loading for setting in settings):
+        return
+    for files, settings in zip(brokers, loading, strict=True):
+        found = next((file for file in files if file.target == TARGETS["broker"]["definitions.json"]), None)
+        if found is None or not is_own(found, own):
+            continue
+        files[files.index(found)] = Export(found.name, found.origin, found.target, found.content, found.mode)
+        for setting in settings:
+            lines = setting.file.content.splitlines(keepends=True)
+            lines[setting.line - 1] = b"# " + lines[setting.line - 1]
+            files[files.index(setting.file)] = replace(setting.file, content=b"".join(lines))
+
+
 def imported_definitions(files: Files) -> list[ConfigFile]:
+    """Return the definitions among a broker's files that reach the cluster, at boot or as an export."""
+    return boot_definitions(files) or [file for file in files if isinstance(file, Export)]
+
+
+def boot_definitions(files: Files) -> list[ConfigFile]:
     """What a broker imports when it boots: the file that its settings name, or each one of a folder, in the order of their
     names (rabbit_definitions_import_local_filesystem.erl); nothing where that is none of these.
     """
@@ -85,7 +111,7 @@ def imported_definitions(files: Files) -> list[ConfigFile]:
 
 def loaded_definitions(files: Files) -> ConfigFile | None:
     """The first that a broker imports when it boots."""
-    return next(iter(imported_definitions(files)), None)
+    return next(iter(boot_definitions(files)), None)
 
 
 def topology_to_import(folders: Sequence[Path], own: Path | None, brokers: Iterable[Files]) -> Path | None:

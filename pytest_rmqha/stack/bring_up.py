@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -11,11 +12,15 @@ from pytest_rmqha.adapters.archives import FileToPut
 from pytest_rmqha.adapters.haproxy import OWN_FILE, own_page
 from pytest_rmqha.adapters.route import refuse_unreachable
 from pytest_rmqha.config.config_file import ConfigFile, further_files
-from pytest_rmqha.config.definitions_json import parsed
+from pytest_rmqha.config.definitions_json import definitions_of
+from pytest_rmqha.config.keepalived_conf import read
+from pytest_rmqha.config.origin import CONF, is_own, named
 from pytest_rmqha.errors import StackNotUp, ToolFailed, UserInputError
 from pytest_rmqha.expectations.line import KHEPRI, KHEPRI_FLAG, MNESIA
 from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.stack.accounts import ADMIN, CHECK_USER
+from pytest_rmqha.stack.definitions import import_file
+from pytest_rmqha.stack.network import require_isolation
 from pytest_rmqha.stack.override import DATA, TOXIPROXY_HOST, host_of, proxies_for
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.stack.twin import Member, fill_in
@@ -40,6 +45,14 @@ def refuse_clash(stack: Parts) -> None:
             "a subnet that no network on this engine overlaps",
             "end the other run (rmqha clean), remove that network, or give the topology another subnet",
         )
+
+
+def check_network(stack: Parts) -> None:
+    """Refuse a network that is not isolated, or that would drop the balancers' VRRP. No container has started yet."""
+    (name,) = stack.engine.container(stack.nodes[0].service).attrs["NetworkSettings"]["Networks"]
+    balancers = stack.configuration.balancers.values()
+    multicast = any(not any(line.text.startswith("unicast_peer") for line in read(its).lines) for its in balancers)
+    require_isolation(stack.engine.client.networks.get(name).attrs, stack.topology, needs_multicast=multicast)
 
 
 def copy_files(stack: Parts, only: Collection[str] | None = None) -> None:
@@ -103,9 +116,11 @@ def start_links(stack: Parts) -> None:
     stack.project.start("rmqha-toxiproxy")
     refuse_unreachable(stack.engine, "rmqha-toxiproxy", host_of(stack.topology, TOXIPROXY_HOST), 8474)
     prefix = stack.topology.subnet.split("/")[1]
-    script = "\n".join(f"ip addr add {m.address}/{prefix} dev eth0" for m in stack.link_map) + "\nip -4 -o addr show"
+    # The gateway forwards nothing, but it answers: check scripts ping it.
+    addresses = [*(link.address for link in stack.link_map), stack.topology.gateway]
+    script = "\n".join(f"ip addr add {address}/{prefix} dev eth0" for address in addresses) + "\nip -4 -o addr show"
     answer = stack.engine.in_network_of("rmqha-toxiproxy", stack.images["balancer"], script)
-    missing = [m.address for m in stack.link_map if f"{m.address}/" not in answer.out]
+    missing = [address for address in addresses if f"{address}/" not in answer.out]
     if answer.code != 0 or missing:
         raise ToolFailed(f"the link proxies' addresses could not be set ({missing}): {answer.err.strip()[:300]}")
     await_match(
@@ -172,10 +187,26 @@ def import_topology(stack: Parts) -> None:
         )
     settle_store(stack)
     _await_vhosts(stack, everybody)
-    for vhost in stack.nodes[0].api.get("vhosts"):  # queues are asked whether they answer
-        stack.nodes[0].api.put_permissions(vhost["name"], ADMIN)
+    api = stack.nodes[0].api
+    if stack.configuration.export is not None:
+        _delete_guest_of_the_reference(stack)
+        import_file(api, stack.configuration.export, stack.timeline)
+        _await_vhosts(stack, everybody)
     if stack.imported is not None:
-        stack.nodes[0].api.ask("POST", "definitions", parsed(stack.imported), timeout=20)
+        entries = (entry for section in definitions_of(stack.imported).values() for entry in section)
+        if any(entry.get("vhost") == "/" for entry in entries) and "/" not in {v["name"] for v in api.get("vhosts")}:
+            api.put_vhost("/")  # a broker that loads definitions at boot creates no default vhost
+        import_file(api, stack.imported, stack.timeline)
+    for vhost in api.get("vhosts", 30):  # queues are asked whether they answer
+        api.put_permissions(vhost["name"], ADMIN)
+
+
+def _delete_guest_of_the_reference(stack: Parts) -> None:
+    """Our rabbitmq.conf creates guest once it no longer loads definitions. The export alone decides whether that user exists."""
+    settings = named(stack.config_files[stack.nodes[0].service], CONF)
+    if stack.own is not None and settings is not None and not is_own(settings, stack.own):
+        with contextlib.suppress(KeyError):
+            stack.nodes[0].api.ask("DELETE", "users/guest", timeout=15)
 
 
 def settle_store(stack: Parts) -> None:

@@ -17,6 +17,7 @@ from pytest_rmqha.config.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import KHEPRI_FLAG, MNESIA, Line
 from pytest_rmqha.stack.hosts import LinkAddress, known_hosts
+from pytest_rmqha.stack.network import NO_DNS, attached, network_settings
 from pytest_rmqha.topology import Topology
 
 DISTRIBUTION_PORTS = {"epmd": 4369, "dist": 25672}
@@ -24,6 +25,12 @@ COOKIE, OWN_COOKIE = "RABBITMQ_ERLANG_COOKIE", "RMQHA_ERLANG_COOKIE"
 """What a broker and its command line take for their cookie, and the variable by which compose is told the run's own."""
 DATA = "/var/lib/rabbitmq"
 RUNNER_HOST, CLIENT_HOST, TOXIPROXY_HOST, LINK_FIRST = 198, 199, 200, 201
+PROXY_VARIABLES = tuple(
+    spelling
+    for scheme in ("http", "https", "ftp", "all")
+    for spelling in (f"{scheme}_proxy", f"{scheme}_proxy".upper())
+)
+"""Compose injects these from the Docker client's configuration; health checks would then ask a proxy that is out of reach."""
 
 
 def link_addresses(topology: Topology) -> tuple[LinkAddress, ...]:
@@ -140,10 +147,12 @@ def override(
     environment: Mapping[str, str] | None = None,
     nodes: Mapping[str, str] | None = None,
     data: Mapping[str, str] | None = None,
+    other_vips: Sequence[str] = (),
+    open_files: Mapping[str, int] | None = None,
 ) -> str:
     """The override as JSON text (compose reads JSON as YAML). ``images``: role -> tag; ``compose``: the file as compose reads it;
     ``environment``: what every broker is told beside what that file says; ``nodes``: broker -> its Erlang node; ``data``: broker ->
-    volume of its data folder.
+    volume of its data folder; ``open_files``: role -> limit, for members that set none.
 
     ``labels`` go on everything that the file makes: clean-up removes what has them, and nothing else.
     """
@@ -171,6 +180,7 @@ def override(
             "image": images["toxiproxy"],
             "labels": {**labels, "rmqha.role": "toxiproxy"},
             "command": ["-host=0.0.0.0"],
+            "sysctls": {"net.ipv4.ip_forward": 0},  # it holds the gateway's address
             "networks": {network: {"ipv4_address": host_of(topology, TOXIPROXY_HOST)}},
         }
     services["rmqha-client"] = {
@@ -180,11 +190,27 @@ def override(
         "stdin_open": True,
         "networks": {network: {"ipv4_address": host_of(topology, CLIENT_HOST)}},
     }
-    made = {
+    stated_services = compose.get("services") or {}
+    for name in [*attached(topology, compose), *(name for name in services if name not in stated_services)]:
+        _add_defaults(services[name], stated_services.get(name) or {})
+    for role, members in (("broker", topology.brokers), ("balancer", topology.balancers)):
+        for member in members:
+            if open_files and "nofile" not in (stated_services[member.service].get("ulimits") or {}):
+                services[member.service]["ulimits"] = {"nofile": dict.fromkeys(("soft", "hard"), open_files[role])}
+    made: dict[str, Any] = {
         kind: {key: {"labels": dict(labels)} for key, body in stated.items() if not (body or {}).get("external")}
         for kind in ("networks", "volumes")
         if (stated := compose.get(kind))
     }
+    made.setdefault("networks", {}).setdefault(network, {}).update(network_settings(topology, compose, other_vips))
     if data:
         made["volumes"] = {**made.get("volumes", {}), **{name: {"labels": dict(labels)} for name in data.values()}}
     return json.dumps({"services": services, **made}, indent=2)
+
+
+def _add_defaults(service: dict[str, Any], stated: Mapping[str, Any]) -> None:
+    """Keep the machine's DNS servers and HTTP proxies out of a service, unless the Compose file names its own."""
+    unset = {name: "" for name in PROXY_VARIABLES if name not in (stated.get("environment") or {})}
+    service["environment"] = {**unset, **service.get("environment", {})}
+    if not stated.get("dns"):
+        service["dns"] = [NO_DNS]

@@ -14,6 +14,7 @@ from pytest_rmqha.adapters.engine import RUN_LABEL, Engine
 from pytest_rmqha.adapters.load_client import LoadClient
 from pytest_rmqha.adapters.management import Management
 from pytest_rmqha.adapters.netfilter import PacketFilter
+from pytest_rmqha.adapters.open_files import granted_limits
 from pytest_rmqha.cluster import Cluster
 from pytest_rmqha.config import shipped
 from pytest_rmqha.config.config_file import ConfigFile
@@ -25,6 +26,7 @@ from pytest_rmqha.outside import ClientWire
 from pytest_rmqha.stack.accounts import ADMIN, Secrets
 from pytest_rmqha.stack.handles import Detours, balancers_of, links_of, nodes_of, proxies_of
 from pytest_rmqha.stack.member_logs import MemberLogs
+from pytest_rmqha.stack.network import unpublish_ports
 from pytest_rmqha.stack.next_version import NextVersion
 from pytest_rmqha.stack.override import (
     OWN_COOKIE,
@@ -106,9 +108,14 @@ class Parts:
                 variables,
                 self.configuration.node_names,
                 data,
+                self._vips_beside(),
+                granted_limits(self.engine.client, self.images["client"], labels),
             )
         )
         files = [self.compose_file, self.override_file]
+        if unpublished := unpublish_ports(self.topology, compose):
+            files.append(self.reports / "compose.ports.yaml")
+            files[-1].write_text(unpublished)
         known = {**image_variables(self.images), OWN_COOKIE: self.secrets.cookie}
         self.project = ComposeProject(f"rmqha-{self.run}", files, known)
         self._make_handles()

@@ -83,6 +83,7 @@ class Stack(Parts):
         bring_up.refuse_clash(self)
         with self._timed("create containers"):
             self.project.create()
+            bring_up.check_network(self)
             self.come_near()
             bring_up.copy_files(self)
         if self.link_map:

@@ -13,6 +13,7 @@ import requests
 from pytest_rmqha.adapters.archives import FileToPut, packed
 from pytest_rmqha.adapters.certificate import made
 from pytest_rmqha.adapters.engine import holds
+from pytest_rmqha.adapters.open_files import granted_limits
 from pytest_rmqha.config.broker_environment import node_names
 from pytest_rmqha.config.certificates import Lacking, lacking
 from pytest_rmqha.config.config_file import ConfigFile
@@ -57,6 +58,9 @@ class Twin:
     def says(self, text: str, put: Sequence[FileToPut], files: Sequence[ConfigFile]) -> tuple[str, tuple[Lacking, ...]]:
         """What a script says there, and which certificates were made for it; the container is removed afterwards."""
         nofile = self.member.nofile if isinstance(self.member, BalancerSpec) else None
+        if nofile is None and isinstance(self.member, BalancerSpec):
+            limit = granted_limits(self.client, self.image, self.labels)["balancer"]
+            nofile = limit, limit
         container = self.client.containers.create(
             self.image,
             entrypoint=["sh", "-c"],

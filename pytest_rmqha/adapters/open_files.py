@@ -1,0 +1,46 @@
+"""Chooses the limit of open files for members whose Compose file sets none.
+
+Engines default to anything from 1 024, which starves a broker, to a billion, for which Erlang and HAProxy allocate tables.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import docker.errors
+import docker.types
+
+from pytest_rmqha.adapters.engine import TROUBLE
+from pytest_rmqha.errors import ToolFailed
+
+LIMITS = {"broker": 65_536, "balancer": 524_288}
+"""What they get on a Debian server: RabbitMQ from its unit file, HAProxy from systemd's default hard limit."""
+
+
+def granted_limits(client: Any, image: str, labels: Mapping[str, str]) -> dict[str, int]:
+    """Return ``LIMITS``, lowered to the engine's own hard limit where it may not raise that (rootless, or nested)."""
+    try:
+        try:
+            ceiling = _hard_limit(client, image, labels, max(LIMITS.values()))
+        except docker.errors.APIError:
+            ceiling = _hard_limit(client, image, labels, None)
+    except (*TROUBLE, ValueError) as error:
+        raise ToolFailed(f"could not read the engine's limit of open files: {error}") from error
+    return {role: min(limit, ceiling) for role, limit in LIMITS.items()}
+
+
+def _hard_limit(client: Any, image: str, labels: Mapping[str, str], wanted: int | None) -> int:
+    container = client.containers.create(
+        image,
+        entrypoint=["sh", "-c", "ulimit -Hn"],
+        network_mode="none",
+        ulimits=[docker.types.Ulimit(name="nofile", soft=wanted, hard=wanted)] if wanted else [],
+        labels={**labels, "rmqha.role": "helper"},
+    )
+    try:
+        container.start()
+        container.wait(timeout=20)
+        return int(container.logs())
+    finally:
+        container.remove(force=True, v=True)

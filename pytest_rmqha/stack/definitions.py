@@ -1,0 +1,54 @@
+"""Imports definitions into a cluster that has formed, in batches, so that a large export shows progress."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from pytest_rmqha.adapters.management import NoAnswer
+from pytest_rmqha.config.config_file import ConfigFile
+from pytest_rmqha.config.definitions_json import parsed
+from pytest_rmqha.errors import NoVerdict, ToolFailed, UserInputError
+from pytest_rmqha.outside import BrokerApi
+from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.waiting import seconds
+
+BATCH_SIZES = {"queues": 50, "exchanges": 500, "bindings": 500, "parameters": 500}
+"""In the order of import. Parameters are last because a shovel declares its queues if they do not exist yet."""
+BATCH_WITHIN = seconds(120)
+NEEDED_BY_QUEUES = ("operator_policy", "vhost-limits")
+
+
+def import_file(api: BrokerApi, file: ConfigFile, timeline: Timeline) -> None:
+    """Import one file. UserInputError if the broker rejects it, NoVerdict if this machine is too slow for it."""
+    __tracebackhide__ = True  # definitions hold passwords
+    for progress, body in batches(parsed(file)):
+        with timeline.waiting(f"bring-up: importing {file.name}: {progress}"):
+            try:
+                api.ask("POST", "definitions", body, timeout=BATCH_WITHIN.seconds)
+            except NoAnswer as error:
+                raise NoVerdict(
+                    f"the broker did not import {progress} of {file.name} within {BATCH_WITHIN}. This machine is probably "
+                    f"too slow for these definitions: use more cores, or --rmq-budget-scale ({error})"
+                ) from None
+            except ToolFailed as error:
+                raise UserInputError(
+                    f"definitions {file.origin}",
+                    f"{progress}, which the broker rejects ({error})",
+                    "definitions that this RabbitMQ version imports",
+                    "correct the entry that the broker names, or choose the version with --rmq-version",
+                ) from None
+
+
+def batches(definitions: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Split definitions into requests, each with a description of what it holds."""
+    parameters = definitions.get("parameters") or []
+    early = [one for one in parameters if one.get("component") in NEEDED_BY_QUEUES]
+    late = [one for one in parameters if one.get("component") not in NEEDED_BY_QUEUES]
+    rest = {key: value for key, value in definitions.items() if key not in BATCH_SIZES}
+    yield "users, vhosts and policies", {**rest, "parameters": early}
+    for section, size in BATCH_SIZES.items():
+        entries = late if section == "parameters" else definitions.get(section) or []
+        for first in range(0, len(entries), size):
+            batch = entries[first : first + size]
+            yield f"{section} {first + 1} to {first + len(batch)} of {len(entries)}", {section: batch}

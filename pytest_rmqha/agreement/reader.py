@@ -17,6 +17,7 @@ from pathlib import Path
 
 import yaml
 
+from pytest_rmqha.agreement.dates import parse_dates
 from pytest_rmqha.agreement.form import DEVIATIONS, FIELDS, OBJECTIVES, SAFETY
 from pytest_rmqha.agreement.terms import Agreement, Deviation
 from pytest_rmqha.budgets import BUDGETS
@@ -173,12 +174,18 @@ class _Reader:
 
     def _date(self, node: yaml.Node) -> date:
         text = self._words(node, "expires")
-        if found := re.fullmatch(r"(\d{4})-(\d{1,2})-(\d{1,2})([T ].*)?", text):
-            try:
-                return date(int(found[1]), int(found[2]), int(found[3]))
-            except ValueError as error:
-                raise self._wrong(_line(node), "expires", repr(text), "a day", f"correct it: {error}") from None
-        raise self._wrong(_line(node), "expires", repr(text), "a date", "write year, month and day, as 2027-03-31")
+        try:
+            dates = parse_dates(text)
+        except ValueError:
+            expected, remedy = "a day that exists", "correct the day or the month"
+        else:
+            if len(dates) == 1:
+                return dates[0]
+            if dates:
+                expected, remedy = "a date whose day and month cannot be swapped", f"write {dates[0]} or {dates[1]}"
+            else:
+                expected, remedy = "a date with a four-digit year", "write year, month and day, as 2027-03-31"
+        raise self._wrong(_line(node), "expires", repr(text), expected, remedy)
 
 
 def _key(text: str) -> str:

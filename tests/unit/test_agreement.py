@@ -86,7 +86,13 @@ def test_a_file_as_people_save_it_reads_like_a_clean_one(read: Read, saved: byte
         ("seconds: 80", "seconds: 0", ":8: seconds: got '0'; expected a number above 0"),
         ("seconds: 80", "seconds: .inf", ":8: seconds: got '.inf'; expected a number above 0"),
         ("seconds: 80", "seconds: -5", ":8: seconds: got '-5'; expected a number above 0"),
-        ("2027-03-31", "31.03.2027", r":11: expires: got '31.03.2027'; .*as 2027-03-31\."),
+        ("2027-03-31", "01/02/2027", r":11: expires: .*day and month cannot be swapped.*2027-01-02 or 2027-02-01"),
+        ("2027-03-31", "1.2.2027", r":11: expires: .*day and month cannot be swapped"),
+        ("2027-03-31", "31.03.27", r":11: expires: .*four-digit year.*as 2027-03-31\."),
+        ("2027-03-31", "March 2027", r":11: expires: .*as 2027-03-31\."),
+        ("2027-03-31", "31 Ju 2027", r":11: expires: .*as 2027-03-31\."),
+        ("2027-03-31", "2027/31/03", ":11: expires: got '2027/31/03'; expected a day"),
+        ("2027-03-31", "31.04.2027", ":11: expires: got '31.04.2027'; expected a day"),
         ("2027-03-31", "2027-02-30", ":11: expires: got '2027-02-30'; expected a day"),
         ("    owner: Müller\n", "", ":6: entry of deviations: got no owner; expected owner: who answers for it"),
         ("owner: Müller", "owner:", ":6: entry of deviations: got no owner"),
@@ -122,6 +128,23 @@ def test_what_is_wrong_is_told_with_file_line_and_remedy(read: Read, old: str, n
 def test_a_file_that_is_no_agreement_is_refused(read: Read, raw: bytes, said: str) -> None:
     with pytest.raises(UserInputError, match="agreement agreed.yaml" + said):
         read(raw)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *("2027/03/31", "2027.3.31", "20270331", "2027-Mar-31", "2027-03-31T23:59:00+01:00", "2027-03-31 (end of Q1)"),
+        *("31.03.2027", "31. 3. 2027", "31/03/2027", "31-03-2027", "3/31/2027", "3/31/2027 12:00 AM"),
+        *("31 Mar 2027", "31-MAR-2027", "31st of March 2027", "March 31, 2027", "Wed, 31 Mar 2027"),
+    ],
+)
+def test_an_unambiguous_date_is_accepted(read: Read, text: str) -> None:
+    assert read(CLEAN.replace("2027-03-31", text)).deviations == (DEVIATION,)
+
+
+@pytest.mark.parametrize(("text", "day"), [("09/09/2027", 9), ("2027/09/01", 1), ("1 Sept 2027", 1), ("Sep 1 2027", 1)])
+def test_a_day_below_13_is_not_always_ambiguous(read: Read, text: str, day: int) -> None:
+    assert read(CLEAN.replace("2027-03-31", text)).deviations[0].expires == date(2027, 9, day)
 
 
 def broken(measured: float, measure: str = "publishing") -> Verdict:

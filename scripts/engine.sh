@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes sure that a docker engine and the compose v2 plug-in are there. Does nothing when they are.
+# Makes sure that a docker client, an engine and the compose v2 plug-in are there. Does nothing when they are.
 # Installs only as root on a Debian-like system; elsewhere it says in one sentence what to install.
 set -euo pipefail
 
@@ -31,12 +31,23 @@ watched() {
 }
 
 updated=no
-apt_install() {
+apt_update() {
   if [ "$updated" = no ]; then
     say "apt-get update"
     watched "apt-get update" apt-get update -qq || die "apt-get update failed: is the package mirror reachable?"
     updated=yes
   fi
+}
+
+# From Debian 13 on, the client is a package of its own and docker-compose is the v2 plug-in. docker.io depends on neither.
+# buildx is not needed: images are built through the engine's API.
+has_split_packages() {
+  apt_update
+  LC_ALL=C apt-cache policy docker-cli | grep 'Candidate: [0-9]' >/dev/null
+}
+
+apt_install() {
+  apt_update
   say "installing $*"
   watched "installing $*" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@" ||
     die "could not install $*"
@@ -65,11 +76,21 @@ start_engine() {
   die "dockerd did not answer within 60 s, or ended; its log is $LOG"
 }
 
+if ! command -v docker >/dev/null && can_install; then
+  if has_split_packages; then apt_install docker-cli; else apt_install docker.io iptables ca-certificates; fi
+fi
+command -v docker >/dev/null ||
+  die "no docker client on PATH: install Docker 20.10 or later with its client (docker-cli on Debian 13) and the compose v2 plug-in."
+
 if ! answers; then
-  [ -z "${DOCKER_HOST:-}" ] || die "the engine at DOCKER_HOST=$DOCKER_HOST does not answer: start it, or unset DOCKER_HOST."
+  # The value is not printed: it may contain a password.
+  [ -z "${DOCKER_HOST:-}" ] || die "the engine at DOCKER_HOST does not answer: start it, or unset DOCKER_HOST."
+  context=$(docker context inspect --format '{{.Name}}' 2>/dev/null) || context=${DOCKER_CONTEXT:-default}
+  [ "$context" = default ] ||
+    die "the engine of the docker context $context does not answer: start it, or set DOCKER_CONTEXT=default."
   can_install ||
     die "no docker engine answers: install and start Docker Engine 20.10 or later with the compose v2 plug-in, and let this user ask it."
-  if ! command -v docker >/dev/null || ! command -v dockerd >/dev/null || ! command -v iptables >/dev/null; then
+  if ! command -v dockerd >/dev/null || ! command -v iptables >/dev/null; then
     apt_install docker.io iptables ca-certificates
   fi
   # The package's own service may have started it by now.
@@ -88,6 +109,8 @@ from_index() {
 }
 
 fetch() { curl -fsS --max-time 300 -o "$work/compose.deb" "$MIRROR/$file"; }
+
+if ! docker compose version >/dev/null 2>&1 && can_install && has_split_packages; then apt_install docker-compose; fi
 
 if ! docker compose version >/dev/null 2>&1; then
   can_install ||

@@ -35,15 +35,20 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     export.set_defaults(run=run_export)
     check = acts.add_parser("check", help="let each program check its files; nothing of the stack is started")
     check.add_argument("folder", metavar="DIR")
-    check.add_argument("--topology", default="3node", metavar="NAME|FILE", help="a shipped one or a compose file")
-    for role, variable in (("broker", "RMQ_IMAGE"), ("balancer", "RMQ_BALANCER_IMAGE")):
-        check.add_argument(
-            f"--{role}-image", default=os.environ.get(variable), metavar="IMAGE", help="taken as it is instead of ours"
-        )
+    check.add_argument("--topology", "--rmq-topology", metavar="NAME|FILE", help="a shipped one or a compose file")
+    for role, alias in (("broker", "--rmq-image"), ("balancer", "--rmq-balancer-image")):
+        check.add_argument(f"--{role}-image", alias, metavar="IMAGE", help="taken as it is instead of ours")
     check.set_defaults(run=run_check)
     for act in (export, check):
-        act.add_argument("--version", metavar="LINE", help=f"RabbitMQ line: {', '.join(LINES)} (default {REFERENCE})")
-        act.add_argument("--store", metavar="STORE", help="mnesia or khepri, where the line has both (4.0 to 4.2)")
+        act.add_argument(
+            "--version",
+            "--rmq-version",
+            metavar="LINE",
+            help=f"RabbitMQ line: {', '.join(LINES)} (default: RMQ_VERSION or {REFERENCE})",
+        )
+        act.add_argument(
+            "--store", "--rmq-store", metavar="STORE", help="mnesia or khepri, where the line has both (4.0 to 4.2)"
+        )
 
 
 def run_export(arguments: argparse.Namespace) -> int:
@@ -133,12 +138,13 @@ def _in_own_words(error: UserInputError) -> UserInputError:
 
 
 def _settings(**given: str | None) -> Settings:
-    """As pytest would read these options, and nothing else; errors speak of this command's own words."""
+    """Read only the given settings, each from its option or else its variable. Errors name this command's options."""
     if given.get("config") == "":
         raise UserInputError("DIR", "nothing", "a folder", "name the folder with your files")
     here = Path.cwd()
+    environment = {knob.environment: os.environ.get(knob.environment, "") for knob in KNOBS if knob.name in given}
     try:
-        settings = resolve(lambda knob: given.get(knob.name), {}, lambda _: None, here=here, beside_ini=here)
+        settings = resolve(lambda knob: given.get(knob.name), environment, lambda _: None, here=here, beside_ini=here)
         if settings.image is None:
             settings.refuse_other_store()
         return settings

@@ -21,6 +21,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     parser.add_argument("act", choices=("list", "build", "verify"), help="verify builds, too, and starts the programs")
     parser.add_argument(
         "--version",
+        "--rmq-version",
         "--line",
         dest="line",
         metavar="LINE",
@@ -34,6 +35,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     for role in ROLES:
         parser.add_argument(
             f"--{role}-image",
+            "--rmq-image" if role == "broker" else f"--rmq-{role}-image",
             default=os.environ.get("RMQ_IMAGE" if role == "broker" else f"RMQ_{role.upper()}_IMAGE"),
             metavar="IMAGE",
             help="taken as it is instead of ours",

@@ -35,7 +35,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     up = subparsers.add_parser("up", help="bring a stack up, say how to get in, and leave it standing")
     for knob in KNOBS:
         if knob.name in TAKEN:
-            up.add_argument("--" + knob.name.replace("_", "-"), metavar=knob.metavar, help=knob.help)
+            up.add_argument("--" + knob.name.replace("_", "-"), knob.option, metavar=knob.metavar, help=knob.help)
     up.set_defaults(run=run_up)
     down = subparsers.add_parser("down", help="take down a stack that was kept")
     down.add_argument("name", metavar="RUN", help="the name that up, or the run that kept it, has printed")

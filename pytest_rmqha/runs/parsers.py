@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pytest_rmqha.config import shipped
-from pytest_rmqha.config.folder import BALANCER_TARGETS, BROKER_TARGETS, TOPOLOGY_FILE, configuration_in, unread
+from pytest_rmqha.config.folder import BALANCER_TARGETS, BROKER_TARGETS, configuration_in, unread
 from pytest_rmqha.errors import UserInputError
 
 ALLOWED = "the name of a run in the reports folder, or the path of a run's folder, with its manifest.json"
@@ -137,7 +137,7 @@ def folder(text: str, base: Path) -> Path:
 
 
 def configuration(text: str, base: Path) -> Path | None:
-    """A readable folder with at least one file that a member reads, and none that nobody would read."""
+    """A readable folder with at least one file that the run uses, and none that would go untested."""
     if not text:
         return None
     place = (base / Path(text).expanduser()).resolve()
@@ -154,7 +154,7 @@ def configuration(text: str, base: Path) -> Path | None:
     except UserInputError as error:
         raise BadValue(allowed, f"{error.remedy}: {error.got}") from None
     is_meant = [path for path in lost if _usual_name(path)]
-    if not is_meant and {*found} <= {*lost, place / TOPOLOGY_FILE}:
+    if not is_meant and {*found} <= {*lost}:
         raise BadValue(allowed, f"{place} holds none of them: name the folder that does")
     if lost:
         first = (is_meant or lost)[0]

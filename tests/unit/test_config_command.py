@@ -275,3 +275,32 @@ def test_the_script_asks_for_every_named_path_and_quotes_it() -> None:
     assert "for at in /usr/local/bin/a@b.sh; do" in text
     assert "escript" in script("broker", [])
     assert ESCRIPT.startswith("#!")
+
+
+@pytest.mark.parametrize(("variable", "options"), [("4.3", []), ("3.8", ["--rmq-version=4.3"])])
+def test_export_reads_the_version_as_a_run_does(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, variable: str, options: list[str]
+) -> None:
+    monkeypatch.setenv("RMQ_VERSION", variable)
+    monkeypatch.setenv("RMQ_CONFIG", str(tmp_path))  # still empty, and not an input of the export
+    assert cli.main(["config", "export", str(tmp_path), *options]) == 0
+    expected = shipped.compose_folder() / "lines/4.3/rabbitmq.conf"
+    assert (tmp_path / "rabbitmq.conf").read_text() == expected.read_text()
+
+
+@pytest.mark.parametrize("command", ["config export .", "config check .", "images list", "up"])
+def test_every_command_reads_the_version_option_and_variable(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], command: str
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("RMQ_VERSION", "2.1")
+    for options, version in (([], "2.1"), (["--rmq-version=2.2"], "2.2")):
+        assert cli.main([*command.split(), *options]) == 2
+        assert f"got {version}; expected" in capsys.readouterr().err
+
+
+def test_a_folder_with_only_a_topology_is_imported(tmp_path: Path) -> None:
+    (tmp_path / "topology.json").write_bytes((shipped.compose_folder() / "reference/topology.json").read_bytes())
+    files = config.configuration(config._settings(config=str(tmp_path)), three_nodes())
+    config.refuse_files(files)
+    assert files.imported is not None and files.imported.origin == tmp_path / "topology.json"

@@ -136,7 +136,7 @@ def test_a_folder_of_further_files_alone(name: str, tmp_path: Path) -> None:
     [
         ([], "holds none of them"),
         (["README.md"], "holds none of them"),
-        (["topology.json"], "holds none of them"),
+        (["topology.json", "a.pem"], "nothing reads a.pem"),
         (["haproxy.cfg", "rabbitmq.cnf"], "nothing reads rabbitmq.cnf, .*write rabbitmq.conf"),
         (["haproxy.cfg", "lb1/keepalive.conf"], "nothing reads lb1/keepalive.conf, .*write keepalived.conf"),
         (["haproxy.cfg", "a.pem", "b.pem"], "nothing reads a.pem and 1 more"),

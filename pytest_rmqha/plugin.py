@@ -38,6 +38,7 @@ from pytest_rmqha.session.stash import (
     ACCEPTED,
     CHOSEN,
     CONFIGURATION,
+    ENGINE,
     LEFT_OUT,
     NOT_CHOSEN,
     PARALLEL,
@@ -137,6 +138,7 @@ def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
     if CONFIGURATION not in config.stash:
         return []
     files = config.stash[CONFIGURATION]
+    engine = [config.stash[ENGINE]] if ENGINE in config.stash else []
     stated = images_stated(settings, files.topology)
     images = [f"image of the {role}s: {tag}, as the compose file says" for role, tag in stated]
     if (source := settings.sources["version"]).startswith(OF_IMAGE):
@@ -145,8 +147,8 @@ def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
         ours = (
             [] if settings.is_reference else ["configuration: all of it from the reference; --rmq-config brings yours"]
         )
-        return [*images, *ours, *of_two_said(files.brokers, settings.line)]
-    return [*images, *files.origin(), *of_two_said(files.brokers, settings.line), *config_base.lines(config)]
+        return [*engine, *images, *ours, *of_two_said(files.brokers, settings.line)]
+    return [*engine, *images, *files.origin(), *of_two_said(files.brokers, settings.line), *config_base.lines(config)]
 
 
 @pytest.hookimpl(trylast=True)

@@ -18,6 +18,7 @@ from typing import Any
 
 from testcontainers.compose import DockerCompose
 
+from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.adapters.noted_signals import put_off
 from pytest_rmqha.adapters.reachable import require_client, require_compose
 from pytest_rmqha.config.compose_secrets import learn_project
@@ -48,7 +49,7 @@ def read_config(file: Path, environment: Mapping[str, str]) -> dict[str, Any]:
             text=True,
             errors="replace",
             timeout=LIMIT,
-            env={**os.environ, **environment},
+            env={**endpoint.cli_environment(), **environment},
         )
     except subprocess.TimeoutExpired:
         raise UserInputError(
@@ -58,6 +59,7 @@ def read_config(file: Path, environment: Mapping[str, str]) -> dict[str, Any]:
             "take out what has to be fetched from elsewhere (include, extends)",
         ) from None
     if done.returncode != 0:
+        endpoint.resolve().validate()
         require_compose()
         raise UserInputError(
             "compose file",
@@ -136,7 +138,7 @@ class ComposeProject:
                 stderr=subprocess.PIPE,
                 text=True,
                 errors="replace",
-                env={**os.environ, **self.environment},
+                env={**endpoint.cli_environment(), **self.environment},
                 start_new_session=True,  # Ctrl-C is for pytest, which then takes down what there is
             ) as process,
         ):

@@ -16,6 +16,7 @@ import docker.errors
 import requests
 from docker.models.containers import Container
 
+from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.adapters.archives import FileToPut as FileToPut  # also asked for here
 from pytest_rmqha.adapters.archives import has_a_file, packed, the_file
 from pytest_rmqha.adapters.bounded import Answer, limit_of, run_in
@@ -54,7 +55,7 @@ class Engine:
 
     def __init__(self, run: str, timeout: float = 60) -> None:
         self.run = run
-        self.client = docker.from_env(timeout=int(timeout))
+        self.client = endpoint.connect(timeout)
         self._by_service: dict[str, str] = {}
         self._kept_shells: dict[tuple[str, ...], KeptShell] = {}
         self.helper_labels: Mapping[str, str] = {RUN_LABEL: run}

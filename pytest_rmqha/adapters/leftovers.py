@@ -14,6 +14,7 @@ from typing import Any
 import docker
 import docker.errors
 
+from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.errors import ToolFailed
 
 RUN = "rmqha.run"
@@ -88,7 +89,7 @@ def _state_and_start(pid: int) -> tuple[str, str]:
 
 def found(run: str = "") -> list[LeftRun]:
     """Every run, or the one of this name. Runners first: one that is removed before the run inside it makes nothing anew."""
-    client = docker.from_env(timeout=60)
+    client = endpoint.connect(timeout=60)
     only: dict[str, Any] = {"label": f"{RUN}={run}" if run else RUN}
     things: dict[str, list[Any]] = {}
     labels: dict[str, dict[str, str]] = {}

@@ -17,17 +17,13 @@ from pathlib import Path
 from typing import Any
 
 import docker
-import docker.errors
-import requests
-from docker.utils import kwargs_from_env
 
+from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.errors import UserInputError
 
 OLDEST_API = (1, 41)
 ENGINE = "Docker Engine 20.10 or later, which has API 1.41"
-DEFAULT_HOST = "unix:///var/run/docker.sock"
 START_IT = "start it (as root on Debian: make engine), or set DOCKER_HOST to where it is"
-HOSTS = "unix:///PATH, tcp://HOST:PORT or ssh://USER@HOST"
 PATIENCE = 10.0
 
 
@@ -73,7 +69,7 @@ def client(timeout: float) -> docker.DockerClient:
     api = tuple(int(part) for part in re.findall(r"\d+", str(told.get("ApiVersion", ""))))
     if not api:
         raise UserInputError(
-            "docker engine", f"an answer without an API version from {where()}", ENGINE, f"{START_IT}: {HOSTS}"
+            "docker engine", f"an answer without an API version from {where()}", ENGINE, f"{START_IT}: {endpoint.HOSTS}"
         )
     if api < OLDEST_API:
         raise UserInputError(
@@ -86,17 +82,16 @@ def client(timeout: float) -> docker.DockerClient:
         raise UserInputError(
             "docker engine", f"one for {told['Os']} containers", "one for linux containers", "switch it over"
         )
-    return docker.from_env(timeout=max(1, int(timeout)))
+    return endpoint.connect(timeout)
 
 
 def where() -> str:
-    """The engine that the SDK asks."""
-    return os.environ.get("DOCKER_HOST") or DEFAULT_HOST
+    """Return the address of the selected engine, without credentials."""
+    return endpoint.resolve().redacted_host
 
 
 def refuse_unknown_host() -> None:
-    if not re.match(r"(?:unix|tcp|ssh|https?|npipe|http\+unix)://.", where()):
-        raise UserInputError("environment DOCKER_HOST", where(), HOSTS, "correct it, or unset it for the local engine")
+    endpoint.resolve().validate()
 
 
 def _refuse_closed_socket() -> None:
@@ -116,10 +111,10 @@ def _refuse_closed_socket() -> None:
             f"run as root, or join the group that owns the socket{_group(path)} and log in again",
         ) from None
     except FileNotFoundError:
-        raise UserInputError("docker engine", f"no socket {path}", ENGINE, _there_instead() or START_IT) from None
+        raise UserInputError("docker engine", f"no socket {path}", ENGINE, _suggest_remedy()) from None
     except OSError as error:
         raise UserInputError(
-            "docker engine", f"nobody who listens at {path} ({error.strerror or error})", ENGINE, START_IT
+            "docker engine", f"nobody who listens at {path} ({error.strerror or error})", ENGINE, _suggest_remedy()
         ) from None
 
 
@@ -127,19 +122,21 @@ def _version(timeout: float) -> dict[str, Any]:
     """What the engine says of itself; asked without a version in the path, which an older one would refuse."""
     try:
         api = docker.APIClient(
-            version=".".join(map(str, OLDEST_API)), **kwargs_from_env(), timeout=max(1, int(timeout))
+            version=".".join(map(str, OLDEST_API)), **endpoint.resolve().sdk_arguments(), timeout=max(1, int(timeout))
         )
         try:
             told = api.version(api_version=False)
         finally:
             api.close()
-    except (docker.errors.DockerException, requests.RequestException, OSError, ValueError) as error:
-        raise UserInputError("docker engine", f"no answer from {where()} ({_why(error)})", ENGINE, START_IT) from None
+    except Exception as error:  # includes paramiko's errors, which the SDK does not wrap
+        raise UserInputError(
+            "docker engine", f"no answer from {where()} ({_why(error)})", ENGINE, _suggest_remedy()
+        ) from None
     return told if isinstance(told, dict) else {}
 
 
 def _refuse_another_engine(engine_id: str) -> None:
-    """Compose goes where the client's context points to; the SDK knows DOCKER_HOST only."""
+    """Check that the client reaches the selected engine: ``docker`` may be a wrapper that ignores its environment."""
     code, said = _docker("info", "--format", "{{.ID}}")
     if code != 0:
         raise UserInputError(
@@ -151,32 +148,31 @@ def _refuse_another_engine(engine_id: str) -> None:
     if said != engine_id:
         raise UserInputError(
             "docker client",
-            f"another engine ({_context()[1] or 'unknown'}, its context {_context()[0] or 'unknown'})",
+            f"another engine (ID {said})",
             f"the same engine that is asked directly, {where()}",
-            _there_instead() or "set DOCKER_HOST to the engine that is meant",
+            "set DOCKER_HOST to the engine that is meant",
         )
 
 
-def _there_instead() -> str:
-    """The remedy where the client's context knows an engine somewhere else; empty if it doesn't."""
-    name, host = _context()
-    if os.environ.get("DOCKER_HOST") or not host or host == DEFAULT_HOST:
-        return ""
-    return f"set DOCKER_HOST={host}, where the client's context {name} has its engine"
-
-
-def _context() -> tuple[str, str]:
-    """(name, host) of the client's context; empty texts where there is no client that knows contexts."""
-    code, said = _docker("context", "inspect", "--format", "{{.Name}} {{.Endpoints.docker.Host}}")
-    name, _, host = said.partition(" ")
-    return (name, host) if code == 0 else ("", "")
+def _suggest_remedy() -> str:
+    selected = endpoint.resolve()
+    if selected.host.startswith("ssh://"):
+        return f"check that 'ssh USER@HOST docker version' works without a prompt, or {endpoint.SSH_TUNNEL}"
+    if selected.is_custom_context:
+        return f"start the engine of the {selected.source}, or select another with DOCKER_CONTEXT or DOCKER_HOST"
+    return START_IT
 
 
 def _docker(*arguments: str) -> tuple[int, str]:
     """Exit code and the words of the docker client, in one line."""
     try:
         done = subprocess.run(
-            ["docker", *arguments], capture_output=True, text=True, errors="replace", timeout=PATIENCE
+            ["docker", *arguments],
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=PATIENCE,
+            env=endpoint.cli_environment(),
         )
     except subprocess.TimeoutExpired:
         return 1, f"docker {arguments[0]} gave no answer within {PATIENCE:.0f} s"

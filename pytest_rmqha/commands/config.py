@@ -5,9 +5,11 @@ from __future__ import annotations
 import argparse
 import os
 import secrets
+import sys
 from collections.abc import Iterable
 from pathlib import Path
 
+from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.adapters.compose import read_config
 from pytest_rmqha.config.compose_file import from_compose
 from pytest_rmqha.config.config_file import ConfigFile
@@ -113,6 +115,7 @@ def run_check(arguments: argparse.Namespace) -> int:
     files = configuration(settings, topology)
     refuse_files(files)
     specs = wanted(settings.version, image_overrides(settings, topology))
+    print(endpoint.describe(), file=sys.stderr)
     images = image_store.present([spec for spec in specs if spec.role in ROLES])
     for text in [*files.origin(), *of_two_said(files.brokers, settings.line)]:
         print(text)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import argparse
 import os
+import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
 
+from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import LINES, line_for
 from pytest_rmqha.images.spec import PACKAGED, ROLES, wanted
@@ -47,6 +49,7 @@ def run(arguments: argparse.Namespace) -> int:
     registry = _read(values.registry, "--registry", arguments.registry)
     given = {role: _read(values.image, f"--{role}-image", getattr(arguments, f"{role}_image")) for role in ROLES}
     overrides = {role: image for role, image in given.items() if image}
+    print(endpoint.describe(), file=sys.stderr)
     for line in PACKAGED if arguments.all_lines else (arguments.line or _line_of(overrides.get("broker")),):
         specs = (*wanted(line, overrides), *((runner_spec(),) if arguments.runner else ()))
         if arguments.act == "list":

@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest_rmqha
-from pytest_rmqha.adapters import leftovers, reachable
+from pytest_rmqha.adapters import endpoint, leftovers, reachable
 from pytest_rmqha.images.store import ensure, missing
 from pytest_rmqha.runner.container import HARD, Job, Runner, socket_of
 from pytest_rmqha.runner.image import own_description, runner_spec
@@ -51,6 +51,7 @@ def run(arguments: argparse.Namespace) -> int:
     parcel = pack(words, os.environ, here)
     refuse_unwritable(parcel.reports)
     client = reachable.client(CALL)
+    _say(endpoint.describe())
     socket = arguments.engine_socket or socket_of(client.info(), reachable.where())
     leftovers.sweep(_say)
     spec = runner_spec()

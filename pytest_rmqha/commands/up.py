@@ -5,11 +5,12 @@ from __future__ import annotations
 import argparse
 import os
 import secrets
+import sys
 import time
 from datetime import UTC, datetime
 from pathlib import Path
 
-from pytest_rmqha.adapters import leftovers
+from pytest_rmqha.adapters import endpoint, leftovers, reachable
 from pytest_rmqha.adapters.compose import read_config
 from pytest_rmqha.config.compose_file import from_compose
 from pytest_rmqha.errors import UserInputError
@@ -58,6 +59,7 @@ def run_up(arguments: argparse.Namespace) -> int:
     files = from_settings.configuration(settings, topology)
     from_settings.refuse_files(files)
     from_settings.refuse_machine(settings, topology)
+    print(endpoint.describe(), file=sys.stderr)
     name = f"{datetime.now(UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
     stack = make_stack(settings, files, name, settings.reports / name, print)
     began = time.monotonic()
@@ -82,6 +84,8 @@ def run_up(arguments: argparse.Namespace) -> int:
 
 def run_down(arguments: argparse.Namespace) -> int:
     """0 when nothing of the run is left."""
+    reachable.client(reachable.PATIENCE)
+    print(endpoint.describe(), file=sys.stderr)
     runs = {run.name: run for run in leftovers.found()}
     if arguments.name not in runs:
         raise UserInputError(

@@ -10,8 +10,8 @@ import docker
 import docker.errors
 import requests
 import urllib3
-from docker.utils import kwargs_from_env
 
+from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.images.registry import is_of_this_image_alone, name_and_tag, registry_of, through
 
 Say = Callable[[str], None]
@@ -73,7 +73,7 @@ class Puller:
     def _pull(self, name: str) -> None:
         repository, tag = name_and_tag(name)
         try:
-            client = _LimitedClient(version="auto", timeout=int(self.still_for), **kwargs_from_env())
+            client = _LimitedClient(version="auto", timeout=int(self.still_for), **endpoint.resolve().sdk_arguments())
         except docker.errors.DockerException as error:
             raise NotPulled(str(error)) from None
         said = time.monotonic()

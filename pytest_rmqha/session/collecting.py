@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.catalogue import CATALOGUE, Scenario
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.runs import records as runs_records
@@ -15,6 +16,7 @@ from pytest_rmqha.session.markers import read
 from pytest_rmqha.session.stash import (
     ACCEPTED,
     CONFIGURATION,
+    ENGINE,
     LEFT_OUT,
     NOT_CHOSEN,
     RUN,
@@ -65,6 +67,7 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
         selection.refuse_mixed_plays(found.runs)
         resumed_run.refuse_less(config, found.runs)
         if not only_looking(config) and any("rmq_stack" in getattr(item, "fixturenames", ()) for item in found.runs):
+            config.stash[ENGINE] = endpoint.describe()
             from_settings.refuse_machine(config.stash[SETTINGS], shape)
     except (UserInputError, HarnessError) as error:
         raise pytest.UsageError(str(error)) from None

@@ -15,6 +15,8 @@ from pytest_rmqha.topology import Topology
 SETTINGS: pytest.StashKey[Settings] = pytest.StashKey()
 TOPOLOGY: pytest.StashKey[Topology] = pytest.StashKey()
 CONFIGURATION: pytest.StashKey[Configuration] = pytest.StashKey()
+ENGINE: pytest.StashKey[str] = pytest.StashKey()
+"""The header line that names the Docker engine; set only if the session needs one."""
 AGREEMENT: pytest.StashKey[Agreement] = pytest.StashKey()
 RUN: pytest.StashKey[Run] = pytest.StashKey()
 RECORDS: pytest.StashKey[list[ScenarioRecord]] = pytest.StashKey()

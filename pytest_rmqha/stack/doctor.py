@@ -11,7 +11,7 @@ from pathlib import Path
 
 import docker
 
-from pytest_rmqha.adapters import reachable
+from pytest_rmqha.adapters import endpoint, reachable
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations import line
 from pytest_rmqha.images.spec import wanted
@@ -77,7 +77,7 @@ def _same_engine() -> Seen:
         reachable.require_engine()
     except UserInputError as error:
         return False, f"{error.what}: {error.got}"
-    return True, f"the docker client and this program both ask {reachable.where()}"
+    return True, f"the docker client and this program both use {endpoint.resolve()}"
 
 
 def _client() -> docker.DockerClient:
@@ -89,7 +89,7 @@ def _nftables() -> Seen:
     balancer = next(spec for spec in wanted(line.REFERENCE, {}) if spec.role == "balancer")
     if missing([balancer]):
         return None, "not known before the images are there (make images)"
-    container = docker.from_env(timeout=30).containers.create(
+    container = endpoint.connect(timeout=30).containers.create(
         balancer.tag, entrypoint=["sh"], command=["-c", NFT], network_mode="none", cap_add=["NET_ADMIN"], init=True
     )
     try:

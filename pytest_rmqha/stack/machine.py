@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 from collections.abc import Callable, Sequence
 
+from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.config import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.images.spec import wanted
@@ -29,6 +30,11 @@ def install_engine() -> None:
 
 def make_ready(settings: Settings, *, registry: str | None, say: Say) -> None:
     """ToolFailed where the machine lacks something, UserInputError for a wrong setting. Starts nothing of a stack."""
+    try:
+        endpoint.resolve().validate()
+    except UserInputError as error:
+        raise ToolFailed(str(error)) from None
+    say(endpoint.describe())
     unknown = refuse_lacking(doctor.CHECKS, say)
     get_images(settings, registry=registry, say=say)
     refuse_lacking(unknown, say)

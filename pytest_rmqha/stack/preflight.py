@@ -10,9 +10,7 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-import docker
-
-from pytest_rmqha.adapters import own_container
+from pytest_rmqha.adapters import endpoint, own_container
 from pytest_rmqha.adapters.engine import RUN_LABEL, TROUBLE
 from pytest_rmqha.config.checker_output import broker_said, haproxy_said, keepalived_said
 from pytest_rmqha.config.config_file import ConfigFile
@@ -49,7 +47,7 @@ def preflight(
 
     Never raises for what the engine or a checker fails at: that is a finding of its own, "not checked".
     """
-    client = client or docker.from_env(timeout=60)
+    client = client or endpoint.connect(timeout=60)
     hosts = hosts_file(topology, files)
     found: list[Finding] = []
     seen: set[object] = set()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import socket
 from pathlib import Path
@@ -154,24 +153,6 @@ def test_a_client_that_this_engine_refuses(world: World) -> None:
         world.pytest(),
         f"ERROR: docker client: got no answer through it ({words}); expected a client that reaches the engine at "
         f"{world.engine.host}. To do: see what 'docker info' says: *",
-    )
-
-
-def test_the_engine_is_where_the_clients_context_says(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """Docker Desktop and rootless engines: the client finds them by its context, the SDK by DOCKER_HOST only."""
-    monkeypatch.delenv("DOCKER_HOST", raising=False)
-    monkeypatch.setattr(reachable, "DEFAULT_HOST", f"unix://{tmp_path}/none.sock")
-    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
-    (tmp_path / "bin").mkdir()
-    (tmp_path / "bin" / "docker").write_text("#!/bin/sh\necho rootless unix:///run/user/7/docker.sock\n")
-    (tmp_path / "bin" / "docker").chmod(0o755)
-    monkeypatch.setenv("PATH", f"{tmp_path / 'bin'}:{os.environ['PATH']}")
-
-    with pytest.raises(UserInputError) as refused:
-        reachable.client(1)
-
-    assert refused.value.remedy == (
-        "set DOCKER_HOST=unix:///run/user/7/docker.sock, where the client's context rootless has its engine"
     )
 
 

@@ -24,7 +24,8 @@ def test_all_that_a_machine_lacks_is_said_at_once(world: World) -> None:
     said = world.rmqha("verify")
 
     assert said.code == NO_VERDICT
-    first, *lacking = said.err.splitlines()
+    engine, first, *lacking = said.err.splitlines()
+    assert engine == f"rmqha verify: docker engine: unix://{world.place}/none.sock (environment DOCKER_HOST)"
     assert first == "rmqha verify: this machine lacks what a run needs, and nothing was started:"
     assert [line.strip().partition(":")[0] for line in lacking] == ["docker engine", "permission", "compose plug-in"]
     assert all("To do: " in line for line in lacking)

@@ -1,0 +1,137 @@
+"""Selects the Docker engine for the SDK and for every docker subprocess.
+
+The order is that of the docker CLI: DOCKER_HOST, DOCKER_CONTEXT, the current context, the default socket. The SDK's own
+selection is not used because it differs between its versions and between its client classes.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+from dataclasses import dataclass, field
+from functools import cache
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+
+import docker
+from docker.tls import TLSConfig
+from docker.utils import kwargs_from_env
+
+from pytest_rmqha.errors import UserInputError
+
+DEFAULT_HOST = "unix:///var/run/docker.sock"
+HOSTS = "unix:///PATH, tcp://HOST:PORT or ssh://USER@HOST"
+SSH_TUNNEL = (
+    "forward the engine's socket (ssh -NL $HOME/engine.sock:/var/run/docker.sock USER@HOST) "
+    "and set DOCKER_HOST=unix://$HOME/engine.sock"
+)
+
+
+@dataclass(frozen=True)
+class Endpoint:
+    """The address of an engine. ``context`` is empty if DOCKER_HOST selected it."""
+
+    host: str = field(repr=False)
+    context: str = ""
+    tls: TLSConfig | None = None
+
+    def __str__(self) -> str:
+        return f"{self.redacted_host} ({self.source})"
+
+    @property
+    def source(self) -> str:
+        return f"docker context {self.context}" if self.context else "environment DOCKER_HOST"
+
+    @property
+    def is_custom_context(self) -> bool:
+        return self.context not in ("", "default")
+
+    @property
+    def redacted_host(self) -> str:
+        """The address without credentials or a query. An SSH user name is kept."""
+        if re.fullmatch(r"(http\+)?unix://.*|ssh://[^:?]+@[^@?]+", self.host):
+            return self.host
+        return re.sub(r"\?.*", "?***", re.sub(r"^(\w+://)?.*@", r"\1***@", self.host))
+
+    def validate(self) -> None:
+        """Raise UserInputError if the SDK cannot use this address."""
+        remedy = f"correct it, or {'set DOCKER_CONTEXT=default' if self.context else 'unset it'} for the local engine"
+        if not re.match(r"(?:unix|tcp|ssh|https?|npipe|http\+unix)://.", self.host):
+            raise UserInputError(self.source, self.redacted_host, HOSTS, remedy)
+        if self.redacted_host != self.host:
+            raise UserInputError(self.source, self.redacted_host, f"{HOSTS}, without credentials or a query", remedy)
+        if self.host.startswith("ssh://") and find_spec("paramiko") is None:
+            raise UserInputError(
+                self.source,
+                f"{self.host}, but the Python package paramiko is not installed",
+                "paramiko, which the Docker SDK needs for SSH",
+                f"run pip install 'docker[ssh]', or {SSH_TUNNEL}",
+            )
+
+    def sdk_arguments(self) -> dict[str, Any]:
+        """Return the keyword arguments that connect an SDK client to this engine."""
+        self.validate()
+        return {"base_url": self.host, "tls": self.tls if self.is_custom_context else kwargs_from_env().get("tls")}
+
+
+def resolve() -> Endpoint:
+    """Return the selected engine. A context is read once, so ``docker context use`` does not affect a running process."""
+    if host := os.environ.get("DOCKER_HOST"):
+        return Endpoint(host)
+    folder = os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker")  # noqa: PTH111 - Path raises without a home
+    return _read_context(Path(folder), os.environ.get("DOCKER_CONTEXT", ""))
+
+
+def connect(timeout: float) -> docker.DockerClient:
+    """Return an SDK client for the selected engine. ``timeout`` bounds each call, in seconds."""
+    return docker.DockerClient(timeout=max(1, int(timeout)), **resolve().sdk_arguments())
+
+
+def cli_environment() -> dict[str, str]:
+    """Return the environment in which the docker CLI uses the selected engine."""
+    endpoint = resolve()
+    inherited = {name: value for name, value in os.environ.items() if name not in ("DOCKER_HOST", "DOCKER_CONTEXT")}
+    return inherited | ({"DOCKER_CONTEXT": endpoint.context} if endpoint.context else {"DOCKER_HOST": endpoint.host})
+
+
+def describe() -> str:
+    """Return the line of output that names the selected engine."""
+    return f"docker engine: {resolve()}"
+
+
+@cache
+def _read_context(folder: Path, name: str) -> Endpoint:
+    name = name or _read_current_context(folder)
+    if name == "default":
+        return Endpoint(DEFAULT_HOST, name)
+    key = hashlib.sha256(name.encode()).hexdigest()
+    try:
+        stored = json.loads((folder / "contexts/meta" / key / "meta.json").read_bytes())["Endpoints"]["docker"]
+        host = str(stored["Host"])
+        tls = _read_tls(folder / "contexts/tls" / key / "docker", verify=not stored.get("SkipTLSVerify"))
+    except (OSError, ValueError, KeyError, TypeError):
+        raise UserInputError(
+            "docker context",
+            f"{name}, which is missing or unreadable in {folder}",
+            "a context that 'docker context ls' lists",
+            "select one with DOCKER_CONTEXT or 'docker context use'",
+        ) from None
+    return Endpoint(host, name, tls)
+
+
+def _read_current_context(folder: Path) -> str:
+    try:
+        return str(json.loads((folder / "config.json").read_bytes())["currentContext"] or "default")
+    except (OSError, ValueError, KeyError, TypeError):  # the CLI also ignores a file that it cannot read
+        return "default"
+
+
+def _read_tls(folder: Path, *, verify: bool) -> TLSConfig | None:
+    files = {file.stem: str(file) for file in folder.glob("*.pem")}
+    if verify and not files:
+        return None
+    pair = (files["cert"], files["key"]) if "cert" in files else None
+    return TLSConfig(client_cert=pair, ca_cert=files.get("ca"), verify=verify)

@@ -1,8 +1,11 @@
 # .github/workflows/rabbitmq.yml: judges the configuration in config/ on three runners at a time.
 name: RabbitMQ
 on:
-  pull_request:
-    paths: [config/**, .github/workflows/rabbitmq.yml]
+  pull_request: # no paths filter: the required check of a skipped workflow stays pending
+  push:
+    branches: [main] # your default branch
+  schedule:
+    - cron: "17 4 * * 1,4" # GitHub evicts a cache that is unused for seven days
 permissions:
   contents: read
 env:
@@ -11,7 +14,46 @@ env:
   RMQ_SEED: ${{ github.run_id }} # the same for all shards
 
 jobs:
+  images: # fills the cache of the default branch, which every pull request can read
+    if: ${{ github.event_name != 'pull_request' }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - run: pip install "$RMQHA"
+      - run: rmqha images list | awk '{ print $4 }' > images.txt
+      - uses: actions/cache@v5
+        with:
+          path: images.tar
+          key: rmqha-${{ hashFiles('images.txt') }}
+      - name: build images
+        run: |
+          if [ ! -f images.tar ]; then
+            rmqha images build
+            docker save --output images.tar $(cat images.txt)
+          fi
+
+  changes:
+    if: ${{ github.event_name == 'pull_request' }}
+    runs-on: ubuntu-24.04
+    outputs:
+      changed: ${{ steps.diff.outputs.changed }}
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 2 # the merge commit and its parents; the first is the base branch
+      - id: diff
+        run: |
+          test -d "$RMQ_CONFIG" || { echo "::error::RMQ_CONFIG=$RMQ_CONFIG is not a folder: correct it"; exit 1; }
+          changed=false
+          git diff --quiet HEAD^ HEAD -- "$RMQ_CONFIG" .github/workflows/rabbitmq.yml || changed=true
+          echo "changed=$changed" >> "$GITHUB_OUTPUT"
+
   verify:
+    needs: changes
+    if: ${{ needs.changes.outputs.changed == 'true' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 40
     strategy:
@@ -29,18 +71,11 @@ jobs:
           python-version: "3.13"
       - run: pip install "$RMQHA"
       - run: rmqha images list | awk '{ print $4 }' > images.txt
-      - uses: actions/cache@v5
+      - uses: actions/cache/restore@v5
         with:
           path: images.tar
           key: rmqha-${{ hashFiles('images.txt') }}
-      - name: images
-        run: |
-          if [ -f images.tar ]; then
-            docker load --quiet --input images.tar
-          else
-            rmqha images build
-            docker save --output images.tar $(cat images.txt)
-          fi
+      - run: if [ -f images.tar ]; then docker load --quiet --input images.tar; fi
       - run: rmqha verify --rmq-shard=${{ matrix.shard }}/${{ strategy.job-total }}
         env:
           RMQ_CONFIG_BASE: ${{ hashFiles('deployed/config/**') && 'deployed/config' }}
@@ -51,8 +86,9 @@ jobs:
           path: reports
 
   verdict:
-    needs: verify
-    if: ${{ !cancelled() }}
+    needs: [changes, verify]
+    # A skipped job satisfies a required check, so this one must also run after a failure or a cancellation.
+    if: ${{ always() && github.event_name == 'pull_request' && needs.changes.outputs.changed != 'false' }}
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v6

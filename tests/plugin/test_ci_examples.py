@@ -117,6 +117,8 @@ def test_github_actions(checkout: Path, tmp_path: Path) -> None:
                 done.append(bash(filled(step["run"]), checkout, GITHUB_STEP_SUMMARY=str(summary), **given))
         return done
 
+    assert run("images")[-1].stdout == "docker save --output images.tar rmqha/broker:1\n"
+    assert run("verdict")[-2].returncode != 0, "the required check must fail without shards"
     assert workflow["jobs"]["verify"]["strategy"]["matrix"]["shard"] == [*range(1, SHARDS + 1)]
     subprocess.run(["git", "clone", "-q", "../origin", "deployed"], cwd=checkout, check=True)
     for number in range(1, SHARDS + 1):
@@ -131,6 +133,31 @@ def test_github_actions(checkout: Path, tmp_path: Path) -> None:
     assert (merged.returncode, shown.returncode) == (1, 0), merged.stderr + shown.stderr
     assert shown.stdout.startswith("::error file=config/rabbitmq.conf,line=2,title=G2 not kept::")
     assert "RabbitMQ: Failed" in summary.read_text()
+
+
+@pytest.mark.parametrize(("file", "changed"), [("README.md", "false"), ("config/haproxy.cfg", "true")])
+def test_github_reports_a_check_for_every_pull_request(checkout: Path, file: str, changed: str) -> None:
+    workflow = yaml.load((EXAMPLES / "github-actions.yml").read_text(), yaml.BaseLoader)
+    assert not workflow["on"]["pull_request"]
+    assert "always()" in workflow["jobs"]["verdict"]["if"]
+    commit = f"echo >> {file}; git add {file}; git -c user.name=a -c user.email=a@example.org commit -qm two"
+    bash(commit, checkout).check_returncode()
+    script = workflow["jobs"]["changes"]["steps"][-1]["run"]
+
+    bash(script, checkout, RMQ_CONFIG="config", GITHUB_OUTPUT="output").check_returncode()
+
+    assert (checkout / "output").read_text() == f"changed={changed}\n"
+    assert bash(script, checkout, RMQ_CONFIG="misspelt", GITHUB_OUTPUT="output").returncode == 1
+
+
+def test_github_restores_the_cache_of_the_default_branch() -> None:
+    workflow = yaml.load((EXAMPLES / "github-actions.yml").read_text(), yaml.BaseLoader)
+    saved, restored = (
+        next(step["with"] for step in workflow["jobs"][job]["steps"] if step.get("uses", "").startswith(action))
+        for job, action in (("images", "actions/cache@"), ("verify", "actions/cache/restore@"))
+    )
+    assert saved == restored
+    assert {"push", "schedule"} <= workflow["on"].keys()
 
 
 def test_gitlab_ci(checkout: Path) -> None:

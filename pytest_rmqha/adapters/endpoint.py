@@ -25,8 +25,8 @@ from pytest_rmqha.errors import UserInputError
 DEFAULT_HOST = "unix:///var/run/docker.sock"
 HOSTS = "unix:///PATH, tcp://HOST:PORT or ssh://USER@HOST"
 SSH_TUNNEL = (
-    "forward the engine's socket (ssh -NL $HOME/engine.sock:/var/run/docker.sock USER@HOST) "
-    "and set DOCKER_HOST=unix://$HOME/engine.sock"
+    "forward the engine's socket (ssh -NL $HOME/engine.sock:/var/run/docker.sock USER@HOST), "
+    "set DOCKER_HOST=unix://$HOME/engine.sock and use 'rmqha run --engine-socket /var/run/docker.sock'"
 )
 
 

@@ -18,6 +18,7 @@ from pytest_rmqha.runs.settings import KNOBS, Knob, resolve
 from pytest_rmqha.session.clean_stop import CleanStop
 from pytest_rmqha.stack import from_settings, kept
 from pytest_rmqha.stack.from_settings import checked, make_stack
+from pytest_rmqha.stack.versions import check_running_version
 
 TAKEN = (
     "topology",
@@ -71,6 +72,7 @@ def run_up(arguments: argparse.Namespace) -> int:
         for finding in checked(stack, settings):
             print(f"preflight: {finding}", flush=True)
         stack.up()
+        check_running_version(stack, settings)
         stop.check()
         lines = kept.keep(stack)
     except BaseException:

@@ -17,7 +17,7 @@ from pytest_rmqha.expectations.line import LINES, REFERENCE, line_for, newest_of
 from pytest_rmqha.images.building import base_from_packages, build, toxiproxy_server
 from pytest_rmqha.images.pulling import Puller
 from pytest_rmqha.images.registry import is_exact
-from pytest_rmqha.images.spec import PACKAGED, TOXIPROXY_IMAGE, ImageSpec
+from pytest_rmqha.images.spec import PACKAGED, TOXIPROXY_IMAGE, ImageSpec, official
 
 Say = Callable[[str], None]
 TROUBLE = (docker.errors.DockerException, requests.RequestException, OSError)
@@ -123,12 +123,52 @@ def ensure(
             _take(client, spec, puller)
         elif spec.role == "toxiproxy":
             _toxiproxy(client, spec, puller, say)
+        elif spec.role == "broker":
+            _build_broker(client, spec, puller, say)
         else:
-            arguments = {"BASE": _base(client, spec, puller, say), "APT_OPTIONS": spec.apt_options}
-            say(f"{spec.role}: {spec.tag} is built on {arguments['BASE']}")
-            build(client, spec, {}, arguments, say)
+            _build_from_debian(client, spec, puller, say)
         say(f"{spec.role}: {spec.tag} made in {time.monotonic() - began:.0f} s")
     return {spec.role: spec.tag for spec in specs}
+
+
+def _build_from_debian(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Say) -> None:
+    try:
+        arguments = {"BASE": _base(client, spec, puller, say), "APT_OPTIONS": spec.apt_options}
+        say(f"{spec.role}: {spec.tag} is built on {arguments['BASE']}")
+        build(client, spec, {}, arguments, say)
+    except ToolFailed as error:
+        if spec.role != "balancer":
+            raise
+        raise ToolFailed(
+            f"{error}\nTo do: if Debian no longer serves {spec.suite}, build the images of a newer series and name "
+            "its balancer with --rmq-balancer-image."
+        ) from error
+
+
+def _build_broker(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Say) -> None:
+    """Build the broker from Debian's packages, or from the official image if they do not provide the release series."""
+    try:
+        _build_from_debian(client, spec, puller, say)
+        programs([spec])
+    except ToolFailed as error:
+        _remove(client, spec.tag)
+        problem = f"Debian {spec.suite} did not provide RabbitMQ {spec.line}"
+        pulled = puller.pull(official(spec.line))
+        if pulled is None:
+            raise ToolFailed(
+                f"{problem}, and {official(spec.line)} could not be pulled. To do: name a registry that has it "
+                f"(--registry, RMQ_REGISTRY), or load it with 'docker load' and name it with --rmq-image.\n{error}"
+            ) from error
+        say(f"broker: using {pulled} because {problem}: {error}")
+        build(client, spec, {"Dockerfile": f"FROM {pulled}\n".encode()}, {}, say)
+
+
+def _remove(client: docker.DockerClient, tag: str) -> None:
+    try:
+        if _exists(client, tag):
+            client.images.remove(tag, force=True)
+    except TROUBLE as error:
+        raise ToolFailed(f"the unusable image {tag} could not be removed: {str(error)[:300]}") from error
 
 
 def _take(client: docker.DockerClient, spec: ImageSpec, puller: Puller) -> None:

@@ -41,7 +41,7 @@ from pytest_rmqha.stack.accounts import Secrets
 from pytest_rmqha.stack.override import DISTRIBUTION_PORTS, refuse_without_room
 from pytest_rmqha.stack.preflight import preflight
 from pytest_rmqha.stack.stack import Stack
-from pytest_rmqha.stack.versions import image_tags
+from pytest_rmqha.stack.versions import check_running_version, image_tags
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import Topology
 
@@ -159,6 +159,7 @@ def stand_up(stack: Stack, settings: Settings) -> None:
         kept.attach(stack)
     else:
         stack.up()
+    check_running_version(stack, settings)
 
 
 def refuse_files(files: Configuration) -> None:

@@ -1,14 +1,40 @@
-"""What a run stood on, for its manifest: the tag of each container's image, and the engine and compose that ran them."""
+"""Checks the running RabbitMQ version, and collects image tags and program versions for the manifest."""
 
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Mapping
 
 from pytest_rmqha.adapters.engine import TROUBLE, Engine
 from pytest_rmqha.adapters.reachable import require_compose
 from pytest_rmqha.errors import HarnessError, UserInputError
+from pytest_rmqha.expectations.line import LINES, line_for, newest_of
+from pytest_rmqha.images.spec import PACKAGED
+from pytest_rmqha.runs.settings import Settings, image_overrides
 from pytest_rmqha.stack.parts import Parts
+
+
+def check_running_version(stack: Parts, settings: Settings) -> None:
+    """Raise UserInputError unless every broker runs the selected release series.
+
+    A user-supplied image may also be tested as the nearest known or packaged series, as in ``refuse_another_line``.
+    """
+    image, expected = stack.images["broker"], settings.version
+    for node in stack.nodes:
+        running = str(node.api.get("overview")["rabbitmq_version"])
+        series = match[0] if (match := re.search(r"\d+\.\d+", running)) else ""
+        if series == expected:
+            continue
+        if "broker" in image_overrides(settings, stack.topology):
+            nearest = line_for(series)
+            if expected in (nearest, newest_of(PACKAGED, series)):
+                continue
+            remedy = f"set --rmq-version={nearest}" if nearest else f"use an image of RabbitMQ {LINES[0]} or later"
+        else:
+            down = f"'rmqha down {settings.reuse}', " if settings.reuse else ""
+            remedy = f"run {down}'docker image rm {image}' and 'rmqha images build --version {expected}'"
+        raise UserInputError("RabbitMQ version", f"{running} on {node.service} ({image})", f"{expected}.x", remedy)
 
 
 def image_tags(engine: Engine) -> Mapping[str, str]:

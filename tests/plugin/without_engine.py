@@ -104,6 +104,7 @@ def take_away_the_engine() -> None:
     compose.subprocess = SimpleNamespace(run=compose_config)  # type: ignore[assignment]
     from_settings.Stack = WithoutEngine  # type: ignore[misc]
     from_settings.refuse_machine = nothing
+    from_settings.check_running_version = nothing
     from_settings.preflight = findings
     from_settings.bring_up = SimpleNamespace(refuse_clash=nothing)  # type: ignore[assignment]
     from_settings.leftovers = SimpleNamespace(sweep=nothing)  # type: ignore[assignment]

@@ -7,6 +7,7 @@ import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -359,3 +360,43 @@ def test_a_tool_that_hangs_is_ended_and_said_to_be_at_work(monkeypatch: pytest.M
     with pytest.raises(ToolFailed, match="sleep was not done within 0 s"):
         building.run_tool(["sleep", "30"], said.append, limit=0.2)
     assert said and said[0].startswith("sleep: at work for")
+
+
+class Debian:
+    """Simulates builds from a suite with this RabbitMQ version, or without packages. ``images`` maps tags to origins."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, version: str | None) -> None:
+        self.version, self.images = version, dict[str, bytes]()
+        client = SimpleNamespace(images=SimpleNamespace(remove=lambda tag, force: self.images.pop(tag)))
+        monkeypatch.setattr(image_store, "_engine", lambda _timeout: client)
+        monkeypatch.setattr(image_store, "_exists", lambda _client, tag: tag in self.images)
+        monkeypatch.setattr(image_store, "_run", lambda *_: (0, f"{version}\nErlang 29"))
+        monkeypatch.setattr(image_store, "build", self.build)
+
+    def build(self, _client: object, image: spec.ImageSpec, files: dict[str, bytes], *_: object) -> None:
+        if not files and self.version is None:
+            raise ToolFailed("no Release file")
+        self.images[image.tag] = files.get("Dockerfile", b"packages")
+
+
+@pytest.mark.parametrize("version", ["4.3.6", "4.4.0", "4.30.1", None])
+def test_the_official_image_is_used_if_debian_lacks_the_series(
+    monkeypatch: pytest.MonkeyPatch, version: str | None
+) -> None:
+    debian, broker = Debian(monkeypatch, version), wanted("4.3", {})[0]
+    image_store.ensure([broker], registry=None, say=silent, puller=PullerOf("mirror.example", {}))
+    origin = b"packages" if version == "4.3.6" else b"FROM mirror.example/rabbitmq:4.3-management\n"
+    assert debian.images == {broker.tag: origin}
+
+
+def test_without_a_registry_no_image_of_another_series_remains(monkeypatch: pytest.MonkeyPatch) -> None:
+    debian, puller = Debian(monkeypatch, "4.4.0"), PullerOf(None, {"rabbitmq:4.3-management": NO_HOST})
+    with pytest.raises(ToolFailed, match=r"(?s)forky.*--registry.*4\.4\.0"):
+        image_store.ensure(wanted("4.3", {})[:1], registry=None, say=silent, puller=puller)
+    assert debian.images == {}
+
+
+def test_a_balancer_that_cannot_be_built_names_the_option(monkeypatch: pytest.MonkeyPatch) -> None:
+    Debian(monkeypatch, None)
+    with pytest.raises(ToolFailed, match=r"(?s)no Release file.*bullseye.*--rmq-balancer-image"):
+        image_store.ensure(wanted("3.8", {})[:2], registry=None, say=silent, puller=PullerOf(None, {}))

@@ -43,6 +43,7 @@ def brought_up(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *, strikes: bool
     said: dict[str, Any] = {
         "make_stack": lambda *_: stack,
         "checked": stack.checked,
+        "check_running_version": lambda *_: stack.did.append("version"),
         "read_config": lambda *_: {},
         "from_compose": lambda *_: None,
     }
@@ -63,7 +64,7 @@ def test_own_files_are_checked_and_the_stack_stays(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     stack, code = brought_up(monkeypatch, tmp_path, strikes=False)
-    assert (code, stack.did) == (0, ["checked", "up", "kept"])
+    assert (code, stack.did) == (0, ["checked", "up", "version", "kept"])
     assert "preflight: haproxy.cfg: a warning" in capsys.readouterr().out
 
 

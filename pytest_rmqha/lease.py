@@ -16,6 +16,7 @@ from pytest_rmqha.expectations.line import QUORUM_MEMBERS, Line
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.links import Detour, Links
 from pytest_rmqha.outside import BrokerApi, ClientWire, Filter
+from pytest_rmqha.queues.queue import LossyQueues
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Event, Timeline
 from pytest_rmqha.topology import Services
@@ -80,6 +81,7 @@ class Stage:
     is_broken_off: bool = False
     is_used_up: bool = False
     demonstrates: bool = True
+    lossy_queues: tuple[LossyQueues, ...] = ()
 
     @property
     def balancers(self) -> tuple[Balancer, ...]:

@@ -16,20 +16,20 @@ from plays.patience import Patience
 from plays.promises_balancers import each_balancer_has_its_turn
 from plays.promises_brokers import (
     CROWD,
-    LED_WITHIN,
     SERVED_WITHIN,
-    SYNCED_WITHIN,
     the_home_of_queues_like_theirs_is_killed,
 )
 from plays.promises_in_peace import CONNECTIONS, nobody_does_any_harm
-from plays.theirs import MOST, beyond_the_most, listed
+from queue_checks import QueueChecks
 
 from pytest_rmqha.checkers.observed import named, observed
 from pytest_rmqha.checkers.patience import idle_client_survives, silent_client_is_noticed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.notes import ASSUMPTION, Note, format_count, format_list
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL, SILENT_CLIENT
 from pytest_rmqha.session.agreed import objectives_of
+from pytest_rmqha.session.stash import AGREEMENT
 from pytest_rmqha.waiting import seconds, with_grace
 
 pytestmark = pytest.mark.rmq_requires("two_nodes", "vip", "two_balancers")
@@ -50,9 +50,19 @@ def patience(request: pytest.FixtureRequest, rmq_stack: Any) -> Iterator[Patienc
 
 
 @pytest.fixture
-def whole(rmq_stack: Any, rmq_settings: Any) -> declared.Whole:
+def queues(rmq_stack: Any) -> QueueChecks:
+    return QueueChecks(rmq_stack)
+
+
+@pytest.fixture
+def whole(request: pytest.FixtureRequest, rmq_stack: Any, note: Any) -> declared.Whole:
     tried(not rmq_stack.worn, "the stack was left not whole by an earlier scenario, whose verdict that is")
-    return declared.looked_at(rmq_stack, rmq_settings.config)
+    seen = declared.looked_at(rmq_stack, request.config.stash[AGREEMENT].lossy_queues)
+    if not seen.declares_users and not seen.able:
+        note(
+            Note(ASSUMPTION, "the configuration declares no user for applications, so one is assumed to be added later")
+        )
+    return seen
 
 
 @pytest.mark.rmq_scenario("G10")
@@ -61,16 +71,12 @@ def test_everything_that_the_files_declare_is_on_every_node(whole, patience, bla
 
 
 @pytest.mark.rmq_scenario("G3")
-def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(observe, blamed):
+def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(observe, queues, note):
     seen = observe(nobody_does_any_harm)
 
-    tried(seen.queues, "the configuration declares no durable queue: name them in definitions.json or topology.json")
-    short = [queue for queue in seen.queues if len(queue.replicas.in_sync) < queue.needs(seen.brokers)]
-    few = [f"{q} has {len(q.replicas.in_sync)} replicas in sync, {q.needs(seen.brokers)} are needed" for q in short]
-    said = (
-        "; ".join(few) + blamed(short[0].governed_by) if few else f"all {len(seen.queues)} durable queues have theirs"
-    )
-    judge(observed("each_queue_has_its_replicas", not few, said))
+    note(*seen.notes)
+    tried(seen.queues, "lossy_queues in the agreement matches every queue")
+    judge(queues.replicas(seen.queues, seen.brokers))
 
 
 @pytest.mark.rmq_scenario("G6")
@@ -117,75 +123,51 @@ def test_no_default_login_and_no_open_page_through_the_vip(observe, blamed):
 
 
 @pytest.mark.rmq_scenario("G4")
-def test_each_durable_queue_outlives_its_home_node(observe, budget, blamed):
+def test_each_durable_queue_outlives_its_home_node(observe, budget, blamed, queues, note):
     seen = observe(the_home_of_queues_like_theirs_is_killed)
 
-    tried(seen.queues, seen.why_none)
-    leaderless = [seen.queues[name] for name, after in seen.led_after.items() if after is None]
-    dead = [*map(str, leaderless)]
-    slowest = max((after for after in seen.led_after.values() if after is not None), default=0.0)
-    said = (
-        f"{', '.join(dead)} had no leader within {with_grace(LED_WITHIN)} of the death of its home {seen.victim}"
-        if dead
-        else f"{len(seen.led_after)} queues led by another node after {slowest:.1f} s at most, budget {with_grace(LED_WITHIN)}"
-        + (f"; not tried, for nothing stands for them: {listed(seen.untried)}" if seen.untried else "")
-    )
-    late = "; ".join(f"{seen.queues[name]} {why}" for name, why in seen.behind.items())
-    behind = (
-        f"{late} {SYNCED_WITHIN} after the return of {seen.victim}: the next death loses messages"
-        if late
-        else f"every replica was in sync within {SYNCED_WITHIN} of the return of {seen.victim}"
-    )
-    judge(
-        kept("each_queue_outlives_its_home", not dead, said, blamed(leaderless[0].governed_by) if dead else ""),
-        kept("in_sync_after_the_return", not late, behind, blamed("synchronisation")),
-    )
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed, prober=False))
-    left = beyond_the_most(seen.untried)
-    why = f"{MOST} kinds have a stand-in at most, and all of these one home, {seen.victim}"
-    tried(not left, f"{len(left)} queues have none: {listed(left)}. {why}")
+    note(*seen.notes)
+    for kill in seen.rounds:
+        judge(queues.leaders(kill), queues.synchronised(kill, blamed("synchronisation")), queues.live_messages(kill))
+        verify(kill.history, *all_but_loss(budget, blamed))
+    require_every_kind(seen)
 
 
 @pytest.mark.rmq_scenario("G12")
-def test_confirmed_messages_wait_for_their_consumers_as_long_as_a_fail_over_may_take(observe, budget, blamed):
+def test_confirmed_messages_wait_for_their_consumers_as_long_as_a_fail_over_may_take(observe, budget, queues, note):
     seen = observe(the_home_of_queues_like_theirs_is_killed)
 
-    tried(
-        seen.waiting, seen.why_none or "each queue of the configuration hands what it drops to a dead-letter exchange"
-    )
-    tried(all(one.confirmed for one in seen.waiting), "a queue confirmed nothing")
-    short = [str(one) for one in seen.waiting if one.left < one.confirmed]
-    said = "; ".join(short) if short else f"all that {len(seen.waiting)} kinds of queues had confirmed was there"
-    judge(kept("confirmed_messages_wait", not short, said, blamed("dropped")))
-    away, situation = budget.objectives.longest_absence
-    brief = [
-        f"{one.queue} keeps them for {one.lifetime:g} s ({one.drops})" for one in seen.waiting if one.lifetime < away
-    ]
-    said = f"consumers may be away for {away:g} s ({situation}): {'; '.join(brief) or 'nothing expires before'}"
-    judge(kept("confirmed_messages_wait_for_the_longest_outage", not brief, said, blamed("dropped")))
+    note(*seen.notes)
+    judge(queues.backlog(seen.rounds), queues.timers(seen.plan.targets, *budget.objectives.longest_absence))
+    require_every_kind(seen)
 
 
 @pytest.mark.rmq_scenario("G5")
-def test_the_remaining_brokers_carry_everybody(observe, budget, blamed):
+def test_the_remaining_brokers_carry_everybody(observe, budget, blamed, queues):
     seen = observe(the_home_of_queues_like_theirs_is_killed)
 
-    said = f"{seen.crowd} of {CROWD} new clients were served while {seen.victim} was dead, all are needed"
-    load = "queues like theirs" if seen.queues else "a quorum queue of ours, for theirs have no stand-in,"
-    # No balancer can serve the publishers of a queue that nobody leads.
-    cause = next((seen.queues[q].governed_by for q, after in seen.led_after.items() if after is None), "sessions")
-    judge(
-        kept("the_others_carry_new_clients", seen.crowd == CROWD, said, blamed("connections served")),
-        kept(
-            "the_others_carry_the_load",
-            seen.served_again,
-            f"publishers of {load} were {'' if seen.served_again else 'not '}served within {with_grace(SERVED_WITHIN)} while "
-            f"{seen.victim} was dead",
-            blamed(cause),
-        ),
-    )
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed, prober=False))
-    why = f"{seen.serving} serves everybody, and {seen.victim} died, for queues like theirs may not live there"
-    tried(seen.serving in ("", seen.victim), f"nobody had to take over: {why}")
+    for kill in seen.rounds:
+        crowd = f"{kill.crowd} of {CROWD} new clients were served while {kill.victim} was dead, all are needed"
+        served = f"publishers were {'' if kill.served_again else 'not '}served within {with_grace(SERVED_WITHIN)}"
+        # No balancer can serve the publishers of a queue without a leader.
+        cause = queues.replication_lines(kill.leaderless) if kill.leaderless else blamed("sessions")
+        judge(
+            kept("the_others_carry_new_clients", kill.crowd == CROWD, crowd, blamed("connections served")),
+            kept("the_others_carry_the_load", kill.served_again, f"{served} while {kill.victim} was dead", cause),
+            queues.live_messages(kill),
+        )
+        verify(kill.history, *all_but_loss(budget, blamed))
+
+
+def all_but_loss(budget, blamed):
+    """``QueueChecks`` judges loss, because it can name the queue's own lines."""
+    _loss, *others = universal(budget, BROKER_KILL, blamed, prober=False)
+    return others
+
+
+def require_every_kind(seen):
+    tried(seen.plan.kinds, "none of the queues can be loaded; the summary lists them with the reasons")
+    tried(not seen.skipped, f"{format_list(seen.skipped)} could not be loaded; the summary has the reasons")
 
 
 @pytest.mark.rmq_scenario("G7")
@@ -248,9 +230,6 @@ def faults_since_it_was_built(events):
 
 
 def everything_is_whole(seen, blamed):
-    tried(
-        seen.declared, "the configuration declares nothing: name users and queues in definitions.json or topology.json"
-    )
     everybody = max(seen.members.values(), key=len)
     alone = [node for node, peers in seen.members.items() if peers != everybody or len(peers) < len(seen.members)]
     missing = seen.missing
@@ -262,16 +241,10 @@ def everything_is_whole(seen, blamed):
             not alone,
             f"members as each node sees them: {named({n: len(p) for n, p in seen.members.items()})}, each has to see all",
         ),
-        kept(
-            "declared_things_are_there",
-            not missing,
-            gone if missing else f"all {seen.declared} of them, on each node",
-            blamed("declared things"),
-        ),
-        kept(
-            "somebody_can_log_in",
-            bool(seen.able),
-            f"{len(seen.able)} users of the configuration have permissions in a vhost, 1 is needed",
-            blamed("logins"),
-        ),
     )
+    if seen.declared:
+        found = gone if missing else f"all {seen.declared} of them, on each node"
+        judge(kept("declared_things_are_there", not missing, found, blamed("declared things")))
+    if seen.declares_users:
+        found = f"{format_count(len(seen.able), 'user')} of the configuration with permissions in a vhost, 1 is needed"
+        judge(kept("somebody_can_log_in", seen.able, found, blamed("logins")))

@@ -19,7 +19,12 @@ from plays.left_in_rotation import (
     the_metadata_leader_is_silently_cut_off,
 )
 from plays.one_way import what_one_broker_says_to_another_is_swallowed
-from plays.partitions import a_broker_is_cut_off_cleanly, a_broker_is_cut_off_silently, the_link_of_a_pair_is_cut
+from plays.partitions import (
+    a_broker_is_cut_off_cleanly,
+    a_broker_is_cut_off_silently,
+    the_link_between_two_mirrors_is_cut,
+    the_link_of_a_pair_is_cut,
+)
 from plays.slow_links import LONGER_THAN_ANY_TICK, every_link_gets_200_ms_of_latency
 
 from pytest_rmqha.checkers.availability import new_connections_are_served_within
@@ -131,12 +136,21 @@ def test_a_channel_that_is_opened_on_an_isolated_mirrored_leader_gets_confirms_t
 
 @pytest.mark.rmq_scenario("P7")
 def test_after_a_partial_partition_everybody_is_served_again(observe, budget, blamed, line):
-    seen = observe(the_link_of_a_pair_is_cut)
+    judge_partial_partition(observe(the_link_of_a_pair_is_cut), budget, blamed, line, blamed("partition"))
 
+
+@pytest.mark.rmq_scenario("P7")
+@pytest.mark.rmq_profile("nightly")
+@pytest.mark.rmq_requires("mirrors")
+def test_a_mirrored_queue_loses_no_confirmed_message_in_a_partial_partition(observe, budget, blamed, line):
+    judge_partial_partition(observe(the_link_between_two_mirrors_is_cut), budget, blamed, line, blamed("partition"))
+
+
+def judge_partial_partition(seen, budget, blamed, line, lines):
     expected = expect_partial_partition(line, seen.strategy)
     goes_on = expected.outcome == PartitionOutcome.SERVES
     paused = f"paused: {named(seen.paused, 'nobody')}, cut from each other: {named(seen.cut)}"
-    said, lines = paused + in_words(expected, line), blamed("partition")
+    said = paused + in_words(expected, line)
     judge(
         kept("a_cut_pair_goes_on", not seen.paused, said, lines)
         if goes_on

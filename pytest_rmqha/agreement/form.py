@@ -8,7 +8,7 @@ from typing import Any
 from pytest_rmqha.budgets import BUDGETS
 from pytest_rmqha.objectives import SITUATIONS
 
-OBJECTIVES, DEVIATIONS = "objectives", "deviations"
+OBJECTIVES, DEVIATIONS, LOSSY_QUEUES = "objectives", "deviations", "lossy_queues"
 SAFETY = "a lost message, a second leader and a second holder of the VIP have no exception"
 
 FIELDS: Mapping[str, Mapping[str, str]] = {
@@ -25,10 +25,17 @@ FIELDS: Mapping[str, Mapping[str, str]] = {
         "reason": "why it is accepted",
         "expires": "the last day on which it counts, as 2027-03-31",
     },
+    LOSSY_QUEUES: {
+        "pattern": "a regular expression for queue names, as in a policy",
+        "vhost": "the vhost of these queues; without it, every vhost",
+        "reason": "why they may lose messages",
+    },
 }
+OPTIONAL = frozenset({"vhost"})
 LISTS: Mapping[str, str] = {
     OBJECTIVES: "service levels of your own, instead of the defaults",
     DEVIATIONS: f"broken promises that are accepted for a while; {SAFETY}",
+    LOSSY_QUEUES: "queues that lose messages by design; they are listed in the report instead of judged",
 }
 SHAPES: Mapping[str, Mapping[str, Any]] = {
     "situation": {"enum": [*SITUATIONS]},
@@ -56,7 +63,7 @@ def _list(name: str) -> dict[str, Any]:
     entry = {
         "type": "object",
         "additionalProperties": False,
-        "required": [*fields],
+        "required": [field for field in fields if field not in OPTIONAL],
         "properties": {field: {"description": said, **SHAPES.get(field, TEXT)} for field, said in fields.items()},
     }
     return {"description": LISTS[name], "type": "array", "items": entry}

@@ -18,12 +18,14 @@ from pathlib import Path
 import yaml
 
 from pytest_rmqha.agreement.dates import parse_dates
-from pytest_rmqha.agreement.form import DEVIATIONS, FIELDS, OBJECTIVES, SAFETY
+from pytest_rmqha.agreement.form import DEVIATIONS, FIELDS, LOSSY_QUEUES, OBJECTIVES, OPTIONAL, SAFETY
 from pytest_rmqha.agreement.terms import Agreement, Deviation
 from pytest_rmqha.budgets import BUDGETS
+from pytest_rmqha.config.patterns import of_policy
 from pytest_rmqha.config.yaml_loader import TabTolerantLoader
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.objectives import SITUATIONS, measures_of
+from pytest_rmqha.queues.queue import LossyQueues
 
 LIKE_BLANKS = {**dict.fromkeys((0xA0, 0x2007, 0x202F, 0x3000), " "), **dict.fromkeys((0x200B, 0xFEFF))}
 TABBED = re.compile(r" *\t\s*[^\s#]")
@@ -67,7 +69,8 @@ class _Reader:
                 got = f"{found.scenario}, {found.measure}"
                 raise self._wrong(line, "deviation", f"{got} a second time", "each once", "take one of them out")
             deviations[found.scenario, found.measure] = found
-        return Agreement(objectives, tuple(deviations.values()), hashlib.sha256(raw).hexdigest())
+        lossy = tuple(self._lossy_queues(entry) for _, entry in self._entries(lists, LOSSY_QUEUES))
+        return Agreement(objectives, tuple(deviations.values()), hashlib.sha256(raw).hexdigest(), lossy)
 
     def _wrong(self, line: int, what: str, got: str, allowed: str, remedy: str) -> UserInputError:
         shown = got if len(got) <= LONGEST else f"{got[:LONGEST]}…"
@@ -123,7 +126,8 @@ class _Reader:
             raise self._wrong(_line(node), name, _shown(node), "a list", "begin each entry with a dash and a blank")
         for one in node.value:
             entry = self._mapping(one, FIELDS[name], f"entry of {name}")
-            if lacking := [field for field in FIELDS[name] if field not in entry or _is_nothing(entry[field])]:
+            required = (field for field in FIELDS[name] if field not in OPTIONAL)
+            if lacking := [field for field in required if field not in entry or _is_nothing(entry[field])]:
                 said = f"{lacking[0]}: {FIELDS[name][lacking[0]]}"
                 raise self._wrong(_line(one), f"entry of {name}", f"no {', no '.join(lacking)}", said, "add it")
             yield _line(one), entry
@@ -142,6 +146,14 @@ class _Reader:
             self._words(entry["reason"], "reason"),
             self._date(entry["expires"]),
         )
+
+    def _lossy_queues(self, entry: Mapping[str, yaml.Node]) -> LossyQueues:
+        pattern = self._words(entry["pattern"], "pattern")
+        if of_policy(pattern) is None:
+            remedy = r"write it as in a policy, for example '^metrics\.' in single quotes"
+            raise self._wrong(_line(entry["pattern"]), "pattern", pattern, "a regular expression", remedy)
+        vhost = self._words(entry["vhost"], "vhost") if "vhost" in entry else ""
+        return LossyQueues(pattern, self._words(entry["reason"], "reason"), vhost)
 
     def _words(self, node: yaml.Node, what: str) -> str:
         if not isinstance(node, yaml.ScalarNode) or not node.value.strip():

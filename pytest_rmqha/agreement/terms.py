@@ -8,6 +8,7 @@ from datetime import date
 
 from pytest_rmqha.checkers.verdict import Answer, Verdict
 from pytest_rmqha.objectives import SILENT_CLIENT, Objectives
+from pytest_rmqha.queues.queue import LossyQueues
 from pytest_rmqha.waiting import Budget
 
 
@@ -33,6 +34,7 @@ class Agreement:
     objectives: Mapping[tuple[str, str], float] = field(default_factory=dict)
     deviations: tuple[Deviation, ...] = ()
     sha256: str = ""
+    lossy_queues: tuple[LossyQueues, ...] = ()
 
     def covering(self, scenario: str, measure: str) -> Deviation | None:
         return next((one for one in self.deviations if (one.scenario, one.measure) == (scenario, measure)), None)

@@ -1,7 +1,7 @@
 """How long clients stood still. Seconds, measured by the clients themselves on the run's clock.
 
 The history holds stretches of at least 0.25 s, so a stall below that is reported as 0. A stretch that is still open
-when the load ends counts up to there: it is a lower bound.
+when the load ends counts up to there: it is a lower bound. A fault during which no client ran leaves the checker undecided.
 """
 
 from __future__ import annotations
@@ -18,6 +18,8 @@ from pytest_rmqha.workload.history import MOST_GAPS, PROBER, QUIET_CLIENTS, Conn
 
 STEADY = 5.0
 """Seconds without a failed try after which a client counts as served again."""
+PROBE_INTERVAL = 0.5
+"""Seconds between two connections of the prober: a shorter fault can fall between them."""
 IN_FLIGHT = 1.0
 """Seconds that the last delivery may come before the last confirm: undisturbed messages took 0.2 s at most for either."""
 
@@ -57,7 +59,7 @@ def delivery_stalls_for_at_most(budget: Budget) -> Checker:
 
     A consumer whose publisher stands still has nothing to get: its stall contains the publisher's. One that begins after the
     last confirm of all is not counted: the load is over, and what a dead session held may come late, which loses nothing.
-    So a load that is consumed only after it was published has no stall here.
+    A load that is consumed only after it was published is therefore undecided.
     """
 
     def check(history: History) -> Verdict:
@@ -88,7 +90,9 @@ def new_connections_are_served_within(budget: Budget) -> Checker:
             reason = f"none of {len(history.connects)} tries was served; the last error: {last.error or 'none given'}"
             return Verdict(Outcome.UNDECIDED, name, reason)
         what = f"a new connection waited {{worst}}; {good} of {len(history.connects)} tries were good"
-        return _within(name, budget, _unserved(history), what, history.window[0], "connecting")
+        verdict = _within(name, budget, _unserved(history), what, history.window[0], "connecting")
+        attempts = [(connect.at - PROBE_INTERVAL, _end(connect)) for connect in history.connects]
+        return _if_witnessed(verdict, history, attempts, "no client tried to connect")
 
     return _named(check, name)
 
@@ -127,7 +131,23 @@ def _stalls(history: History, kind: str, name: str, budget: Budget, progress: in
     if verdict.outcome is Outcome.HELD and len(history.gaps) >= MOST_GAPS:
         reason = f"clients waited {MOST_GAPS} times, and what came after that was not kept: give the load a higher rate"
         return Verdict(Outcome.UNDECIDED, name, reason)
-    return verdict
+    active = [(one.start, one.end) for one in history.activity if one.kind == kind]
+    if kind == "publish":
+        return _if_witnessed(verdict, history, active, "no publisher was active")
+    verdict = _if_witnessed(verdict, history, active, "no consumer was active")
+    last_confirm = max((at + IN_FLIGHT for at, _ in history.rates.get("publish", ())), default=math.inf)
+    first_delivery = min((at for at, _ in history.rates.get("deliver", ())), default=start)
+    if verdict.outcome is Outcome.HELD and not outages and first_delivery > last_confirm:
+        return Verdict(Outcome.UNDECIDED, name, "not measured: consumers started after the last message was confirmed")
+    return _if_witnessed(verdict, history, [(start, last_confirm - IN_FLIGHT)], "consumers had nothing to receive")
+
+
+def _if_witnessed(verdict: Verdict, history: History, active: Sequence[tuple[float, float]], lack: str) -> Verdict:
+    """Turn a pass into undecided if a fault overlaps none of the ``active`` intervals. A measured failure stands."""
+    missed = [f for f in history.faults if not any(start < f.end and end > f.start for start, end in active)]
+    if verdict.outcome is not Outcome.HELD or not missed:
+        return verdict
+    return Verdict(Outcome.UNDECIDED, verdict.checker, f'not measured: {lack} during the fault "{missed[0].name}"')
 
 
 def gaps_under_load(history: History, kind: str) -> tuple[Gap, ...]:

@@ -45,6 +45,8 @@ class Consumer(threading.Thread):
     are sent for all that a look at the connection brought.
 
     It connects anew when its queue confirms for 15 s and gives nothing out: the broker may take it for served.
+
+    ``follow``: its queue may also get messages that were published to other queues. ``timed``: whether its waits are stalls.
     """
 
     def __init__(
@@ -59,6 +61,8 @@ class Consumer(threading.Thread):
         self.exclusive = bool(options.get("exclusive", False))
         self.arguments = dict(options.get("arguments") or {})
         self.reconnect = bool(options.get("reconnect", True))
+        self.follow = bool(options.get("follow", False))
+        self.timed = bool(options.get("timed", True))
         self.stopping = threading.Event()
         self.connected = False
         self.last_arrival = time.monotonic()
@@ -75,7 +79,7 @@ class Consumer(threading.Thread):
         self._drought = Drought()
 
     def run(self) -> None:
-        if not self.hold:  # who keeps what it gets is sent nothing more: that is no gap
+        if self.timed and not self.hold:  # who keeps what it gets is sent nothing more: that is no gap
             self.meter.begin(self.name, "deliver")
         tries = 0
         while self._is_wanted():
@@ -189,18 +193,21 @@ class Consumer(threading.Thread):
         event("cancelled", self.name)
         self._resubscribe = True
 
-    def _arrive(self, _channel: Any, method: Any, _properties: Any, body: bytes) -> None:
+    def _arrive(self, channel: Any, method: Any, properties: Any, body: bytes) -> None:
         if self.arrived > 50 and sabotage.strikes("stall-consumer"):
             return
         self.arrived += 1
         self.last_arrival = time.monotonic()
+        if self.follow and self._record_foreign(body, properties.headers or {}):
+            channel.basic_ack(method.delivery_tag)
+            return
         hold = self.hold
         with self.lock:
             told = sabotage.arrivals(body, method.redelivered) if sabotage.ON else ((body, method.redelivered),)
             waits = [wait for text, again in told if (wait := self._write(text, again, hold)) is not None]
-        if hold:
+        if self.timed and hold:
             self.meter.took("deliver", waits)
-        else:
+        elif self.timed:
             self.meter.moved(self._role, "deliver", 1, waits)
         if self._first_due:
             self._first_due = False
@@ -209,6 +216,20 @@ class Consumer(threading.Thread):
             self.held, self._last_held = self.held + 1, method.delivery_tag
         elif self.ack:
             self._to_ack = method.delivery_tag
+
+    def _record_foreign(self, body: bytes, headers: dict[str, Any]) -> bool:
+        """Record a message that was dead-lettered from its queue as found. Return False for an ordinary delivery.
+
+        A copy that an exchange made for another queue is ignored: it would hide a loss in the queue under test.
+        """
+        name, number, load, _ = message.parsed(body)
+        stream, origin = self.ledger.streams.get(name), headers.get("x-first-death-queue")
+        if stream is None:
+            return False
+        if origin == stream.queue:
+            with self.lock:
+                self.ledger.swept(name, number, body, load)
+        return origin is not None or stream.queue != self.queue
 
     def _acknowledge_arrived(self, channel: Any) -> None:
         """All that came in one go at once: an answer for each would be a packet for each."""

@@ -68,6 +68,8 @@ class Meter:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._last: dict[tuple[str, str], float] = {}
+        self._spans: list[list[Any]] = []
+        self._open_spans: dict[tuple[str, str], list[Any]] = {}
         self.gaps: list[tuple[str, str, float, float]] = []
         self.rates: dict[str, Counter[int]] = {"publish": Counter(), "deliver": Counter()}
         self.latencies = {"publish": Latencies(), "deliver": Latencies()}
@@ -81,6 +83,8 @@ class Meter:
         now = time.monotonic()
         with self._lock:
             self._last.setdefault((role, kind), now)
+            self._spans.append([role, kind, now, None])
+            self._open_spans[role, kind] = self._spans[-1]
             self.started = now if self.started is None else self.started
 
     def moved(self, role: str, kind: str, count: int = 1, waits: Iterable[float] = ()) -> None:
@@ -101,6 +105,8 @@ class Meter:
         """An open gap counts up to ``at`` (now); what comes later is after the load. A role that has ended stays so."""
         at = time.monotonic() if at is None else at
         with self._lock:
+            if span := self._open_spans.pop((role, kind), None):
+                span[3] = at
             last = self._last.pop((role, kind), None)
             if last is None:
                 return
@@ -136,6 +142,7 @@ class Meter:
             start = self.started or 0.0
             return {
                 "gaps": [list(g) for g in self.gaps],
+                "activity": [[role, kind, began, end or time.monotonic()] for role, kind, began, end in self._spans],
                 "connects": list(self.connects),
                 "connects_unwritten": self.unwritten,
                 "rates": {k: [[round(b * BUCKET, 3), n] for b, n in sorted(c.items())] for k, c in self.rates.items()},

@@ -40,6 +40,7 @@ class Publisher(threading.Thread):
         self.ledger, self.target, self.meter = ledger, target, meter
         self.queue = str(options.get("queue", ledger.queue))
         self.exchange = str(options.get("exchange", ""))
+        self.routing_key = str(options.get("routing_key", self.queue))
         self.window = int(options.get("window", 500))
         self.rate = float(options.get("rate") or 0)
         self.limit = min(int(options.get("limit") or MOST), MOST)
@@ -54,7 +55,9 @@ class Publisher(threading.Thread):
         self.connected = False
         self._role = ledger.name
         self._header, self._load = message.header_of(ledger.name), ledger.load.encode()
-        self._properties = pika.BasicProperties(delivery_mode=2 if self.persistent else 1)
+        self._properties = pika.BasicProperties(
+            delivery_mode=2 if self.persistent else 1, headers=options.get("headers") or None
+        )
         self._longest = float(options.get("longest") or LONGEST)
         self._deadline = time.monotonic() + self._longest
         self._stopped_at: float | None = None
@@ -245,7 +248,7 @@ class Publisher(threading.Thread):
             self._waiting[self._tag] = (number, now)
         self._channel.basic_publish(
             self.exchange,
-            self.queue,
+            self.routing_key,
             message.body(self._header, number, now, self.size, self._load),
             self._properties,
             mandatory=self.mandatory,

@@ -8,6 +8,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Any
 
 from . import message, sabotage
@@ -84,7 +85,7 @@ class Session:
     def _at(self, request: dict[str, Any]) -> Target:
         if self.target is None:
             raise Refused("nothing is opened yet: ask 'open' first")
-        return self.target.at(request.get("host"))
+        return replace(self.target.at(request.get("host")), vhost=request.get("vhost", self.target.vhost))
 
     def _open(self, r: dict[str, Any]) -> Answer:
         port, heartbeat = int(r.get("port", 5672)), int(r.get("heartbeat", 20))
@@ -212,7 +213,7 @@ class Session:
             for name, s in list(self.ledger.streams.items())
         }
         roles = {
-            name: {"alive": r.is_alive(), "connected": getattr(r, "connected", None)}
+            name: {"alive": r.is_alive(), "connected": getattr(r, "connected", None), "held": getattr(r, "held", 0)}
             for name, r in list(self.roles.items())
         }
         return {"streams": streams, "roles": roles}

@@ -15,6 +15,7 @@ from pytest_rmqha.config.origin import (
     defer_export,
     imported_definitions,
     imported_file,
+    is_own,
     left_out,
     not_judged,
     origin_lines,
@@ -97,7 +98,8 @@ class Configuration:
         """For the header: which files are somebody's own, what is filled in or left out, unusual ways in, and what nobody judges."""
         if self.own is None:
             return []
-        lines = [*origin_lines(self.own, self.members), *left_out(self.folders, self.own, self.brokers)]
+        later = {"cluster": [self.imported]} if self.imported is not None and is_own(self.imported, self.own) else {}
+        lines = [*origin_lines(self.own, {**self.members, **later}), *left_out(self.folders, self.own, self.brokers)]
         if self.export is not None:
             lines.append(f"{self.export.name} is imported after the cluster has formed: none of your settings loads it")
         ways = header_lines(self.services) if self.topology.vip else []

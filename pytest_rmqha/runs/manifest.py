@@ -16,6 +16,7 @@ from typing import Any
 from pytest_rmqha.catalogue import PROMISE, promised
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import mask_file, masked_data
+from pytest_rmqha.notes import Note
 from pytest_rmqha.runs.folder import MANIFEST
 from pytest_rmqha.runs.parsers import ALLOWED
 from pytest_rmqha.runs.records import LeftOut, Measured, Run, ScenarioRecord
@@ -176,6 +177,7 @@ def records_of(manifest: Manifest) -> list[ScenarioRecord]:
             name: tuple(value) if isinstance(value, list) else value for name, value in one.items() if name in known
         }
         kept["measured"] = Measured(**{n: v for n, v in (one.get("measured") or {}).items() if n in measures})
+        kept["notes"] = tuple(Note(n["kind"], n["text"], tuple(n["names"])) for n in one.get("notes", ()))
         found.append(ScenarioRecord(**kept))
     return found
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from pytest_rmqha.catalogue import PROMISE
+from pytest_rmqha.notes import Note
 
 NOT_CHOSEN = "not chosen on the command line (-k, -m or --deselect)"
 NOT_REACHED = "the session ended before"
@@ -59,6 +60,7 @@ class ScenarioRecord:
     error: str = ""
     accepted: tuple[str, ...] = ()
     costs: tuple[str, ...] = ()
+    notes: tuple[Note, ...] = ()
 
 
 @dataclass(frozen=True)

@@ -33,6 +33,7 @@ from pytest_rmqha.runs.records import (
 )
 from pytest_rmqha.session.agreed import asked_of
 from pytest_rmqha.session.markers import MARKS
+from pytest_rmqha.session.notes import notes_of
 from pytest_rmqha.session.stash import LEFT_OUT, MEASURED, RECORDS, RUN, SETTINGS
 
 _versions = functools.cache(manifest.tool_versions)
@@ -146,6 +147,7 @@ def record_of(item: pytest.Item) -> ScenarioRecord:
         error=phases.error,
         accepted=phases.accepted,
         costs=phases.costs,
+        notes=notes_of(item),
     )
 
 

@@ -19,7 +19,7 @@ from pytest_rmqha.session.leasing import ENDS_THE_SESSION, lease
 from pytest_rmqha.session.markers import MARKS, Marks
 from pytest_rmqha.session.observation import Observations, Observed, show
 from pytest_rmqha.session.stack_fixture import STACK
-from pytest_rmqha.session.stash import RUN, SETTINGS
+from pytest_rmqha.session.stash import AGREEMENT, RUN, SETTINGS
 from pytest_rmqha.stack import variants
 from pytest_rmqha.stack.stack import Stack
 
@@ -120,6 +120,7 @@ def rmq_observe(
             make_ready(rmq_stack, marks)
             with lease(rmq_stack, play.__name__, lambda: _chaos_of(rmq_stack), marks.allowed_logs) as stage:
                 stage.demonstrates = request.config.stash[SETTINGS].is_reference
+                stage.lossy_queues = request.config.stash[AGREEMENT].lossy_queues
                 yield stage
 
         seen = _rmq_observations.of(play, open_lease, variant=marks.variant)

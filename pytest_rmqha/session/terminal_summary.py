@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_rmqha import catalogue
+from pytest_rmqha.notes import summarise_notes
 from pytest_rmqha.runs.conditions import conditions_line
 from pytest_rmqha.runs.manifest import Manifest
 from pytest_rmqha.runs.records import (
@@ -29,6 +30,7 @@ from pytest_rmqha.runs.records import (
 from pytest_rmqha.session.last_sentence import last_sentence
 from pytest_rmqha.session.played import Played, ids_of, is_demonstration, place, played
 from pytest_rmqha.session.played import chapter as chapter_of
+from pytest_rmqha.signoff.html import plain
 
 WORTH_EXPLAINING, FEW = 1.0, 5
 IN_WORDS = {
@@ -188,5 +190,6 @@ def details(
     lines += (
         ["kept, as --rmq-keep says; how to get in:", *(f"  {text}" for text in kept)] if isinstance(kept, list) else []
     )
+    lines += map(plain, summarise_notes(note for record in records for note in record.notes))
     lines += [line] if (line := conditions_line(records)) else []
     return [*lines, f"again: {run.rerun}", f"reports: {run.folder}"]

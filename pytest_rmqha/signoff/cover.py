@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import Any
@@ -13,6 +14,7 @@ from pytest_rmqha.runs.manifest import setting
 from pytest_rmqha.signoff.checks import STALLS, check_of
 from pytest_rmqha.signoff.document import Document
 from pytest_rmqha.signoff.html import Html, join, table, tag
+from pytest_rmqha.signoff.notes import caveats
 
 SIGNS = {"passed": "✓", "conditions": "✓", "failed": "✕", "incomplete": "?"}
 VERSION = re.compile(r"v?(\d+\.\d[\w.+~-]*)")
@@ -22,7 +24,9 @@ NBSP = "\u00a0"
 
 
 def cover(doc: Document) -> Html:
-    return tag("section", _banner(doc), _not_kept(doc), _open(doc), _figures(doc), _tested(doc), class_="cover")
+    return tag(
+        "section", _banner(doc), _not_kept(doc), _open(doc), _figures(doc), caveats(doc), _tested(doc), class_="cover"
+    )
 
 
 def _banner(doc: Document) -> Html:
@@ -57,11 +61,11 @@ def _figures(doc: Document) -> Html:
     """Of what the promises were judged by: a play that also demonstrates a loss has loads that lose on purpose."""
     words = doc.words
     checks = [(record, check_of(line)) for record in doc.promises for line in record.verdicts]
-    lost: dict[str, float] = {}
-    for record, check in checks:
-        if check.of is not None:
-            play = record.measured.play or record.nodeid
-            lost[play] = max(lost.get(play, 0.0), check.measured or 0.0)
+    # Tests of one experiment repeat the same count. Two counts of one test, or of different checks, are of other messages.
+    of_tests: Counter[tuple[str, str, str]] = Counter()
+    for record, check in dict.fromkeys(one for one in checks if one[1].of is not None):
+        of_tests[record.measured.play or record.nodeid, check.name, record.nodeid] += int(check.measured or 0)
+    lost = {key[:2]: count for key, count in reversed(of_tests.most_common())}
     stalls = [(check.measured, r) for r, check in checks if check.name in STALLS and check.measured is not None]
     worst, slowest = max(stalls, key=lambda stall: stall[0], default=(0.0, None))
     outage = words("seconds", n=f"{worst:.1f}") if slowest else words("not_measured")

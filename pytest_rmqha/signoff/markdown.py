@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
+from pytest_rmqha.notes import summarise_notes
 from pytest_rmqha.runs.manifest import REFUSED
 from pytest_rmqha.runs.records import PASSED, ScenarioRecord
 from pytest_rmqha.signoff.checks import check_of, split_places
@@ -29,6 +30,7 @@ def summary(doc: Document, verdict: Sequence[str]) -> str:
         f"{words('promises_kept')}: {kept}",
         *(f"- {code(line)}" for line in doc.manifest.get(REFUSED, ())),
         *_red(doc),
+        *(f"- {text(line)}" for line in summarise_notes(note for record in doc.records for note in record.notes)),
         *_changed(doc),
         f"{words('run_again')}: {code(str(doc.manifest.get('again', '')))}",
     ]

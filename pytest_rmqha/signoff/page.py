@@ -11,6 +11,7 @@ from pytest_rmqha.signoff.changed import changed
 from pytest_rmqha.signoff.cover import cover
 from pytest_rmqha.signoff.document import Deviation, Document, document_of
 from pytest_rmqha.signoff.html import Html, join, tag
+from pytest_rmqha.signoff.notes import coverage
 from pytest_rmqha.signoff.picture import outages
 from pytest_rmqha.signoff.promises import demonstrations, promises
 from pytest_rmqha.signoff.rest import check_evidence, deviations, not_tested, signatures
@@ -26,6 +27,7 @@ SECTIONS = (
     deviations,
     promises,
     outages,
+    coverage,
     not_tested,
     demonstrations,
     check_evidence,

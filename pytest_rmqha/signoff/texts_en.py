@@ -113,6 +113,14 @@ TEXTS: Mapping[str, str] = {
     "group_served": "first message through",
     "group_fault": "until the fault was over",
     "group_never": "not served again",
+    "notes_known_risk": "Known risks",
+    "notes_assumption": "Assumptions",
+    "notes_loss_by_design": "Queues that lose messages by design",
+    "notes_tested": "Definitions that were tested",
+    "notes_not_tested": "Definitions that were not tested",
+    "note_names": "Applies to",
+    "note_text": "Details",
+    "note_more": "{n} more",
     "not_tested": "What was not tested, and why",
     "not_tested_none": "Every test that was collected did run.",
     "which": "Which",
@@ -153,6 +161,7 @@ TEXTS: Mapping[str, str] = {
 
 CHECKS: Mapping[str, str] = {
     "nothing_confirmed_is_lost": "confirmed messages lost",
+    "confirmed_messages_wait": "waiting messages lost",
     "publishing_stalls_for_at_most": "publishers stood still",
     "delivery_stalls_for_at_most": "consumers stood still",
     "new_connections_are_served_within": "a new connection waited",

@@ -109,6 +109,14 @@ TEXTS: Mapping[str, str] = {
     "group_served": "首条消息送达",
     "group_fault": "等待故障结束",
     "group_never": "未恢复服务",
+    "notes_known_risk": "已知风险",
+    "notes_assumption": "假设",
+    "notes_loss_by_design": "按设计允许丢失消息的队列",
+    "notes_tested": "已检验的定义",
+    "notes_not_tested": "未检验的定义",
+    "note_names": "适用对象",
+    "note_text": "说明",
+    "note_more": "另有 {n} 项",
     "not_tested": "未检验的内容及原因",
     "not_tested_none": "收集到的测试全部执行。",
     "which": "项目",
@@ -147,6 +155,7 @@ TEXTS: Mapping[str, str] = {
 
 CHECKS: Mapping[str, str] = {
     "nothing_confirmed_is_lost": "丢失的已确认消息",
+    "confirmed_messages_wait": "等待消费的消息丢失",
     "publishing_stalls_for_at_most": "发布者停滞",
     "delivery_stalls_for_at_most": "消费者停滞",
     "new_connections_are_served_within": "新连接等待",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -96,6 +96,16 @@ class Gap:
         return self.end - self.start
 
 
+@dataclass(frozen=True)
+class Interval:
+    """The time in which a client ran (``kind`` is ``publish`` or ``deliver``) or a fault was in effect (``fault``)."""
+
+    name: str
+    kind: str
+    start: float
+    end: float
+
+
 IDLE, HELD, PROBER = "idle", "held", "prober"
 QUIET_CLIENTS = (IDLE, HELD, PROBER)
 """Roles of those that stand beside every load of ``Workload.running``."""
@@ -133,6 +143,9 @@ class History:
     latencies: Mapping[str, tuple[tuple[int, tuple[tuple[int, int], ...]], ...]] = field(default_factory=dict)
     is_broken_off: bool = False
     """Whoever ran the load ended it in the middle: nobody looked for what had not arrived by then."""
+    activity: tuple[Interval, ...] = ()
+    faults: tuple[Interval, ...] = ()
+    """The faults that this load has to have witnessed for its stalls to mean anything."""
 
     @property
     def why_undecided(self) -> str:
@@ -152,6 +165,7 @@ class History:
             unexpected=Sample.of(dump["unexpected"]),
             left_over=int(dump.get("left_over", 0)),
             gaps=tuple(Gap(*g) for g in dump["gaps"]),
+            activity=tuple(Interval(*one) for one in dump.get("activity", ())),
             connects=tuple(Connect(**c) for c in dump["connects"]),
             connects_unwritten=int(dump.get("connects_unwritten", 0)),
             rates={kind: tuple((float(b), int(n)) for b, n in buckets) for kind, buckets in dump["rates"].items()},
@@ -172,10 +186,16 @@ class History:
         found = (dataclasses.replace(s, unseen=s.unseen | s.lost) for s in self.streams)
         return dataclasses.replace(self, streams=tuple(found), is_broken_off=True)
 
+    def only(self, wanted: Callable[[str], bool]) -> History:
+        """Return the history without the messages and waits of the other streams, chosen by name."""
+        others = self.without_waits_of(*(stream.name for stream in self.streams if not wanted(stream.name)))
+        return dataclasses.replace(others, streams=tuple(stream for stream in self.streams if wanted(stream.name)))
+
     def without_waits_of(self, *roles: str) -> History:
         """For clients that a scenario makes wait and judges by themselves; their messages stay."""
         return dataclasses.replace(
             self,
             gaps=tuple(gap for gap in self.gaps if gap.role not in roles),
+            activity=tuple(one for one in self.activity if one.name not in roles),
             connects=tuple(connect for connect in self.connects if connect.role not in roles),
         )

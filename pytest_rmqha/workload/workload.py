@@ -8,17 +8,19 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-from collections.abc import Callable, Iterator, Mapping, Sequence
+import math
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from pytest_rmqha.clock import now
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.outside import ClientWire
-from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.timeline import Event, Timeline
 from pytest_rmqha.topology import Way
 from pytest_rmqha.waiting import Budget, await_match, seconds, with_grace
 from pytest_rmqha.workload.arrears import drained, sweep
-from pytest_rmqha.workload.history import HELD, IDLE, PROBER, History
+from pytest_rmqha.workload.history import HELD, IDLE, PROBER, History, Interval
 from pytest_rmqha.workload.unserved import unserved
 
 Counters = Mapping[str, tuple[int, int]]
@@ -72,6 +74,7 @@ class Workload:
     _was_served: bool = False
     _holds: bool = False
     _lasting: set[str] = field(default_factory=set)
+    _prepared_at: float = field(default_factory=now)
 
     @property
     def queue(self) -> str:
@@ -123,6 +126,7 @@ class Workload:
         """A new, empty ledger and the target of everything that follows; done by ``running`` unless something is published before."""
         self._history = None
         self._prepared, self._was_served = True, False
+        self._prepared_at = now()
         self._lasting.clear()
         self.wire.ask("reset", within=30)
         self.open()
@@ -146,7 +150,8 @@ class Workload:
 
     def publish(self, queue: str, *, stream: str | None = None, **options: Any) -> None:
         """Begin a publisher; returns at once. ``options``: ``rate`` (a second, 0: as fast as it can), ``limit``, ``window``,
-        ``host`` instead of the workload's, ``persistent``, ``confirms``, ``reconnect``, ``patience``.
+        ``host`` instead of the workload's, ``persistent``, ``confirms``, ``reconnect``, ``patience``, ``vhost``,
+        and ``exchange``, ``routing_key`` and ``headers`` instead of the default exchange.
         """
         name = stream or self.stream_of(queue)
         self.wire.ask("publish", stream=name, queue=queue, **options)
@@ -161,7 +166,7 @@ class Workload:
 
     def consume(self, queue: str, *, role: str | None = None, **options: Any) -> None:
         """Begin a consumer. ``options``: ``host``, ``prefetch``, ``ack``, ``hold`` (acknowledge nothing), ``reconnect``,
-        ``exclusive``, ``arguments`` (of its subscription).
+        ``exclusive``, ``arguments`` (of its subscription), ``vhost``.
         """
         self.wire.ask("consume", role=role or f"c.{queue}", queue=queue, **options)
 
@@ -288,6 +293,10 @@ class Workload:
             self.history, streams=tuple(s for s in self.history.streams if not which(s.name))
         )
 
+    def mark_unread(self, queues: Collection[str]) -> None:
+        """Record that these queues could not be read to the end: what is missing from them is undecided, not lost."""
+        self._history = self.history.with_more_in(queues)
+
     def _start_quiet_clients(self) -> None:
         self.idle(IDLE)
         self.probe(PROBER)
@@ -300,7 +309,23 @@ class Workload:
         owing = drained(self.wire, self.timeline, self.holds, settle) if drain else ()
         self.wire.ask("stop", role="*", within=30)
         fuller = sweep(self.wire, owing, self.broker) if owing and self.broker is not None else ()
-        return History.from_dump(self.wire.ask("dump", within=60)["dump"]).with_more_in(fuller)
+        history = History.from_dump(self.wire.ask("dump", within=60)["dump"]).with_more_in(fuller)
+        return dataclasses.replace(history, faults=_faults_since(self._prepared_at, self.timeline.events))
+
+
+def _faults_since(start: float, events: Sequence[Event]) -> tuple[Interval, ...]:
+    """Return the scenario's faults that were in effect after ``start``; for a load that began too late, all of them."""
+    faults: list[Interval] = []
+    for event in events:
+        if event.kind == "scenario.begin":
+            faults = []
+        elif event.kind == "fault.injected":
+            faults.append(Interval(event.subject, "fault", event.at, math.inf))
+        elif event.kind == "fault.gone":
+            faults = [
+                dataclasses.replace(f, end=min(f.end, event.at)) if f.name == event.subject else f for f in faults
+            ]
+    return tuple([fault for fault in faults if fault.end > start] or faults)
 
 
 def _counters(streams: Mapping[str, Mapping[str, Any]]) -> Counters:

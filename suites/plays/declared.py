@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import functools
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.config.definitions_json import from_text
-from pytest_rmqha.config.folder import read_file
-from pytest_rmqha.config.origin import imported_definitions, topology_to_import
+from pytest_rmqha.config.config_file import ConfigFile
+from pytest_rmqha.config.defined import reaches
+from pytest_rmqha.config.definitions_json import definitions_of
+from pytest_rmqha.config.definitions_lines import line_of
+from pytest_rmqha.config.queue_settings import policies_in
+from pytest_rmqha.queues.queue import LossyQueues
 
+Declared = tuple[ConfigFile, str, Mapping[str, Any]]
+"""File, section and entry."""
 OURS = ("rmqha-admin", "rmqha-load")
 DEFAULT_USER = "guest"
 NAMED: Mapping[str, tuple[str, ...]] = {
@@ -37,63 +42,60 @@ class Whole:
     missing: tuple[str, ...]
     able: frozenset[str]
     members: Mapping[str, frozenset[str]]
+    declares_users: bool
 
 
-def looked_at(stack: Any, own: Path | None) -> Whole:
-    """``own``: the folder that is judged, or None for the reference."""
+def looked_at(stack: Any, lossy: Sequence[LossyQueues] = ()) -> Whole:
     cluster: Cluster = stack.cluster
-    bodies = list(_declared_in(stack, own))
-    missing = [f"{thing} on {node}" for node in cluster.nodes for thing in _missing(bodies, node)]
+    files = stack.configuration.definitions
+    expected = [*expected_entries(files, lossy)]
+    missing = [f"{thing} on {node}" for node in cluster.nodes for thing in missing_on(node, expected)]
     export = cluster.nodes[0].api.definitions()
-    able = {p["user"] for p in export["permissions"]} - {*OURS, DEFAULT_USER}
     return Whole(
-        sum(len(declares.body.get(kind, ())) for declares in bodies for kind in NAMED),
+        len(expected),
         tuple(missing),
-        frozenset(able),
+        frozenset({p["user"] for p in export["permissions"]} - {*OURS, DEFAULT_USER}),
         {str(node): node.running_peers() for node in cluster.nodes},
+        any(section == "users" and entry.get("name") != DEFAULT_USER for _, section, entry in expected),
     )
 
 
-@dataclass(frozen=True)
-class Declares:
-    """A file of definitions, and the text that they were read from."""
-
-    origin: Path
-    text: str
-
-    @property
-    def body(self) -> Mapping[str, Any]:
-        return from_text(self.text)  # type: ignore[no-any-return]
-
-    def place_of(self, kind: str, values: Iterable[Any]) -> str:
-        """``file:line``: in the section, the line with the first of these values and most of the others; or the file."""
-        first, *others = [json.dumps(value, ensure_ascii=False) for value in values] or [""]
-        lines = self.text.splitlines()
-        begins = next((number for number, line in enumerate(lines) if f'"{kind}"' in line), 0)
-        named = [
-            (sum(v in line for v in others), number)
-            for number, line in enumerate(lines[begins:], begins)
-            if first in line
-        ]
-        found = max(named, key=lambda one: (one[0], -one[1]), default=None)
-        return f"{self.origin}:{found[1] + 1}" if found else str(self.origin)
+def self_deleting_queues(files: Sequence[ConfigFile]) -> set[tuple[str, str]]:
+    """Return vhost and name of the declared queues that the broker deletes when they are unused. G12 judges those."""
+    expiring = [policy for file in files for _, _, policy in policies_in(file) if "expires" in policy["definition"]]
+    return {
+        (queue.get("vhost"), queue.get("name"))
+        for file in files
+        for queue in definitions_of(file).get("queues", ())
+        if queue.get("auto_delete")
+        or "x-expires" in (queue.get("arguments") or {})
+        or any(reaches(policy, queue) for policy in expiring)
+    }
 
 
-def _declared_in(stack: Any, own: Path | None) -> Iterable[Declares]:
-    brokers = [stack.config_files[broker.service] for broker in stack.topology.brokers]
-    for file in imported_definitions(brokers[0]):
-        yield Declares(file.origin, "\n".join(file.lines))
-    topology = topology_to_import(stack.folders, own, brokers)
-    if topology is not None:
-        yield Declares(topology, "\n".join(read_file(topology, "").lines))
+def expected_entries(files: Sequence[ConfigFile], lossy: Sequence[LossyQueues]) -> Iterator[Declared]:
+    """Yield what has to exist at all times: everything but what deletes itself or may be lost, and the bindings of that."""
+    entries = [(file, name, one) for file in files for name, its in definitions_of(file).items() for one in its]
+    optional = {("queues", *key) for key in self_deleting_queues(files)}
+    for _, section, entry in entries:
+        key = str(entry.get("vhost")), str(entry.get("name"))
+        if entry.get("auto_delete") or (section == "queues" and any(one.matches(*key) for one in lossy)):
+            optional.add((section, *key))
+    for file, section, entry in entries:
+        ends = ((section, "name"), ("exchanges", "source"), (f"{entry.get('destination_type')}s", "destination"))
+        if section in NAMED and not any((its, entry.get("vhost"), entry.get(key)) in optional for its, key in ends):
+            yield file, section, entry
 
 
-def _missing(bodies: Sequence[Declares], node: Node) -> Iterable[str]:
+def missing_on(node: Node, expected: Iterable[Declared]) -> Iterator[str]:
     export = {**node.api.definitions(), "queues": node.api.queues()}
-    for declares in bodies:
-        for kind, keys in NAMED.items():
-            for declared in declares.body.get(kind, ()):
-                stated = {key: declared[key] for key in keys if key in declared}
-                if not any(all(o.get(key) == value for key, value in stated.items()) for o in export.get(kind, ())):
-                    what = ", ".join(f"{key} {value}" for key, value in stated.items())
-                    yield f"{kind}: {what} ({declares.place_of(kind, stated.values())})"
+
+    @functools.cache
+    def existing(section: str, keys: tuple[str, ...]) -> set[str]:
+        return {json.dumps([one.get(key) for key in keys]) for one in export.get(section, ())}
+
+    for file, section, entry in expected:
+        stated = {key: entry[key] for key in NAMED[section] if key in entry}
+        if json.dumps([*stated.values()]) not in existing(section, tuple(stated)):
+            what = ", ".join(f"{key} {value}" for key, value in stated.items())
+            yield f"{section}: {what} ({file.where(line_of(file, section, entry, NAMED[section][0]))})"

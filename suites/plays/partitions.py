@@ -100,8 +100,16 @@ def a_broker_is_cut_off_silently(stage: Stage) -> Isolation:
 
 
 def the_link_of_a_pair_is_cut(stage: Stage) -> PartialPartition:
+    """Load a quorum queue only: on RabbitMQ 3.x this cut loses messages of mirrored queues by chance, whatever the files say."""
+    return _cut_a_pair(stage, stage.workload(stage.quorum("quorum.load", home=stage.cluster.nodes[0])))
+
+
+def the_link_between_two_mirrors_is_cut(stage: Stage) -> PartialPartition:
+    return _cut_a_pair(stage, _load_led_by(stage.cluster.nodes[0], stage))
+
+
+def _cut_a_pair(stage: Stage, workload: Workload) -> PartialPartition:
     c, a, b, *_ = stage.cluster.nodes
-    workload = _load_led_by(c, stage)
     strategy = partition_strategy(c.evaluate)
     goes_on = expect_partial_partition(stage.line, strategy).outcome == PartitionOutcome.SERVES
 

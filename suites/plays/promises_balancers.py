@@ -1,15 +1,16 @@
 """Each balancer has its turn: the holder's host dies, comes back, and then haproxy freezes on each that has the VIP.
 
 All strikes are silent. A host that says goodbye, or a haproxy that is gone from the process table, would hide slow timers
-and checks that ask the process table. Nobody consumes until the end: a session that hangs on a frozen haproxy would keep
-its messages for a minute, which is another scenario's question (V4, V6).
+and checks that ask the process table. Heartbeats are short, so that the broker soon requeues what the consumer's
+abandoned connections hold.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
+from plays.quick_heartbeats import HEARTBEAT
 from plays.returning import LONGEST, due_within
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
@@ -65,10 +66,12 @@ def each_balancer_has_its_turn(stage: Stage) -> Turns:
     _await_what_is_due(stage, watched)
     queue = stage.quorum("quorum.turns", home=stage.cluster.nodes[0])
     workload = stage.workload(queue)
+    workload.access = replace(workload.access, heartbeat=HEARTBEAT)
     workload.prepare()
+    workload.consume(queue)
     workload.publish(queue, rate=workload.rate, window=500)
     workload.probe(PROBER, every=0.5, timeout=5)
-    workload.await_progress(within=seconds(20), deliveries=False)
+    workload.await_progress(within=seconds(20))
 
     first = vip.holder()
     heir = vip.other(first)
@@ -84,7 +87,6 @@ def each_balancer_has_its_turn(stage: Stage) -> Turns:
         frozen = vip_faults.haproxy_frozen(holder, vip)
         turns.append(_turn(stage, workload, frozen, "haproxy frozen", holder, vip.other(holder)))
 
-    workload.consume(queue)
     return Turns(workload.collect(), tuple(turns), interrupted, watched, unseen)
 
 
@@ -113,7 +115,7 @@ def _served(stage: Stage, workload: Workload) -> bool:
     if stage.services.amqp_at_vip is None:
         return _management_answers(stage)
     try:
-        workload.await_progress(within=seconds(10), deliveries=False)
+        workload.await_progress(within=seconds(10))
     except (InvariantNotUpheld, NoVerdict):
         return False
     return True

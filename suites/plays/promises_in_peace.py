@@ -9,12 +9,14 @@ from dataclasses import dataclass
 from typing import Any
 
 from plays.standbys import not_ready, waiting_brokers
-from plays.theirs import Queue, their_queues
+from plays.user_queues import is_judged, user_queues
 from pytest_rmqha.config.config_file import haproxy_texts
 from pytest_rmqha.config.haproxy_cfg import words_of
 from pytest_rmqha.config.listens import Listens, listens
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
 from pytest_rmqha.lease import Stage
+from pytest_rmqha.notes import Note
+from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.waiting import await_match, seconds
 
 CONNECTIONS = 12
@@ -76,6 +78,7 @@ class Peace:
     unread: tuple[str, ...]
     waiting: tuple[str, ...] = ()
     not_ready: tuple[str, ...] = ()
+    notes: tuple[Note, ...] = ()
 
     @property
     def brokers(self) -> int:
@@ -102,8 +105,10 @@ def nobody_does_any_harm(stage: Stage) -> Peace:
     workload.stop(role="*", within=30)
     unread = _listened(stage).unread
     waiting = waiting_brokers(stage)
+    with user_queues(stage) as found:
+        queues = tuple(queue for queue in found.queues if is_judged(stage, queue))
     return Peace(
-        their_queues(stage.cluster),
+        queues,
         tuple(node.name for node in stage.cluster.nodes),
         served,
         direct,
@@ -112,6 +117,7 @@ def nobody_does_any_harm(stage: Stage) -> Peace:
         unread,
         tuple(node.name for node in waiting),
         not_ready(stage, waiting),
+        found.notes,
     )
 
 

@@ -9,13 +9,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from plays.in_force import IN_FORCE
-from plays.theirs import OURS, with_policies
+from plays.user_queues import with_policies
 from pytest_rmqha import clock
 from pytest_rmqha.checkers.vip import interruptions, stretches
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.faults.upgrade import upgraded
 from pytest_rmqha.lease import Stage
+from pytest_rmqha.steady import OURS
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 

@@ -1,0 +1,78 @@
+"""One queue with its arguments and effective policy, and the agreement's declaration that a queue may lose messages."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from pytest_rmqha.replicas import Replicas
+
+EFFECTIVE_POLICY = "effective_policy_definition"
+
+
+@dataclass(frozen=True)
+class Queue:
+    """A queue as the management API reports it. Two are equal if vhost and name are."""
+
+    vhost: str
+    name: str
+    type: str = field(compare=False)
+    durable: bool = field(compare=False)
+    auto_delete: bool = field(compare=False)
+    arguments: Mapping[str, Any] = field(compare=False)
+    policy: str = field(compare=False)
+    effective_policy: Mapping[str, Any] = field(compare=False)
+    replicas: Replicas = field(compare=False)
+
+    @staticmethod
+    def from_api(entry: Mapping[str, Any]) -> Queue:
+        return Queue(
+            entry["vhost"],
+            entry["name"],
+            str(entry.get("type", "classic")),
+            bool(entry.get("durable")),
+            bool(entry.get("auto_delete")),
+            entry.get("arguments") or {},
+            str(entry.get("policy") or ""),
+            entry.get(EFFECTIVE_POLICY) or {},
+            Replicas.of(entry),
+        )
+
+    def setting(self, key: str) -> Any:
+        """Return the value of a policy key such as ``dead-letter-exchange``; the queue's argument wins over the policy."""
+        return self.arguments.get(f"x-{key}", self.effective_policy.get(key))
+
+    def limit(self, key: str) -> float:
+        """Return a numeric limit, infinite if there is none. The lower of argument and policy applies; -1 disables it."""
+        values = (self.arguments.get(f"x-{key}"), self.effective_policy.get(key))
+        return min((value for value in values if isinstance(value, int) and value >= 0), default=math.inf)
+
+    @property
+    def rejects_publishes(self) -> bool:
+        return str(self.setting("overflow")).startswith("reject-publish")
+
+    def replicas_required(self, brokers: int) -> int:
+        """Return how many replicas it needs to survive the loss of its leader."""
+        return min(3 if self.type in ("quorum", "stream") else 2, brokers)
+
+    def __str__(self) -> str:
+        return describe("queue", self.vhost, self.name)
+
+
+@dataclass(frozen=True)
+class LossyQueues:
+    """Queues that lose messages by design. ``pattern`` is a regular expression, as in a policy; no ``vhost`` means all."""
+
+    pattern: str
+    reason: str
+    vhost: str = ""
+
+    def matches(self, vhost: str, name: str) -> bool:
+        return self.vhost in ("", vhost) and re.search(self.pattern, name) is not None
+
+
+def describe(kind: str, vhost: str, name: str) -> str:
+    return f"{kind} {name} in vhost {vhost}"

@@ -1,0 +1,42 @@
+"""Collects the notes of a test: those that it adds, and the known risks of the stack that it ran on."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_rmqha.config.configuration import Configuration
+from pytest_rmqha.config.defined import mirrors
+from pytest_rmqha.config.queue_settings import policies_in
+from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.notes import KNOWN_RISK, Note, merge_notes
+from pytest_rmqha.queues.queue import describe
+from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
+
+_NOTES: pytest.StashKey[list[Note]] = pytest.StashKey()
+MIRRORED_RACE = (
+    "mirrored queues can lose confirmed messages in a partial partition, through a race in RabbitMQ 3.x (observed on "
+    "3.10.8). The gate runs P7 on quorum queues only; the nightly profile runs this race. Quorum queues are not affected"
+)
+
+
+def add_notes(item: pytest.Item, *notes: Note) -> None:
+    item.stash.setdefault(_NOTES, []).extend(notes)
+
+
+def notes_of(item: pytest.Item) -> tuple[Note, ...]:
+    """Return the test's notes. Each record carries the known risks, so that no selection, shard or merge drops them."""
+    stash = item.config.stash
+    if _NOTES not in stash and CONFIGURATION in stash:
+        stash[_NOTES] = known_risks(stash[CONFIGURATION], stash[SETTINGS].line)
+    return tuple(merge_notes([*stash.get(_NOTES, []), *item.stash.get(_NOTES, [])]))
+
+
+def known_risks(configuration: Configuration, line: Line) -> list[Note]:
+    if not line.has_mirrors or len(configuration.brokers) < 3:
+        return []
+    return [
+        Note(KNOWN_RISK, MIRRORED_RACE, (describe("policy", str(policy.get("vhost")), str(policy.get("name"))),))
+        for file in configuration.definitions
+        for _, _, policy in policies_in(file)
+        if mirrors(policy)
+    ]

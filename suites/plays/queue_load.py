@@ -1,0 +1,138 @@
+"""A load on the user's own queues: live traffic, unacknowledged messages, a backlog, and the search for every message."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.queues.plan import MESSAGE_BYTES, Target
+from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.waiting import Budget, await_match, seconds
+from pytest_rmqha.workload.history import History, Stream
+from pytest_rmqha.workload.workload import HOLDS
+
+RATE, TOTAL_RATE = 60, 240
+READY_WITHIN = seconds(20)
+
+
+@dataclass(frozen=True)
+class Messages:
+    """What became of the messages of one queue; None for a part of the load that it did not get."""
+
+    target: Target
+    live: Stream | None
+    backlog: Stream | None
+    was_deleted: bool
+
+
+class QueueLoad:
+    """Clients are named by number: a queue's name would make the size of a message depend on it."""
+
+    def __init__(self, stage: Stage, targets: Sequence[Target]) -> None:
+        self.stage, self.targets = stage, targets
+        self.readable = sorted({q for target in targets for q in (target.queue, *target.dead_letter_queues)}, key=str)
+        self.workload = stage.workload(holds=lambda names: bool(self._not_empty(names)), broker=None)
+        self.workload.prepare()
+        self._live: Sequence[Target] = ()
+
+    def start(self, targets: Sequence[Target], victim: Node) -> None:
+        """Start live traffic. A consumer on the victim holds the first messages of each queue unacknowledged."""
+        self._live = targets
+        self._subscribe(targets, "held", hold=True, prefetch=HOLDS, reconnect=False, host=victim.address)
+        for target in targets:
+            self._publish(target, "live", rate=min(RATE, TOTAL_RATE // len(targets)))
+        self._await_roles(targets, "held", "held", "a consumer that holds unacknowledged messages")
+        self._subscribe(targets, "consumer")
+
+    def is_served(self, targets: Collection[Target], within: Budget, *, deliveries: bool) -> bool:
+        streams = [self._name(target, "live") for target in self._live if target in targets]
+        try:
+            self.workload.await_progress(within=within, deliveries=deliveries, streams=streams)
+        except (InvariantNotUpheld, NoVerdict):
+            return False
+        return True
+
+    def stop(self) -> None:
+        """Stop every client. The broker owes what the holding consumers had."""
+        for target in self._live:
+            self.workload.stop(role=self._name(target, "held"))
+        self.workload.stop(role="*")
+
+    def leave_backlog(self, targets: Sequence[Target]) -> None:
+        """Fill the queues while a consumer acknowledges nothing, then disconnect it, as a fail-over would."""
+        self._subscribe(targets, "stalled", hold=True, prefetch=HOLDS, reconnect=False)
+        for target in targets:
+            self._publish(target, "backlog", limit=target.backlog, window=50)
+        await_match(
+            lambda: self.workload.status()["streams"],
+            lambda streams: not any(streams[self._name(target, "backlog")]["alive"] for target in targets),
+            what="the broker to answer every message of the backlog",
+            within=seconds(60),
+            every=0.05,
+            error=NoVerdict,
+        )
+        for target in targets:
+            self.workload.stop(role=self._name(target, "stalled"))
+
+    def collect(self) -> tuple[History, tuple[Messages, ...]]:
+        """Read each queue and its dead-letter queues to the end. Return the live traffic's history, and all messages."""
+        existing = {(one["vhost"], one["name"]) for one in self.stage.cluster.any_answering().api.queues()}
+        for number, queue in enumerate(self.readable):
+            if (queue.vhost, queue.name) in existing:
+                self.workload.consume(queue.name, role=f"reader.{number}", vhost=queue.vhost, follow=True, timed=False)
+        history = self.workload.collect()
+        self.workload.mark_unread(self._not_empty([stream.queue for stream in history.streams if stream.lost.count()]))
+        streams = {stream.name: stream for stream in self.workload.history.streams}
+        return self.workload.history.only(lambda name: not name.startswith("backlog.")), tuple(
+            Messages(
+                target,
+                streams.get(self._name(target, "live")),
+                streams.get(self._name(target, "backlog")),
+                (target.queue.vhost, target.queue.name) not in existing,
+            )
+            for target in self.targets
+        )
+
+    def _name(self, target: Target, role: str) -> str:
+        return f"{role}.{self.targets.index(target)}"
+
+    def _publish(self, target: Target, role: str, **options: Any) -> None:
+        route = target.route
+        options |= {"exchange": route.exchange, "routing_key": route.key, "headers": dict(route.headers)}
+        stream = self._name(target, role)
+        self.workload.publish(target.queue.name, stream=stream, vhost=target.queue.vhost, body=MESSAGE_BYTES, **options)
+
+    def _subscribe(self, targets: Sequence[Target], role: str, **options: Any) -> None:
+        for target in targets:
+            queue = target.queue
+            self.workload.consume(queue.name, role=self._name(target, role), vhost=queue.vhost, follow=True, **options)
+        self._await_roles(targets, role, "connected", "a consumer")
+
+    def _await_roles(self, targets: Sequence[Target], role: str, state: str, what: str) -> None:
+        def lacking() -> str:
+            roles = self.workload.status()["roles"]
+            return ", ".join(str(target.queue) for target in targets if not roles[self._name(target, role)][state])
+
+        what = f"{what} on each queue"
+        await_match(lacking, lambda names: not names, what=what, within=READY_WITHIN, every=0.05, error=NoVerdict)
+
+    def _not_empty(self, names: Collection[str]) -> set[str]:
+        """Return those of the named queues whose messages may still be with the broker."""
+        return {
+            target.queue.name
+            for target in self.targets
+            if target.queue.name in names and any(map(self._may_hold, (target.queue, *target.dead_letter_queues)))
+        }
+
+    def _may_hold(self, queue: Queue) -> bool:
+        try:
+            api = self.stage.cluster.any_answering().api
+            return bool(api.queue(queue.vhost, queue.name).get("messages") or api.counts(queue.vhost, queue.name)[0])
+        except KeyError:
+            return False
+        except HarnessError:
+            return True

@@ -1,0 +1,127 @@
+"""Verdicts on the user's own queues. A failure names the queue, and the lines of the definitions that it runs under."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from limits import kept
+from plays.promises_brokers import LED_WITHIN, SYNCED_WITHIN, Round
+from plays.queue_load import Messages
+
+from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
+from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.config.queue_settings import locate_settings
+from pytest_rmqha.config.suspects import see
+from pytest_rmqha.notes import format_count, format_list
+from pytest_rmqha.queues.plan import ABSENCE, LONG_TIMER, Target, limits_in_reach
+from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.waiting import with_grace
+from pytest_rmqha.workload.history import History, Stream
+
+IF_INTENDED = "If that is intended, list the queue under lossy_queues in the agreement"
+SHOWN = 3
+
+
+@dataclass(frozen=True)
+class QueueChecks:
+    stack: Any
+
+    def replicas(self, queues: Sequence[Queue], brokers: int) -> Verdict:
+        short = [queue for queue in queues if len(queue.replicas.in_sync) < queue.replicas_required(brokers)]
+        found = [
+            f"{queue.type} {queue} has {format_count(len(queue.replicas.in_sync), 'synchronised replica')}, "
+            f"at least {queue.replicas_required(brokers)} are required"
+            for queue in short
+        ]
+        text = format_list(found, SHOWN, "; ") or f"{format_count(len(queues), 'durable queue')} with enough replicas"
+        return kept("each_queue_has_its_replicas", not short, text, self.replication_lines(short))
+
+    def leaders(self, seen: Round) -> Verdict:
+        limit = with_grace(LED_WITHIN)
+        if seen.leaderless:
+            text = f"{format_list(seen.leaderless)} had no leader within {limit} after {seen.victim} was killed"
+        else:
+            slowest = max(after or 0.0 for after in seen.led_after.values())
+            text = (
+                f"{format_count(len(seen.led_after), 'queue')} had a new leader after {slowest:.1f} s, budget {limit}"
+            )
+        return kept("each_queue_outlives_its_home", not seen.leaderless, text, self.replication_lines(seen.leaderless))
+
+    def synchronised(self, seen: Round, lines: str) -> Verdict:
+        late = format_list([f"{queue} {state}" for queue, state in seen.behind.items()], SHOWN, "; ")
+        text = f"{late or 'every replica was synchronised within'} {SYNCED_WITHIN} after {seen.victim} returned"
+        return kept("in_sync_after_the_return", not late, text, lines)
+
+    def live_messages(self, seen: Round) -> Verdict:
+        streams = [(one, one.live) for one in seen.messages if one.live]
+        return self._loss(seen.history, streams, f"when {seen.victim} was killed")
+
+    def backlog(self, rounds: Sequence[Round]) -> Verdict:
+        streams = [(one, one.backlog) for seen in rounds for one in seen.messages if one.backlog]
+        when = f"when consumers disconnected for {ABSENCE:g} s"
+        verdict = self._loss(History(tuple(stream for _, stream in streams)), streams, when)
+        unfilled = [one.target.queue for seen in rounds for one in seen.messages if not one.backlog]
+        if unfilled and verdict.outcome is not Outcome.BROKEN:
+            reason = f"no backlog was published to {format_list(unfilled)}, because publishers were not served (G4, G5)"
+            verdict = Verdict(Outcome.UNDECIDED, verdict.checker, reason)
+        return replace(verdict, checker="confirmed_messages_wait")
+
+    def timers(self, targets: Sequence[Target], absence: float, situation: str) -> Verdict:
+        """Compare the timers that are too long to wait for with the longest time that consumers may be away."""
+        brief = [target for target in targets if ABSENCE <= target.retention(absence) < absence]
+        found = [
+            f"{one.queue} is deleted after {one.retention(absence):g} s without consumers, and dead-letters nothing then"
+            if one.retention(absence) == one.queue.limit("expires") / 1000
+            else f"messages of {one.queue} expire after {one.retention(absence):g} s, and no dead-letter queue keeps them"
+            for one in brief
+        ]
+        text = f"{format_list(found, SHOWN, '; ')}. {IF_INTENDED}" if found else "no longer timer fires before"
+        text = f"consumers may be away for {absence:g} s ({situation.replace('_', ' ')}): {text}"
+        return kept(
+            "confirmed_messages_wait_for_the_longest_outage", not brief, text, see(self._limits(brief, absence))
+        )
+
+    def replication_lines(self, queues: Sequence[Queue]) -> str:
+        if not queues:
+            return ""
+        is_unmirrored = queues[0].type == "classic" and "ha-mode" not in queues[0].effective_policy
+        declarations = [
+            f"{line} (the broker runs it as a {queue.type} queue)"
+            for queue in queues[:SHOWN]
+            for line in self._locate(queue, ["name"])
+        ]
+        return see([*self.stack.suspects(["policy" if is_unmirrored else "replicas"]), *declarations])
+
+    def _loss(self, history: History, streams: Sequence[tuple[Messages, Stream]], when: str) -> Verdict:
+        verdict = nothing_confirmed_is_lost(history)
+        if verdict.outcome is not Outcome.BROKEN:
+            silent = [one.target.queue for one, stream in streams if not stream.confirmed.count()]
+            reason = f"no message was confirmed by {format_list(silent)}"
+            return Verdict(Outcome.UNDECIDED, verdict.checker, reason) if silent else verdict
+        losing = [(one, stream) for one, stream in streams if stream.lost.count()]
+        where = [
+            f"{stream.lost.count()} in {one.target.queue}{', which the broker deleted' if one.was_deleted else ''}"
+            for one, stream in losing
+        ]
+        confirmed = sum(stream.confirmed.count() for stream in history.streams)
+        reason = f"{verdict.measured} of {confirmed} confirmed messages were lost {when}"
+        reason += f": {format_list(where)}" if where else ""
+        if lines := self._limits([one.target for one, _ in losing], LONG_TIMER):
+            return replace(verdict, reason=f"{reason}. {IF_INTENDED}{see(lines)}")
+        declarations = [line for one, _ in losing[:SHOWN] for line in self._locate(one.target.queue, ["name"])]
+        return replace(verdict, reason=reason + see([*self.stack.suspects(["loss", "dropped"]), *declarations]))
+
+    def _limits(self, targets: Sequence[Target], absence: float) -> list[str]:
+        lines = []
+        for target in targets[:SHOWN]:
+            for queue in (target.queue, *target.dead_letter_queues):
+                lines += self._locate(queue, limits_in_reach(queue, absence))
+            if not target.dead_letter_queues:
+                unrouted = f'routes nothing that was published with the key "{target.route.key}"'
+                lines += [f"{line} ({unrouted})" for line in self._locate(target.queue, ["dead-letter-exchange"])]
+        return [*dict.fromkeys(lines)]
+
+    def _locate(self, queue: Queue, keys: Sequence[str]) -> list[str]:
+        return locate_settings(self.stack.configuration.definitions, queue, keys)

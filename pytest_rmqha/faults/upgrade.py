@@ -15,6 +15,11 @@ LAST_WORDS = 15
 """Lines of its log."""
 
 
+def _keeps_failing(node: Node) -> bool:
+    """Whether the restart loop has reported several failed boots. The container keeps running between them."""
+    return not node.answers() and node.containers.logs(node.service).count("start-broker: the broker ended") > 2
+
+
 def upgraded(cluster: Cluster, node: Node, put_next: Callable[[Node], object]) -> Fault:
     """SIGTERM, as the service manager stops it; healed by a start of the next version in its place.
 
@@ -35,7 +40,7 @@ def upgraded(cluster: Cluster, node: Node, put_next: Callable[[Node], object]) -
         out.heal()
 
     def is_gone() -> bool:
-        if is_next and node.state() == "exited":
+        if is_next and (node.state() == "exited" or _keeps_failing(node)):
             words = node.containers.logs(node.service, LAST_WORDS)
             raise InvariantNotUpheld(f"{node} ends while it starts as the next version; its last words:\n{words}")
         if not out.is_gone():

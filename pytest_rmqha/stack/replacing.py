@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.stack import bring_up
+from pytest_rmqha.stack import bring_up, restart_loop
 from pytest_rmqha.stack.override import DATA
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.stack.versions import image_tags
@@ -24,6 +24,7 @@ def put_next_version(stack: Parts, service: str) -> None:
     upgraded = {name for name, tag in image_tags(stack.engine).items() if tag == image} | {service}
     file = stack.reports / "compose.upgrade.json"
     file.write_text(json.dumps({"services": {name: {"image": image} for name in sorted(upgraded)}}, indent=2))
+    restart_loop.install(stack, dict.fromkeys(upgraded, image))
     stack.project.replace(service, file)
     stack.engine.forget()
     bring_up.fill_broker(stack, service, stack.next_version.members[service])

@@ -70,7 +70,7 @@ def a_broker_starts_with_a_cookie_file_that_others_may_read(stage: Stage) -> Ref
         with stage.chaos.inject(_readable_by_others(stage.cluster, victim)):
             too_open = _reason(victim, began, TOO_OPEN)
             began = clock.now()
-            _give(victim, "root", OWNERS_ALONE)
+            _give(victim, "root", "000")  # the official entrypoint restores the owner at every start, but not the mode
             unreadable = _reason(victim, began, UNREADABLE)
             workload.await_progress(within=seconds(15))
     return Refused(

@@ -77,11 +77,11 @@ def _said(client: docker.DockerClient, image: str, command: list[str], entrypoin
 
 
 @pytest.fixture
-def run_with(tmp_path: Path) -> Callable[[str], Run]:
-    def run(image: str) -> Run:
+def run_with(tmp_path: Path) -> Callable[..., Run]:
+    def run(image: str, scenario: str = SCENARIO, *options: str) -> Run:
         command = [
             sys.executable, "-m", "pytest", "suites/", "--rmq-topology=3node", f"--rmq-image={image}",
-            "-k", SCENARIO, f"--rmq-reports={tmp_path}/reports", f"--junitxml={tmp_path}/junit.xml",
+            "-k", scenario, *options, f"--rmq-reports={tmp_path}/reports", f"--junitxml={tmp_path}/junit.xml",
             "-p", "no:cacheprovider", "--tb=short",
         ]  # fmt: skip
         done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=600)
@@ -113,7 +113,7 @@ def test_the_imitations_entrypoint_steps_down_and_rabbitmqctl_runs_as_root_too(c
 
 
 def test_a_scenario_is_green_on_the_variant_with_management(
-    client: docker.DockerClient, run_with: Callable[[str], Run]
+    client: docker.DockerClient, run_with: Callable[..., Run]
 ) -> None:
     seen = run_with(MANAGEMENT)
 
@@ -124,10 +124,19 @@ def test_a_scenario_is_green_on_the_variant_with_management(
     assert {used[broker] for broker in ("rmq1", "rmq2", "rmq3")} == {client.images.get(MANAGEMENT).id}
 
 
+def test_a_broker_whose_boot_fails_is_restarted(run_with: Callable[..., Run]) -> None:
+    """C15 makes two boots fail, repairs the cookie file and expects the broker to return by itself."""
+    seen = run_with(MANAGEMENT, "a_cookie_file_that_others_may_read", "--rmq-profile=weekly", "--rmq-dump=always")
+
+    assert list(seen.outcomes.values()) == ["passed"], seen.output[-4000:]
+    assert seen.folder is not None
+    assert any("restart 2 of 10" in log.read_text() for log in seen.folder.glob("evidence/*/*-log.txt"))
+
+
 @pytest.mark.skipif(shutil.which("micromamba") is None, reason="micromamba fetches the brokers of these lines")
 @pytest.mark.parametrize("line", OTHERS)
 def test_a_scenario_is_green_on_the_real_broker_of_a_line_that_our_images_do_not_have(
-    client: docker.DockerClient, run_with: Callable[[str], Run], line: str
+    client: docker.DockerClient, run_with: Callable[..., Run], line: str
 ) -> None:
     imitate(client, line)
     assert _said(client, management(line), ["rabbitmqctl", "version"]).strip() == OTHERS[line]
@@ -140,7 +149,7 @@ def test_a_scenario_is_green_on_the_real_broker_of_a_line_that_our_images_do_not
 
 
 def test_the_variant_without_statistics_is_refused_before_any_scenario(
-    client: docker.DockerClient, run_with: Callable[[str], Run]
+    client: docker.DockerClient, run_with: Callable[..., Run]
 ) -> None:
     seen = run_with(PLAIN)
 

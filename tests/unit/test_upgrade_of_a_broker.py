@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest import mock
 
 import pytest
 
@@ -60,6 +61,18 @@ def test_a_next_version_that_does_not_start_is_the_stacks_failure_with_its_last_
     fault = upgraded(world.cluster, victim, lambda _: None)
     with pytest.raises(InvariantNotUpheld, match=said), chaos.inject(fault):
         hands.then = ends_at_once
+
+
+def test_a_next_version_that_is_restarted_again_and_again_is_not_awaited() -> None:
+    world = World()
+    fault = upgraded(world.cluster, world.nodes[0], lambda _: None)
+    fault.inject()
+    world.loses(world.nodes[0])
+    fault.heal()
+    world.containers.lines["rmq1"] = ["unknown key", "start-broker: the broker ended with 1 by itself"] * 3
+
+    with pytest.raises(InvariantNotUpheld, match="unknown key"):
+        fault.is_gone()
 
 
 def test_a_next_version_that_never_joins_is_the_stacks_failure_too() -> None:
@@ -142,7 +155,9 @@ def replaced(tmp_path: Path, engine: Engine) -> Any:
         secrets=SimpleNamespace(cookie="c", admin="a"),
         next_version=NextVersion("new:1", Line("4.2"), {"rmq1": []}),
     )
-    replacing.put_next_version(cast(Any, stack), "rmq1")
+    with mock.patch.object(replacing.restart_loop, "install") as install:
+        replacing.put_next_version(cast(Any, stack), "rmq1")
+    install.assert_called_once_with(stack, {"rmq1": "new:1", "rmq2": "new:1"})
     return stack
 
 

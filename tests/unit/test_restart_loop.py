@@ -1,0 +1,106 @@
+"""The restart loop for broker images without one, run by the local shell around a stub broker."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha.adapters.compose import ComposeProject
+from pytest_rmqha.checkers.logs import failed_boots
+from pytest_rmqha.stack import restart_loop
+from pytest_rmqha.timeline import Timeline
+
+OFFICIAL = {"Entrypoint": ["docker-entrypoint.sh"], "Cmd": ["rabbitmq-server"]}
+
+
+@pytest.fixture
+def start(tmp_path):
+    def start(broker, delay=0):
+        (tmp_path / "sleep").write_text(f"#!/bin/sh\nexec /bin/sleep {delay}\n")
+        (tmp_path / "sleep").chmod(0o755)
+        command = [word.replace("$$", "$") for word in restart_loop.wrap_entrypoint({}, {"Cmd": ["sh", "-c", broker]})]
+        environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
+        return subprocess.Popen(command, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, text=True)
+
+    return start
+
+
+@pytest.mark.parametrize(
+    ("broker", "failures", "code"),
+    [
+        ("[ -e booted ] || { : >booted; exit 1; }", 1, 0),
+        ('[ -n "$RUNNING_UNDER_SYSTEMD" ]', 0, 0),
+        ("echo >>boots; [ $(wc -l <boots) = 20 ] || exit 3", 11, 3),
+    ],
+    ids=["one failed boot", "clean exit", "gives up"],
+)
+def test_failed_boots_are_logged_and_retried_up_to_a_limit(start, broker, failures, code):
+    loop = start(broker)
+    log, _ = loop.communicate(timeout=30)
+
+    assert (len(failed_boots(log)), loop.returncode) == (failures, code)
+
+
+@pytest.mark.parametrize(
+    ("broker", "rest", "code"),
+    [
+        (
+            "trap '/bin/sleep 0.2; echo bye; exit 7' TERM; echo up; for i in $(seq 99); do /bin/sleep 0.1; done",
+            "bye\n",
+            7,
+        ),
+        ("exit 1", "", 0),
+    ],
+    ids=["running", "between boots"],
+)
+def test_a_stopped_broker_stays_down(start, broker, rest, code):
+    loop = start(broker, delay=5)
+    loop.stdout.readline()
+    loop.terminate()
+
+    assert (loop.communicate(timeout=30)[0], loop.returncode) == (rest, code)
+
+
+@pytest.mark.parametrize(
+    ("service", "wrapped"),
+    [
+        ({"entrypoint": None, "command": None}, ["docker-entrypoint.sh", "rabbitmq-server"]),
+        ({"command": ["join.sh"]}, ["docker-entrypoint.sh"]),
+        ({"entrypoint": ["sh", "-c", "echo $$HOME"]}, ["sh", "-c", "echo $$HOME"]),
+    ],
+)
+def test_the_loop_runs_what_docker_would_have_run(service, wrapped):
+    assert restart_loop.wrap_entrypoint(service, OFFICIAL)[4:] == wrapped
+
+
+def test_only_images_without_a_loop_get_one(tmp_path, monkeypatch):
+    images = {"official": OFFICIAL, "ours": {"Entrypoint": [restart_loop.OWN_ENTRYPOINT]}}
+    monkeypatch.setattr(restart_loop, "_inspect", lambda _, tag: images[tag])
+    monkeypatch.setattr(restart_loop, "read_config", lambda *_: {"services": {"a": {}, "b": {}}})
+    base, added = tmp_path / "compose.yaml", tmp_path / "compose.restart.json"
+    topology = SimpleNamespace(brokers=[SimpleNamespace(service=name) for name in "ab"])
+    project = ComposeProject("test", [base], {})
+    stack = SimpleNamespace(
+        topology=topology, images={"broker": "ours"}, reports=tmp_path, compose_file=base, project=project
+    )
+
+    restart_loop.install(stack, {"b": "official"})
+    assert list(json.loads(added.read_text())["services"]) == ["b"]
+    assert project._compose.compose_file_name == [str(base), str(added)], "'up' would recreate the containers"
+
+    restart_loop.install(stack)
+    assert project.files == [str(base)]
+
+
+def test_restarts_during_bring_up_are_on_the_timeline():
+    logs = {"a": "", "b": "start-broker: the broker ended with 1 by itself; restart 1 of 10 in 10 s"}
+    topology = SimpleNamespace(brokers=[SimpleNamespace(service=name) for name in logs])
+    stack = SimpleNamespace(topology=topology, engine=SimpleNamespace(logs=logs.get), timeline=Timeline())
+
+    restart_loop.record_restarts(stack)
+
+    assert [event.subject for event in stack.timeline.events] == ["b"]

@@ -9,9 +9,11 @@ class InvariantNotUpheld(AssertionError):
     """The stack under test is not safe. Nothing else in the package derives from AssertionError.
 
     ``measures``: those of ``expectations.problems.Measure`` that were broken, where lines of the files may be the cause.
+    ``hosts``: the services that were seen to misbehave.
     """
 
     measures: tuple[str, ...] = ()
+    hosts: tuple[str, ...] = ()
 
     def __str__(self) -> str:
         return clean(super().__str__())
@@ -25,9 +27,10 @@ class HarnessError(Exception):
 
 
 class StackNotUp(HarnessError):
-    """The stack did not come up, or not back to steady state, before anything was done to it. ``measures``: as above."""
+    """The stack did not come up, or not back to steady state, before anything was done to it. Attributes: as above."""
 
     measures: tuple[str, ...] = ()
+    hosts: tuple[str, ...] = ()
 
 
 class FaultNotInjected(HarnessError):

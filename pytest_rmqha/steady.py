@@ -5,20 +5,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
 
 from pytest_rmqha.balancers import UNRESOLVED, Balancer
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.expectations.line import QUORUM_MEMBERS
-from pytest_rmqha.expectations.problems import Measure, Problem, blaming
+from pytest_rmqha.expectations.problems import Measure, Problem, blaming, hosts_of
 from pytest_rmqha.links import Links
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.vip import Vip
-from pytest_rmqha.waiting import Budget, await_match
+from pytest_rmqha.waiting import Budget, await_match, shortened
 
 UNTOLD = "tells neither partitions nor alarms of"
 """Statistics of a broker come some seconds after its boot."""
@@ -49,7 +49,7 @@ class SteadyState:
         looks: list[Callable[[], list[Problem]]] = [self._members, self._queues]
         looks += [self._metadata, self._vip] if metadata else [self._vip]
         looks += [
-            lambda b=b: _told(lambda: self._backends(b), Measure.HAPROXY)  # type: ignore[misc]
+            lambda b=b: _told(lambda: self._backends(b), Measure.HAPROXY, b.service)  # type: ignore[misc]
             for b in self.balancers
         ]
         if self.vip is not None:
@@ -62,31 +62,50 @@ class SteadyState:
             return []
         return found
 
-    def wait(self, *, within: Budget, error: type[Exception], what: str) -> None:
-        """Wait until nothing is amiss; otherwise raise ``error`` naming what still is."""
+    def wait(
+        self,
+        *,
+        within: Budget,
+        error: type[Exception],
+        what: str,
+        when: str = "",
+        check: Callable[[], None] = lambda: None,
+    ) -> None:
+        """Wait until the stack is healthy, or raise ``error`` with the remaining problems.
+
+        ``what`` labels the wait in the status line; ``when`` ("after test_x") goes into the error. ``check`` runs before each
+        poll and may raise to end the wait.
+        """
         seen: list[Problem] = []
 
-        def look() -> list[Problem]:
-            seen[:] = self.problems()
-            return [*seen]
+        def is_healthy() -> bool:
+            check()
+            seen[:] = _told(self.problems)
+            return not seen
 
-        with blaming(problem.measure for problem in seen):
-            await_match(
-                look,
-                lambda problems: not problems,
-                what=what,
-                within=within,
-                every=0.3,
-                error=error,
-                ignore=(HarnessError,),
-            )
+        try:
+            await_match(is_healthy, bool, what=what, within=within, every=0.3)
+        except BudgetSpent:
+            state = f"did not become healthy within {within}" if within.seconds else "is not healthy"
+            summary = f"the stack {state} {when}".rstrip()
+            with blaming((problem.measure for problem in seen), self.find_hosts(seen)):
+                raise error(f"{summary}: {shortened('; '.join(seen))}") from None
+
+    def find_hosts(self, problems: Sequence[Problem]) -> list[str]:
+        """Return the services behind these problems, including a broker that every balancer has marked DOWN."""
+        hosts = hosts_of(problems)
+        if any(problem.measure == Measure.UP for problem in problems):
+            down = [n.service for n in self.cluster.nodes if all("DOWN" in b.sees(n) for b in self.balancers)]
+            if len(down) < len(self.cluster.nodes):
+                return sorted({*hosts, *down})
+        return hosts
 
     def _members(self) -> list[Problem]:
-        everybody = {n.name for n in self.cluster.nodes}
+        everybody = {n.name: n.service for n in self.cluster.nodes}
         found: list[Problem] = []
         for node in self.cluster.nodes:
             if node.state() != "running":
-                found.append(Problem(f"container of {node} is {node.state()}", Measure.FORMED))
+                found.append(Problem(f"container of {node} is {node.state()}", Measure.FORMED, [node.service]))
                 continue
             found += [p.of(str(node)) for p in _told(lambda node=node: _view(node, everybody))]  # type: ignore[misc]
         return found
@@ -130,12 +149,17 @@ class SteadyState:
         return []
 
     def _vip(self) -> list[Problem]:
-        held = {vip.address: vip.holders() for vip in (*((self.vip,) if self.vip else ()), *self.other_vips)}
-        return [
-            Problem(f"{a} has {len(by)} holders: {[str(h) for h in by]}", Measure.HELD_ONCE if by else Measure.HAPROXY)
-            for a, by in held.items()
-            if len(by) != 1
-        ]
+        found = []
+        for vip in (*((self.vip,) if self.vip else ()), *self.other_vips):
+            holders = [holder.service for holder in vip.holders()]
+            if not holders:
+                found.append(
+                    Problem(f"no balancer holds the VIP {vip.address}", Measure.HAPROXY, map(str, vip.balancers))
+                )
+            elif len(holders) > 1:
+                subject = f"{' and '.join(holders)} {'both' if len(holders) == 2 else 'all'}"
+                found.append(Problem(f"{subject} hold the VIP {vip.address}", Measure.HELD_ONCE, holders))
+        return found
 
     def _backends(self, balancer: Balancer) -> list[Problem]:
         states = balancer.in_service()
@@ -176,24 +200,33 @@ def _at_work(node: Node, queue: Mapping[str, Any]) -> frozenset[str]:
 
 def _standing_by(balancer: Balancer) -> list[Problem]:
     """A dead keepalived on the balancer that does not hold the VIP is seen by nobody until it would have to take over."""
-    return [] if balancer.runs("keepalived") else [Problem(f"keepalived does not run on {balancer}")]
+    return (
+        []
+        if balancer.runs("keepalived")
+        else [Problem(f"keepalived does not run on {balancer}", hosts=[balancer.service])]
+    )
 
 
-def _view(node: Node, everybody: set[str]) -> list[Problem]:
+def _view(node: Node, everybody: Mapping[str, str]) -> list[Problem]:
+    """Return the problems that one broker sees. ``everybody`` maps node names to services."""
     view = node.view()
     found: list[Problem] = []
     running = {name for name, n in view.items() if n.get("running")}
-    if running != everybody:
-        found.append(Problem(f"sees {sorted(running)} running instead of {sorted(everybody)}", Measure.FORMED))
+    if running != everybody.keys():
+        # A broker in the majority points at the missing ones; one in a minority is itself the suspect.
+        has_majority = 2 * len(running) > len(everybody)
+        missing = [service for name, service in everybody.items() if has_majority and name not in running]
+        found.append(Problem(f"sees {sorted(running)} running instead of {sorted(everybody)}", Measure.FORMED, missing))
     for name, seen in view.items():
+        host = [everybody[name]] if name in everybody else []
         # Just after a boot, or with statistics switched off, the keys are missing: nobody has looked yet.
         if seen.get("running") and not {"partitions", "mem_alarm", "disk_free_alarm"} <= seen.keys():
-            found.append(Problem(f"{UNTOLD} {name} yet"))
+            found.append(Problem(f"{UNTOLD} {name} yet", hosts=host))
         if seen.get("partitions"):
             found.append(Problem(f"sees {name} partitioned from {seen['partitions']}", Measure.HEALED))
         for alarm, measure in (("mem", Measure.MEMORY), ("disk_free", Measure.DISK)):
             if seen.get(f"{alarm}_alarm"):
-                found.append(Problem(f"sees a {alarm} alarm on {name}", measure))
+                found.append(Problem(f"sees a {alarm} alarm on {name}", measure, host))
     return found
 
 
@@ -212,9 +245,12 @@ def _replica_count(queue: object, replicas: Replicas, nodes: int) -> str:
     return f"{len(replicas.members)} replicas of {wanted}" if len(replicas.members) < wanted else ""
 
 
-def _told(look: Callable[[], list[Problem]], measure: Measure | str = "") -> list[Problem]:
-    """A look that fails is a problem of its own, told in one sentence; ``measure``: what is broken then."""
+def _told(look: Callable[[], list[Problem]], measure: Measure | str = "", *hosts: str) -> list[Problem]:
+    """A look that fails is a problem of its own, told in one sentence; ``measure``: what is broken then.
+
+    Problems that name no host are attributed to ``hosts``.
+    """
     try:
-        return look()
+        return [Problem(problem, problem.measure, problem.hosts or hosts) for problem in look()]
     except (HarnessError, KeyError) as error:
-        return [Problem(f"{type(error).__name__}: {error}", measure)]
+        return [Problem(f"{type(error).__name__}: {error}", measure, hosts)]

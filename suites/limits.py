@@ -5,31 +5,44 @@ from __future__ import annotations
 import dataclasses
 import functools
 import math
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Iterable
+from typing import Any, Protocol
 
 import pytest
 
 from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
-from pytest_rmqha.config.suspects import suspects
+from pytest_rmqha.config.differences import find_outlier
+from pytest_rmqha.config.suspects import MEASURES, see, suspects
 from pytest_rmqha.objectives import told_cost
 from pytest_rmqha.waiting import Budget
 from pytest_rmqha.workload.history import History
 
-Blamed = Callable[[str], str]
+
+class Blamed(Protocol):
+    def __call__(self, measure: str, /, host: str | Iterable[str] | None = None) -> str: ...
 
 
 @pytest.fixture
 def blamed(rmq_stack: Any) -> Blamed:
     """``blamed(measure)``: the lines of the judged files that govern it, to follow the value in a red line.
 
-    A file of scenarios takes it with ``blamed = limits.blamed``.
+    ``host`` is the service that misbehaved, or several. The text then quotes that host's log or check result, shows where its files
+    differ from its partner's, and leaves the partner's files out. A file of scenarios takes it with ``blamed = limits.blamed``.
     """
     members = list(rmq_stack.config_files.values())
     if rmq_stack.imported is not None:
         members.append([rmq_stack.imported])
-    return lambda measure: suspects(measure, members, line=rmq_stack.line)
+
+    def explain(measure: str, host: str | Iterable[str] | None = None) -> str:
+        if host:
+            return str(rmq_stack.diagnose([measure], [host] if isinstance(host, str) else host))
+        lines = suspects(measure, members, line=rmq_stack.line)
+        if not lines and any(rule.file in ("rabbitmq.conf", "definitions.json") for rule in MEASURES[measure]):
+            return see([str(difference) for difference in find_outlier(rmq_stack.config_files)])
+        return lines
+
+    return explain
 
 
 def kept(name: str, holds: object, said: str, lines: str = "") -> Verdict:
@@ -78,6 +91,6 @@ def at_a_cost(verdict: Verdict, cost: str) -> Verdict:
     return dataclasses.replace(verdict, reason=f"{verdict.reason}; {cost}", cost=cost) if cost else verdict
 
 
-def nobody(_measure: str) -> str:
+def nobody(_measure: str, host: str | Iterable[str] | None = None) -> str:
     """A ``blamed`` that knows of no lines."""
     return ""

@@ -7,6 +7,7 @@ stretch in which that decides the question is UNDECIDED if it is too long. The r
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
@@ -174,3 +175,16 @@ def _transitions(found: Sequence[Stretch]) -> list[list[Stretch]]:
                 groups.append([])
             groups[-1].append(stretch)
     return groups
+
+
+def find_slow_balancer(events: Sequence[Event], address: str, struck: str, heir: str) -> str:
+    """Return the balancer that took longer over its part of the latest failover: ``struck`` to release, or ``heir`` to acquire."""
+    began = max(e.at for e in events if e.kind == "fault.injected")
+    ended = min((e.at for e in events if e.kind == "fault.healed" and e.at > began), default=math.inf)
+    changes = [e for e in events if e.kind == "vip" and e.subject == address and began <= e.at < ended]
+
+    def first(member: str, state: str) -> float:
+        return min((e.at for e in changes if e.data["member"] == member and e.text == state), default=math.inf)
+
+    released, acquired = first(struck, "not held"), first(heir, "held")
+    return heir if released < math.inf and acquired - released > released - began else struck

@@ -157,7 +157,8 @@ def _cancelled(context: Context) -> Lines:
     return [(line.number, line.text) for line in stated]
 
 
-def _place(file: ConfigFile, line: int = 0) -> str:
+def format_place(file: ConfigFile, line: int = 0) -> str:
+    """Return ``FOLDER/FILE:LINE``, as failure messages name a place."""
     its, number = file.place(line)
     return "/".join(its.origin.parts[-2:]) + (f":{number}" if number else "")
 
@@ -176,12 +177,12 @@ def _told(rule: Rule, context: Context) -> Iterator[tuple[str, str]]:
     is_stated = bool(rule.unless) and _states(rule.unless, everything)
     is_missed = not (rule.harms and rule.usual) or rule.harms(rule.usual, context)
     if rule.unless and not is_stated and is_missed and rule.shows in ("", rule.unless):
-        yield f"{_place(next(iter(lines)))}: nothing says {_key(rule.unless)}", "" if rule.shows else why
+        yield f"{format_place(next(iter(lines)))}: nothing says {_key(rule.unless)}", "" if rule.shows else why
     if rule.shows and not (is_stated and rule.unless != rule.shows):
         for file, of_file in lines.items():
             for number, line in of_file:
                 found = _excerpts(rule, file, number, line, context)
-                yield from ((f"{_place(file, number)}: {text}", why) for text in found)
+                yield from ((f"{format_place(file, number)}: {text}", why) for text in found)
 
 
 def _excerpts(rule: Rule, file: ConfigFile, number: int, line: str, context: Context) -> Iterator[str]:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.checkers.logs import ENDED, AllowedLog, blamed_on_the_version
-from pytest_rmqha.config.suspects import see
+from pytest_rmqha.config.suspects import SEE, see
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict, StackNotUp
 from pytest_rmqha.expectations.problems import Measure
 from pytest_rmqha.faults.chaos import Chaos
@@ -37,10 +37,14 @@ def lease(
     vhost = OURS + re.sub(r"[^A-Za-z0-9]+", "-", name)[:60]
     try:
         with stack.timeline.waiting("steady state before"):
-            stack.steady.wait(within=seconds(60), error=StackNotUp, what=f"steady state before {name}")
+            stack.steady.wait(
+                within=seconds(60), error=StackNotUp, what=f"steady state before {name}", when=f"before {name}"
+            )
         _make_vhost(stack, vhost)
-    except BaseException:
+    except BaseException as error:
         stack.worn = True
+        if isinstance(error, StackNotUp):
+            add_diagnosis(stack, error)
         raise
     started = stack.timeline.add("scenario.begin", name).at
     stage = Stage(name, stack, replace(stack.cluster, vhost=vhost), chaos(), started, tuple(allowed_logs))
@@ -48,8 +52,8 @@ def lease(
         yield stage
     except BaseException as error:
         stage.is_broken_off = True
-        if isinstance(error, InvariantNotUpheld) and (places := stack.suspects(error.measures)):
-            error.args = (f"{error}{see(places)}",)
+        if isinstance(error, InvariantNotUpheld):
+            add_diagnosis(stack, error, stage)
         with contextlib.suppress(Exception):
             stack.dump(name, "".join(traceback.format_exception(error)))
         try:
@@ -74,6 +78,22 @@ def lease(
         with contextlib.suppress(Exception):
             stack.dump(name, "".join(traceback.format_exception(error)))
         raise
+
+
+def add_diagnosis(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld, stage: Stage | None = None) -> None:
+    """Append a diagnosis to the error's first line, unless that names places already."""
+    first, newline, rest = str(error).partition("\n")
+    if SEE in first:
+        return
+    try:
+        if stage and stage.chaos.stayed_down and not error.hosts:
+            problems = stack.steady.problems()
+            error.hosts = tuple(stack.steady.find_hosts(problems))
+            error.measures = error.measures or tuple(dict.fromkeys(p.measure for p in problems if p.measure))
+        diagnosis = stack.diagnose(error.measures, error.hosts, stage.started if stage else 0.0)
+        error.args = (f"{first}{diagnosis}{newline}{rest}",)
+    except Exception as failure:  # the verdict stands, and the stack still has to be healed
+        error.add_note(f"The diagnosis failed: {type(failure).__name__}: {failure}")
 
 
 def _is_ours(error: BaseException) -> bool:
@@ -181,15 +201,19 @@ def _await_steady(stack: LeasedStack, stage: Stage) -> None:
     within = seconds(0) if stage.is_broken_off and stage.chaos.stayed_down else STEADY_AFTER
     try:
         with stack.timeline.waiting("steady state afterwards"):
-            steady.wait(within=within, error=InvariantNotUpheld, what=f"steady state after {stage.name}")
+            steady.wait(
+                within=within,
+                error=InvariantNotUpheld,
+                what=f"steady state after {stage.name}",
+                when=f"after {stage.name}",
+            )
     except InvariantNotUpheld as error:
         known: tuple[str, ...] = ()
         with contextlib.suppress(HarnessError):  # a log that can't be read takes nothing from the verdict
             known = stack.diagnoses(stage.started)
         if known:
             raise InvariantNotUpheld(blamed_on_the_version(known, error)) from error
-        if places := stack.suspects(error.measures):
-            raise InvariantNotUpheld(f"{error}{see(places)}") from error
+        add_diagnosis(stack, error, stage)
         raise
 
 

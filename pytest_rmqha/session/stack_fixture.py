@@ -19,6 +19,7 @@ from pytest_rmqha.runs.records import NOT_UP, Run
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session import failure_evidence, live, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
+from pytest_rmqha.session.leasing import add_diagnosis
 from pytest_rmqha.session.stash import CONFIGURATION, RUN
 from pytest_rmqha.session.status import LoadRates
 from pytest_rmqha.stack import kept, variants, versions
@@ -72,7 +73,11 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         failure_evidence.of_bring_up(stack, run.folder, error)
         if isinstance(error, StackNotUp) and not rmq_settings.is_reference:
             found = doubts(stack.topology, stack.config_files, rmq_settings.version, stack.imported)
-            raise judged(error, found, stack.suspects(error.measures)) from error
+            diagnosis = stack.diagnose(error.measures, error.hosts)
+            found = [finding for finding in found if finding.file not in diagnosis.cleared]
+            raise judged(error, found, diagnosis.places, diagnosis.evidence) from error
+        if isinstance(error, StackNotUp):
+            add_diagnosis(stack, error)
         raise
     except BaseException as error:
         if STACK not in request.config.stash:
@@ -102,14 +107,17 @@ def leave_or_keep(stack: Stack, settings: Settings, run: Run, *, is_up: bool, fa
         stack.down()
 
 
-def judged(error: StackNotUp, findings: Sequence[Finding], suspects: Sequence[str] = ()) -> InvariantNotUpheld:
+def judged(
+    error: StackNotUp, findings: Sequence[Finding], suspects: Sequence[str] = (), evidence: Sequence[str] = ()
+) -> InvariantNotUpheld:
     """What was seen, then the lines to look at; the whole error stands below.
 
     First those that govern what was seen, in the words of the preflight where it had doubts about them. Its other doubts come
     last: they may be about anything.
     """
     first, _, named = str(error).partition("\n")[0].partition(SEE)
-    seen = shortened(first.removeprefix("waited in vain for "), 190)
+    seen = "; ".join((shortened(first.removeprefix("waited in vain for "), 190), *evidence))
+    suspects = [one for one in suspects if f"{one.partition(': ')[0]}: " not in named]
     sure = [finding for finding in findings if any(_is_at(finding, one) for one in suspects)][:MOST]
     others = sorted((finding for finding in findings if finding not in sure), key=lambda one: one.severity == UNCHECKED)
     places = [*map(_told, sure), *([named] if named else [])]

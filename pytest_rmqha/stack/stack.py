@@ -15,7 +15,9 @@ from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs import judged_files
-from pytest_rmqha.stack import bring_up, evidence, joining, listening, replacing
+from pytest_rmqha.stack import bring_up, evidence, joining, listening, replacing, restart_loop
+from pytest_rmqha.stack.diagnosis import Diagnosis, diagnose
+from pytest_rmqha.stack.exits import ExitMonitor
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.waiting import seconds
 
@@ -47,6 +49,14 @@ class Stack(Parts):
         """The places in the judged files that can have broken these measures (``expectations.problems.Measure``)."""
         members = [*self.config_files.values(), *([[self.imported]] if self.imported is not None else [])]
         return found_for(measures, members, line=self.line)
+
+    def diagnose(self, measures: Iterable[str], hosts: Iterable[str] = (), since: float = 0.0) -> Diagnosis:
+        """Collect the evidence and the suspect lines for broken measures. ``hosts``: the services that misbehaved."""
+        measures = tuple(measures)
+        try:
+            return diagnose(self, measures, hosts, _mask(self), since)
+        except Exception as error:  # a failed diagnosis must not change the verdict
+            return Diagnosis((f"the diagnosis failed ({type(error).__name__})",), tuple(self.suspects(measures)))
 
     def unexpected_logs(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]:
         return self.logs.unexplained(since, allowed)
@@ -82,6 +92,7 @@ class Stack(Parts):
     def up(self) -> None:
         bring_up.refuse_clash(self)
         with self._timed("create containers"):
+            restart_loop.install(self)
             self.project.create()
             bring_up.check_network(self)
             self.come_near()
@@ -91,17 +102,21 @@ class Stack(Parts):
                 bring_up.start_links(self)
         with self._timed("start containers"):
             self.project.start()
+        exits = ExitMonitor(self.nodes, self.balancers if self.vip else ())
         with self._timed("brokers boot and form the cluster"):
-            listening.await_listeners(self)
+            listening.await_listeners(self, exits.check)
             if joining.join_by_hand(self):
-                listening.await_listeners(self)
+                listening.await_listeners(self, exits.check)
+            restart_loop.record_restarts(self)
             bring_up.add_admin(self)
             bring_up.await_statistics(self)
             bring_up.add_check_user(self)
         with self._timed("queues of the configuration"):
             bring_up.import_topology(self)
         with self._timed("steady state"):
-            self.steady.wait(within=seconds(60), error=StackNotUp, what="the stack in steady state after bring-up")
+            self.steady.wait(
+                within=seconds(60), error=StackNotUp, what="the stack in steady state after bring-up", check=exits.check
+            )
         with self._timed("files in place"):
             bring_up.refuse_other_files(self)
         self.connect()

@@ -43,6 +43,7 @@ def enter(stack: Parts, name: str | None) -> tuple[str, ...]:
         for service in balancers:
             stack.engine.start(service)
         stack.cluster.at_once(Node.start, brokers)
-        stack.steady.wait(within=BACK_IN, error=StackNotUp, what=f"steady state with {name or 'the reference'}")
+        when = f"with {name or 'the reference'}"
+        stack.steady.wait(within=BACK_IN, error=StackNotUp, what=f"steady state {when}", when=when)
     stack.worn = False
     return tuple(changed)

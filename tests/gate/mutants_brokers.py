@@ -180,7 +180,7 @@ ALL: tuple[Mutant, ...] = (
         "COLD",
         (Added(ENV, FORCES_ITS_BOOT),),
         ("B3",),
-        r"not seen waiting|partitioned|steady state",
+        r"not seen waiting|partitioned|steady state|healthy",
     ),
     Mutant(
         "P01",

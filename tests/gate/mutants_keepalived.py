@@ -6,7 +6,7 @@ from tests.gate.edits import Mode, Replaced
 from tests.gate.mutant import BRING_UP, Mutant
 
 ONE, TWO = "lb1/keepalived.conf", "lb2/keepalived.conf"
-HOLDERS = r"2 holders"
+HOLDERS = r"2 holders|both hold the VIP"
 NOT_TAKEN = r"vip_is_taken_over|held by lb\d alone"
 TRACKED = "    track_script {\n        chk_haproxy\n    }\n"
 FALL = "    fall 2\n    rise 2\n"

@@ -317,7 +317,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
         "HAKILL",
         (Replaced(TWO, "198.18.40.46", "198.18.40.45"),),
         ("V4",),
-        f"{NOT_TAKEN}|0 holders",
+        f"{NOT_TAKEN}|no balancer holds",
     ),
     Harmless(
         "erlang-terms",

@@ -299,6 +299,10 @@ class FakeStack:
     def suspects(self, measures: Iterable[str]) -> list[str]:
         return [self.files[measure] for measure in measures if measure in self.files]
 
+    def diagnose(self, measures: Iterable[str], hosts: Iterable[str] = (), since: float = 0.0) -> str:
+        self.diagnosed_hosts = tuple(hosts)
+        return "".join(f"; see {place}" for place in self.suspects(measures))
+
     def blind_watches(self) -> tuple[str, ...]:
         return self.blind
 

@@ -83,7 +83,7 @@ def test_a_long_name_makes_a_vhost_that_is_not(stack: FakeStack) -> None:
 def test_a_stack_that_is_not_whole_is_not_leased(world: World, stack: FakeStack) -> None:
     world.apis[2].seen["rabbit@host1"]["running"] = False
 
-    with pytest.raises(StackNotUp, match=r"steady state before test_x.*rmq3: sees"), leased(stack):
+    with pytest.raises(StackNotUp, match=r"within 60 s before test_x.*rmq3: sees"), leased(stack):
         pytest.fail("the scenario must not run")
     assert world.apis[0].wrote == []
     assert [event.kind for event in stack.timeline.events] == ["wait.begin", "wait.end"]
@@ -119,7 +119,7 @@ def test_what_is_still_broken_is_healed_before_the_vhost_goes(
 
 def test_a_stack_that_does_not_come_back_is_the_scenarios_verdict(world: World, stack: FakeStack) -> None:
     with (
-        pytest.raises(InvariantNotUpheld, match=r"steady state after test_x.*192\.0\.2\.100 has 0 holders"),
+        pytest.raises(InvariantNotUpheld, match=r"within 60 s after test_x.*: no balancer holds the VIP"),
         leased(stack),
     ):
         world.holders.clear()
@@ -175,7 +175,7 @@ def test_a_watcher_that_is_dead_is_ours_and_dumped(world: World, stack: FakeStac
 
 
 def test_a_vhost_that_cannot_be_deleted_hides_nothing(world: World, stack: FakeStack) -> None:
-    with pytest.raises(InvariantNotUpheld, match="steady state after"), leased(stack):
+    with pytest.raises(InvariantNotUpheld, match="healthy within 60 s after"), leased(stack):
         for api in world.apis:
             api.mute = True
 
@@ -282,7 +282,7 @@ def test_neither_a_dump_nor_a_way_out_that_fails_hides_the_error(world: World, s
 
     (note,) = caught.value.__notes__
     assert note.startswith(
-        "And the stack was not whole afterwards: InvariantNotUpheld: waited in vain for steady state"
+        "And the stack was not whole afterwards: InvariantNotUpheld: the stack did not become healthy"
     )
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
 
@@ -290,7 +290,7 @@ def test_neither_a_dump_nor_a_way_out_that_fails_hides_the_error(world: World, s
 def test_a_dump_that_fails_hides_no_verdict(world: World, stack: FakeStack) -> None:
     stack.dump_fails = True
 
-    with pytest.raises(InvariantNotUpheld, match="steady state after"), leased(stack):
+    with pytest.raises(InvariantNotUpheld, match="healthy within 60 s after"), leased(stack):
         world.holders.clear()
 
 
@@ -389,7 +389,7 @@ def test_a_red_says_what_the_field_knows_of_a_brokers_trouble(world: World, stac
     stack.logged["rmq2"] = ("broker", "Global hang workaround: global state on rabbit@rmq3 seems broken")
 
     with (
-        pytest.raises(InvariantNotUpheld, match=r"^A defect of this RabbitMQ.*rmq2: .*3\.10\.9.*0 holders"),
+        pytest.raises(InvariantNotUpheld, match=r"^A defect of this RabbitMQ.*rmq2: .*3\.10\.9.*no balancer holds"),
         leased(stack),
     ):
         world.holders.clear()
@@ -478,11 +478,11 @@ def test_a_stack_that_does_not_come_back_names_the_lines_that_can_have_caused_it
     with pytest.raises(InvariantNotUpheld) as caught, leased(stack):
         world.holders.clear()
 
-    assert str(caught.value).endswith("has 0 holders: []']; see notify.sh:6: pkill haproxy (stops it)")
+    assert str(caught.value).endswith(f"the VIP {world.vip.address}; see notify.sh:6: pkill haproxy (stops it)")
 
 
 def test_what_the_stack_does_not_keep_outweighs_every_mistake_of_ours(world: World, stack: FakeStack) -> None:
-    with pytest.raises(InvariantNotUpheld, match="steady state after") as caught, leased(stack):
+    with pytest.raises(InvariantNotUpheld, match="healthy within 60 s after") as caught, leased(stack):
         world.holders.clear()
         raise KeyError("q")
 
@@ -538,5 +538,5 @@ def test_a_stack_that_was_awaited_in_vain_is_not_awaited_again(world: World, sta
     ):
         pass
 
-    assert "1 try); last seen: ['192.0.2.100 has 0 holders" in raised.value.__notes__[0]
+    assert "the stack is not healthy after" in raised.value.__notes__[0]
     assert stack.worn

@@ -70,7 +70,7 @@ def test_a_mirror_that_a_broken_off_scenario_did_not_synchronise_colours_nothing
 def test_what_the_stack_took_from_a_broken_off_scenario_is_the_stacks(
     world: World, stack: FakeStack, policy: dict[str, str], changes: dict[str, object], told: str
 ) -> None:
-    with pytest.raises(InvariantNotUpheld, match=f"steady state after.*{told}"), leased(stack):
+    with pytest.raises(InvariantNotUpheld, match=f"healthy within 60 s after.*{told}"), leased(stack):
         made(world, policy, **changes)
         raise ToolFailed("no answer in time")
 

@@ -56,3 +56,9 @@ def test_only_what_the_line_under_test_has_is_blamed(limits: Any, line: str, is_
     stack = SimpleNamespace(config_files={"rmq1": [conf]}, imported=None, line=Line(line))
 
     assert ("cluster_partition_handling" in limits.blamed.__wrapped__(stack)("partition")) is is_blamed
+
+
+def test_a_named_host_is_diagnosed(limits: Any) -> None:
+    stack = SimpleNamespace(config_files={}, imported=None, diagnose=lambda measures, hosts: f"{measures} {hosts}")
+
+    assert limits.blamed.__wrapped__(stack)("take-over", host="lb2") == "['take-over'] ['lb2']"

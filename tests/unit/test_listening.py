@@ -128,8 +128,9 @@ def boot(error: str) -> str:
         (boot("no_policy"), "last seen: 'b not on 5672 and 15672'"),
         (boot("no_policy") + boot("timeout"), "waited in vain"),
         (boot("{incompatible_feature_flags,x}") * 2, "waited in vain"),
+        (boot("a") + boot("b") + boot("c"), "b failed to boot 3 times"),
     ],
-    ids=["twice", "once", "two errors", "a known race"],
+    ids=["twice", "once", "two errors", "a known race", "three errors"],
 )
 def test_nobody_waits_for_a_broker_whose_boot_fails_again_in_the_same_way(monkeypatch, log, said):
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b=set())
@@ -138,6 +139,7 @@ def test_nobody_waits_for_a_broker_whose_boot_fails_again_in_the_same_way(monkey
     with pytest.raises(StackNotUp) as told:
         listening.await_listeners(stack)
     assert said in str(told.value)
+    assert told.value.hosts == ("b",)
 
 
 @pytest.mark.parametrize(

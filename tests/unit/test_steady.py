@@ -203,11 +203,11 @@ def test_definitions_that_differ(world: World, steady: SteadyState) -> None:
     assert ", rmq2 " in problem
 
 
-@pytest.mark.parametrize(("holders", "told"), [([], "0 holders: []"), (["lb1", "lb2"], "2 holders: ['lb1', 'lb2']")])
+@pytest.mark.parametrize(("holders", "told"), [([], "no balancer holds"), (["lb1", "lb2"], "lb1 and lb2 both hold")])
 def test_not_exactly_one_holder(world: World, steady: SteadyState, holders: list[str], told: str) -> None:
     world.holders[:] = holders
 
-    assert steady.problems() == [f"192.0.2.100 has {told}"]
+    assert steady.problems() == [f"{told} the VIP {world.vip.address}"]
 
 
 def test_backends_that_are_not_up(world: World, steady: SteadyState) -> None:
@@ -295,7 +295,7 @@ def test_the_wait_names_what_is_still_amiss(
     Hands(stride=5).hold(monkeypatch, "steady")
     world.holders.clear()
 
-    with pytest.raises(error, match=r"waited in vain for steady state after x .*192.0.2.100 has 0 holders"):
+    with pytest.raises(error, match=r"^the stack did not become healthy within 20 s: no balancer holds the VIP"):
         steady.wait(within=seconds(20), error=error, what="steady state after x")
 
 
@@ -350,4 +350,4 @@ def test_each_address_that_the_balancers_move_has_one_holder(world: World) -> No
     other = Vip("192.0.2.101", world.balancers)
     steady = SteadyState(world.cluster, world.balancers, world.vip, world.links, (other,))
 
-    assert steady.problems() == ["192.0.2.101 has 0 holders: []"]
+    assert steady.problems() == ["no balancer holds the VIP 192.0.2.101"]

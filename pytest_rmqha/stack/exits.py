@@ -1,0 +1,57 @@
+"""Detects programs that have exited for good, so that bring-up does not wait for them."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import re
+from collections.abc import Callable, Iterator, Sequence
+
+from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.clock import now
+from pytest_rmqha.errors import StackNotUp, ToolFailed
+from pytest_rmqha.expectations.problems import Measure, Problem, blaming, hosts_of
+from pytest_rmqha.node import Node
+from pytest_rmqha.waiting import seconds
+
+INTERVAL = 1.0
+GRACE = seconds(5)
+"""How long a program may be absent: a notify script may be restarting it."""
+STARTED = {"haproxy": re.compile(r"\[(ALERT|WARNING|NOTICE)\]"), "keepalived": re.compile(r"Starting Keepalived")}
+"""Proof that a program was started. A custom image may wait for the brokers first."""
+
+
+class ExitMonitor:
+    """Watches the containers and the balancers' programs during one bring-up."""
+
+    def __init__(self, nodes: Sequence[Node], balancers: Sequence[Balancer], clock: Callable[[], float] = now) -> None:
+        self._nodes, self._balancers, self._clock = nodes, balancers, clock
+        self._checked_at = -math.inf
+        self._absent_since: dict[str, float] = {}
+
+    def check(self) -> None:
+        """Raise StackNotUp if a program has exited and nothing has restarted it. Asks the engine at most once a second."""
+        at = self._clock()
+        if at - self._checked_at < INTERVAL:
+            return
+        self._checked_at = at
+        with contextlib.suppress(ToolFailed):
+            absent = list(self._find_absent())
+            self._absent_since = {problem: self._absent_since.get(problem, at) for problem in absent}
+            if at - min(self._absent_since.values(), default=at) >= GRACE.seconds:
+                with blaming((problem.measure for problem in absent), hosts_of(absent)):
+                    raise StackNotUp("; ".join(absent))
+
+    def _find_absent(self) -> Iterator[Problem]:
+        for node in self._nodes:
+            if node.state() == "exited":
+                yield Problem(f"RabbitMQ exited on {node}", Measure.FORMED, [node.service])
+        for balancer in self._balancers:
+            host = balancer.service
+            if balancer.state() == "exited":
+                yield Problem(f"the container of {host} exited", hosts=[host])
+                continue
+            for program, started in STARTED.items():
+                if not balancer.runs(program) and started.search(balancer.containers.logs(host)):
+                    measure = Measure.HAPROXY if program == "haproxy" else ""
+                    yield Problem(f"{program} exited on {host}", measure, [host])

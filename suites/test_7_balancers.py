@@ -35,22 +35,32 @@ blamed = limits.blamed
 TRANSITION = seconds(5)
 
 
+def struck_hosts(seen):
+    """Return the targets of the last fault."""
+    return next(e.data["targets"] for e in reversed(seen.events) if e.kind == "fault.injected")
+
+
+def late_hosts(seconds_by_host, limit):
+    return [host for host, took in seconds_by_host.items() if took >= limit.seconds]
+
+
 def the_vip_moved_once_and_nobody_lost_anything(seen, budget, blamed, moves_within=None):
     limit = moves_within or budget.of(BALANCER_FAILOVER, "failover")
     moves = f"the VIP moved {seen.interruptions} times, budget 1"
     # How long nobody holds it is a service level; our own reference has to be through with everything in one transition.
     unheld = None if budget.objectives.is_reference else with_grace(limit)
+    take_over = blamed("take-over", host=seen.slow_host if seen.moved_after >= limit.seconds else None)
     judge(
         kept(
             "the_vip_moves_once",
             seen.interruptions == 1,
             moves,
-            blamed("return" if seen.interruptions else "take-over"),
+            blamed("return", host=struck_hosts(seen)) if seen.interruptions > 1 else take_over,
         ),
-        within("the_vip_is_taken_over", seen.moved_after, limit, "the VIP moved", blamed("take-over")),
+        within("the_vip_is_taken_over", seen.moved_after, limit, "the VIP moved", take_over),
         blame(
             one_holder_outside_transitions(seen.events, TRANSITION, window=seen.window, unheld=unheld),
-            blamed("one holder"),
+            take_over if seen.moved_after >= limit.seconds else blamed("one holder"),
         ),
     )
     served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
@@ -83,7 +93,12 @@ def one_holder_again_and_its_clients_find_it(seen, budget, blamed):
         kept(
             "one_holder_is_left", len(seen.after) == 1, f"held by {named(seen.after)}, budget 1", blamed("one holder")
         ),
-        kept("clients_know_the_holder", seen.neighbour_is_holder, says, blamed("one holder")),
+        kept(
+            "clients_know_the_holder",
+            seen.neighbour_is_holder,
+            says,
+            blamed("one holder", host=None if seen.neighbour_is_holder else seen.after),
+        ),
         within(
             "clients_are_served_again",
             seen.served_again_after,
@@ -127,7 +142,7 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(observe,
             last,
             budget.of(BROKER_KILL, "noticed"),
             f"the killed broker DOWN in every backend of every balancer ({told_in_seconds(seen.backend_down_after)})",
-            blamed("marked down"),
+            blamed("marked down", host=late_hosts(seen.backend_down_after, budget.of(BROKER_KILL, "noticed"))),
         ),
         kept(
             "no_other_is_marked_down",
@@ -161,14 +176,19 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(observe, budget, bl
             budget.of(BROKER_FREEZE, "noticed"),
             f"AMQP of {seen.victim} DOWN on every balancer ({told_in_seconds(seen.down_after)}; its other ports: "
             f"{named(seen.elsewhere)})",
-            blamed("marked down"),
+            blamed("marked down", host=late_hosts(seen.down_after, budget.of(BROKER_FREEZE, "noticed"))),
         ),
-        kept("its_clients_move", not stayed, f"{clients}: {stayed}", blamed("sessions")),
+        kept(
+            "its_clients_move",
+            not stayed,
+            f"{clients}: {stayed}",
+            blamed("sessions", host=seen.holder if stayed else None),
+        ),
         kept(
             "no_other_is_marked_down",
             not seen.drained,
             f"AMQP servers of living brokers that were marked DOWN meanwhile, budget 0: {named(seen.drained)}",
-            blamed("marked down"),
+            blamed("marked down", host={server.partition("/")[0] for server in seen.drained}),
         ),
     )
     verify(

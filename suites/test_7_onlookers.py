@@ -110,7 +110,8 @@ def test_each_statistics_page_says_of_each_broker_what_it_does(observe, budget, 
     ]
     pages = sum(len(look.pages) for look in seen.looks.values())
     said = f"{pages} pages at {len(seen.looks)} moments, {len(wrong)} were not as the brokers were, budget 0: {wrong}"
-    judge(kept("pages_tell_the_truth", not wrong, said, blamed("marked down")))
+    hosts = {host for look in seen.looks.values() for host, page in look.pages.items() if page != told(look.serving)}
+    judge(kept("pages_tell_the_truth", not wrong, said, blamed("marked down", host=hosts)))
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))
 
 

@@ -14,7 +14,7 @@ from plays.quick_heartbeats import load_with_quick_heartbeats
 from plays.two_holders import TwoHolders, two_balancers_hold_the_vip
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.checkers.vip import interruptions, stretches
+from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.faults import node as node_faults
@@ -43,6 +43,7 @@ class Failover:
     interruptions: int
     events: tuple[Event, ...]
     window: tuple[float, float]
+    slow_host: str = ""
 
 
 @dataclass(frozen=True)
@@ -61,6 +62,7 @@ class Frozen:
     clients_on_victim: tuple[str, ...]
     moved: tuple[str, ...]
     drained: tuple[str, ...]
+    holder: str = ""
 
 
 def keepalived_is_stopped_on_the_holder(stage: Stage) -> Failover:
@@ -94,6 +96,7 @@ def a_broker_is_frozen(stage: Stage) -> Frozen:
     }
 
     with workload.running():
+        holder = stage.vip.holder().service
         on_victim = someone_on(victim, "ha.load", workload, stage.cluster, patience=PATIENT)
         with stage.chaos.inject(_frozen(stage, victim)):
             frozen_at = next(e.at for e in stage.events if e.kind == "fault.injected")
@@ -101,7 +104,9 @@ def a_broker_is_frozen(stage: Stage) -> Frozen:
             elsewhere = {str(b): _states(b, b.servers_of(victim) - amqp[b]) for b in stage.balancers}
             moved = _moved(stage, on_victim, frozen_at)
             downs = {e.subject for e in stage.events if e.kind == "backend" and e.data.get("state") == "DOWN"}
-    return Frozen(workload.history, str(victim), down, elsewhere, on_victim, moved, tuple(sorted(downs & others)))
+    return Frozen(
+        workload.history, str(victim), down, elsewhere, on_victim, moved, tuple(sorted(downs & others)), holder
+    )
 
 
 def _frozen(stage: Stage, victim: Node) -> Fault:
@@ -207,5 +212,6 @@ def _failover(stage: Stage, strike: Callable[[Balancer, Vip], Fault], workload: 
     everything = tuple(stage.timeline.events)
     mine = (e for e in stage.events if e.kind == "vip" and e.data.get("member") == str(other))
     taken = min((e.at for e in mine if e.at > struck and e.data.get("held")), default=float("inf"))
+    slow = find_slow_balancer(stage.events, stage.vip.address, holder.service, other.service)
     moves = interruptions(stretches(everything, stage.vip.address, window))
-    return Failover(workload.history, taken - struck, moves, everything, window)
+    return Failover(workload.history, taken - struck, moves, everything, window, slow)

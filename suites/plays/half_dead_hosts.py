@@ -9,7 +9,7 @@ from plays.quick_heartbeats import load_with_quick_heartbeats
 from plays.two_holders import TwoHolders, two_balancers_hold_the_vip
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.checkers.vip import interruptions, stretches
+from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
 from pytest_rmqha.faults.vip import haproxy_frozen, keepalived_killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.timeline import Event
@@ -29,6 +29,7 @@ class Frozen:
     interruptions: int
     events: tuple[Event, ...]
     window: tuple[float, float]
+    slow_host: str = ""
 
 
 @dataclass(frozen=True)
@@ -58,8 +59,9 @@ def haproxy_freezes_on_the_holder(stage: Stage) -> Frozen:
         workload.await_progress(within=seconds(15))
     window = (stage.started, clock.now())
     everything = tuple(stage.timeline.events)
+    slow = find_slow_balancer(stage.events, stage.vip.address, holder.service, other.service)
     moves = interruptions(stretches(everything, stage.vip.address, window))
-    return Frozen(workload.history, _taken(stage, other) - _struck(stage), moves, everything, window)
+    return Frozen(workload.history, _taken(stage, other) - _struck(stage), moves, everything, window, slow)
 
 
 def haproxy_freezes_behind_a_check_of_the_process_table(stage: Stage) -> BlackHole:

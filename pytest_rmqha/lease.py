@@ -85,6 +85,8 @@ class Stage:
     is_used_up: bool = False
     demonstrates: bool = True
     lossy_queues: tuple[LossyQueues, ...] = ()
+    overload: str = ""
+    """Set when the scenario has ended: why this machine was too slow for its time limits to count."""
 
     @property
     def balancers(self) -> tuple[Balancer, ...]:

@@ -24,6 +24,8 @@ UNTOLD = "tells neither partitions nor alarms of"
 """Statistics of a broker come some seconds after its boot."""
 NO_CHECK = "no"
 """The first word of haproxy's "no check"."""
+MAX_QUEUE_PROBLEMS = 5
+"""Each doubtful queue costs a request. Hundreds of them would slow down the recovery that is being waited for."""
 OURS = "rmqha."
 """How the vhosts of all scenarios begin. What a queue there lacks, no file has said."""
 
@@ -115,6 +117,8 @@ class SteadyState:
         running = node.running_peers()
         found: list[Problem] = []
         for queue in node.api.queues():
+            if len(found) >= MAX_QUEUE_PROBLEMS:
+                break
             replicas, name = Replicas.of(queue), f"queue {queue['name']} in {queue['vhost']}"
             is_ours = str(queue["vhost"]).startswith(OURS)
             if replicas.leader not in running:

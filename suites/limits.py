@@ -58,6 +58,11 @@ def within(name: str, value: float, budget: Budget | float, what: str, lines: st
     return dataclasses.replace(verdict, measured=round(value, 3), budget=limit, measure=measure)
 
 
+def timed(verdict: Verdict, limit: Budget) -> Verdict:
+    """Mark a verdict as one on a time limit, which an overloaded machine cannot judge."""
+    return dataclasses.replace(verdict, budget=limit.seconds)
+
+
 def blame(verdict: Verdict, lines: str) -> Verdict:
     """A checker's own verdict, with ``lines`` if it is broken: what could not be told has no culprit."""
     return dataclasses.replace(verdict, reason=verdict.reason + lines) if verdict.outcome is Outcome.BROKEN else verdict

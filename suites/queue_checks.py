@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from limits import kept
+from limits import kept, timed
 from plays.promises_brokers import LED_WITHIN, SYNCED_WITHIN, Round
 from plays.queue_load import Messages
 
@@ -47,12 +47,13 @@ class QueueChecks:
             text = (
                 f"{format_count(len(seen.led_after), 'queue')} had a new leader after {slowest:.1f} s, budget {limit}"
             )
-        return kept("each_queue_outlives_its_home", not seen.leaderless, text, self.replication_lines(seen.leaderless))
+        lines = self.replication_lines(seen.leaderless)
+        return timed(kept("each_queue_outlives_its_home", not seen.leaderless, text, lines), limit)
 
     def synchronised(self, seen: Round, lines: str) -> Verdict:
         late = format_list([f"{queue} {state}" for queue, state in seen.behind.items()], SHOWN, "; ")
         text = f"{late or 'every replica was synchronised within'} {SYNCED_WITHIN} after {seen.victim} returned"
-        return kept("in_sync_after_the_return", not late, text, lines)
+        return timed(kept("in_sync_after_the_return", not late, text, lines), SYNCED_WITHIN)
 
     def live_messages(self, seen: Round) -> Verdict:
         streams = [(one, one.live) for one in seen.messages if one.live]

@@ -9,13 +9,14 @@ from typing import Any
 
 import limits
 import pytest
-from limits import blame, kept, within
+from limits import blame, kept, timed, within
 from oracle import tried, universal
 from plays import declared
 from plays.patience import Patience
 from plays.promises_balancers import each_balancer_has_its_turn
 from plays.promises_brokers import (
     CROWD,
+    CROWD_WITHIN,
     SERVED_WITHIN,
     the_home_of_queues_like_theirs_is_killed,
 )
@@ -88,7 +89,11 @@ def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(obse
     is_served = seen.served == CONNECTIONS
     said = f"{seen.served} of {CONNECTIONS} connections were opened, all are needed"
     judge(
-        observed("connections_through_the_vip", is_served, said + ("" if is_served else blamed("connections served")))
+        observed(
+            "connections_through_the_vip",
+            is_served,
+            said + ("" if is_served else blamed("connections served", seen.holders)),
+        )
     )
     if seen.waiting:  # backups: whether they take over is asked by G5, which kills the one that serves
         ready = f"{', '.join(seen.waiting)} wait as backups, each has to be UP on every balancer"
@@ -105,7 +110,9 @@ def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(obse
     said = (
         "; ".join((*unfair, dealt)) if unfair else f"{dealt}, each of {seen.brokers - len(seen.waiting)} brokers serves"
     )
-    judge(kept("connections_are_spread", not unfair, said, blamed("connections spread")))
+    judge(
+        kept("connections_are_spread", not unfair, said, blamed("connections spread", seen.holders) if unfair else "")
+    )
 
 
 @pytest.mark.rmq_scenario("G9")
@@ -152,8 +159,14 @@ def test_the_remaining_brokers_carry_everybody(observe, budget, blamed, queues):
         # No balancer can serve the publishers of a queue without a leader.
         cause = queues.replication_lines(kill.leaderless) if kill.leaderless else blamed("sessions")
         judge(
-            kept("the_others_carry_new_clients", kill.crowd == CROWD, crowd, blamed("connections served")),
-            kept("the_others_carry_the_load", kill.served_again, f"{served} while {kill.victim} was dead", cause),
+            timed(
+                kept("the_others_carry_new_clients", kill.crowd == CROWD, crowd, blamed("connections served")),
+                CROWD_WITHIN,
+            ),
+            timed(
+                kept("the_others_carry_the_load", kill.served_again, f"{served} while {kill.victim} was dead", cause),
+                SERVED_WITHIN,
+            ),
             queues.live_messages(kill),
         )
         verify(kill.history, *all_but_loss(budget, blamed))
@@ -177,16 +190,19 @@ def test_each_balancer_carries_the_load_when_it_is_its_turn(observe, budget, bla
     for turn in seen.turns:
         took = math.inf if turn.taken_after is None else turn.taken_after
         who, limit = f"{turn.heir} took the VIP ({turn.how} on {turn.struck})", budget.of(BALANCER_FAILOVER, "failover")
-        judge(within("the_vip_is_taken_over", took, limit, who, blamed("take-over")))
+        lines = blamed("take-over", turn.slow_host) if took >= limit.seconds else ""
+        judge(within("the_vip_is_taken_over", took, limit, who, lines))
         for address, after in turn.others.items():
             who = f"{turn.heir} took {address} ({turn.how} on {turn.struck})"
-            judge(
-                within("each_vip_is_taken_over", math.inf if after is None else after, limit, who, blamed("take-over"))
-            )
+            took = math.inf if after is None else after
+            lines = blamed("take-over", turn.heir) if took >= limit.seconds else ""
+            judge(within("each_vip_is_taken_over", took, limit, who, lines))
         said = f"clients of {turn.heir} were {'' if turn.served else 'not '}served within {with_grace(seconds(10))} of its turn"
         judge(
             observed(
-                "its_clients_are_served", turn.served, said + ("" if turn.served else blamed("connections served"))
+                "its_clients_are_served",
+                turn.served,
+                said + ("" if turn.served else blamed("connections served", turn.heir)),
             )
         )
     verify(seen.history, *universal(budget, BALANCER_FAILOVER, blamed))
@@ -200,7 +216,11 @@ def test_a_balancers_return_costs_no_outage_of_its_own(observe, blamed):
     count = seen.interrupted_by_return
     cost = f"{count} interruption{'s' if count != 1 else ''}, budget 0"
     said = f"the return of {seen.turns[0].struck} cost {cost}; it was watched for {seen.watched:g} s"
-    judge(observed("the_return_interrupts_nobody", not count, said + (blamed("return") if count else "")))
+    judge(
+        observed(
+            "the_return_interrupts_nobody", not count, said + (blamed("return", seen.turns[0].struck) if count else "")
+        )
+    )
 
 
 @pytest.mark.rmq_scenario("G1")

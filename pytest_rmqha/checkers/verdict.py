@@ -77,6 +77,8 @@ class Answer:
 
 accepting: list[Callable[[Verdict], Answer]] = []
 """Each is asked of every broken service level whose value is known."""
+revising: list[Callable[[Verdict], Verdict]] = []
+"""Each may replace a verdict before it is judged, for what only the session knows."""
 
 
 @contextlib.contextmanager
@@ -107,6 +109,8 @@ def judge(*verdicts: Verdict) -> tuple[Verdict, ...]:
     if not verdicts:
         raise NoVerdict("nothing was asserted: no checker was given, so there is nothing to judge")
     verdicts = tuple(_answered(verdict) for verdict in verdicts)
+    for revise in tuple(revising):
+        verdicts = tuple(verdict if verdict.is_accepted else revise(verdict) for verdict in verdicts)
     for verdict in verdicts:
         for hook in tuple(recorded):
             hook(verdict)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from pytest_rmqha.config.broker_environment import node_names
 from pytest_rmqha.config.config_file import ConfigFile, Export
+from pytest_rmqha.config.definitions_json import definitions_of
 from pytest_rmqha.config.folder import files_of_members
 from pytest_rmqha.config.listeners import amqp_ports, management_ports, plugin_ports
 from pytest_rmqha.config.origin import (
@@ -67,6 +68,11 @@ class Configuration:
         """Every file of definitions that reaches the cluster, once each, in the order of import."""
         files = {file.origin: file for its in self.brokers.values() for file in imported_definitions(its)}
         return [*files.values(), *([self.imported] if self.imported is not None else [])]
+
+    @cached_property
+    def queue_count(self) -> int:
+        queues = (queue for file in self.definitions for queue in definitions_of(file).get("queues", ()))
+        return len({(str(queue.get("vhost")), str(queue.get("name"))) for queue in queues})
 
     @property
     def export(self) -> ConfigFile | None:

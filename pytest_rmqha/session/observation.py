@@ -47,6 +47,7 @@ class Observed:
     files: dict[str, Path] = field(default_factory=dict)
     shown: bool = False
     earlier: tuple[History, ...] = ()
+    overload: str = ""
 
     @staticmethod
     def of(stage: Stage, result: Any, error: BaseException | None, *, is_over: bool = True) -> Observed:
@@ -58,7 +59,18 @@ class Observed:
         so_far = tuple(stage.timeline.between(0, ended))
         loads = tuple(history if is_over else history.broken_off() for history in stage.histories)
         last = loads[-1] if loads else None
-        return Observed(stage.name, result, error, last, so_far, landed, stage.started, ended, earlier=loads[:-1])
+        return Observed(
+            stage.name,
+            result,
+            error,
+            last,
+            so_far,
+            landed,
+            stage.started,
+            ended,
+            earlier=loads[:-1],
+            overload=stage.overload,
+        )
 
     def outcome(self) -> Any:
         if self.error is not None:

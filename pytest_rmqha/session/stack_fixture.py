@@ -13,13 +13,14 @@ from pytest_rmqha.config.config_file import ConfigFile
 from pytest_rmqha.config.consistency import across
 from pytest_rmqha.config.findings import UNCHECKED, Finding, refused_in
 from pytest_rmqha.config.suspects import SEE, see
-from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, StackNotUp, UserInputError
+from pytest_rmqha.errors import BudgetSpent, HarnessError, InvariantNotUpheld, NoVerdict, StackNotUp, UserInputError
 from pytest_rmqha.runs.manifest import REFUSED
 from pytest_rmqha.runs.records import NOT_UP, Run
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session import failure_evidence, live, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.leasing import add_diagnosis
+from pytest_rmqha.session.overload import CpuMonitor, explain_overload
 from pytest_rmqha.session.stash import CONFIGURATION, RUN
 from pytest_rmqha.session.status import LoadRates
 from pytest_rmqha.stack import kept, variants, versions
@@ -47,7 +48,7 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
     interrupts = request.config.stash.get(CLEAN_STOP, None)
     if interrupts is not None:
         interrupts.defers = True
-    began = time.monotonic()
+    began, cpu = time.monotonic(), CpuMonitor(files.queue_count)
     allure_folder = request.config.getoption("allure_report_dir", None)
     allure.write_categories(allure_folder)
     journal = Journal(stack.timeline, run.folder)
@@ -71,6 +72,10 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         pytest.exit(f"{error}", returncode=pytest.ExitCode.USAGE_ERROR)
     except HarnessError as error:
         failure_evidence.of_bring_up(stack, run.folder, error)
+        # A program that exits ends bring-up at once, however busy the machine is.
+        timed_out = isinstance(error, StackNotUp) and isinstance(error.__context__, BudgetSpent)
+        if timed_out and (overload := cpu.describe_overload()):
+            raise NoVerdict(explain_overload(overload, error)) from error
         if isinstance(error, StackNotUp) and not rmq_settings.is_reference:
             found = doubts(stack.topology, stack.config_files, rmq_settings.version, stack.imported)
             diagnosis = stack.diagnose(error.measures, error.hosts)

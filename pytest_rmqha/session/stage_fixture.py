@@ -10,16 +10,19 @@ import pytest
 
 from pytest_rmqha.adapters import allure
 from pytest_rmqha.checkers.logs import blamed_on_the_version
+from pytest_rmqha.checkers.verdict import revising
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import Stage
+from pytest_rmqha.runs.records import Measured
 from pytest_rmqha.session import allure_view, failure_evidence
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.leasing import ENDS_THE_SESSION, lease
 from pytest_rmqha.session.markers import MARKS, Marks
 from pytest_rmqha.session.observation import Observations, Observed, show
+from pytest_rmqha.session.overload import excuse_time_limit, watch_for_overload
 from pytest_rmqha.session.stack_fixture import STACK
-from pytest_rmqha.session.stash import AGREEMENT, RUN, SETTINGS
+from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, MEASURED, RUN, SETTINGS
 from pytest_rmqha.stack import variants
 from pytest_rmqha.stack.stack import Stack
 
@@ -118,7 +121,9 @@ def rmq_observe(
         @contextlib.contextmanager
         def open_lease() -> Iterator[Stage]:
             make_ready(rmq_stack, marks)
-            with lease(rmq_stack, play.__name__, lambda: _chaos_of(rmq_stack), marks.allowed_logs) as stage:
+            leased = lease(rmq_stack, play.__name__, lambda: _chaos_of(rmq_stack), marks.allowed_logs)
+            files = request.config.stash.get(CONFIGURATION, None)
+            with watch_for_overload(leased, files.queue_count if files else 0) as stage:
                 stage.demonstrates = request.config.stash[SETTINGS].is_reference
                 stage.lossy_queues = request.config.stash[AGREEMENT].lossy_queues
                 yield stage
@@ -126,6 +131,10 @@ def rmq_observe(
         seen = _rmq_observations.of(play, open_lease, variant=marks.variant)
         request.node.stash[PLAY] = seen
         show(request.node, seen)
+        # After a loss, nothing is excused: an undecided time limit would end the test before it reports the loss.
+        if seen.overload and not request.node.stash.get(MEASURED, Measured()).lost:
+            revising.append(lambda verdict: excuse_time_limit(verdict, seen.overload))
+            request.addfinalizer(revising.pop)
         return seen.outcome()
 
     return observe

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from urllib.parse import quote
@@ -173,13 +173,24 @@ def refuse_without_statistics(overviews: Mapping[str, Mapping[str, Any]], image:
         )
 
 
-def import_topology(stack: Parts) -> None:
-    """A quorum queue that is declared before all nodes have joined keeps too few replicas: wait, then import."""
+def import_topology(stack: Parts, check: Callable[[], None] = lambda: None) -> None:
+    """A quorum queue that is declared before all nodes have joined keeps too few replicas: wait, then import.
+
+    ``check`` runs before each poll and may raise to end the wait.
+    """
     everybody = frozenset(n.name for n in stack.nodes)
-    with blaming([Measure.FORMED]):
+    views: dict[str, frozenset[str]] = {}
+
+    def incomplete_views() -> str:
+        check()
+        views.update((node.service, node.running_peers()) for node in stack.nodes)
+        return "; ".join(f"{name} sees {', '.join(sorted(view))}" for name, view in views.items() if view != everybody)
+
+    in_a_minority = (str(n) for n in stack.nodes if 2 * len(views.get(n.service, everybody)) <= len(everybody))
+    with blaming([Measure.FORMED], in_a_minority):
         await_match(
-            lambda: [n.running_peers() for n in stack.nodes],
-            lambda views: all(v == everybody for v in views),
+            incomplete_views,
+            lambda found: not found,
             what="every broker seeing every broker",
             within=seconds(60),
             error=StackNotUp,

@@ -38,6 +38,7 @@ from pytest_rmqha.runs.folder import refuse_unwritable
 from pytest_rmqha.runs.settings import DEFAULT, OF_IMAGE, Settings, configuration_folders, image_overrides
 from pytest_rmqha.stack import bring_up, joining, kept, next_version
 from pytest_rmqha.stack.accounts import Secrets
+from pytest_rmqha.stack.definitions import refuse_too_many_queues
 from pytest_rmqha.stack.override import DISTRIBUTION_PORTS, refuse_without_room
 from pytest_rmqha.stack.preflight import preflight
 from pytest_rmqha.stack.stack import Stack
@@ -165,6 +166,7 @@ def stand_up(stack: Stack, settings: Settings) -> None:
 def refuse_files(files: Configuration) -> None:
     """What files alone tell, without an engine: the subnet's room, the port of the links, and ways in that the run can't go."""
     refuse_without_room(files.topology)
+    refuse_too_many_queues(files.queue_count)
     refuse_same_node(files.node_names)
     for of_broker in files.brokers.values():
         refuse_without_passwords(of_broker)

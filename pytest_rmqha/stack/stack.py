@@ -112,7 +112,7 @@ class Stack(Parts):
             bring_up.await_statistics(self)
             bring_up.add_check_user(self)
         with self._timed("queues of the configuration"):
-            bring_up.import_topology(self)
+            bring_up.import_topology(self, exits.check)
         with self._timed("steady state"):
             self.steady.wait(
                 within=seconds(60), error=StackNotUp, what="the stack in steady state after bring-up", check=exits.check

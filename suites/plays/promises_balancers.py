@@ -14,7 +14,7 @@ from plays.quick_heartbeats import HEARTBEAT
 from plays.returning import LONGEST, due_within
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.checkers.vip import interruptions, stretches
+from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
 from pytest_rmqha.config.keepalived_conf import read
 from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.faults import vip as vip_faults
@@ -35,7 +35,7 @@ class Turn:
     """``taken_after``: seconds from the strike until the heir alone held the VIP; None if it did not in ``TAKEN_WITHIN``.
 
     ``served``: whether the heir's clients were served then. ``others``: the same seconds for each other address that the struck
-    host had.
+    host had. ``slow_host``: the balancer that took longer over its part.
     """
 
     struck: str
@@ -44,6 +44,7 @@ class Turn:
     taken_after: float | None
     served: bool
     others: Mapping[str, float | None] = field(default_factory=dict)
+    slow_host: str = ""
 
 
 @dataclass(frozen=True)
@@ -99,7 +100,8 @@ def _turn(stage: Stage, workload: Workload, fault: Fault, how: str, struck: Bala
             taken = _taken(stage.vip, heir, began)
             others = {other.address: _taken(other, heir, began) for other in moving}
         served = taken is not None and _served(stage, workload)
-    return Turn(str(struck), how, str(heir), taken, served, others)
+    slow_host = find_slow_balancer(stage.events, stage.vip.address, str(struck), str(heir))
+    return Turn(str(struck), how, str(heir), taken, served, others, slow_host)
 
 
 def _taken(vip: Vip, heir: Balancer, since: float) -> float | None:

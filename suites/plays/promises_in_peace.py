@@ -79,6 +79,7 @@ class Peace:
     waiting: tuple[str, ...] = ()
     not_ready: tuple[str, ...] = ()
     notes: tuple[Note, ...] = ()
+    holders: tuple[str, ...] = ()
 
     @property
     def brokers(self) -> int:
@@ -118,6 +119,7 @@ def nobody_does_any_harm(stage: Stage) -> Peace:
         tuple(node.name for node in waiting),
         not_ready(stage, waiting),
         found.notes,
+        tuple(map(str, stage.vip.holders())),
     )
 
 

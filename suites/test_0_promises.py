@@ -23,11 +23,11 @@ from plays.promises_brokers import (
 from plays.promises_in_peace import CONNECTIONS, nobody_does_any_harm
 from queue_checks import QueueChecks
 
+from pytest_rmqha.checkers.notes import ASSUMPTION, Note, format_count, format_list
 from pytest_rmqha.checkers.observed import named, observed
 from pytest_rmqha.checkers.patience import idle_client_survives, silent_client_is_noticed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.notes import ASSUMPTION, Note, format_count, format_list
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL, SILENT_CLIENT
 from pytest_rmqha.session.agreed import objectives_of
 from pytest_rmqha.session.stash import AGREEMENT

@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.notes import LOSS_BY_DESIGN, NOT_TESTED, TESTED, Note
+from pytest_rmqha.checkers.notes import LOSS_BY_DESIGN, NOT_TESTED, TESTED, Note
 from pytest_rmqha.objectives import RECONNECT, delivery_after
 from pytest_rmqha.queues.queue import LossyQueues, Queue, describe
 from pytest_rmqha.queues.routing import BUILT_IN, Entry, Route, Router

@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.catalogue import PROMISE, promised
+from pytest_rmqha.checkers.notes import Note
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import mask_file, masked_data
-from pytest_rmqha.notes import Note
 from pytest_rmqha.runs.folder import MANIFEST
 from pytest_rmqha.runs.parsers import ALLOWED
 from pytest_rmqha.runs.records import LeftOut, Measured, Run, ScenarioRecord

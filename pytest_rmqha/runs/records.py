@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from pytest_rmqha.catalogue import PROMISE
-from pytest_rmqha.notes import Note
+from pytest_rmqha.checkers.notes import Note
 
 NOT_CHOSEN = "not chosen on the command line (-k, -m or --deselect)"
 NOT_REACHED = "the session ended before"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_rmqha import catalogue
-from pytest_rmqha.notes import summarise_notes
+from pytest_rmqha.checkers.notes import summarise_notes
 from pytest_rmqha.runs.conditions import conditions_line
 from pytest_rmqha.runs.manifest import Manifest
 from pytest_rmqha.runs.records import (

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
-from pytest_rmqha.notes import summarise_notes
+from pytest_rmqha.checkers.notes import summarise_notes
 from pytest_rmqha.runs.manifest import REFUSED
 from pytest_rmqha.runs.records import PASSED, ScenarioRecord
 from pytest_rmqha.signoff.checks import check_of, split_places

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, NOT_TESTED, TESTED, Note, merge_notes
+from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, NOT_TESTED, TESTED, Note, merge_notes
 from pytest_rmqha.signoff.document import Document
 from pytest_rmqha.signoff.html import Html, join, table, tag
 

@@ -186,7 +186,7 @@ def import_topology(stack: Parts, check: Callable[[], None] = lambda: None) -> N
         views.update((node.service, node.running_peers()) for node in stack.nodes)
         return "; ".join(f"{name} sees {', '.join(sorted(view))}" for name, view in views.items() if view != everybody)
 
-    in_a_minority = (str(n) for n in stack.nodes if 2 * len(views.get(n.service, everybody)) <= len(everybody))
+    in_a_minority = (n.service for n in stack.nodes if 2 * len(views.get(n.service, everybody)) <= len(everybody))
     with blaming([Measure.FORMED], in_a_minority):
         await_match(
             incomplete_views,

@@ -191,7 +191,10 @@ def override(
         "networks": {network: {"ipv4_address": host_of(topology, CLIENT_HOST)}},
     }
     stated_services = compose.get("services") or {}
-    for name in [*attached(topology, compose), *(name for name in services if name not in stated_services)]:
+    for name in [
+        *attached(topology, compose),
+        *(name for name in ("rmqha-toxiproxy", "rmqha-client") if name in services),
+    ]:
         _add_defaults(services[name], stated_services.get(name) or {})
     for role, members in (("broker", topology.brokers), ("balancer", topology.balancers)):
         for member in members:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import time
 from collections.abc import Mapping
@@ -98,20 +99,19 @@ class Parts:
             **own_cookie(self.topology),
         }
         data = data_volumes(self.topology, compose) if self.next_version is not None else {}
-        self.override_file.write_text(
-            override(
-                self.topology,
-                self.images,
-                labels,
-                self.link_map,
-                compose,
-                variables,
-                self.configuration.node_names,
-                data,
-                self._vips_beside(),
-                granted_limits(self.engine.client, self.images["client"], labels),
-            )
+        self._override = functools.partial(
+            override,
+            self.topology,
+            self.images,
+            labels,
+            self.link_map,
+            compose,
+            variables,
+            self.configuration.node_names,
+            data,
+            self._vips_beside(),
         )
+        self.override_file.write_text(self._override())
         files = [self.compose_file, self.override_file]
         if unpublished := unpublish_ports(self.topology, compose):
             files.append(self.reports / "compose.ports.yaml")
@@ -192,6 +192,11 @@ class Parts:
 
     def detour(self, source: str, target: str) -> Detour:
         return self.detours.between(source, target)
+
+    def limit_open_files(self) -> None:
+        """Add the limits to the override. Finding them starts a container, so it waits until the input has been checked."""
+        limits = granted_limits(self.engine.client, self.images["client"], self.engine.helper_labels)
+        self.override_file.write_text(self._override(open_files=limits))
 
     def come_near(self) -> None:
         """Into the run's network, where this process is in a runner; the network exists."""

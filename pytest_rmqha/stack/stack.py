@@ -92,6 +92,7 @@ class Stack(Parts):
     def up(self) -> None:
         bring_up.refuse_clash(self)
         with self._timed("create containers"):
+            self.limit_open_files()
             restart_loop.install(self)
             self.project.create()
             bring_up.check_network(self)

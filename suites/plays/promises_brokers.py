@@ -15,11 +15,11 @@ from plays.queue_load import Messages, QueueLoad
 from plays.standbys import the_one_that_serves
 from plays.user_queues import load_access, read_inventory, restore_deleted, user_queues
 from pytest_rmqha import clock
+from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_list
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, HarnessError, NoVerdict, ToolFailed
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.notes import NOT_TESTED, Note, format_list
 from pytest_rmqha.queues.plan import ABSENCE, Inventory, Plan, Target, make_plan
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.replicas import Replicas

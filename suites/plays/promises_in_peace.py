@@ -10,12 +10,12 @@ from typing import Any
 
 from plays.standbys import not_ready, waiting_brokers
 from plays.user_queues import is_judged, user_queues
+from pytest_rmqha.checkers.notes import Note
 from pytest_rmqha.config.config_file import haproxy_texts
 from pytest_rmqha.config.haproxy_cfg import words_of
 from pytest_rmqha.config.listens import Listens, listens
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.notes import Note
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.waiting import await_match, seconds
 

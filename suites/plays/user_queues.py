@@ -10,11 +10,11 @@ from urllib.parse import quote
 
 from plays.declared import self_deleting_queues
 from plays.in_force import IN_FORCE, completed
+from pytest_rmqha.checkers.notes import ASSUMPTION, Note
 from pytest_rmqha.cluster import Cluster
 from pytest_rmqha.config.definitions_json import definitions_of
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.lease import LOAD_USER, Stage
-from pytest_rmqha.notes import ASSUMPTION, Note
 from pytest_rmqha.queues.assumed import EXPLANATION, assumed_definitions
 from pytest_rmqha.queues.plan import Inventory
 from pytest_rmqha.queues.queue import Queue, describe

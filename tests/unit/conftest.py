@@ -11,3 +11,8 @@ from pytest_rmqha.masking.values import Values
 @pytest.fixture(autouse=True)
 def no_secret_is_known(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(known, "_known", Values(()))
+
+
+@pytest.fixture
+def engine_grants_open_files(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pytest_rmqha.stack.twin.granted_limits", lambda *_: {"balancer": 524_288})

@@ -1,5 +1,10 @@
 """Builders of definitions in the vhost ``shop``. Each returns (section, entry)."""
 
+import re
+
+from pytest_rmqha.queues.plan import Inventory
+from pytest_rmqha.queues.queue import Queue
+
 VHOST = "shop"
 
 
@@ -27,3 +32,17 @@ def export(*entries):
     for section, entry in entries:
         definitions.setdefault(section, []).append({"vhost": VHOST, **entry})
     return definitions
+
+
+def inventory(*entries):
+    """Return what a cluster of three would report after importing the entries."""
+    definitions, queues = export(*entries), []
+    for entry in definitions["queues"]:
+        kind = entry["arguments"].get("x-queue-type", "classic")
+        its = next((one for one in definitions["policies"] if re.search(one["pattern"], entry["name"])), {})
+        members = ["a"] if kind == "classic" else ["a", "b", "c"]
+        state = {"type": kind, "leader": "a", "members": members, "online": members, "policy": its.get("name")}
+        queues.append(Queue.from_api({**entry, **state, "effective_policy_definition": its.get("definition")}))
+    return Inventory(
+        queues, *(definitions.get(name, ()) for name in ("exchanges", "bindings", "policies", "parameters"))
+    )

@@ -207,4 +207,24 @@ def test_the_schema_is_up_to_date_and_speaks_of_the_fields_that_are_read() -> No
 
     assert published == form.schema(), "run python -m scripts.options"
     for name, fields in form.FIELDS.items():
-        assert published["properties"][name]["items"]["required"] == list(fields)
+        assert published["properties"][name]["items"]["required"] == [field for field in fields if field != "vhost"]
+
+
+def test_lossy_queues_match_by_pattern_and_optionally_by_vhost(tmp_path: Path) -> None:
+    file = tmp_path / "a.yaml"
+    file.write_text(
+        "Lossy Queues:\n- {pattern: '^m\\.', reason: samples}\n- {pattern: log, vhost: ops, reason: debug}\n"
+    )
+
+    anywhere, in_ops = read_agreement(file, ()).lossy_queues
+
+    assert [anywhere.matches("/", name) for name in ("m.cpu", "money")] == [True, False]
+    assert [in_ops.matches(vhost, "app.log") for vhost in ("ops", "/")] == [True, False]
+
+
+def test_a_lossy_pattern_that_is_no_regular_expression_is_refused_with_its_line(tmp_path: Path) -> None:
+    file = tmp_path / "a.yaml"
+    file.write_text("lossy_queues:\n- reason: samples\n  pattern: '*.metrics'\n")
+
+    with pytest.raises(UserInputError, match=r"a\.yaml:3: pattern: .* expected a regular expression"):
+        read_agreement(file, ())

@@ -18,7 +18,7 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.client import meter
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.waiting import seconds
-from pytest_rmqha.workload.history import MOST_GAPS, Connect, Gap, History, Stream
+from pytest_rmqha.workload.history import MOST_GAPS, Connect, Gap, History, Interval, Stream
 
 END = 60.0
 
@@ -254,3 +254,41 @@ def test_waits_that_were_too_many_to_be_kept_leave_nothing_held() -> None:
     assert stalls(history(*short[:-1])).outcome is Outcome.HELD
     assert stalls(history(*short)).outcome is Outcome.UNDECIDED
     assert stalls(history(*short, publish(20, 40))).outcome is Outcome.BROKEN
+
+
+def with_a_fault(load: History, *activity: tuple[str, float, float]) -> History:
+    clients = tuple(Interval("client", *one) for one in activity)
+    return dataclasses.replace(load, faults=(Interval("lb1 killed", "fault", 20, 30),), activity=clients)
+
+
+@pytest.mark.parametrize(
+    ("kind", "checker"), [("publish", publishing_stalls_for_at_most), ("deliver", delivery_stalls_for_at_most)]
+)
+@pytest.mark.parametrize(("start", "end", "measured"), [(0, END, 0.0), (31, END, None), (0, 19, None)])
+def test_a_stall_is_measured_only_by_a_client_that_ran_during_the_fault(kind, checker, start, end, measured) -> None:
+    verdict = checker(seconds(5))(with_a_fault(history(), (kind, start, end)))
+
+    assert (verdict.outcome, verdict.measured) == (Outcome.UNDECIDED if measured is None else Outcome.HELD, measured)
+
+
+def test_a_consumer_with_nothing_to_receive_measures_nothing() -> None:
+    load = with_a_fault(history(last_confirm=10), ("deliver", 0, END))
+
+    assert delivery_stalls_for_at_most(seconds(5))(load).outcome is Outcome.UNDECIDED
+
+
+def test_a_load_that_is_consumed_after_it_was_published_measures_no_delivery_stall() -> None:
+    load = dataclasses.replace(history(), rates={"publish": ((1.0, 100),), "deliver": ((50.0, 100),)})
+
+    assert delivery_stalls_for_at_most(seconds(5))(load).outcome is Outcome.UNDECIDED
+
+
+def test_a_measured_stall_fails_even_if_a_fault_had_no_client() -> None:
+    assert publishing_stalls_for_at_most(seconds(5))(with_a_fault(history(publish(1, 9)))).outcome is Outcome.BROKEN
+
+
+@pytest.mark.parametrize(("at", "outcome"), [(1, Outcome.UNDECIDED), (25, Outcome.HELD), (40, Outcome.UNDECIDED)])
+def test_connections_count_only_if_one_was_tried_during_the_fault(at, outcome) -> None:
+    load = with_a_fault(history(connects=(Connect("prober", at, 0.1, True),)))
+
+    assert new_connections_are_served_within(seconds(5))(load).outcome is outcome

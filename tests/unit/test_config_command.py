@@ -22,6 +22,8 @@ from pytest_rmqha.stack.preflight import preflight, read
 from pytest_rmqha.stack.preflight_script import ESCRIPT, script, sections
 from pytest_rmqha.topology import Topology
 
+pytestmark = pytest.mark.usefixtures("engine_grants_open_files")
+
 
 def three_nodes() -> Topology:
     return from_compose(yaml.safe_load(shipped.topology_file("3node").read_text()), "3node")
@@ -238,7 +240,11 @@ def test_a_balancer_is_looked_at_with_its_own_limit_of_open_files() -> None:
     shape = replace(shape, balancers=(first, replace(second, nofile=(1024, 4096))))
     files = {**FILES, "lb2": FILES["lb1"]}
     assert preflight(shape, IMAGES, files, {}, "3.10", engine) == []
-    assert [asked["ulimits"] for asked in engine.asked] == [[], [], [{"Name": "nofile", "Soft": 1024, "Hard": 4096}]]
+    assert [asked["ulimits"] for asked in engine.asked] == [
+        [],
+        [{"Name": "nofile", "Soft": 524_288, "Hard": 524_288}],
+        [{"Name": "nofile", "Soft": 1024, "Hard": 4096}],
+    ]
 
 
 def test_an_engine_that_fails_is_said_and_is_no_clean_bill() -> None:

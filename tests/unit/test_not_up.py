@@ -153,11 +153,12 @@ def test_a_problem_leads_to_the_line_of_the_mistake(
 
 def test_brokers_that_do_not_find_each_other_are_governed_by_their_lists(monkeypatch: pytest.MonkeyPatch) -> None:
     Hands(stride=30).hold(monkeypatch, "stack.bring_up")
-    views = [SimpleNamespace(name=name, running_peers=lambda name=name: {name}) for name in ("a", "b")]
+    views = [SimpleNamespace(name=name, service=name, running_peers=lambda name=name: {name}) for name in ("a", "b")]
     stack: Any = SimpleNamespace(nodes=views)
 
     with pytest.raises(StackNotUp, match="every broker seeing every broker") as raised:
         bring_up.import_topology(stack)
+    assert raised.value.hosts == ("a", "b")
     assert raised.value.measures == (Measure.FORMED,)
 
 

@@ -198,7 +198,7 @@ def test_the_network_is_labelled_and_nothing_else_is_written() -> None:
     added = written(topology())
 
     assert set(added) == {"services", "networks"}
-    assert added["networks"] == {"stack": {"labels": {"rmqha.run": "r1"}}}
+    assert added["networks"]["stack"]["labels"] == {"rmqha.run": "r1"}
     assert set(added["services"]["rmq1"]) == {"image", "labels", "restart", "extra_hosts"}
 
 
@@ -213,7 +213,7 @@ def test_whatever_the_file_makes_is_labelled_for_clean_up_removes_nothing_else()
 
     labelled = {"labels": {"rmqha.run": "r1"}}
     assert added["services"]["web"] == labelled
-    assert added["networks"] == {"stack": labelled, "default": labelled}
+    assert added["networks"].keys() == {"stack", "default"} and added["networks"]["default"] == labelled
     assert added["volumes"] == {"data1": labelled}
 
 
@@ -247,3 +247,21 @@ def test_eight_brokers_have_more_links_than_a_24_has_room_for() -> None:
 def test_a_topology_with_room_is_not_refused() -> None:
     refuse_without_room(topology())
     refuse_without_room(topology(1))
+
+
+def test_what_the_compose_file_sets_wins_over_our_defaults() -> None:
+    of, member = topology(), {"networks": {"stack": None}}
+    own = {**member, "ulimits": {"nofile": 5}, "dns": ["198.18.40.53"], "environment": {"http_proxy": "x"}}
+    compose = {"services": {"rmq1": own, "rmq2": member, "rmq3": member, "lb1": member}}
+
+    made = json.loads(override(of, IMAGES, {}, (), compose, open_files={"broker": 7, "balancer": 9}))["services"]
+
+    assert not made["rmq1"].keys() & {"ulimits", "dns"} and "http_proxy" not in made["rmq1"]["environment"]
+    assert [made[name]["ulimits"]["nofile"]["soft"] for name in ("rmq2", "lb1")] == [7, 9]
+    assert made["lb1"]["environment"]["http_proxy"] == made["rmqha-client"]["environment"]["HTTPS_PROXY"] == ""
+
+
+def test_the_bridge_takes_an_address_that_nothing_else_has() -> None:
+    added = written(topology(), services={"web": {"networks": {"stack": {"ipv4_address": "198.18.40.197"}}}})
+
+    assert added["networks"]["stack"]["ipam"]["config"][0]["gateway"] == "198.18.40.196"

@@ -20,6 +20,7 @@ from pytest_rmqha.stack.preflight import preflight
 from pytest_rmqha.stack.twin import fill_in
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
 
+pytestmark = pytest.mark.usefixtures("engine_grants_open_files")
 TLS = "listen mq\n  bind :5671 ssl crt /etc/haproxy/tls/mq.pem\n  server a mq1:5672\n"
 VARIABLE = "listen mq\n  bind :5671 ssl crt /tls/${NAME}.pem\n  bind :5673 ssl crt /tls/${OTHER}.pem\n"
 HOSTS = (("ldap", "192.0.2.50"),)

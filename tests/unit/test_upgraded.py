@@ -180,7 +180,7 @@ def test_an_upgrade_waits_for_the_policies_that_tell_a_mirrored_queue(module: An
 def test_an_upgrade_takes_no_queue_of_unknown_policies_for_one_without_mirrors(
     module: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(module("plays.theirs"), "TOLD_WITHIN", seconds(0))
+    monkeypatch.setattr(module("plays.user_queues"), "REPORTED_WITHIN", seconds(0))
 
     with pytest.raises(NoVerdict, match=r"no broker tells the policies of ha\.q"):
         module("plays.upgraded").refuse_mirrors(

@@ -1,0 +1,40 @@
+"""Notes reach the summary, the manifest and the sign-off document, and change no verdict."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from pytest_rmqha.runs.manifest import SCHEMA
+from tests.unit.json_schema import faults
+
+NOTED = """
+from pytest_rmqha.checkers.notes import NOT_TESTED, Note
+from pytest_rmqha.session.notes import add_notes
+
+@pytest.mark.rmq_scenario("G4")
+def test_it(request):
+    add_notes(request.node, *(Note(NOT_TESTED, "a stream", (f"queue <b>{n}",)) for n in range(12)))
+    holds()
+"""
+
+
+def test_the_summary_has_the_first_names_and_the_document_all_of_them_as_text(session, pytester):
+    result = session(NOTED)
+
+    (folder,) = (pytester.path / "reports").iterdir()
+    assert result.ret == 0
+    result.stdout.fnmatch_lines(["not tested: queue <b>0, * and 2 more: a stream"])
+    assert "queue &lt;b&gt;11" in (folder / "verdict.html").read_text()
+    assert list(faults(json.loads((folder / "manifest.json").read_text()), json.loads(SCHEMA.read_text()))) == []
+
+
+@pytest.mark.parametrize(("version", "is_listed"), [("3.10", True), ("4.3", False)])
+def test_the_mirrored_race_is_listed_whatever_ran_and_excuses_no_loss(session, pytester, version, is_listed):
+    result = session('@pytest.mark.rmq_scenario("N1")\ndef test_it():\n    broken()', f"--rmq-version={version}")
+
+    (document,) = (pytester.path / "reports").glob("*/verdict.html")
+    result.stdout.fnmatch_lines(["NOT SAFE: *"])
+    assert ("known risk: policy ha in vhost orders" in result.stdout.str()) == is_listed
+    assert ("Known risks" in document.read_text()) == is_listed

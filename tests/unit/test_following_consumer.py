@@ -1,0 +1,31 @@
+"""A message counts as kept where it was published to or dead-lettered to; a copy in another queue does not count."""
+
+from __future__ import annotations
+
+import threading
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from pytest_rmqha.client import message
+from pytest_rmqha.client.consumer import Consumer
+from pytest_rmqha.client.ledger import Ledger
+from pytest_rmqha.client.meter import Meter
+
+
+@pytest.mark.parametrize(
+    ("found_in", "died_in", "missing"),
+    [("orders", None, 0), ("dead", "orders", 0), ("audit", None, 1), ("dead", "audit", 1), ("orders", "audit", 1)],
+)
+def test_where_a_message_of_orders_counts_as_kept(found_in, died_in, missing):
+    ledger = Ledger("load")
+    stream = ledger.stream("live", "orders")
+    stream.confirm(stream.attempt())
+    consumer = Consumer("reader", ledger, threading.Lock(), None, Meter(), {"queue": found_in, "follow": True})
+    properties = SimpleNamespace(headers={"x-first-death-queue": died_in} if died_in else None)
+    body = message.body(message.header_of("live"), 0, 1.0, 64, b"load")
+
+    consumer._arrive(Mock(), SimpleNamespace(redelivered=False, delivery_tag=1), properties, body)
+
+    assert (stream.missing().count(), ledger.unexpected.count) == (missing, 0)

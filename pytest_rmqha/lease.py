@@ -85,6 +85,8 @@ class Stage:
     is_used_up: bool = False
     demonstrates: bool = True
     lossy_queues: tuple[LossyQueues, ...] = ()
+    judges_classic_queues: bool = True
+    """If not, a classic queue that does not recover makes the next scenario rebuild the stack, and fails nothing."""
     overload: str = ""
     """Set when the scenario has ended: why this machine was too slow for its time limits to count."""
 

@@ -45,6 +45,7 @@ class SteadyState:
     links: Links | None
     other_vips: tuple[Vip, ...] = ()
     broken_off: str = ""
+    with_classic_queues: bool = True
 
     def problems(self, *, metadata: bool = True) -> list[Problem]:
         """``metadata``: whether every broker has to export the same definitions; brokers of two versions write them differently."""
@@ -119,6 +120,8 @@ class SteadyState:
         for queue in node.api.queues():
             if len(found) >= MAX_QUEUE_PROBLEMS:
                 break
+            if not self.with_classic_queues and queue.get("type", "classic") == "classic":
+                continue
             replicas, name = Replicas.of(queue), f"queue {queue['name']} in {queue['vhost']}"
             is_ours = str(queue["vhost"]).startswith(OURS)
             if replicas.leader not in running:

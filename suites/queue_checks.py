@@ -120,7 +120,7 @@ class QueueChecks:
             for queue in (target.queue, *target.dead_letter_queues):
                 lines += self._locate(queue, limits_in_reach(queue, absence))
             if not target.dead_letter_queues:
-                unrouted = f'routes nothing that was published with the key "{target.route.key}"'
+                unrouted = f'leads to no durable queue for a message published with the key "{target.route.key}"'
                 lines += [f"{line} ({unrouted})" for line in self._locate(target.queue, ["dead-letter-exchange"])]
         return [*dict.fromkeys(lines)]
 

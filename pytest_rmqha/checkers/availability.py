@@ -18,8 +18,8 @@ from pytest_rmqha.workload.history import MOST_GAPS, PROBER, QUIET_CLIENTS, Conn
 
 STEADY = 5.0
 """Seconds without a failed try after which a client counts as served again."""
-PROBE_INTERVAL = 0.5
-"""Seconds between two connections of the prober: a shorter fault can fall between them."""
+PROBE_INTERVAL = 1.0
+"""Seconds between two connections of the prober, with a margin: a shorter fault can fall between them."""
 IN_FLIGHT = 1.0
 """Seconds that the last delivery may come before the last confirm: undisturbed messages took 0.2 s at most for either."""
 

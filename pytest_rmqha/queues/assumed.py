@@ -1,4 +1,4 @@
-"""Definitions of the queues that applications are assumed to declare, for a configuration that declares none."""
+"""Definitions of the queues that applications are assumed to declare, in vhosts for which the configuration declares none."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ from typing import Any
 from pytest_rmqha.queues.routing import ANY_WORD, Entry
 
 NAME, DEAD_LETTERS = "rmqha-application", "rmqha-dead-letters"
+QUORUM = {"x-queue-type": "quorum"}
 EXPLANATION = (
-    "the configuration declares no durable queue to load, so applications are assumed to declare durable quorum queues, or "
+    "this vhost has no durable queue to load, so applications are assumed to declare durable quorum queues, or "
     "classic queues where a policy mirrors them. Any other classic queue has one replica and is not highly available"
 )
 _TO_EXAMPLE = (
@@ -25,32 +26,38 @@ _TO_EXAMPLE = (
 )
 
 
-def assumed_definitions(vhost: str, policies: Sequence[Entry], exchanges: Sequence[Entry]) -> dict[str, list[Any]]:
-    """Return a queue for each distinct policy, and a quorum queue in ``vhost`` unless a policy mirrors queues."""
+def assumed_definitions(
+    vhost: str | None, policies: Sequence[Entry], exchanges: Sequence[Entry], bindings: Sequence[Entry]
+) -> dict[str, list[Any]]:
+    """Return a queue for each distinct policy, and a quorum queue in ``vhost`` unless a policy mirrors queues.
+
+    An application that declares its queues declares its dead-letter queue too, so an unbound dead-letter exchange gets one.
+    """
     queues: dict[tuple[str, str], dict[str, str]] = {}
-    dead_letter_exchanges = set()
+    bound = {(one["vhost"], one["source"]) for one in bindings}
+    unbound = []
     for policy in {json.dumps([p["definition"], p.get("apply-to")], sort_keys=True): p for p in policies}.values():
-        is_mirrored = "ha-mode" in policy["definition"]
-        applies = policy.get("apply-to", "all") in (
-            "all",
-            "queues",
-            "classic_queues" if is_mirrored else "quorum_queues",
-        )
-        if applies and (queue := example_name(policy["pattern"])):
-            key = policy["vhost"], queue
-            queues[key] = {} if is_mirrored else queues.get(key, {"x-queue-type": "quorum"})
-            if name := policy["definition"].get("dead-letter-exchange"):
-                dead_letter_exchanges.add((policy["vhost"], name))
-    if all(queues.values()):
-        queues[vhost, NAME] = {"x-queue-type": "quorum"}
-    missing = sorted(dead_letter_exchanges - {(one["vhost"], one["name"]) for one in exchanges})
-    queues |= {(its, DEAD_LETTERS): {"x-queue-type": "quorum"} for its, _ in missing}
+        its, definition = policy["vhost"], policy["definition"]
+        is_mirrored = "ha-mode" in definition
+        types = ("all", "queues", "classic_queues" if is_mirrored else "quorum_queues")
+        if policy.get("apply-to", "all") in types and (name := example_name(policy["pattern"])):
+            queues[its, name] = {} if is_mirrored else queues.get((its, name), QUORUM)
+            exchange, key = definition.get("dead-letter-exchange"), definition.get("dead-letter-routing-key", name)
+            if exchange == "":
+                queues.setdefault((its, key), QUORUM)
+            elif exchange and (its, exchange) not in bound:
+                unbound.append({"vhost": its, "source": exchange, "routing_key": key})
+                queues[its, DEAD_LETTERS] = QUORUM
+    if vhost is not None and all(queues.values()):
+        queues[vhost, NAME] = QUORUM
+    missing = {(one["vhost"], one["source"]) for one in unbound} - {(one["vhost"], one["name"]) for one in exchanges}
     durable = {"durable": True, "auto_delete": False, "arguments": {}}
-    binding = {"destination": DEAD_LETTERS, "destination_type": "queue", "routing_key": "", "arguments": {}}
     return {
         "queues": [{**durable, "vhost": its, "name": name, "arguments": a} for (its, name), a in queues.items()],
-        "exchanges": [{**durable, "vhost": its, "name": name, "type": "fanout"} for its, name in missing],
-        "bindings": [{**binding, "vhost": its, "source": name} for its, name in missing],
+        "exchanges": [{**durable, "vhost": its, "name": name, "type": "fanout"} for its, name in sorted(missing)],
+        "bindings": [
+            {**one, "destination": DEAD_LETTERS, "destination_type": "queue", "arguments": {}} for one in unbound
+        ],
     }
 
 

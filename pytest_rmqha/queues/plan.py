@@ -8,8 +8,8 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.checkers.notes import LOSS_BY_DESIGN, NOT_TESTED, TESTED, Note
-from pytest_rmqha.objectives import RECONNECT, delivery_after
+from pytest_rmqha.checkers.notes import ASSUMPTION, LOSS_BY_DESIGN, NOT_TESTED, TESTED, Note
+from pytest_rmqha.objectives import RECONNECT, Objectives, delivery_after
 from pytest_rmqha.queues.queue import LossyQueues, Queue, describe
 from pytest_rmqha.queues.routing import BUILT_IN, Entry, Route, Router
 
@@ -24,6 +24,7 @@ REDELIVERIES = 2
 """How often the experiment can return one message to its queue."""
 LONG_TIMER = 3 * ABSENCE
 """Seconds from which a timer does not fire during the experiment."""
+COUNT_LIMITS = ("max-length", "max-length-bytes", "delivery-limit")
 MESSAGE_MOVERS = ("shovel", "federation-upstream")
 
 
@@ -202,7 +203,8 @@ def _obstacle(target: Target, consumed: Collection[Queue]) -> str:
         return f"the load cannot consume from a queue of type {queue.type}; only its replicas are checked"
     if queue in consumed:
         return "a shovel or federation link consumes from it"
-    if not {*limits_in_reach(queue, math.inf)} - {"auto_delete", "expires"}:
+    limits = {*limits_in_reach(queue, Objectives().longest_absence[0])}
+    if not limits or limits & {"auto_delete", "expires"}:  # no dead-letter route can change the result
         return ""
     if any(other in consumed or other.type == "stream" for other in target.dead_letter_queues):
         return "it dead-letters to a stream or a shovel, where messages cannot be counted"
@@ -217,8 +219,8 @@ def _behaviour(queue: Queue) -> str:
 
     def normalised(key: str, value: object) -> object:
         key = key.removeprefix("x-")
-        is_long = key in ("message-ttl", "expires") and isinstance(value, int) and value >= LONG_TIMER * 1000
-        return "set" if is_long or key in ("dead-letter-exchange", "dead-letter-routing-key") else value
+        is_high = key in ("message-ttl", "expires", *COUNT_LIMITS) and key not in limits_in_reach(queue)
+        return "set" if is_high or key in ("dead-letter-exchange", "dead-letter-routing-key") else value
 
     settings = {key: normalised(key, value) for key, value in {**queue.effective_policy, **queue.arguments}.items()}
     settings["x-queue-type"] = queue.type
@@ -230,12 +232,15 @@ def _coverage_of_kind(target: Target, names: tuple[str, ...], has_moved: bool) -
     way = f'exchange {route.exchange} with routing key "{route.key}"' if route.exchange else "the default exchange"
     yield Note(TESTED, f"loaded through {way}", (str(queue),))
     if others := tuple(name for name in names if name != str(queue)):
-        yield Note(TESTED, f"represented by {queue}, which has the same type, arguments and policy", others)
+        yield Note(TESTED, f"represented by {queue}, which is of the same kind", others)
     if target.forwards:
-        yield Note(NOT_TESTED, "dead-lettering during a leader election; the queue was loaded after it", names)
+        yield Note(NOT_TESTED, "messages in it while its leader fails: it was loaded after the election", names)
+    if target.router.depends_on_chosen_key(queue, route):
+        text = f'publishers use keys that its dead-letter exchange routes, such as "{route.key}"; other dead letters are dropped'
+        yield Note(ASSUMPTION, text, (str(queue),))
     if queue.setting("dead-letter-exchange") is not None and not has_moved:
-        found = "no message took it" if target.dead_letter_queues else "it leads to no queue"
+        found = "no message took it" if target.dead_letter_queues else "it leads to no durable queue"
         yield Note(NOT_TESTED, f"the dead-letter route: {found}", names)
-    for key in ("max-length", "max-length-bytes", "delivery-limit"):
+    for key in COUNT_LIMITS:
         if math.isfinite(queue.limit(key)) and key not in limits_in_reach(queue):
-            yield Note(NOT_TESTED, f"what happens at {key} {queue.limit(key)}, which the load does not reach", names)
+            yield Note(NOT_TESTED, f"what happens at its {key}, which the load does not reach", names)

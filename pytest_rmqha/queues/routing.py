@@ -101,13 +101,20 @@ class Router:
         is_usable = exchange == "" or (exchange is not None and self.has_bindings(exchange))
         return is_usable and queue.setting("dead-letter-routing-key") is None
 
+    def depends_on_chosen_key(self, queue: Queue, route: Route) -> bool:
+        """Return whether the queue's bindings also accept keys that its dead-letter exchange does not route."""
+        examples = map(self._example, self._to["queue", queue.name])
+        return bool(self.dead_letter_hops(queue, route)) and not all(
+            self.dead_letter_hops(queue, one) for one in examples
+        )
+
     def dead_letter_hops(self, queue: Queue, route: Route) -> dict[Queue, Route]:
-        """Return the other queues that get what this one dead-letters, each with the route that the message then has."""
+        """Return the other durable queues that get what this one dead-letters, each with the route that the message then has."""
         exchange, key = queue.setting("dead-letter-exchange"), queue.setting("dead-letter-routing-key")
         if exchange is None:
             return {}
         onward = replace(route, exchange=exchange, key=route.key if key is None else key)
-        return dict.fromkeys(sorted(self.reach(onward).queues - {queue}, key=str), onward)
+        return {other: onward for other in sorted(self.reach(onward).queues - {queue}, key=str) if other.durable}
 
     def dead_letter_queues(self, queue: Queue, route: Route) -> tuple[Queue, ...]:
         """Return every queue that a message can be moved to, over any number of hops."""

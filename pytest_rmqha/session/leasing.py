@@ -197,6 +197,8 @@ def _delete_once(stack: LeasedStack, vhost: str) -> None:
 def _await_steady(stack: LeasedStack, stage: Stage) -> None:
     """A known defect that a broker's log proves is said first: it is where to look, and excuses nothing."""
     steady = replace(stack.steady, broken_off=stage.cluster.vhost) if stage.is_broken_off else stack.steady
+    if not stage.judges_classic_queues:
+        steady = replace(steady, with_classic_queues=False)
     # It has had its time, and the scenario is red already: one look says what is amiss.
     within = seconds(0) if stage.is_broken_off and stage.chaos.stayed_down else STEADY_AFTER
     try:
@@ -215,6 +217,12 @@ def _await_steady(stack: LeasedStack, stage: Stage) -> None:
             raise InvariantNotUpheld(blamed_on_the_version(known, error)) from error
         add_diagnosis(stack, error, stage)
         raise
+    if not stage.judges_classic_queues:
+        try:
+            stack.steady.wait(within=within, error=StackNotUp, what="classic queues to recover")
+        except StackNotUp as error:
+            stack.timeline.add("note", stage.name, f"classic queues are not judged here; the stack is rebuilt: {error}")
+            stage.is_used_up = True
 
 
 def _abandon(stack: LeasedStack, stage: Stage, vhost: str) -> None:

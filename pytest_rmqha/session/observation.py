@@ -19,7 +19,7 @@ from pytest_rmqha.masking.known import mask_file
 from pytest_rmqha.report import measurements
 from pytest_rmqha.report.figures import Figures, figures
 from pytest_rmqha.report.outages import outages
-from pytest_rmqha.report.phases import told
+from pytest_rmqha.report.phases import Outage, told
 from pytest_rmqha.report.plot import plot
 from pytest_rmqha.report.summary import summary
 from pytest_rmqha.runs.records import Measured
@@ -76,6 +76,11 @@ class Observed:
         if self.error is not None:
             raise self.error
         return self.result
+
+    def outages(self) -> list[Outage]:
+        """Return each fault with the longest outage that any of the loads measured for it."""
+        by_load = (outages(history, self.events) for history in (*self.earlier, self.history or History(())))
+        return [max(same, key=lambda outage: outage.seconds) for same in zip(*by_load, strict=False)]
 
     def properties(self) -> list[tuple[str, str]]:
         """For JUnit: the faults that landed, how much was sent, each outage by phases, and latencies."""
@@ -177,7 +182,7 @@ def show(item: pytest.Item, seen: Observed) -> None:
         item.stash[MEASURED] = replace(present(seen, run.folder), play=seen.name)
         of_plays = run.facts.setdefault("outages", {})
         assert isinstance(of_plays, dict)
-        of_plays[seen.name] = noted(outages(seen.history or History(()), seen.events))
+        of_plays[seen.name] = noted(seen.outages())
         item.user_properties += seen.properties()
         allure.write_performance(item.config.getoption("allure_report_dir", None), seen.name, seen.performance())
     except Exception as error:  # a picture that can't be drawn must not hide the verdict

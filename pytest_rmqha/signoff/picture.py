@@ -27,7 +27,8 @@ def outages(doc: Document) -> Html:
     order = {record.measured.play: number for number, record in reversed(list(enumerate(doc.records)))}
     plays = sorted(doc.outages, key=lambda play: order.get(play, len(order)))
     found = [(play, one) for play in plays for one in doc.outages[play] if one.seconds]
-    if not doc.outages:
+    is_measured = any(doc.outages.get(r.measured.play) and r.measured.outage is not None for r in doc.records)
+    if not found and not is_measured:
         inside = [tag("p", words("outages_unknown"))]
     elif not found:
         inside = [tag("p", words("outages_none"))]

@@ -321,7 +321,7 @@ def _faults_since(start: float, events: Sequence[Event]) -> tuple[Interval, ...]
             faults = []
         elif event.kind == "fault.injected":
             faults.append(Interval(event.subject, "fault", event.at, math.inf))
-        elif event.kind == "fault.gone":
+        elif event.kind == "fault.healed":
             faults = [
                 dataclasses.replace(f, end=min(f.end, event.at)) if f.name == event.subject else f for f in faults
             ]

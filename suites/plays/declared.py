@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.config.config_file import ConfigFile
+from pytest_rmqha.config.config_file import ConfigFile, Export
 from pytest_rmqha.config.defined import reaches
 from pytest_rmqha.config.definitions_json import definitions_of
 from pytest_rmqha.config.definitions_lines import line_of
@@ -77,9 +77,11 @@ def expected_entries(files: Sequence[ConfigFile], lossy: Sequence[LossyQueues]) 
     """Yield what has to exist at all times: everything but what deletes itself or may be lost, and the bindings of that."""
     entries = [(file, name, one) for file in files for name, its in definitions_of(file).items() for one in its]
     optional = {("queues", *key) for key in self_deleting_queues(files)}
-    for _, section, entry in entries:
+    for file, section, entry in entries:
         key = str(entry.get("vhost")), str(entry.get("name"))
-        if entry.get("auto_delete") or (section == "queues" and any(one.matches(*key) for one in lossy)):
+        # An export lists whatever clients had declared at that moment; they declare it again when they reconnect.
+        is_transient = entry.get("auto_delete") or (isinstance(file, Export) and entry.get("durable") is False)
+        if is_transient or (section == "queues" and any(one.matches(*key) for one in lossy)):
             optional.add((section, *key))
     for file, section, entry in entries:
         ends = ((section, "name"), ("exchanges", "source"), (f"{entry.get('destination_type')}s", "destination"))

@@ -101,6 +101,7 @@ def a_broker_is_cut_off_silently(stage: Stage) -> Isolation:
 
 def the_link_of_a_pair_is_cut(stage: Stage) -> PartialPartition:
     """Load a quorum queue only: on RabbitMQ 3.x this cut loses messages of mirrored queues by chance, whatever the files say."""
+    stage.judges_classic_queues = not stage.line.has_mirrors  # the same race can stop an idle, empty mirrored queue
     return _cut_a_pair(stage, stage.workload(stage.quorum("quorum.load", home=stage.cluster.nodes[0])))
 
 

@@ -112,6 +112,9 @@ def _choose(stage: Stage, kinds: Sequence[Kind], victim: Node | None) -> tuple[N
 
     victim = victim or max(reversed(stage.cluster.nodes), key=lambda node: len(candidates(node)))
     targets = candidates(victim)
+    for queue in {queue for one in targets for queue in one.affected_queues if queue.setting("expires")}:
+        with contextlib.suppress(ToolFailed):
+            victim.api.counts(queue.vhost, queue.name)  # restarts the timer, which has run since the import
 
     def move_leaders() -> list[Queue]:
         elsewhere = [one.queue for one in targets if _replicas(victim, one.queue).leader != victim.name]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -76,6 +77,13 @@ class QueueLoad:
             error=NoVerdict,
         )
         for target in targets:
+            self.workload.stop(role=self._name(target, "stalled"))
+        # One fail-over can return a message twice. Do so on purpose, or a delivery limit of 1 would fail by chance.
+        twice = [target for target in targets if target.queue.limit("delivery-limit") == 1]
+        self._subscribe(twice, "stalled", hold=True, prefetch=HOLDS, reconnect=False)
+        with contextlib.suppress(NoVerdict):  # the backlog may have expired already
+            self._await_roles(twice, "stalled", "held", "a second delivery")
+        for target in twice:
             self.workload.stop(role=self._name(target, "stalled"))
 
     def collect(self) -> tuple[History, tuple[Messages, ...]]:

@@ -37,13 +37,12 @@ class UserQueues:
 
 @contextlib.contextmanager
 def user_queues(stage: Stage) -> Iterator[UserQueues]:
-    """Provide the user's queues. If none of them can be loaded, those of an assumed application exist in the block."""
+    """Provide the user's queues. In vhosts without one to load, those of an assumed application exist in the block."""
     temporary = restore_deleted(stage)
     entries = with_policies(stage.cluster, _is_users)
     assumed: Mapping[str, Sequence[Entry]] = {}
     try:
-        if not any(is_judged(stage, queue) and queue.type != "stream" for queue in map(Queue.from_api, entries)):
-            assumed = _declare_assumed(stage, {(entry["vhost"], entry["name"]) for entry in entries})
+        if assumed := _declare_assumed(stage, [*map(Queue.from_api, entries)]):
             entries = with_policies(stage.cluster, _is_users)
         read = {(entry["vhost"], entry["name"]) for entry in entries if IN_FORCE in entry}
         expected = temporary | {(entry["vhost"], entry["name"]) for entry in entries if entry.get("durable")}
@@ -137,13 +136,22 @@ def delete(stage: Stage, *path: str) -> None:
         stage.cluster.any_answering().api.ask("DELETE", "/".join(quote(part, safe="") for part in path), timeout=15)
 
 
-def _declare_assumed(stage: Stage, existing: Collection[tuple[str, str]]) -> Mapping[str, Sequence[Entry]]:
+def _declare_assumed(stage: Stage, queues: Sequence[Queue]) -> Mapping[str, Sequence[Entry]]:
     api = stage.cluster.any_answering().api
-    vhosts = sorted(one["name"] for one in api.get("vhosts", TIMEOUT) if not one["name"].startswith(OURS))
-    definitions = assumed_definitions(
-        vhosts[-1] if vhosts else "/", _list(stage, "policies"), _list(stage, "exchanges")
-    )
+    covered = {queue.vhost for queue in queues if is_judged(stage, queue) and queue.type != "stream"}
+    vhosts = [one["name"] for one in api.get("vhosts", TIMEOUT) if not one["name"].startswith(OURS)]
+    applied = {(queue.vhost, queue.policy) for queue in queues} if covered else set()
+    policies = [
+        p for p in _list(stage, "policies") if p["vhost"] not in covered and (p["vhost"], p["name"]) not in applied
+    ]
+    if covered and not policies:
+        return {}
+    vhost = None if covered else max(vhosts, default="/")
+    definitions = assumed_definitions(vhost, policies, _list(stage, "exchanges"), _list(stage, "bindings"))
+    existing = {(queue.vhost, queue.name) for queue in queues}
     definitions["queues"] = [one for one in definitions["queues"] if (one["vhost"], one["name"]) not in existing]
+    if not definitions["queues"]:
+        return {}
     if not vhosts:
         api.put_vhost("/")
     api.ask("POST", "definitions", definitions, timeout=TIMEOUT)

@@ -108,6 +108,16 @@ def test_each_setting_that_drops_messages_is_named(tmp_path):
     }
 
 
+def test_a_policy_in_a_vhost_without_queues_is_judged_beside_declared_queues(tmp_path):
+    definitions = export(queue("orders"), policy("poison", "^jobs", **{"delivery-limit": 1}))
+    definitions["vhosts"].append({"name": "other/app"})
+    definitions["policies"][0]["vhost"] = "other/app"
+
+    records = run(tmp_path, "4.3", definitions)
+
+    assert blamed_lines(tmp_path, records["G12"]) == {'"delivery-limit": 1'}
+
+
 def test_mirrored_queues_that_delete_themselves_fail(tmp_path):
     queues = queue("signups", "classic", auto_delete=True), queue("brief", "classic", expires=15_000)
 

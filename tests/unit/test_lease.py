@@ -540,3 +540,12 @@ def test_a_stack_that_was_awaited_in_vain_is_not_awaited_again(world: World, sta
 
     assert "the stack is not healthy after" in raised.value.__notes__[0]
     assert stack.worn
+
+
+@pytest.mark.parametrize(("kind", "is_judged"), [("classic", False), ("quorum", True)])
+def test_a_scenario_about_quorum_queues_leaves_a_stopped_classic_queue_to_a_rebuild(world, stack, kind, is_judged):
+    with pytest.raises(InvariantNotUpheld) if is_judged else contextlib.nullcontext(), leased(stack) as stage:
+        stage.judges_classic_queues = False
+        world.has_queue("idle", type=kind, state="stopped")
+
+    assert stack.worn

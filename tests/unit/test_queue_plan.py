@@ -32,6 +32,10 @@ def test_an_argument_that_we_have_never_heard_of_makes_a_kind():
     assert kinds(queue("a"), queue("b"), queue("c", from_the_future=1)) == ["ab", "c"]
 
 
+def test_limits_that_the_load_does_not_reach_make_one_kind():
+    assert kinds(queue("a", max_length=10**5), queue("b", max_length=10**6), queue("c", max_length=9)) == ["ab", "c"]
+
+
 def test_policies_and_auto_delete_make_kinds():
     queues = (queue("a", "classic"), queue("b", "classic"), queue("c", "classic", auto_delete=True))
 
@@ -112,6 +116,7 @@ def test_a_retry_queue_behind_a_fanout_gets_a_key_that_leads_back_to_the_work_qu
     )
 
     assert (one.route, one.forwards) == (Route("later", "job"), True)
+    assert one.router.depends_on_chosen_key(one.queue, one.route)
 
 
 @pytest.mark.parametrize(
@@ -121,6 +126,8 @@ def test_a_retry_queue_behind_a_fanout_gets_a_key_that_leads_back_to_the_work_qu
         ([queue("q", message_ttl=60_000), policy("p", "q", **{"message-ttl": 30_000})], 30),
         ([queue("q", message_ttl=60_000, **to("dead")), queue("dead")], 125),
         ([queue("q", message_ttl=60_000, **to("missing"))], 60),
+        ([queue("q", message_ttl=60_000, **to("dead")), queue("dead", "classic", durable=False)], 60),
+        ([queue("q", expires=30_000, message_ttl=60_000, **to("log")), queue("log", "stream")], 30),
         ([queue("q", expires=90_000, **to("dead")), queue("dead")], 90),
         ([queue("q", expires=90_000, message_ttl=30_000, **to("dead")), queue("dead")], 125),
         ([queue("q", message_ttl=30_000, **to("r")), queue("r", message_ttl=40_000, **to("q"))], 70),
@@ -190,7 +197,8 @@ def test_a_queue_name_is_derived_from_a_policy_pattern(pattern):
 def test_applications_are_assumed_to_use_mirrors_where_a_policy_has_them_and_quorum_queues_elsewhere():
     def assumed(*policies):
         return {
-            q["name"]: q["arguments"] for q in assumed_definitions("shop", export(*policies)["policies"], [])["queues"]
+            q["name"]: q["arguments"]
+            for q in assumed_definitions("shop", export(*policies)["policies"], [], [])["queues"]
         }
 
     quorum = {"x-queue-type": "quorum"}

@@ -163,7 +163,7 @@ def override(
             "image": images["broker"],
             "labels": dict(labels),
             "restart": "no",
-            "extra_hosts": [f"{name}:{address}" for name, address in hosts[broker.service]],
+            **_extra_hosts(hosts[broker.service]),
             **({"environment": dict(environment)} if environment else {}),
             **({"volumes": [f"{data[broker.service]}:{DATA}"]} if data and broker.service in data else {}),
         }
@@ -172,7 +172,7 @@ def override(
             "image": images["balancer"],
             "labels": dict(labels),
             "restart": "no",
-            "extra_hosts": [f"{name}:{address}" for name, address in hosts[balancer.service]],
+            **_extra_hosts(hosts[balancer.service]),
         }
     network = topology.network
     if links:
@@ -209,6 +209,11 @@ def override(
     if data:
         made["volumes"] = {**made.get("volumes", {}), **{name: {"labels": dict(labels)} for name in data.values()}}
     return json.dumps({"services": services, **made}, indent=2)
+
+
+def _extra_hosts(hosts: Sequence[tuple[str, str]]) -> dict[str, list[str]]:
+    """Omit an empty list: Compose 2.26 rejects it when it merges a further override file."""
+    return {"extra_hosts": [f"{name}:{address}" for name, address in hosts]} if hosts else {}
 
 
 def _add_defaults(service: dict[str, Any], stated: Mapping[str, Any]) -> None:

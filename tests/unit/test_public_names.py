@@ -1,6 +1,6 @@
-"""Programs written against this package go on working: a frozen copy of what they may use, none of which may go away.
+"""The public surface: names, signatures, options and identifiers that users' programs and stored runs depend on.
 
-Add to it when something new is documented; take nothing out.
+Add to it when something new is documented. Never remove an entry: keep an alias instead.
 """
 
 from __future__ import annotations
@@ -9,6 +9,9 @@ import contextlib
 import importlib
 import inspect
 import io
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 
@@ -17,56 +20,13 @@ from pytest_rmqha.runs.settings import KNOBS
 from pytest_rmqha.session import hookspecs
 from pytest_rmqha.session.capabilities import CAPABILITIES
 from pytest_rmqha.session.markers import MARKERS
+from pytest_rmqha.signoff import exit_code
 from pytest_rmqha.stack.parts import Parts
-from pytest_rmqha.workload.history import Stream
 from pytest_rmqha.workload.workload import Workload
 
-IMPORTED = {
-    "balancers": "Balancer",
-    "budgets": "Budgets",
-    "capabilities": "Lack",
-    "catalogue": "Scenario",
-    "clock": "",
-    "cluster": "Cluster Node",
-    "errors": "BudgetSpent HarnessError InvariantNotUpheld NoVerdict ToolFailed UserInputError",
-    "lease": "LOAD_USER Stage",
-    "objectives": "BALANCER_FAILOVER BROKER_KILL COLD_START SILENT_PARTITION Objectives SITUATIONS",
-    "outside": "BrokerApi Containers",
-    "plugin": "",
-    "replicas": "Replicas",
-    "session_report": "ScenarioRecord",
-    "timeline": "Event",
-    "topology": "Topology",
-    "vip": "Vip",
-    "waiting": "Budget await_match seconds with_grace",
-    "checkers.availability": "delivery_stalls_for_at_most gaps_under_load new_connections_are_served_within publishing_stalls_for_at_most quiet_clients_are_served_within",
-    "checkers.delivery": "nothing_comes_from_nowhere nothing_confirmed_is_lost repeats_say_so",
-    "checkers.observed": "loss_is_seen observed",
-    "checkers.ordering": "order_is_kept",
-    "checkers.patience": "Spell Wait idle_client_survives silent_client_is_noticed spells",
-    "checkers.verdict": "Checker Outcome Verdict judge verify",
-    "checkers.vip": "interruptions one_holder_outside_transitions stretches",
-    "faults.cluster": "killed_whole start_in_order stopped_at_once stopped_whole",
-    "faults.combine": "together in_turn",
-    "faults.detour": "detoured",
-    "faults.fault": "Fault",
-    "faults.membership": "another_cookie grow_replicas join_by_hand left_by_reset running_by_itself",
-    "faults.network": "isolated one_way_cut pair_cut slowed",
-    "faults.node": "app_stopped frozen killed restarted stopped",
-    "faults.resource": "memory_alarm",
-    "faults.upgrade": "upgraded",
-    "faults.vip": "haproxy_frozen haproxy_killed host_killed keepalived_killed keepalived_stopped killed",
-    "workload.history": "Connect History PROBER Stream",
-    "workload.workload": "Workload",
-    "client.ledger": "Bitmap",
-    "config.listens": "MANAGEMENT listens",
-    "config.origin": "SECONDS loaded_definitions topology_to_import",
-    "config.suspects": "suspects",
-    "adapters.engine": "FileToPut",
-}
-OF_A_STREAM = (
-    "name queue attempted confirmed nacked returned delivered repeated republished late owed unflagged out_of_order"
-)
+HERE = Path(__file__).parent
+SIGNATURES = (HERE / "public_signatures.txt").read_text().splitlines()
+"""One line per name: ``module:name``, or ``module:Class.member``, followed by the parameters of a callable."""
 STACK = "cluster config_files engine folders front imported load_password timeline topology worn"
 FIXTURES = (
     "rmq_balancers rmq_budget rmq_chaos rmq_cluster rmq_links rmq_observe rmq_random rmq_settings rmq_stack rmq_stage "
@@ -82,13 +42,13 @@ MARKED = {
     "rmq_profile": "name",
 }
 REQUIRED = (
-    "all_disc balancers five_nodes khepri links mirrors mnesia no_mirrors one_disc quorum ram reference single three_nodes "
+    "majority all_disc balancers five_nodes khepri links mirrors mnesia no_mirrors one_disc quorum ram reference single three_nodes "
     "two_balancers two_discs two_nodes two_rams vip vip_amqp vip_management"
 )
 HOOKS = "capabilities manifest scenario_ended scenarios topology"
 SETTINGS = (
     "topology version store image balancer_image client_image toxiproxy_image config config_base profile seed deadline keep reuse reports "
-    "budget_scale dump shard resume lang plan agreement"
+    "budget_scale dump shard resume lang plan agreement upgrade_to"
 )
 COMMANDS = {
     "verify": "--install-engine",
@@ -103,19 +63,51 @@ COMMANDS = {
     "report merge": "RUN --into --reports",
     "report verdict": "RUN --lang --into --reports",
     "report annotations": "RUN --format --reports",
+    "report compare": "--reports",
+    "report matrix": "RUN --into --reports",
     "report summary": "RUN --lang --reports",
 }
 
 
-def test_a_stream_takes_its_values_in_the_order_in_which_it_was_released() -> None:
-    assert list(inspect.signature(Stream).parameters)[: len(OF_A_STREAM.split())] == OF_A_STREAM.split()
+@pytest.mark.parametrize("module", sorted({line.partition(":")[0] for line in SIGNATURES}))
+def test_names_and_parameters_stay(module: str) -> None:
+    for line in (line for line in SIGNATURES if line.startswith(f"{module}:")):
+        path, *frozen = line.partition(":")[2].split()
+        owner = importlib.import_module(f"pytest_rmqha.{module}")
+        if "." in path:
+            owner = getattr(owner, path.partition(".")[0])
+        name = path.rpartition(".")[2]
+        assert name in {*dir(owner), *getattr(owner, "__dataclass_fields__", ())}, line
+        if frozen:
+            parameters = inspect.signature(getattr(owner, name)).parameters.values()
+            positional = [one.name for one in parameters if one.kind is not one.KEYWORD_ONLY]
+            in_order = [word for word in frozen if not word.endswith("=")]
+            assert positional[: len(in_order)] == in_order, line
+            assert {word.rstrip("=") for word in frozen} <= {one.name for one in parameters}, line
 
 
-@pytest.mark.parametrize("module", IMPORTED)
-def test_modules_have_the_names_that_programs_import(module: str) -> None:
-    found = importlib.import_module(f"pytest_rmqha.{module}")
+def test_node_ids_and_their_scenario_ids_stay() -> None:
+    """Resumed and merged runs, and users' selections, match tests by node id."""
+    code = (
+        "from scripts.scenarios import collected\n"
+        "for nodeid, marks in collected(): print(','.join(marks.ids), marks.kind, nodeid)"
+    )
+    root = Path(cli.__file__).parents[1]
+    found = subprocess.run([sys.executable, "-c", code], cwd=root, capture_output=True, text=True, check=True).stdout
 
-    assert [name for name in IMPORTED[module].split() if not hasattr(found, name)] == []
+    assert set((HERE / "public_node_ids.txt").read_text().splitlines()) - set(found.splitlines()) == set()
+
+
+def test_exit_codes_stay() -> None:
+    names = ("SAFE", "UNSAFE", "INTERRUPTED", "NO_VERDICT", "WRONG_USE", "NOTHING_RAN")
+
+    assert [getattr(exit_code, name) for name in names] == [0, 1, 2, 3, 4, 5]
+
+
+def test_the_fakes_that_the_manual_imported_stay() -> None:
+    from tests.unit.fakes import Answer, World
+
+    assert len(World().nodes) == 3 and Answer().code == 0
 
 
 def test_the_stack_has_what_plays_ask_it_for() -> None:

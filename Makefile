@@ -60,8 +60,8 @@ lines: engine environment  ## a cluster of each RabbitMQ line: formed, loaded th
 	@.venv/bin/rmqha images build --all-lines
 	$(PY) scripts/lines.py
 
-gate: images  ## bad and harmless configurations that the gate has not judged yet: tests/gate/README.md
-	$(PY) -m tests.gate.run_mutants --missing
+gate: images  ## bad and harmless configurations that the gate has not judged yet: tests/mutation/README.md
+	$(PY) -m tests.mutation.run_mutants --missing
 
 bench: images  ## what the harness costs: bring-up, rates, ledger, our share (RUN=folder of a run)
 	@$(PY) -m scripts.bench $(if $(RUN),--run $(RUN))

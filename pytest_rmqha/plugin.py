@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.config.half import of_two_said
+from pytest_rmqha.config.lint.peers import of_two_said
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs.manifest import NARROWED
@@ -23,7 +23,6 @@ from pytest_rmqha.runs.records import Run
 from pytest_rmqha.runs.settings import KNOBS, OF_IMAGE, Knob, Settings, images_stated, resolve
 from pytest_rmqha.session import allure_view, collecting, config_base, ending, hookspecs, live, recorder, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
-from pytest_rmqha.session.gaps import narrowed
 from pytest_rmqha.session.markers import MARKERS
 from pytest_rmqha.session.recorder import (
     held_to_a_verdict,
@@ -47,6 +46,7 @@ from pytest_rmqha.session.stash import (
     SETTINGS,
     only_looking,
 )
+from pytest_rmqha.session.uncollected import narrowed
 from pytest_rmqha.stack import from_settings
 from pytest_rmqha.topology import Topology
 from pytest_rmqha.waiting import scale_budgets

@@ -14,11 +14,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pytest_rmqha.commands.report import show
-from pytest_rmqha.comparison.comparison import RunFolder
-from pytest_rmqha.comparison.matrix import line_name, matrix
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.images.spec import PACKAGED
+from pytest_rmqha.results.compare.comparison import RunFolder
+from pytest_rmqha.results.compare.matrix import line_name, matrix
 from pytest_rmqha.runs.folder import MANIFEST
 from pytest_rmqha.runs.manifest import manifest_of
 from pytest_rmqha.runs.settings import PROFILES

@@ -15,8 +15,8 @@ import pytest
 
 from pytest_rmqha import catalogue
 from pytest_rmqha.catalogue import CHAPTERS
-from pytest_rmqha.config import shipped
-from pytest_rmqha.config.configuration import Configuration
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source import shipped
 from pytest_rmqha.expectations.line import LINES, stretches
 from pytest_rmqha.expectations.scenarios import sentence
 from pytest_rmqha.expectations.upgrades import PATHS

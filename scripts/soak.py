@@ -20,7 +20,7 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
-from pytest_rmqha.adapters.noted_signals import put_off
+from pytest_rmqha.adapters.deferred_signals import put_off
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.runs.settings import PROFILES
 from scripts.soak_record import SoakRun, append, last_words, next_number, outcomes_of, summary

@@ -12,8 +12,8 @@ import pytest
 
 from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
-from pytest_rmqha.config.differences import find_outlier
-from pytest_rmqha.config.suspects import MEASURES, see, suspects
+from pytest_rmqha.config.diagnosis.differences import find_outlier
+from pytest_rmqha.config.diagnosis.suspects import MEASURES, see, suspects
 from pytest_rmqha.objectives import told_cost
 from pytest_rmqha.waiting import Budget
 from pytest_rmqha.workload.history import History

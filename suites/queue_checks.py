@@ -6,15 +6,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from experiments.baseline.queue_leader_killed import LED_WITHIN, SYNCED_WITHIN, Round
+from experiments.workloads.queue_load import Messages
 from limits import kept, timed
-from plays.promises_brokers import LED_WITHIN, SYNCED_WITHIN, Round
-from plays.queue_load import Messages
 
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.checkers.notes import format_count, format_list
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.config.queue_settings import locate_settings
-from pytest_rmqha.config.suspects import see
+from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
+from pytest_rmqha.config.diagnosis.suspects import see
 from pytest_rmqha.queues.plan import ABSENCE, LONG_TIMER, Target, limits_in_reach
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.waiting import with_grace

@@ -9,18 +9,18 @@ from typing import Any
 
 import limits
 import pytest
-from limits import blame, kept, timed, within
-from oracle import tried, universal
-from plays import declared
-from plays.patience import Patience
-from plays.promises_balancers import each_balancer_has_its_turn
-from plays.promises_brokers import (
+from experiments.baseline import declared_resources
+from experiments.baseline.balancer_failover import each_balancer_has_its_turn
+from experiments.baseline.healthy_stack import CONNECTIONS, nobody_does_any_harm
+from experiments.baseline.idle_connections import Patience
+from experiments.baseline.queue_leader_killed import (
     CROWD,
     CROWD_WITHIN,
     SERVED_WITHIN,
     the_home_of_queues_like_theirs_is_killed,
 )
-from plays.promises_in_peace import CONNECTIONS, nobody_does_any_harm
+from limits import blame, kept, timed, within
+from oracle import tried, universal
 from queue_checks import QueueChecks
 
 from pytest_rmqha.checkers.notes import ASSUMPTION, Note, format_count, format_list
@@ -29,7 +29,7 @@ from pytest_rmqha.checkers.patience import idle_client_survives, silent_client_i
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL, SILENT_CLIENT
-from pytest_rmqha.session.agreed import objectives_of
+from pytest_rmqha.session.agreement import objectives_of
 from pytest_rmqha.session.stash import AGREEMENT
 from pytest_rmqha.waiting import seconds, with_grace
 
@@ -56,9 +56,9 @@ def queues(rmq_stack: Any) -> QueueChecks:
 
 
 @pytest.fixture
-def whole(request: pytest.FixtureRequest, rmq_stack: Any, note: Any) -> declared.Whole:
+def whole(request: pytest.FixtureRequest, rmq_stack: Any, note: Any) -> declared_resources.Whole:
     tried(not rmq_stack.worn, "the stack was left not whole by an earlier scenario, whose verdict that is")
-    seen = declared.looked_at(rmq_stack, request.config.stash[AGREEMENT].lossy_queues)
+    seen = declared_resources.looked_at(rmq_stack, request.config.stash[AGREEMENT].lossy_queues)
     if not seen.declares_users and not seen.able:
         note(
             Note(ASSUMPTION, "the configuration declares no user for applications, so one is assumed to be added later")

@@ -5,19 +5,39 @@ from __future__ import annotations
 import limits
 import pytest
 from expected import survivors_lead
+from experiments.node_failure.consumer_failover import (
+    ASKS,
+    BACKLOG,
+    DOES_NOT,
+    the_leader_is_killed_under_automatic_acknowledgement,
+    the_master_of_two_consumers_is_killed,
+)
+from experiments.node_failure.follower_killed import MESSAGES, a_followers_node_is_killed
+from experiments.node_failure.home_stopped import the_home_of_queues_without_copies_is_stopped
+from experiments.node_failure.leader_frozen import EARLIEST, the_leaders_node_is_frozen_for_half_the_tick_time
+from experiments.node_failure.leader_killed import the_leaders_node_is_killed
+from experiments.node_failure.leader_stopped import (
+    the_leaders_app_is_stopped,
+    the_leaders_host_is_gone,
+    the_leaders_node_is_stopped,
+)
+from experiments.node_failure.unacknowledged_messages import (
+    BATCHES,
+    ONE,
+    the_leaders_node_is_killed_under_unsettled_messages,
+)
+from experiments.probes.unreplicated_queues import (
+    ACCEPTED,
+    ANEW,
+    DURABLE,
+    FLEETING,
+    PERSISTENT,
+    VANISHING,
+    is_out_of_reach,
+)
+from experiments.workloads.unacknowledged_batch import BATCH
 from limits import at_a_cost, kept, within
 from oracle import tried, universal
-from plays.app_stopped import the_leaders_app_is_stopped
-from plays.auto_acked import BACKLOG, the_leader_is_killed_under_automatic_acknowledgement
-from plays.followers import MESSAGES, a_followers_node_is_killed
-from plays.held_batch import BATCH
-from plays.home_stopped import the_home_of_queues_without_copies_is_stopped
-from plays.leader_killed import the_leaders_node_is_killed
-from plays.leader_stopped import the_leaders_host_is_gone, the_leaders_node_is_stopped
-from plays.short_freezes import EARLIEST, the_leaders_node_is_frozen_for_half_the_tick_time
-from plays.told_of_a_failover import ASKS, DOES_NOT, the_master_of_two_consumers_is_killed
-from plays.unmirrored import ACCEPTED, ANEW, DURABLE, FLEETING, PERSISTENT, VANISHING, is_out_of_reach
-from plays.unsettled import BATCHES, ONE, the_leaders_node_is_killed_under_unsettled_messages
 
 from pytest_rmqha.checkers.observed import loss_is_seen, named, observed
 from pytest_rmqha.checkers.verdict import judge, verify

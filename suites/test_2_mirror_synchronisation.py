@@ -4,15 +4,29 @@ from __future__ import annotations
 
 import limits
 import pytest
+from experiments.mirroring.policies import (
+    MISMATCHED_POLICY,
+    MISNAMED,
+    NAMED,
+    NEW,
+    OLD,
+    mirroring_policies_are_set_changed_and_removed,
+)
+from experiments.mirroring.restarts import AUTOMATIC_SYNC_BACKLOG as FILLED_BEFORE
+from experiments.mirroring.restarts import (
+    FILLED,
+    MORE,
+    two_restarts_of_a_queue_that_synchronises_by_itself,
+    two_restarts_with_and_without_a_sync_between,
+)
+from experiments.node_failure.leader_killed import the_leaders_node_is_killed
+from experiments.node_failure.unacknowledged_messages import (
+    AFTER,
+    GONE_FOR_GOOD,
+    HALF,
+    the_leaders_node_is_killed_under_unsettled_messages,
+)
 from oracle import tried, universal
-from plays.leader_killed import the_leaders_node_is_killed
-from plays.misnamed import MISNAMED, NAMED, POLICY
-from plays.policies import NEW, OLD, mirroring_policies_are_set_changed_and_removed
-from plays.restarts_with_sync import FILLED as FILLED_BEFORE
-from plays.restarts_with_sync import MORE, two_restarts_of_a_queue_that_synchronises_by_itself
-from plays.restarts_without_sync import FILLED, two_restarts_with_and_without_a_sync_between
-from plays.settled import AFTER, GONE_FOR_GOOD, HALF
-from plays.unsettled import the_leaders_node_is_killed_under_unsettled_messages
 
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost
 from pytest_rmqha.checkers.observed import loss_is_seen, named, observed
@@ -105,8 +119,10 @@ def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(observe, budget,
     seen = observe(the_leaders_node_is_killed_under_unsettled_messages)
     pair = seen.misnamed
 
-    tried(POLICY in pair.policies_in_vhost, f"policies there: {named(pair.policies_in_vhost)}")
-    tried(pair.policy_in_force[NAMED] == POLICY, f"the twin's policy: {pair.policy_in_force[NAMED] or 'none'}")
+    tried(MISMATCHED_POLICY in pair.policies_in_vhost, f"policies there: {named(pair.policies_in_vhost)}")
+    tried(
+        pair.policy_in_force[NAMED] == MISMATCHED_POLICY, f"the twin's policy: {pair.policy_in_force[NAMED] or 'none'}"
+    )
     tried(len(pair.copies[NAMED]) == 3 and pair.twin_led_by != seen.victim, f"the twin has {named(pair.copies[NAMED])}")
     judge(
         observed(

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from oracle import lost_of, tried
-from plays.unmirrored import is_out_of_reach
-from plays.unsynced_mirrors import (
+from experiments.mirroring.unsynced_mirrors import (
     ANY_LEADS,
     ANY_LEADS_THEN,
     DEFAULTS,
@@ -18,6 +16,8 @@ from plays.unsynced_mirrors import (
     the_master_is_killed_while_it_synchronises,
     the_master_is_stopped,
 )
+from experiments.probes.unreplicated_queues import is_out_of_reach
+from oracle import lost_of, tried
 
 from pytest_rmqha.checkers.observed import loss_is_seen, named, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge

@@ -7,25 +7,31 @@ import math
 import limits
 import pytest
 from expected import in_words
-from limits import kept, within
-from oracle import keeping, lost_of, tried, universal
-from plays.blinked import a_brokers_connections_to_its_peers_end
-from plays.fresh_channels import ENOUGH, new_channels_are_opened_on_a_leader_that_is_cut_off_and_does_not_know
-from plays.left_in_rotation import (
+from experiments.partitions.cuts import (
+    a_broker_is_cut_off_cleanly,
+    a_broker_is_cut_off_silently,
+    the_link_between_two_mirrors_is_cut,
+    the_link_of_a_pair_is_cut,
+)
+from experiments.partitions.degraded_links import (
+    LONGER_THAN_ANY_TICK,
+    a_brokers_connections_to_its_peers_end,
+    every_link_gets_200_ms_of_latency,
+    what_one_broker_says_to_another_is_swallowed,
+)
+from experiments.partitions.isolated_backend import (
     NEWCOMERS,
     a_metadata_follower_is_cleanly_cut_off,
     a_metadata_follower_is_silently_cut_off,
     the_metadata_leader_is_cleanly_cut_off,
     the_metadata_leader_is_silently_cut_off,
 )
-from plays.one_way import what_one_broker_says_to_another_is_swallowed
-from plays.partitions import (
-    a_broker_is_cut_off_cleanly,
-    a_broker_is_cut_off_silently,
-    the_link_between_two_mirrors_is_cut,
-    the_link_of_a_pair_is_cut,
+from experiments.partitions.new_channels import (
+    ENOUGH,
+    new_channels_are_opened_on_a_leader_that_is_cut_off_and_does_not_know,
 )
-from plays.slow_links import LONGER_THAN_ANY_TICK, every_link_gets_200_ms_of_latency
+from limits import kept, within
+from oracle import keeping, lost_of, tried, universal
 
 from pytest_rmqha.checkers.availability import new_connections_are_served_within
 from pytest_rmqha.checkers.observed import loss_is_seen, named, observed

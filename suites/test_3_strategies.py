@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import pytest
+from experiments.partitions.strategies import (
+    Healed,
+    both_sides_go_on,
+    the_broker_cut_off_loses,
+    the_broker_cut_off_wins,
+    the_only_listed_broker_is_killed,
+)
 from oracle import tried
-from plays.all_that_count_are_down import the_only_listed_broker_is_killed
-from plays.healed_by_itself import Healed, the_broker_cut_off_loses, the_broker_cut_off_wins
-from plays.split_for_good import both_sides_go_on
 
 from pytest_rmqha.checkers.observed import loss_is_seen, named, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge

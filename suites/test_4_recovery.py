@@ -4,18 +4,25 @@ from __future__ import annotations
 
 import limits
 import pytest
-from limits import kept, within
-from oracle import BOOTED_AGAIN, keeping, tried, universal
-from plays.broken_boot import a_broker_is_killed_twice_while_it_boots
-from plays.forced_boot import EARLY, LATE, MESSAGES, the_first_stopped_is_forced_to_boot
-from plays.lonely_start import withheld
-from plays.lost_for_good import MESSAGES as PARKED
-from plays.lost_for_good import MIRRORED, PLAIN, the_last_broker_that_was_up_is_lost_for_good
-from plays.wrong_order import (
+from experiments.restart.forced_boot import (
+    EARLY,
+    LATE,
+    MESSAGES,
+    MIRRORED,
+    PLAIN,
+    the_first_stopped_is_forced_to_boot,
+    the_last_broker_that_was_up_is_lost_for_good,
+)
+from experiments.restart.forced_boot import MESSAGES as PARKED
+from experiments.restart.interrupted_boot import a_broker_is_killed_twice_while_it_boots
+from experiments.restart.start_alone import withheld
+from experiments.restart.wrong_order import (
     TRIES,
     each_start_is_waited_for_in_the_order_of_the_stop,
     the_first_stopped_starts_alone_and_gives_up,
 )
+from limits import kept, within
+from oracle import BOOTED_AGAIN, keeping, tried, universal
 
 from pytest_rmqha.checkers.observed import named, observed
 from pytest_rmqha.checkers.verdict import judge, verify

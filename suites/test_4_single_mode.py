@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import limits
 import pytest
-from oracle import tried, universal
-from plays.both_kinds import KEPT, Objects, kept_by
-from plays.single_mode import (
+from experiments.restart.durability import KEPT, Objects, kept_by
+from experiments.restart.single_node import (
     PERSISTENT,
     TRANSIENT,
     Seen,
@@ -15,6 +14,7 @@ from plays.single_mode import (
     the_only_broker_is_stopped,
     the_only_brokers_application_is_stopped,
 )
+from oracle import tried, universal
 
 from pytest_rmqha.checkers.observed import named, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify

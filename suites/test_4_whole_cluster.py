@@ -4,21 +4,21 @@ from __future__ import annotations
 
 import limits
 import pytest
-from limits import kept, within
-from oracle import BOOTED_AGAIN, tried, universal
-from plays.both_kinds import KEPT, kept_by
-from plays.cold_starts import PERSISTENT as COLD_PERSISTENT
-from plays.cold_starts import (
+from experiments.restart.cold_starts import PERSISTENT as COLD_PERSISTENT
+from experiments.restart.cold_starts import (
     TRANSIENT,
     everything_is_killed_and_one_starts_alone,
     everything_stops_and_starts_at_once,
 )
-from plays.lonely_start import withheld
-from plays.whole_cluster import (
+from experiments.restart.durability import KEPT, kept_by
+from experiments.restart.start_alone import withheld
+from experiments.restart.whole_cluster import (
     everything_is_killed_at_once,
     the_first_stopped_starts_and_the_last_one_joins_in_time,
     the_last_stopped_starts_first,
 )
+from limits import kept, within
+from oracle import BOOTED_AGAIN, tried, universal
 
 from pytest_rmqha.checkers.observed import named, observed
 from pytest_rmqha.checkers.verdict import judge, verify

@@ -4,17 +4,24 @@ from __future__ import annotations
 
 import limits
 import pytest
-from limits import within
-from oracle import BOOTED_AGAIN, tried, universal
-from plays.leader_killed import the_leaders_node_is_killed
-from plays.membership import (
+from experiments.membership.refused_join import (
+    REFUSED,
+    a_broker_starts_with_a_cookie_file_that_others_may_read,
+    reason_of,
+)
+from experiments.membership.rejoin import (
+    ALONE,
+    MESSAGES,
+    REPLICATED,
     a_broker_comes_back_with_another_cookie,
+    a_broker_is_reset,
     a_broker_leaves_by_reset_and_is_joined_again_by_hand,
 )
-from plays.open_cookie import REFUSED, a_broker_starts_with_a_cookie_file_that_others_may_read, reason_of
-from plays.reset import ALONE, MESSAGES, REPLICATED, a_broker_is_reset
-from plays.vhosts import the_vhost_next_door_is_struck
-from plays.whole_cluster import Seen, the_last_stopped_starts_first
+from experiments.membership.vhosts import the_vhost_next_door_is_struck
+from experiments.node_failure.leader_killed import the_leaders_node_is_killed
+from experiments.restart.whole_cluster import Seen, the_last_stopped_starts_first
+from limits import within
+from oracle import BOOTED_AGAIN, tried, universal
 
 from pytest_rmqha.checkers.observed import named, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify

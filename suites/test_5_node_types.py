@@ -4,14 +4,25 @@ from __future__ import annotations
 
 import limits
 import pytest
+from experiments.membership.disc_nodes import (
+    EARLY,
+    LATE,
+    a_disc_node_is_killed,
+    everybody_goes_down_after_a_disc_node,
+    the_last_disc_node_is_asked_to_go_and_a_ram_node_joins_through_another,
+)
+from experiments.membership.disc_nodes import MESSAGES as SENT
+from experiments.membership.ram_nodes import (
+    ALONE,
+    DISC,
+    MESSAGES,
+    PERSISTENT,
+    RAM,
+    REPLICATED,
+    a_ram_node_becomes_a_disc_node_and_back,
+    the_ram_node_of_a_queue_restarts,
+)
 from oracle import tried, universal
-from plays.after_the_disc_node import EARLY, LATE, everybody_goes_down_after_a_disc_node
-from plays.after_the_disc_node import MESSAGES as SENT
-from plays.disc_node_killed import a_disc_node_is_killed
-from plays.last_disc_node import the_last_disc_node_is_asked_to_go_and_a_ram_node_joins_through_another
-from plays.node_types import DISC, RAM
-from plays.ram_home import PERSISTENT, the_ram_node_of_a_queue_restarts
-from plays.type_changed import ALONE, MESSAGES, REPLICATED, a_ram_node_becomes_a_disc_node_and_back
 
 from pytest_rmqha.checkers.observed import named, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify

@@ -4,9 +4,16 @@ from __future__ import annotations
 
 import limits
 import pytest
+from experiments.maintenance.quorum_migration import (
+    BACKLOG,
+    MESSAGES,
+    NEW,
+    OLD,
+    Moved,
+    a_mirrored_queue_is_moved_to_a_quorum_queue,
+)
 from limits import kept
 from oracle import lost_of, tried, universal
-from plays.moved_to_quorum import BACKLOG, MESSAGES, NEW, OLD, Moved, a_mirrored_queue_is_moved_to_a_quorum_queue
 
 from pytest_rmqha.checkers.observed import named
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import limits
 import pytest
+from experiments.maintenance.rolling_upgrade import MESSAGES, PARKED, Upgraded, every_broker_is_upgraded_in_turn
 from limits import kept
 from oracle import tried, universal
-from plays.upgraded import MESSAGES, PARKED, Upgraded, every_broker_is_upgraded_in_turn
 
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.expectations.line import line_for

@@ -4,24 +4,25 @@ from __future__ import annotations
 
 import limits
 import pytest
-from limits import blame, kept, within
-from oracle import keeping, tried, universal
-from plays.balancers import (
+from experiments.balancers.failover import (
+    BLACK_HOLE,
     MOVED_WITHIN,
     a_broker_is_frozen,
+    haproxy_freezes_behind_a_check_of_the_process_table,
+    haproxy_freezes_on_the_holder,
     haproxy_is_killed_on_the_holder,
+    keepalived_alone_is_killed,
     keepalived_is_stopped_on_the_holder,
     the_balancers_no_longer_hear_each_other,
     the_holders_host_is_killed,
 )
-from plays.half_dead_hosts import (
-    BLACK_HOLE,
-    haproxy_freezes_behind_a_check_of_the_process_table,
-    haproxy_freezes_on_the_holder,
-    keepalived_alone_is_killed,
+from experiments.balancers.preemption import (
+    the_failed_master_returns_and_takes_over,
+    the_failed_master_returns_and_waits_its_turn,
 )
-from plays.leader_killed import the_leaders_node_is_killed
-from plays.preemption import the_failed_master_returns_and_takes_over, the_failed_master_returns_and_waits_its_turn
+from experiments.node_failure.leader_killed import the_leaders_node_is_killed
+from limits import blame, kept, within
+from oracle import keeping, tried, universal
 
 from pytest_rmqha.checkers.availability import new_connections_are_served_within
 from pytest_rmqha.checkers.observed import named, observed

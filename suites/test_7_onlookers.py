@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import limits
 import pytest
-from limits import kept, within
-from oracle import tried, universal
-from plays.logins import IN_A_ROW
-from plays.views import (
+from experiments.balancers.monitoring import (
     BACK,
     BEFORE,
     DEAD,
@@ -18,6 +15,9 @@ from plays.views import (
     told,
     unevenly,
 )
+from experiments.probes.logins import IN_A_ROW
+from limits import kept, within
+from oracle import tried, universal
 
 from pytest_rmqha import clock
 from pytest_rmqha.checkers.observed import named, observed

@@ -6,13 +6,17 @@ import dataclasses
 
 import limits
 import pytest
+from experiments.clients.reconnection import the_clients_broker_is_killed
+from experiments.clients.stale_sessions import the_vip_leaves_consumers_behind
+from experiments.clients.unsafe_clients import (
+    BESIDE,
+    SENT_INTO_THE_VOID,
+    is_not_found,
+    unsafe_clients_share_a_broker_that_dies,
+)
+from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from limits import kept, within
 from oracle import keeping, tried, universal
-from plays.habits import BESIDE, SENT_INTO_THE_VOID, unsafe_clients_share_a_broker_that_dies
-from plays.leader_killed import the_leaders_node_is_killed
-from plays.left_behind import the_vip_leaves_consumers_behind
-from plays.nowhere import is_not_found
-from plays.ways_back import the_clients_broker_is_killed
 
 from pytest_rmqha.checkers.observed import loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import judge, verify

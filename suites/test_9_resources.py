@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import limits
 import pytest
+from experiments.resources import one_broker_has_a_memory_alarm
 from limits import within
 from oracle import keeping, tried
-from plays.alarms import one_broker_has_a_memory_alarm
 
 from pytest_rmqha.checkers.availability import new_connections_are_served_within
 from pytest_rmqha.checkers.observed import named

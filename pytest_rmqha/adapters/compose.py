@@ -19,10 +19,10 @@ from typing import Any
 from testcontainers.compose import DockerCompose
 
 from pytest_rmqha.adapters import endpoint
-from pytest_rmqha.adapters.noted_signals import put_off
-from pytest_rmqha.adapters.reachable import require_client, require_compose
-from pytest_rmqha.config.compose_secrets import learn_project
-from pytest_rmqha.config.mounts import PROJECT
+from pytest_rmqha.adapters.deferred_signals import put_off
+from pytest_rmqha.adapters.engine_check import require_client, require_compose
+from pytest_rmqha.config.compose.container_settings import PROJECT
+from pytest_rmqha.config.compose.secrets import learn_project
 from pytest_rmqha.errors import StackNotUp, UserInputError
 from pytest_rmqha.masking.known import learn
 from pytest_rmqha.masking.words import stated_under

@@ -20,7 +20,7 @@ from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.adapters.archives import FileToPut as FileToPut  # also asked for here
 from pytest_rmqha.adapters.archives import has_a_file, packed, the_file
 from pytest_rmqha.adapters.bounded import Answer, limit_of, run_in
-from pytest_rmqha.adapters.kept_shell import KeptShell
+from pytest_rmqha.adapters.persistent_shell import KeptShell
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import ToolFailed
 

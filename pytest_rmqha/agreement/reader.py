@@ -21,8 +21,8 @@ from pytest_rmqha.agreement.dates import parse_dates
 from pytest_rmqha.agreement.form import DEVIATIONS, FIELDS, LOSSY_QUEUES, OBJECTIVES, OPTIONAL, SAFETY
 from pytest_rmqha.agreement.terms import Agreement, Deviation
 from pytest_rmqha.budgets import BUDGETS
-from pytest_rmqha.config.patterns import of_policy
-from pytest_rmqha.config.yaml_loader import TabTolerantLoader
+from pytest_rmqha.config.source.patterns import of_policy
+from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.objectives import SITUATIONS, measures_of
 from pytest_rmqha.queues.queue import LossyQueues

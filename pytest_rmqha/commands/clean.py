@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 
-from pytest_rmqha.adapters import endpoint, leftovers, reachable
+from pytest_rmqha.adapters import endpoint, engine_check, leftovers
 from pytest_rmqha.errors import UserInputError
 
 
@@ -18,7 +18,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 
 def run(arguments: argparse.Namespace) -> int:
     """1 if something that was to go is still there."""
-    reachable.client(reachable.PATIENCE)
+    engine_check.client(engine_check.PATIENCE)
     print(endpoint.describe(), file=sys.stderr)
     there = leftovers.found()
     if arguments.name is not None and arguments.name not in [left.name for left in there]:

@@ -11,13 +11,13 @@ from pathlib import Path
 
 from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.adapters.compose import read_config
-from pytest_rmqha.config.compose_file import from_compose
-from pytest_rmqha.config.config_file import ConfigFile
-from pytest_rmqha.config.configuration import Configuration
-from pytest_rmqha.config.definitions import importable
-from pytest_rmqha.config.findings import ERROR, UNCHECKED, WARNING, lines
-from pytest_rmqha.config.folder import TOPOLOGY_FILE
-from pytest_rmqha.config.half import of_two_said
+from pytest_rmqha.config.compose.reader import from_compose
+from pytest_rmqha.config.lint.definitions import importable
+from pytest_rmqha.config.lint.peers import of_two_said
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.loading.folder import TOPOLOGY_FILE
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, lines
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import LINES, REFERENCE
 from pytest_rmqha.images import store as image_store

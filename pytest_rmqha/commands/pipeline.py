@@ -5,15 +5,14 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
+from pytest_rmqha.report.ci.annotations import FORMATS, OwnFiles, annotations_of
+from pytest_rmqha.report.ci.markdown import summary
+from pytest_rmqha.report.locales.translator import LANGUAGES
+from pytest_rmqha.report.terminal.final_line import last_sentence
+from pytest_rmqha.results.document import document_of
 from pytest_rmqha.runs.folder import folder_of
 from pytest_rmqha.runs.manifest import manifest_of, setting
 from pytest_rmqha.runs.settings import LANGUAGES as KNOWN
-from pytest_rmqha.session.last_sentence import last_sentence
-from pytest_rmqha.signoff.annotations import FORMATS, annotations_of
-from pytest_rmqha.signoff.document import document_of
-from pytest_rmqha.signoff.markdown import summary
-from pytest_rmqha.signoff.own_files import OwnFiles
-from pytest_rmqha.signoff.words import LANGUAGES
 
 
 def add(acts: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

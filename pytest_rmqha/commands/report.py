@@ -6,22 +6,22 @@ import argparse
 from pathlib import Path
 
 from pytest_rmqha.commands import pipeline
-from pytest_rmqha.comparison import matrix_page, matrix_told
-from pytest_rmqha.comparison.comparison import RunFolder, compare
-from pytest_rmqha.comparison.matrix import Matrix, matrix
-from pytest_rmqha.comparison.told import lines
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.report.html import matrix_page, page
+from pytest_rmqha.report.terminal import comparison
+from pytest_rmqha.report.terminal.comparison import format_comparison
+from pytest_rmqha.report.terminal.final_line import last_sentence
+from pytest_rmqha.results.compare.comparison import RunFolder, compare
+from pytest_rmqha.results.compare.matrix import Matrix, matrix
+from pytest_rmqha.results.exit_code import SAFE, code_of
+from pytest_rmqha.results.metrics.outages import with_outages
 from pytest_rmqha.runs import manifest
 from pytest_rmqha.runs.folder import MANIFEST, folder_of
 from pytest_rmqha.runs.manifest import DOCUMENT, left_out_of, manifest_of, records_of
 from pytest_rmqha.runs.merge import ASKED_BY, merge
 from pytest_rmqha.runs.records import Run
 from pytest_rmqha.runs.settings import LANGUAGES
-from pytest_rmqha.session.last_sentence import last_sentence
 from pytest_rmqha.session.terminal_summary import details
-from pytest_rmqha.signoff import page
-from pytest_rmqha.signoff.exit_code import SAFE, code_of
-from pytest_rmqha.signoff.outages import with_outages
 
 COMPARE, MATRIX = "rmqha report compare", "rmqha report matrix"
 
@@ -121,7 +121,7 @@ def compared(arguments: argparse.Namespace) -> int:
         )
     before, now = (RunFolder(manifest_of(folder, asked_by=COMPARE), folder) for folder in folders)
     found = compare(before, now)
-    print("\n".join(lines(found)))
+    print("\n".join(format_comparison(found)))
     return 1 if found.broken else 0
 
 
@@ -139,7 +139,7 @@ def by_lines(arguments: argparse.Namespace) -> int:
 def show(found: Matrix, page_file: Path) -> int:
     """Writes the page, prints the table and returns the exit code."""
     matrix_page.write(found, page_file)
-    print("\n".join(matrix_told.lines(found)))
+    print("\n".join(comparison.format_matrix(found)))
     print(f"page: {page_file}")
     print(f"matrix: {'RED: ' + ', '.join(found.red) if found.red else 'green'}")
     return 1 if found.red else 0

@@ -13,11 +13,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest_rmqha
-from pytest_rmqha.adapters import endpoint, leftovers, reachable
+from pytest_rmqha.adapters import endpoint, engine_check, leftovers
 from pytest_rmqha.images.store import ensure, missing
 from pytest_rmqha.runner.container import HARD, Job, Runner, socket_of
 from pytest_rmqha.runner.image import own_description, runner_spec
-from pytest_rmqha.runner.parcel import pack
+from pytest_rmqha.runner.transfer import pack
 from pytest_rmqha.runs.folder import refuse_unwritable
 
 OWN, SITE = "/opt/rmqha/own", "/opt/rmqha/site"
@@ -50,9 +50,9 @@ def run(arguments: argparse.Namespace) -> int:
     here = Path.cwd()
     parcel = pack(words, os.environ, here)
     refuse_unwritable(parcel.reports)
-    client = reachable.client(CALL)
+    client = engine_check.client(CALL)
     _say(endpoint.describe())
-    socket = arguments.engine_socket or socket_of(client.info(), reachable.where())
+    socket = arguments.engine_socket or socket_of(client.info(), engine_check.where())
     leftovers.sweep(_say)
     spec = runner_spec()
     if missing([spec]):

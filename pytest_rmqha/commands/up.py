@@ -10,9 +10,9 @@ import time
 from datetime import UTC, datetime
 from pathlib import Path
 
-from pytest_rmqha.adapters import endpoint, leftovers, reachable
+from pytest_rmqha.adapters import endpoint, engine_check, leftovers
 from pytest_rmqha.adapters.compose import read_config
-from pytest_rmqha.config.compose_file import from_compose
+from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.runs.settings import KNOBS, Knob, resolve
 from pytest_rmqha.session.clean_stop import CleanStop
@@ -86,7 +86,7 @@ def run_up(arguments: argparse.Namespace) -> int:
 
 def run_down(arguments: argparse.Namespace) -> int:
     """0 when nothing of the run is left."""
-    reachable.client(reachable.PATIENCE)
+    engine_check.client(engine_check.PATIENCE)
     print(endpoint.describe(), file=sys.stderr)
     runs = {run.name: run for run in leftovers.found()}
     if arguments.name not in runs:

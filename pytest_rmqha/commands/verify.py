@@ -13,12 +13,12 @@ from itertools import pairwise
 from pathlib import Path
 from typing import NoReturn
 
-from pytest_rmqha.config import shipped
+from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import HarnessError, UserInputError
+from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, WRONG_USE
 from pytest_rmqha.runs import parsers
 from pytest_rmqha.runs.folder import refuse_unwritable
 from pytest_rmqha.runs.settings import Knob, Settings, resolve
-from pytest_rmqha.signoff.exit_code import INTERRUPTED, NO_VERDICT, WRONG_USE
 
 INSTALL = "--install-engine"
 LOOKS = {"--collect-only", "--co", "--markers", "--fixtures", "--fixtures-per-test", "--version", "-V", "--cache-show"}

@@ -1,0 +1,1 @@
+"""Reads, checks and diagnoses the user's configuration without starting anything."""

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from importlib.metadata import files, version
 from pathlib import Path
 
-from pytest_rmqha.config import shipped
+from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations.line import LINES, newest_of
 

@@ -11,7 +11,7 @@ import docker
 import docker.errors
 import requests
 
-from pytest_rmqha.adapters import reachable
+from pytest_rmqha.adapters import engine_check
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations.line import LINES, REFERENCE, line_for, newest_of
 from pytest_rmqha.images.building import base_from_packages, build, toxiproxy_server
@@ -24,7 +24,7 @@ TROUBLE = (docker.errors.DockerException, requests.RequestException, OSError)
 
 
 def _engine(timeout: int) -> docker.DockerClient:
-    return reachable.client(timeout)
+    return engine_check.client(timeout)
 
 
 def _exists(client: docker.DockerClient, tag: str) -> bool:

@@ -28,8 +28,8 @@ from docker.types import Mount
 from docker.utils.socket import SocketError
 
 from pytest_rmqha.adapters import leftovers, own_container
+from pytest_rmqha.adapters.deferred_signals import NotedSignals
 from pytest_rmqha.adapters.engine import RUN_LABEL, TROUBLE
-from pytest_rmqha.adapters.noted_signals import NotedSignals
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.runner.outputs import bring_back
 

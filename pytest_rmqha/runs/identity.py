@@ -17,8 +17,8 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 import pytest_rmqha
-from pytest_rmqha.config import shipped
-from pytest_rmqha.config.configuration import Configuration
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source import shipped
 from pytest_rmqha.images.spec import wanted
 from pytest_rmqha.runs.manifest import Manifest, setting
 from pytest_rmqha.runs.settings import Settings, image_overrides

@@ -13,8 +13,8 @@ from dataclasses import dataclass, fields
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.config import shipped
-from pytest_rmqha.config import shipped as config_shipped
+from pytest_rmqha.config.source import shipped
+from pytest_rmqha.config.source import shipped as config_shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import LINES, Line, stretches
 from pytest_rmqha.runs import parsers as values

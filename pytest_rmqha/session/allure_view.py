@@ -8,11 +8,11 @@ import pytest
 
 from pytest_rmqha.adapters import allure, allure_page
 from pytest_rmqha.catalogue import CHAPTERS
+from pytest_rmqha.report.html.scenario_page import page_of, title_of
+from pytest_rmqha.results.metrics.outages import outages_of
 from pytest_rmqha.runs.records import ScenarioRecord
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import RUN
-from pytest_rmqha.signoff.outages import outages_of
-from pytest_rmqha.signoff.scenario_page import page_of, title_of
 
 
 def begin(item: pytest.Item) -> None:

@@ -10,7 +10,7 @@ from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.runs import records as runs_records
 from pytest_rmqha.runs import shards
 from pytest_rmqha.runs.records import LeftOut
-from pytest_rmqha.session import agreed, order, resumed_run, selection
+from pytest_rmqha.session import agreement, order, resumed_run, selection
 from pytest_rmqha.session.capabilities import Lack
 from pytest_rmqha.session.markers import read
 from pytest_rmqha.session.stash import (
@@ -54,10 +54,10 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
     try:
         if not ours:
             resumed_run.refuse_nothing(config)
-        agreed.agree(config, {**CATALOGUE, **own_scenarios(config)})
+        agreement.agree(config, {**CATALOGUE, **own_scenarios(config)})
         shape = config.hook.pytest_rmqha_topology(config=config)
         config.stash[TOPOLOGY] = shape
-        agreed.note_what_counts(config)
+        agreement.note_what_counts(config)
         config.stash[SETTINGS] = from_settings.on_its_line(config.stash[SETTINGS], shape)
         files = from_settings.configuration(config.stash[SETTINGS], shape)
         from_settings.refuse_files(files)

@@ -8,15 +8,14 @@ from dataclasses import asdict, replace
 import pytest
 
 from pytest_rmqha.catalogue import BALANCERS
-from pytest_rmqha.comparison.deployed import changes
-from pytest_rmqha.comparison.files import FileChange
-from pytest_rmqha.config.configuration import Configuration
-from pytest_rmqha.config.governed import governed
+from pytest_rmqha.config.diagnosis.suspects import governed
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
+from pytest_rmqha.results.compare.files import FileChange, deployed_changes
 from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.session.experiments import Play, words_of
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.plays import Play, words_of
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
 from pytest_rmqha.stack import from_settings
 
@@ -56,7 +55,7 @@ def _changes(settings: Settings, files: Configuration) -> list[FileChange]:
             "name the folder with your change by --rmq-config",
         )
     base = from_settings.unchecked_configuration(replace(settings, config=settings.config_base), files.topology)
-    return changes(base, files, clean)
+    return deployed_changes(base, files, clean)
 
 
 class Relevance:

@@ -6,6 +6,7 @@ import pytest
 
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
+from pytest_rmqha.report.terminal.final_line import INCOMPLETE, NOT_SAFE, SAFE, UNDECIDED
 from pytest_rmqha.runs import manifest
 from pytest_rmqha.runs import records as runs_records
 from pytest_rmqha.runs.estimates import Estimates
@@ -13,10 +14,8 @@ from pytest_rmqha.runs.manifest import UNCOLLECTED, newest_first
 from pytest_rmqha.runs.records import GREEN, LeftOut
 from pytest_rmqha.session import plan, recorder, resumed_run, selection, sign_off
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
-from pytest_rmqha.session.gaps import not_collected
-from pytest_rmqha.session.last_sentence import INCOMPLETE, NOT_SAFE, SAFE, UNDECIDED
+from pytest_rmqha.session.experiments import plays_of
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.plays import plays_of
 from pytest_rmqha.session.stash import (
     ACCEPTED,
     CHOSEN,
@@ -29,6 +28,7 @@ from pytest_rmqha.session.stash import (
     only_looking,
 )
 from pytest_rmqha.session.terminal_summary import left_out_lines, summary
+from pytest_rmqha.session.uncollected import not_collected
 
 COLOURS = {SAFE: {"green": True}, NOT_SAFE: {"red": True}, UNDECIDED: {"red": True}, INCOMPLETE: {"yellow": True}}
 

@@ -12,12 +12,12 @@ from pytest_rmqha.adapters.compose import read_config
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.cluster import Cluster
-from pytest_rmqha.config.compose_file import from_compose
+from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.links import Links
 from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.session.agreed import objectives_of
+from pytest_rmqha.session.agreement import objectives_of
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.recorder import is_scenario
 from pytest_rmqha.session.stash import SETTINGS, TOPOLOGY

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.checkers.logs import ENDED, AllowedLog, blamed_on_the_version
-from pytest_rmqha.config.suspects import SEE, see
+from pytest_rmqha.config.diagnosis.suspects import SEE, see
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict, StackNotUp
 from pytest_rmqha.expectations.problems import Measure
 from pytest_rmqha.faults.chaos import Chaos

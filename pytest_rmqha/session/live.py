@@ -17,8 +17,8 @@ import pytest
 from pytest_rmqha.clock import now
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs.estimates import Estimates
+from pytest_rmqha.session.experiments import plays_of
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.plays import plays_of
 from pytest_rmqha.session.status import Status, Step
 from pytest_rmqha.timeline import Timeline
 

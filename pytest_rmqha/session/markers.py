@@ -20,7 +20,7 @@ from pytest_rmqha import catalogue
 from pytest_rmqha.budgets import BUDGETS
 from pytest_rmqha.catalogue import Scenario
 from pytest_rmqha.checkers.logs import AllowedLog
-from pytest_rmqha.config import shipped
+from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.runs.settings import PROFILES
 from pytest_rmqha.session.capabilities import CAPABILITIES

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.checkers.notes import KNOWN_RISK, Note, merge_notes
-from pytest_rmqha.config.configuration import Configuration
-from pytest_rmqha.config.defined import mirrors
-from pytest_rmqha.config.queue_settings import policies_in
+from pytest_rmqha.config.diagnosis.queue_settings import policies_in
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.rabbitmq.definitions import mirrors
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.queues.queue import describe
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS

@@ -16,15 +16,15 @@ from pytest_rmqha.adapters import allure
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.masking.known import mask_file
-from pytest_rmqha.report import measurements
-from pytest_rmqha.report.figures import Figures, figures
-from pytest_rmqha.report.outages import outages
-from pytest_rmqha.report.phases import Outage, told
-from pytest_rmqha.report.plot import plot
-from pytest_rmqha.report.summary import summary
+from pytest_rmqha.report.charts.plot import plot
+from pytest_rmqha.report.terminal.ledger import summary
+from pytest_rmqha.results.metrics import figures as measurements
+from pytest_rmqha.results.metrics.figures import Figures, figures
+from pytest_rmqha.results.metrics.milestones import outages
+from pytest_rmqha.results.metrics.outages import noted
+from pytest_rmqha.results.metrics.phases import Outage, told
 from pytest_rmqha.runs.records import Measured
 from pytest_rmqha.session.stash import MEASURED, RUN
-from pytest_rmqha.signoff.outages import noted
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import History
 

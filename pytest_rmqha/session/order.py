@@ -10,8 +10,8 @@ import pytest
 from pytest_rmqha.catalogue import AT_THE_END, BALANCERS
 from pytest_rmqha.runs import estimates
 from pytest_rmqha.session.config_base import Relevance, noted_changes
+from pytest_rmqha.session.experiments import Play, plays_of
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.plays import Play, plays_of
 from pytest_rmqha.session.selection import in_order
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
 

@@ -13,7 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.config.suspects import SEE
+from pytest_rmqha.config.diagnosis.suspects import SEE
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.lease import Stage
 

@@ -10,8 +10,8 @@ import pytest
 from pytest_rmqha.expectations.scenarios import on_line, sentence
 from pytest_rmqha.runs.estimates import Estimate, Estimates, minutes
 from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.session.experiments import Play
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.plays import Play
 
 
 def plan_lines(plays: Sequence[Play], settings: Settings, estimates: Estimates) -> list[str]:

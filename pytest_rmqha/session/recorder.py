@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
-from pytest_rmqha.config.suspects import SEE
+from pytest_rmqha.config.diagnosis.suspects import SEE
 from pytest_rmqha.errors import HarnessError, NoVerdict
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs import manifest
@@ -31,7 +31,7 @@ from pytest_rmqha.runs.records import (
     ScenarioRecord,
     worst,
 )
-from pytest_rmqha.session.agreed import asked_of
+from pytest_rmqha.session.agreement import asked_of
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.notes import notes_of
 from pytest_rmqha.session.stash import LEFT_OUT, MEASURED, RECORDS, RUN, SETTINGS

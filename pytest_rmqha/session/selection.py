@@ -10,8 +10,8 @@ import pytest
 
 from pytest_rmqha import catalogue
 from pytest_rmqha.catalogue import Scenario
-from pytest_rmqha.config import shipped
-from pytest_rmqha.config.configuration import Configuration
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import REFERENCE
 from pytest_rmqha.runs import estimates, shards
@@ -19,8 +19,8 @@ from pytest_rmqha.runs.parsers import Shard
 from pytest_rmqha.runs.records import NOT_CHOSEN, LeftOut, left_to_profile
 from pytest_rmqha.runs.settings import PROFILES, Settings
 from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, lacking
+from pytest_rmqha.session.experiments import plays_of
 from pytest_rmqha.session.markers import MARKS, Marks, read
-from pytest_rmqha.session.plays import plays_of
 from pytest_rmqha.topology import Services
 
 REPEATERS = ("reruns", "retries", "force_flaky")

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.report.html import page
 from pytest_rmqha.runs.manifest import manifest_of
-from pytest_rmqha.signoff import page
 
 
 def write(config: pytest.Config, folder: Path) -> None:

@@ -9,10 +9,10 @@ from collections.abc import Iterator, Mapping, Sequence
 import pytest
 
 from pytest_rmqha.adapters import allure
-from pytest_rmqha.config.config_file import ConfigFile
-from pytest_rmqha.config.consistency import across
-from pytest_rmqha.config.findings import UNCHECKED, Finding, refused_in
-from pytest_rmqha.config.suspects import SEE, see
+from pytest_rmqha.config.diagnosis.suspects import SEE, see
+from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.findings import UNCHECKED, Finding, refused_in
 from pytest_rmqha.errors import BudgetSpent, HarnessError, InvariantNotUpheld, NoVerdict, StackNotUp, UserInputError
 from pytest_rmqha.runs.manifest import REFUSED
 from pytest_rmqha.runs.records import NOT_UP, Run

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.agreement.terms import Agreement
-from pytest_rmqha.config.configuration import Configuration
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.runs.manifest import Manifest
 from pytest_rmqha.runs.records import LeftOut, Measured, Run, ScenarioRecord
 from pytest_rmqha.runs.settings import Settings

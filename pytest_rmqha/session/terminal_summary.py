@@ -10,6 +10,10 @@ from collections.abc import Sequence
 
 from pytest_rmqha import catalogue
 from pytest_rmqha.checkers.notes import summarise_notes
+from pytest_rmqha.report.html.markup import plain
+from pytest_rmqha.report.terminal.final_line import last_sentence
+from pytest_rmqha.results.experiments import Played, ids_of, is_demonstration, place, played
+from pytest_rmqha.results.experiments import chapter as chapter_of
 from pytest_rmqha.runs.conditions import conditions_line
 from pytest_rmqha.runs.manifest import Manifest
 from pytest_rmqha.runs.records import (
@@ -27,10 +31,6 @@ from pytest_rmqha.runs.records import (
     other_profile,
     worst,
 )
-from pytest_rmqha.session.last_sentence import last_sentence
-from pytest_rmqha.session.played import Played, ids_of, is_demonstration, place, played
-from pytest_rmqha.session.played import chapter as chapter_of
-from pytest_rmqha.signoff.html import plain
 
 WORTH_EXPLAINING, FEW = 1.0, 5
 IN_WORDS = {

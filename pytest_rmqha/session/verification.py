@@ -6,9 +6,9 @@ from collections.abc import Generator
 
 import pytest
 
-from pytest_rmqha.session.gaps import not_collected
+from pytest_rmqha.results.exit_code import NO_VERDICT, code_of, without_a_run
 from pytest_rmqha.session.stash import MANIFEST, RUN, SETTINGS
-from pytest_rmqha.signoff.exit_code import NO_VERDICT, code_of, without_a_run
+from pytest_rmqha.session.uncollected import not_collected
 
 
 @pytest.hookimpl(trylast=True)

@@ -11,19 +11,19 @@ from urllib.parse import quote
 from pytest_rmqha.adapters.archives import FileToPut
 from pytest_rmqha.adapters.haproxy import OWN_FILE, own_page
 from pytest_rmqha.adapters.route import refuse_unreachable
-from pytest_rmqha.config.config_file import ConfigFile, further_files
-from pytest_rmqha.config.definitions_json import definitions_of
-from pytest_rmqha.config.keepalived_conf import read
-from pytest_rmqha.config.origin import CONF, is_own, named
+from pytest_rmqha.config.keepalived.parser import read
+from pytest_rmqha.config.loading.origin import CONF, is_own, named
+from pytest_rmqha.config.rabbitmq.definitions import definitions_of
+from pytest_rmqha.config.source.config_file import ConfigFile, further_files
 from pytest_rmqha.errors import StackNotUp, ToolFailed, UserInputError
 from pytest_rmqha.expectations.line import KHEPRI, KHEPRI_FLAG, MNESIA
 from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.stack.accounts import ADMIN, CHECK_USER
 from pytest_rmqha.stack.definitions import import_file
+from pytest_rmqha.stack.member_setup import Member, fill_in
 from pytest_rmqha.stack.network import require_isolation
 from pytest_rmqha.stack.override import DATA, TOXIPROXY_HOST, host_of, proxies_for
 from pytest_rmqha.stack.parts import Parts
-from pytest_rmqha.stack.twin import Member, fill_in
 from pytest_rmqha.waiting import Budget, await_match, seconds
 
 BROKER_USER = "rabbitmq"

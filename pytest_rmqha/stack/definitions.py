@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from pytest_rmqha.adapters.management import NoAnswer
-from pytest_rmqha.config.config_file import ConfigFile
-from pytest_rmqha.config.definitions_json import parsed
+from pytest_rmqha.config.rabbitmq.definitions import parsed
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import NoVerdict, ToolFailed, UserInputError
 from pytest_rmqha.outside import BrokerApi
 from pytest_rmqha.timeline import Timeline

@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha import clock
-from pytest_rmqha.config.differences import Difference, compare, find_outlier
-from pytest_rmqha.config.suspects import MEASURES, SEE, found_for, see
+from pytest_rmqha.config.diagnosis.differences import Difference, compare, find_outlier
+from pytest_rmqha.config.diagnosis.suspects import MEASURES, SEE, found_for, see
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.stack.symptoms import BalancerState, Quote, quote_broker, quote_haproxy, quote_keepalived

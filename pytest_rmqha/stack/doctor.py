@@ -11,7 +11,7 @@ from pathlib import Path
 
 import docker
 
-from pytest_rmqha.adapters import endpoint, reachable
+from pytest_rmqha.adapters import endpoint, engine_check
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations import line
 from pytest_rmqha.images.spec import wanted
@@ -57,9 +57,9 @@ def _engine() -> Seen:
 
 def _permission() -> Seen:
     who = f"user id {os.geteuid()}"
-    if not reachable.where().startswith("unix://"):
-        return True, f"{who}, the engine at {reachable.where()}"
-    path = reachable.where().removeprefix("unix://")
+    if not engine_check.where().startswith("unix://"):
+        return True, f"{who}, the engine at {engine_check.where()}"
+    path = engine_check.where().removeprefix("unix://")
     if not Path(path).exists():
         return False, f"there is no {path}"
     return os.access(path, os.R_OK | os.W_OK), f"{who}, {path}"
@@ -67,21 +67,21 @@ def _permission() -> Seen:
 
 def _compose() -> Seen:
     try:
-        return True, reachable.require_compose()
+        return True, engine_check.require_compose()
     except UserInputError as error:
         return False, f"{error.what}: {error.got}"
 
 
 def _same_engine() -> Seen:
     try:
-        reachable.require_engine()
+        engine_check.require_engine()
     except UserInputError as error:
         return False, f"{error.what}: {error.got}"
     return True, f"the docker client and this program both use {endpoint.resolve()}"
 
 
 def _client() -> docker.DockerClient:
-    return reachable.client(reachable.PATIENCE)
+    return engine_check.client(engine_check.PATIENCE)
 
 
 def _nftables() -> Seen:

@@ -10,24 +10,24 @@ from typing import Any
 
 import yaml
 
-from pytest_rmqha.adapters import leftovers, reachable
+from pytest_rmqha.adapters import engine_check, leftovers
 from pytest_rmqha.adapters.commit import commit_of
 from pytest_rmqha.adapters.engine import Engine
-from pytest_rmqha.config import compose_file
-from pytest_rmqha.config.broker_environment import refuse_same_node
-from pytest_rmqha.config.compose_secrets import learn_project
-from pytest_rmqha.config.compose_services import as_composed
-from pytest_rmqha.config.configuration import Configuration
-from pytest_rmqha.config.consistency import refuse_another_port
-from pytest_rmqha.config.definitions import importable
-from pytest_rmqha.config.env_files import PROJECT, known_variables, project_name
-from pytest_rmqha.config.findings import refuse
-from pytest_rmqha.config.folder import check_folder, digests
-from pytest_rmqha.config.interpolation import interpolated
-from pytest_rmqha.config.logins import refuse_without_passwords
-from pytest_rmqha.config.passwords import passwords_of
-from pytest_rmqha.config.plugins import refuse_without_management
-from pytest_rmqha.config.yaml_loader import TabTolerantLoader
+from pytest_rmqha.config.compose import reader
+from pytest_rmqha.config.compose.env_files import PROJECT, known_variables, project_name
+from pytest_rmqha.config.compose.interpolation import interpolated
+from pytest_rmqha.config.compose.secrets import learn_project
+from pytest_rmqha.config.compose.services import as_composed
+from pytest_rmqha.config.lint.consistency import refuse_another_port
+from pytest_rmqha.config.lint.definitions import importable
+from pytest_rmqha.config.lint.logins import refuse_without_passwords
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.loading.folder import check_folder, digests
+from pytest_rmqha.config.loading.passwords import passwords_of
+from pytest_rmqha.config.rabbitmq.broker_environment import refuse_same_node
+from pytest_rmqha.config.rabbitmq.plugins import refuse_without_management
+from pytest_rmqha.config.source.findings import refuse
+from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import line_for
 from pytest_rmqha.images import store as image_store
@@ -180,7 +180,7 @@ def refuse_files(files: Configuration) -> None:
 def refuse_machine(settings: Settings, topology: Topology) -> None:
     """What a real stack needs: room for its evidence, an engine that can be worked with, its images. Only looks."""
     refuse_unwritable(settings.reports)
-    reachable.require_engine()
+    engine_check.require_engine()
     found = image_store.present(wanted(settings.version, image_overrides(settings, topology)))
     image_store.check_line(found["broker"], settings.version)
     next_version.refuse_without_image(settings)
@@ -192,7 +192,7 @@ def declared_topology(settings: Settings, *, with_docker: bool) -> Topology:
     if with_docker:
         from pytest_rmqha.adapters.compose import read_config
 
-        return compose_file.from_compose(read_config(file, {}), settings.topology_name)
+        return reader.from_compose(read_config(file, {}), settings.topology_name)
     learn_project(file)
     try:
         config = yaml.load(file.read_bytes(), TabTolerantLoader)  # noqa: S506 - a SafeLoader
@@ -211,7 +211,7 @@ def declared_topology(settings: Settings, *, with_docker: bool) -> Topology:
             "a file that can be read without docker",
             f"give the plan the merged file: docker compose -f {file} config > merged.yaml",
         )
-    return compose_file.from_compose(config, settings.topology_name)
+    return reader.from_compose(config, settings.topology_name)
 
 
 def _filled_in(config: dict[str, Any], file: Path) -> dict[str, Any]:

@@ -9,11 +9,11 @@ from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.adapters.haproxy import OWN_PORT, OWN_URI, StatisticsPage
 from pytest_rmqha.adapters.management import Management
 from pytest_rmqha.adapters.netfilter import NetworkRedirect, PacketFilter
-from pytest_rmqha.adapters.stand_ins import StandIns
+from pytest_rmqha.adapters.placeholders import StandIns
 from pytest_rmqha.adapters.toxiproxy import Proxies
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.config.configuration import Configuration
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.links import Detour, Link, Links
 from pytest_rmqha.outside import Hosts

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from pytest_rmqha.adapters.route import refuse_unreachable
 from pytest_rmqha.checkers.logs import failed_boots
-from pytest_rmqha.config.suspects import suspects
+from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.errors import BudgetSpent, StackNotUp, UserInputError
 from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.node import Node

@@ -6,7 +6,7 @@ import subprocess
 from collections.abc import Callable, Sequence
 
 from pytest_rmqha.adapters import endpoint
-from pytest_rmqha.config import shipped
+from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.images.spec import wanted
 from pytest_rmqha.images.store import ensure, missing

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.config.config_file import ConfigFile
-from pytest_rmqha.config.configuration import Configuration
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import LINES, Line, line_for
 from pytest_rmqha.expectations.upgrades import refuse_upgrade

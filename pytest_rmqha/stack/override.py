@@ -12,8 +12,8 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from pytest_rmqha.config.broker_environment import may_be_set
-from pytest_rmqha.config.config_file import ConfigFile
+from pytest_rmqha.config.rabbitmq.broker_environment import may_be_set
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import KHEPRI_FLAG, MNESIA, Line
 from pytest_rmqha.stack.hosts import LinkAddress, known_hosts

@@ -17,10 +17,10 @@ from pytest_rmqha.adapters.management import Management
 from pytest_rmqha.adapters.netfilter import PacketFilter
 from pytest_rmqha.adapters.open_files import granted_limits
 from pytest_rmqha.cluster import Cluster
-from pytest_rmqha.config import shipped
-from pytest_rmqha.config.config_file import ConfigFile
-from pytest_rmqha.config.configuration import Configuration
-from pytest_rmqha.config.vrrp import vips_beside
+from pytest_rmqha.config.keepalived.vrrp import vips_beside
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source import shipped
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.links import Detour
 from pytest_rmqha.outside import ClientWire

@@ -12,15 +12,15 @@ from typing import Any
 
 from pytest_rmqha.adapters import endpoint, own_container
 from pytest_rmqha.adapters.engine import RUN_LABEL, TROUBLE
-from pytest_rmqha.config.checker_output import broker_said, haproxy_said, keepalived_said
-from pytest_rmqha.config.config_file import ConfigFile
-from pytest_rmqha.config.consistency import across
-from pytest_rmqha.config.findings import UNCHECKED, Finding
-from pytest_rmqha.config.image_files import files_said, missing_paths, script_said, with_carriage_returns
-from pytest_rmqha.config.keepalived_conf import read as read_keepalived
-from pytest_rmqha.config.origin import Files
+from pytest_rmqha.config.keepalived.parser import read as read_keepalived
+from pytest_rmqha.config.lint.checker_output import broker_said, haproxy_said, keepalived_said
+from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.lint.image_files import files_said, missing_paths, script_said, with_carriage_returns
+from pytest_rmqha.config.loading.origin import Files
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.findings import UNCHECKED, Finding
+from pytest_rmqha.stack.member_setup import Member, Twin, hosts_file
 from pytest_rmqha.stack.preflight_script import CHECKS, MARK, script, sections, to_put
-from pytest_rmqha.stack.twin import Member, Twin, hosts_file
 from pytest_rmqha.topology import Topology
 
 

@@ -6,9 +6,9 @@ import shlex
 from collections.abc import Mapping
 
 from pytest_rmqha.adapters.archives import FileToPut
-from pytest_rmqha.config.config_file import further_files
-from pytest_rmqha.config.origin import Files
-from pytest_rmqha.config.references import paths_wanted
+from pytest_rmqha.config.loading.origin import Files
+from pytest_rmqha.config.source.config_file import further_files
+from pytest_rmqha.config.source.references import paths_wanted
 
 MARK = "@@rmqha"
 """Begins what the script says of itself: ``MARK begin NAME``, ``MARK end NAME CODE``, ``MARK<tab>`` and a row."""

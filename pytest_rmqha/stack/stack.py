@@ -9,12 +9,12 @@ from dataclasses import dataclass
 
 from pytest_rmqha.adapters import leftovers
 from pytest_rmqha.checkers.logs import AllowedLog
-from pytest_rmqha.config.passwords import passwords_of
-from pytest_rmqha.config.suspects import found_for
+from pytest_rmqha.config.diagnosis.suspects import found_for
+from pytest_rmqha.config.loading.passwords import passwords_of
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.masking.known import clean
-from pytest_rmqha.runs import judged_files
+from pytest_rmqha.runs import saved_config
 from pytest_rmqha.stack import bring_up, evidence, joining, listening, replacing, restart_loop
 from pytest_rmqha.stack.diagnosis import Diagnosis, diagnose
 from pytest_rmqha.stack.exits import ExitMonitor
@@ -39,8 +39,8 @@ class Stack(Parts):
     def keep_files(self) -> None:
         """What is judged, into the run's folder, so that a later run can be compared with it."""
         if self.dump_policy != "never":
-            imported = {judged_files.IMPORTED: [self.imported]} if self.imported is not None else {}
-            judged_files.keep(self.reports, {**self.config_files, **imported}, _mask(self))
+            imported = {saved_config.IMPORTED: [self.imported]} if self.imported is not None else {}
+            saved_config.keep(self.reports, {**self.config_files, **imported}, _mask(self))
 
     def blind_watches(self) -> tuple[str, ...]:
         return self.watchers.replace_blind()

@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 
 from pytest_rmqha.adapters.engine import TROUBLE, Engine
-from pytest_rmqha.adapters.reachable import require_compose
+from pytest_rmqha.adapters.engine_check import require_compose
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.expectations.line import LINES, line_for, newest_of
 from pytest_rmqha.images.spec import PACKAGED

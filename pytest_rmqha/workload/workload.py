@@ -19,9 +19,9 @@ from pytest_rmqha.outside import ClientWire
 from pytest_rmqha.timeline import Event, Timeline
 from pytest_rmqha.topology import Way
 from pytest_rmqha.waiting import Budget, await_match, seconds, with_grace
-from pytest_rmqha.workload.arrears import drained, sweep
+from pytest_rmqha.workload.failed_connections import unserved
 from pytest_rmqha.workload.history import HELD, IDLE, PROBER, History, Interval
-from pytest_rmqha.workload.unserved import unserved
+from pytest_rmqha.workload.outstanding import drained, sweep
 
 Counters = Mapping[str, tuple[int, int]]
 RATE = 150

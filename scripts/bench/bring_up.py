@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from pytest_rmqha.adapters.compose import read_config
-from pytest_rmqha.config.compose_file import from_compose
+from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.stack.from_settings import configuration, make_stack, on_its_line, stand_up
 from pytest_rmqha.stack.stack import Stack

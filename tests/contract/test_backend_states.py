@@ -14,8 +14,8 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.outside import BackendStates
 from pytest_rmqha.waiting import await_match, seconds
 from tests.contract.small_run import SmallRun
-from tests.unit.fakes import FakePage
-from tests.unit.waits import GIVE_UP
+from tests.support.fakes import FakePage
+from tests.support.waits import GIVE_UP
 
 IT = "haproxy"
 TIMEOUT = 1.0

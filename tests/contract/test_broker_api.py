@@ -13,8 +13,8 @@ import pytest
 from pytest_rmqha.adapters.engine import FileToPut
 from pytest_rmqha.adapters.management import Management
 from pytest_rmqha.clock import now
-from pytest_rmqha.config import shipped
-from pytest_rmqha.config.folder import layered
+from pytest_rmqha.config.loading.folder import layered
+from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.node import connected
 from pytest_rmqha.outside import BrokerApi
@@ -22,8 +22,8 @@ from pytest_rmqha.stack.accounts import ADMIN
 from pytest_rmqha.stack.bring_up import ADD_ADMIN
 from pytest_rmqha.waiting import await_match, seconds
 from tests.contract.small_run import SmallRun
-from tests.unit.fakes import FakeApi
-from tests.unit.waits import GIVE_UP
+from tests.support.fakes import FakeApi
+from tests.support.waits import GIVE_UP
 
 IT, NAME = "broker", "rabbit@broker"
 TIMEOUT = 3.0

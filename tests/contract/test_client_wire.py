@@ -17,8 +17,8 @@ from pytest_rmqha.outside import ClientWire
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 from tests.contract.small_run import SmallRun
-from tests.unit.fakes import FakeClient
-from tests.unit.waits import GIVE_UP
+from tests.support.fakes import FakeClient
+from tests.support.waits import GIVE_UP
 
 IT = "client"
 TEN = seconds(10)

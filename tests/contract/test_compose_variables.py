@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.env_files import known_variables
-from pytest_rmqha.config.interpolation import filled_in
-from tests.unit.test_interpolation import ENV_FILES, SHELL, TEMPLATES, WRONG, WRONG_ENV_FILES
+from pytest_rmqha.config.compose.env_files import known_variables
+from pytest_rmqha.config.compose.interpolation import filled_in
+from tests.unit.config.compose.test_interpolation import ENV_FILES, SHELL, TEMPLATES, WRONG, WRONG_ENV_FILES
 
 PIECES = ("$IP", "${IP}", "$$", "$NONE", "${EMPTY}", "x", " ", ":", "-", "+", "?", "#", "a.b", "'", '"', "\\", "é")
 SIGNS = (":-", "-", ":+", "+")

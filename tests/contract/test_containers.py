@@ -11,8 +11,8 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.outside import Containers
 from pytest_rmqha.waiting import await_match, seconds
 from tests.contract.small_run import SmallRun
-from tests.unit.fakes import Answer, FakeContainers
-from tests.unit.waits import until
+from tests.support.fakes import Answer, FakeContainers
+from tests.support.waits import until
 
 IT = "member"
 SAYS = ("sh", "-c", "echo said; echo complained >&2; exit 3")

@@ -14,7 +14,7 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.outside import Filter
 from pytest_rmqha.waiting import await_match, seconds
 from tests.contract.small_run import SmallRun
-from tests.unit.fakes import FakeFilter
+from tests.support.fakes import FakeFilter
 
 IT = "filtered"
 DISCARD = (("input", "udp dport 9"),)

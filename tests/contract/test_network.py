@@ -13,7 +13,7 @@ from pytest_rmqha.adapters import leftovers
 from pytest_rmqha.adapters.compose import ComposeProject, read_config
 from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.adapters.open_files import granted_limits
-from pytest_rmqha.config.compose_file import from_compose
+from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.stack.network import require_isolation, unpublish_ports
 from pytest_rmqha.stack.override import override

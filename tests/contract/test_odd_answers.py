@@ -14,7 +14,7 @@ from pytest_rmqha.adapters.management import Management
 from pytest_rmqha.adapters.toxiproxy import Proxies
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import ToolFailed
-from tests.unit.waits import GIVE_UP
+from tests.support.waits import GIVE_UP
 
 TIMEOUT = 0.3
 HTML = b"<html><body>Login</body></html>"

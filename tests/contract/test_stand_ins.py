@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from pytest_rmqha.adapters.stand_ins import StandIns
+from pytest_rmqha.adapters.placeholders import StandIns
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.outside import Containers, Hosts
 from tests.contract.small_run import SmallRun
-from tests.unit.fake_broker import FakeApi
-from tests.unit.fakes import FakeContainers, FakeHosts
+from tests.support.fake_broker import FakeApi
+from tests.support.fakes import FakeContainers, FakeHosts
 
 IT, WITNESS = "rmq1", "witness"
 

@@ -139,7 +139,7 @@ def test_the_check_that_we_advise_drains_who_is_cut_off_and_nobody_else(
     rmq_stage: Stage, watched: Watched, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.syspath_prepend(str(SUITES))
-    from plays.left_in_rotation import metadata_leader  # type: ignore[import-not-found]
+    from experiments.partitions.isolated_backend import metadata_leader  # type: ignore[import-not-found]
 
     stage = rmq_stage
     names = sorted({server.split("/")[0] for server in watched.states()})

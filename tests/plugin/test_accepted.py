@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha.runs.manifest import SCHEMA
 from tests.plugin.conftest import ALL_THERE_IS, Session
 from tests.plugin.test_docs import blocks
-from tests.unit.json_schema import faults
+from tests.support.json_schema import faults
 
 SLOW = f"""
 {ALL_THERE_IS}

@@ -17,8 +17,8 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.unit.manifests import scenario
-from tests.unit.run_folders import folder_of, older
+from tests.support.manifests import scenario
+from tests.support.run_folders import folder_of, older
 
 ROOT = Path(__file__).resolve().parents[2]
 EXAMPLES = ROOT / "examples" / "ci"

@@ -11,7 +11,7 @@ import pytest
 from pytest_rmqha.runs.manifest import SCHEMA
 from tests.plugin.conftest import Session
 from tests.plugin.test_order import SCENARIOS, planned
-from tests.unit.json_schema import faults
+from tests.support.json_schema import faults
 
 DEPLOYED = {
     "rabbitmq.conf": "cluster_partition_handling = pause_minority\ndefault_pass = 0ldS3cret\n",

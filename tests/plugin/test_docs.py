@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pytest_rmqha.checkers.meaning import GLOSSARY
-from pytest_rmqha.config.compose_file import from_compose
+from pytest_rmqha.checkers.terms import GLOSSARY
+from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.faults import Fault
 from tests.plugin.conftest import CONFTEST, in_session
 

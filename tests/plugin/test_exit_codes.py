@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.signoff.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN, SAFE, UNSAFE, WRONG_USE
+from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN, SAFE, UNSAFE, WRONG_USE
 from tests.plugin.conftest import ALL_THERE_IS, Session
 
 VERIFY = ("-p", "pytest_rmqha.session.verification")

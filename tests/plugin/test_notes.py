@@ -7,7 +7,7 @@ import json
 import pytest
 
 from pytest_rmqha.runs.manifest import SCHEMA
-from tests.unit.json_schema import faults
+from tests.support.json_schema import faults
 
 NOTED = """
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from tests.plugin.conftest import Session
-from tests.unit.manifests import manifest, scenario
+from tests.support.manifests import manifest, scenario
 
 SCENARIOS = """
 from pytest_rmqha.faults.node import killed

@@ -9,7 +9,7 @@ from tests.plugin.conftest import CONFTEST, Session
 
 REFUSES = """
 from types import SimpleNamespace
-from pytest_rmqha.config.findings import Finding, refuse
+from pytest_rmqha.config.source.findings import Finding, refuse
 from pytest_rmqha.session import stack_fixture
 from pytest_rmqha.stack import from_settings
 from pytest_rmqha.timeline import Timeline

@@ -12,7 +12,7 @@ import pytest
 
 from tests.plugin.bad_input import machine
 from tests.plugin.conftest import CONFTEST, Session, in_session
-from tests.unit.manifests import manifest, scenario
+from tests.support.manifests import manifest, scenario
 
 SCENARIOS = """
 def a_play(stage): pass

@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.runs.manifest import SCHEMA
 from tests.plugin.conftest import Session
-from tests.unit.json_schema import faults
+from tests.support.json_schema import faults
 
 SCENARIOS = """
 @pytest.mark.rmq_scenario("N1")

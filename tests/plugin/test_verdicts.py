@@ -11,7 +11,7 @@ import sys
 import pytest
 
 from tests.plugin.conftest import ALL_THERE_IS, Session, installed
-from tests.unit.waits import GIVE_UP, until
+from tests.support.waits import GIVE_UP, until
 
 
 @pytest.mark.parametrize(

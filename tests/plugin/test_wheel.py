@@ -43,7 +43,7 @@ def test_scenarios_are_collected_from_an_installed_wheel(fresh: Path, tmp_path: 
     places = said(
         fresh / "python",
         "-c",
-        "from pytest_rmqha import plugin; from pytest_rmqha.config import shipped; "
+        "from pytest_rmqha import plugin; from pytest_rmqha.config.source import shipped; "
         "print(plugin.__file__); print(shipped.suites_folder()); print(shipped.engine_script()); print(*shipped.topologies())",
         cwd=tmp_path,
     ).splitlines()

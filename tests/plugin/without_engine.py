@@ -16,9 +16,9 @@ import pytest
 import yaml
 
 from pytest_rmqha.adapters import compose
-from pytest_rmqha.config.env_files import known_variables
-from pytest_rmqha.config.findings import ERROR, WARNING, Finding
-from pytest_rmqha.config.interpolation import interpolated
+from pytest_rmqha.config.compose.env_files import known_variables
+from pytest_rmqha.config.compose.interpolation import interpolated
+from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.session import stack_fixture
 from pytest_rmqha.stack import from_settings

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.adapters.noted_signals import put_off
+from pytest_rmqha.adapters.deferred_signals import put_off
 
 GRACE = 120.0
 

@@ -15,4 +15,4 @@ def no_secret_is_known(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def engine_grants_open_files(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pytest_rmqha.stack.twin.granted_limits", lambda *_: {"balancer": 524_288})
+    monkeypatch.setattr("pytest_rmqha.stack.member_setup.granted_limits", lambda *_: {"balancer": 524_288})

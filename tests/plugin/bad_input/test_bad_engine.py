@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.adapters import reachable
+from pytest_rmqha.adapters import engine_check
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.images.spec import wanted
 from tests.plugin.bad_input import machine
@@ -164,7 +164,7 @@ def test_an_engine_that_says_nothing(monkeypatch: pytest.MonkeyPatch, place: Pat
         with pytest.raises(
             UserInputError, match=r"no answer from unix://.*/silent\.sock \(it did not answer in time\)"
         ):
-            reachable.client(1)
+            engine_check.client(1)
 
 
 def test_images_that_are_not_there(world: World) -> None:

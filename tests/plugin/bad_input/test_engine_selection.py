@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import pytest_rmqha
-from pytest_rmqha.adapters import endpoint, leftovers, reachable
+from pytest_rmqha.adapters import endpoint, engine_check, leftovers
 from pytest_rmqha.adapters.compose import ComposeProject
 from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.errors import StackNotUp, UserInputError
@@ -46,7 +46,7 @@ def test_a_process_keeps_its_engine_when_the_context_changes(world: World, other
     endpoint.resolve()
     docker_context(world, "use", "other")
 
-    reachable.require_engine()
+    engine_check.require_engine()
     Engine("run").members()
     leftovers.found()
     Puller(None, print, given_up={}).pull("image:1")
@@ -61,9 +61,9 @@ def test_variables_take_precedence_as_in_the_cli(
     world: World, other: FakeEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("DOCKER_CONTEXT", "other")
-    assert reachable.where() == other.host
+    assert engine_check.where() == other.host
     monkeypatch.setenv("DOCKER_HOST", world.engine.host)
-    reachable.require_engine()
+    engine_check.require_engine()
     assert other.asked == []
 
 
@@ -94,7 +94,7 @@ def test_an_unknown_context_is_refused(other: FakeEngine, monkeypatch: pytest.Mo
 def test_a_context_without_a_running_engine_is_named(world: World, other: FakeEngine) -> None:
     world.engine.socket.unlink()
     with pytest.raises(UserInputError, match="start the engine of the docker context staging"):
-        reachable.client(1)
+        engine_check.client(1)
 
 
 @pytest.mark.parametrize("command", ["verify", "images list", "down x"])

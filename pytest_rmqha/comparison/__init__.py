@@ -1,1 +1,0 @@
-"""Runs beside one another: what has changed between two, and what each RabbitMQ line answers to each promise."""

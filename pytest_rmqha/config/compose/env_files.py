@@ -1,0 +1,104 @@
+"""The variables that compose knows when it reads a compose file: the environment's, and those of its ``.env`` files.
+
+The files are read as compose reads them, which is not as a shell or python-dotenv does: ``$NAME`` and ``$$`` count, nothing
+is filled in between single quotes, and ``NAME: value`` is an assignment, too.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping
+from pathlib import Path
+
+from pytest_rmqha.config.compose.interpolation import Refused, filled_in
+from pytest_rmqha.errors import UserInputError
+
+FILES, DISABLED, PROJECT = "COMPOSE_ENV_FILES", "COMPOSE_DISABLE_ENV_FILE", "COMPOSE_PROJECT_NAME"
+TRUE = ("1", "t", "T", "true", "TRUE", "True")
+BLANKS = r"[^\S\n]*"
+GAP = re.compile(r"(?:\s+|#.*)*")
+KEY = re.compile(rf"(?:export[^\S\n]+)?(?P<key>[\w.\-\[\]]+){BLANKS}(?:(?P<sign>[=:]){BLANKS}|\n)")
+"""Compose refuses a name alone that ends the file."""
+QUOTED = re.compile(r"""(?P<quote>["'])(?P<text>(?:\\.|(?!(?P=quote))[^\\])*)(?P=quote)""", re.DOTALL)
+ESCAPE = re.compile(r'\\(?:([abfnrtv$"\\])|0([0-3][0-7]{2}))')
+ESCAPED = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "$": "$$"}
+
+
+def env_files(compose_file: Path, environment: Mapping[str, str], here: Path) -> tuple[Path, ...]:
+    """Those that COMPOSE_ENV_FILES names from ``here``, else the ``.env`` beside the compose file if there is one."""
+    if named := environment.get(FILES):
+        return tuple(Path(os.path.normpath(here / name)) for name in named.split(","))
+    beside = compose_file.parent / ".env"
+    return (beside,) if environment.get(DISABLED) not in TRUE and beside.is_file() else ()
+
+
+def known_variables(compose_file: Path, environment: Mapping[str, str], here: Path) -> dict[str, str]:
+    """The environment wins over every file, a later file over an earlier one. UserInputError when one can't be read."""
+    known: dict[str, str] = {}
+    for file in env_files(compose_file, environment, here):
+        known = assigned_in(file, known, environment)
+    return {**known, **environment}
+
+
+def assigned_in(file: Path, before: Mapping[str, str], environment: Mapping[str, str]) -> dict[str, str]:
+    """``before`` with what a file assigns. Its values may name variables of both; the environment's win."""
+    known = dict(before)
+    try:
+        text = file.read_bytes().decode("utf-8-sig", "surrogateescape")
+    except OSError as error:
+        remedy = f"correct {FILES}, or make it readable ({error.strerror})"
+        raise UserInputError("env file of compose", file, "a file that can be read", remedy) from None
+    _read(text, known, environment, file)
+    return known
+
+
+def project_name(compose_file: Path, stated: object) -> str:
+    """What COMPOSE_PROJECT_NAME is where nobody set it: the file's ``name``, or its folder's, as far as compose allows."""
+    for name in (str(stated or ""), compose_file.absolute().parent.name):
+        if allowed := re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-"):
+            return allowed
+    return ""
+
+
+def _read(text: str, known: dict[str, str], environment: Mapping[str, str], file: Path) -> None:
+    """Adds to ``known`` what a file assigns; a name alone takes the environment's value, if that has one."""
+    at = _statement(text, 0)
+    while at < len(text):
+        place = f"line {text.count(chr(10), 0, at) + 1} of env file {file}"
+        found = KEY.match(text, at)
+        if found is None:
+            name = re.split("[=\n]", text[at:])[0].strip()  # not the value, which may be a password
+            raise UserInputError(place, name, "NAME=value", "correct the line, or put # before it")
+        at = found.end()
+        if found["sign"]:
+            try:
+                known[found["key"]], at = _value(text, at, {**known, **environment})
+            except Refused as why:
+                raise UserInputError(place, why.found, why.expected, why.remedy) from None
+        elif found["key"] in environment:
+            known[found["key"]] = environment[found["key"]]
+        at = _statement(text, at)
+
+
+def _statement(text: str, at: int) -> int:
+    """Where the next one begins, behind blanks and comments."""
+    found = GAP.match(text, at)
+    return found.end() if found else at
+
+
+def _value(text: str, at: int, known: Mapping[str, str]) -> tuple[str, int]:
+    """What stands behind the sign, and where it ends."""
+    if text[at : at + 1] not in ("'", '"'):
+        line = text[at:].partition("\n")[0]
+        return filled_in(line.partition(" #")[0].rstrip(), known), at + len(line)
+    found = QUOTED.match(text, at)
+    if found is None:
+        raise Refused("a quote that nothing closes", "one at the end of the value, too", "add it")
+    quote = found["quote"]
+    value = found["text"].replace("\\" + quote, quote) if quote == "'" else found["text"]
+    return (value if quote == "'" else filled_in(_unescaped(value), known)), found.end()
+
+
+def _unescaped(text: str) -> str:
+    return ESCAPE.sub(lambda m: ESCAPED.get(m[1], m[1]) if m[1] else chr(int(m[2], 8)), text)

@@ -1,0 +1,1 @@
+"""Finds the configuration lines that can explain a failed check."""

@@ -1,0 +1,1 @@
+"""The diagnosis rules, by program."""

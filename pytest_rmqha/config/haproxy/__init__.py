@@ -1,0 +1,1 @@
+"""Parses HAProxy's configuration."""

@@ -1,0 +1,128 @@
+"""Whether a condition in a haproxy.cfg holds for the run's clients, who come by the VIP's address and under no name. Pure."""
+
+from __future__ import annotations
+
+import ipaddress
+import operator
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from pytest_rmqha.config.haproxy.parser import Section
+
+_OF_A_NAME = re.compile(r"(?:req\.|req_|s)?(?:f?hdr|path|url|base|query|cook)|req[._]ssl_sni|ssl_fc_sni")
+_KNOWN = {"TRUE": True, "FALSE": False, "LOCALHOST": False, "always_true": True, "always_false": False}
+
+
+_COUNTS_CLIENTS = re.compile(r"(?:src|sc\d?)_(?:conn|sess)_(?:rate|cur|cnt)")
+MANY = 1000
+"""More connections than a run opens in any time that such a counter is about."""
+_COMPARED = {
+    "eq": operator.eq,
+    "ge": operator.ge,
+    "gt": operator.gt,
+    "le": operator.le,
+    "lt": operator.lt,
+}
+
+
+@dataclass(frozen=True)
+class Client:
+    """What is known of the run's clients. ``address``: one of the network that they are in; ``tls``: whether they come by it;
+    ``port``: the one that they come to.
+    """
+
+    address: str = ""
+    tls: bool | None = None
+    port: int | None = None
+
+
+def is_met(words: Sequence[str], section: Section, client: Client) -> bool | None:
+    """Of a line that may end with ``if`` or ``unless``; None where only a try could tell."""
+    at = next((number for number, word in enumerate(words) if word in ("if", "unless")), None)
+    if at is None:
+        return True
+    either = [_all(_terms(group, section, client)) for group in _split(words[at + 1 :])]
+    found = _any(either)
+    return found if words[at] == "if" or found is None else not found
+
+
+def _split(words: Iterable[str]) -> list[list[str]]:
+    """The groups between ``||``."""
+    groups: list[list[str]] = [[]]
+    for word in words:
+        if word in ("||", "or"):
+            groups.append([])
+        else:
+            groups[-1].append(word)
+    return groups
+
+
+def _terms(words: Sequence[str], section: Section, client: Client) -> Iterator[bool | None]:
+    inside: list[str] | None = None
+    is_negated = False
+    for word in words:
+        if inside is None:
+            is_negated ^= word.startswith("!")
+            word = word.lstrip("!")
+        if word == "{":
+            inside = []
+        elif inside is not None and word != "}":
+            inside.append(word)
+        elif word:
+            found = _holds(inside, client) if inside is not None else _named(word, section, client)
+            yield found if found is None else found != is_negated
+            inside, is_negated = None, False
+
+
+def _named(name: str, section: Section, client: Client) -> bool | None:
+    """An ``acl``: one of its lines is enough."""
+    stated = [words[2:] for _, words in section.all_stated("acl", name)]
+    return _any(_holds(test, client) for test in stated) if stated else _KNOWN.get(name)
+
+
+def _holds(test: Sequence[str], client: Client) -> bool | None:
+    name = re.split(r"[(,]", test[0])[0] if test else ""
+    if name == "src" and client.address:
+        return _is_within(client.address, test[1:])
+    if name == "dst_port" and client.port is not None:
+        return _is_one_of(client.port, test[1:])
+    if _COUNTS_CLIENTS.fullmatch(name) and test[1:2] in (["gt"], ["ge"]) and "".join(test[2:3]).isdecimal():
+        return False if int(test[2]) >= MANY else None
+    if name == "ssl_fc":
+        return client.tls
+    return False if _OF_A_NAME.match(name) else _KNOWN.get(name)
+
+
+def _is_within(address: str, networks: Iterable[str]) -> bool | None:
+    """A network of one host is somebody else's."""
+    try:
+        known = [ipaddress.ip_network(one, strict=False) for one in networks]
+    except ValueError:
+        return None
+    return any(ipaddress.ip_address(address) in one and one.num_addresses > 1 for one in known)
+
+
+def _is_one_of(port: int, stated: Sequence[str]) -> bool | None:
+    """Numbers, ranges and comparisons (haproxy's manual, 7.1.2)."""
+    compared = _COMPARED.get(stated[0]) if stated else None
+    ranges = [re.fullmatch(r"(\d*)(:?)(\d*)", one) for one in (stated[1:] if compared else stated)]
+    found: list[bool | None] = []
+    for one in ranges:
+        if one is None or not (one[1] or one[3]):
+            found.append(None)
+        elif compared:
+            found.append(bool(compared(port, int(one[1] or 0))))
+        else:
+            found.append(int(one[1] or 0) <= port <= int(one[3] or (65535 if one[2] else one[1])))
+    return _any(found)
+
+
+def _all(found: Iterable[bool | None]) -> bool | None:
+    known = list(found)
+    return False if False in known else None if None in known else True
+
+
+def _any(found: Iterable[bool | None]) -> bool | None:
+    known = list(found)
+    return True if True in known else None if None in known else False

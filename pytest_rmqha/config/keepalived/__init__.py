@@ -1,0 +1,1 @@
+"""Parses keepalived's configuration."""

@@ -1,0 +1,1 @@
+"""Assigns the files of a configuration folder to the hosts."""

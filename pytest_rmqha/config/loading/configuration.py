@@ -1,0 +1,112 @@
+"""The configuration that a run stands on, read once: what is edited afterwards is the next run's."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+
+from pytest_rmqha.config.keepalived.vrrp import vips_beside
+from pytest_rmqha.config.loading.endpoints import header_lines, servers_elsewhere, services_of
+from pytest_rmqha.config.loading.folder import files_of_members
+from pytest_rmqha.config.loading.origin import (
+    defer_export,
+    imported_definitions,
+    imported_file,
+    is_own,
+    left_out,
+    not_judged,
+    origin_lines,
+)
+from pytest_rmqha.config.rabbitmq.broker_environment import node_names
+from pytest_rmqha.config.rabbitmq.definitions import definitions_of
+from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
+from pytest_rmqha.config.source.config_file import ConfigFile, Export
+from pytest_rmqha.topology import Services, Topology
+
+Files = Mapping[str, list[ConfigFile]]
+
+
+@dataclass(frozen=True)
+class Configuration:
+    """``folders``: where it was read, a later one winning; ``own``: the one that is judged, None of the reference itself.
+
+    ``members``: service -> the files that stand in its container, brokers first. ``imported``: the queues that are imported
+    once the cluster has formed.
+    """
+
+    topology: Topology
+    folders: tuple[Path, ...]
+    own: Path | None
+    members: Files
+    imported: ConfigFile | None
+
+    @classmethod
+    def read(cls, topology: Topology, folders: Sequence[Path], own: Path | None) -> Configuration:
+        """UserInputError when a file can't be read."""
+        members = files_of_members(topology, folders, own)
+        brokers = [members[broker.service] for broker in topology.brokers]
+        if own is not None:
+            defer_export(brokers, own)
+        return cls(topology, tuple(folders), own, members, imported_file(folders, own, brokers))
+
+    def with_folder(self, folder: Path) -> Configuration:
+        """The same with one more folder on top: a variant."""
+        return Configuration.read(self.topology, [*self.folders, folder], self.own)
+
+    @property
+    def brokers(self) -> Files:
+        return {broker.service: self.members[broker.service] for broker in self.topology.brokers}
+
+    @property
+    def balancers(self) -> Files:
+        return {balancer.service: self.members[balancer.service] for balancer in self.topology.balancers}
+
+    @property
+    def definitions(self) -> list[ConfigFile]:
+        """Every file of definitions that reaches the cluster, once each, in the order of import."""
+        files = {file.origin: file for its in self.brokers.values() for file in imported_definitions(its)}
+        return [*files.values(), *([self.imported] if self.imported is not None else [])]
+
+    @cached_property
+    def queue_count(self) -> int:
+        queues = (queue for file in self.definitions for queue in definitions_of(file).get("queues", ()))
+        return len({(str(queue.get("vhost")), str(queue.get("name"))) for queue in queues})
+
+    @property
+    def export(self) -> ConfigFile | None:
+        return next((file for file in self.definitions if isinstance(file, Export)), None)
+
+    @cached_property
+    def services(self) -> Services:
+        """Where clients find AMQP and the management. UserInputError where the run could not come in as they do."""
+        environments = {b.service: dict(b.environment) for b in self.topology.members}
+        vip, balancers = self.topology.vip, self.topology.balancers
+        moved = vips_beside(vip or "", self.balancers, {b.service: b.hostname for b in balancers})
+        return services_of(self.brokers, self.balancers, vip, environments, {*moved} - {b.address for b in balancers})
+
+    def servers_elsewhere(self, balancer: str) -> frozenset[str]:
+        """ "backend/server" of what a balancer's haproxy has besides for services that are none of the brokers'."""
+        brokers = self.topology.brokers
+        hosts = {name for b in brokers for name in (b.service, b.hostname, b.address)}
+        ports = {*amqp_ports(self.brokers.values()), *management_ports(self.brokers.values())}
+        environment = dict(self.topology.member(balancer).environment)
+        others = plugin_ports(self.brokers.values())
+        return servers_elsewhere(self.members[balancer], environment, hosts, ports, others)
+
+    @cached_property
+    def node_names(self) -> Mapping[str, str]:
+        """service -> the name of its Erlang node."""
+        return node_names(self.topology, self.members)
+
+    def origin(self) -> list[str]:
+        """For the header: which files are somebody's own, what is filled in or left out, unusual ways in, and what nobody judges."""
+        if self.own is None:
+            return []
+        later = {"cluster": [self.imported]} if self.imported is not None and is_own(self.imported, self.own) else {}
+        lines = [*origin_lines(self.own, {**self.members, **later}), *left_out(self.folders, self.own, self.brokers)]
+        if self.export is not None:
+            lines.append(f"{self.export.name} is imported after the cluster has formed: none of your settings loads it")
+        ways = header_lines(self.services) if self.topology.vip else []
+        return [*lines, *ways, *not_judged(self.own, self.topology)]

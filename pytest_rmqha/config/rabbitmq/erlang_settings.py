@@ -1,0 +1,112 @@
+"""The settings of a rabbitmq.config or advanced.config, under the names that rabbitmq.conf has for them. Pure.
+
+Names: the mappings in RabbitMQ's rabbit.schema and rabbitmq_management.schema. What rabbitmq.conf has no name for keeps its own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from functools import lru_cache
+
+from pytest_rmqha.config.rabbitmq.erlang_terms import ATOM, LIST, NUMBER, STRING, TUPLE, Term, Unreadable, terms
+
+Stated = tuple[str, str, int]
+"""Key, value and line."""
+
+CALLED: Mapping[str, str] = {
+    "rabbit.tcp_listeners": "listeners.tcp",
+    "rabbit.ssl_listeners": "listeners.ssl",
+    "rabbit.cluster_nodes": "cluster_formation.classic_config.nodes",
+    "rabbit.definitions.local_path": "definitions.local.path",
+    "rabbit.quorum_cluster_size": "quorum_queue.initial_cluster_size",
+    "rabbit.connection_max": "max_connections",
+    "kernel.net_ticktime": "net_ticktime",
+    "kernel.inet_dist_listen_min": "distribution.listener.port_range.min",
+    "kernel.inet_dist_listen_max": "distribution.listener.port_range.max",
+    "rabbitmq_management.tcp_config": "management.tcp",
+    "rabbitmq_management.ssl_config": "management.ssl",
+    "rabbitmq_management": "management",
+    "rabbit": "",
+}
+"""Path in the terms -> beginning of the key. The first that fits counts."""
+NODE_TYPE = "cluster_formation.node_type"
+PARTITIONS = "rabbit.cluster_partition_handling"
+BACKENDS = "rabbit_peer_discovery_"
+LIMITS: Mapping[str, str] = {"vm_memory_high_watermark": "relative", "disk_free_limit": "absolute"}
+"""What a bare value means."""
+_SHAPE = "one list of applications, each with a list of its settings, was expected"
+
+
+@lru_cache(maxsize=64)
+def settings_of_terms(text: str) -> tuple[tuple[str, tuple[Stated, ...]], ...]:
+    """(variable, what it states) of each, in the order in which they are set. Unreadable where RabbitMQ would refuse it, too.
+
+    ``variable``: application and name, as ``rabbit.tcp_listeners``.
+    """
+    found = terms(text)
+    if len(found) != 1 or found[0].kind != LIST:
+        raise Unreadable(found[1].line if len(found) > 1 else 1, _SHAPE)
+    stated = []
+    for application in found[0].parts:
+        name, settings = _pair(application)
+        if settings.kind != LIST:
+            raise Unreadable(settings.line, _SHAPE)
+        for setting in settings.parts:
+            variable, value = _pair(setting)
+            path = f"{name.text}.{variable.text}"
+            stated.append((path, tuple(_stated(path, value, setting.line))))
+    return tuple(stated)
+
+
+def variable_of(key: str) -> str:
+    """The variable that a key of rabbitmq.conf sets."""
+    for path, called in CALLED.items():
+        if called and (key == called or key.startswith(f"{called}.")):
+            return ".".join((path + key.removeprefix(called)).split(".")[:2])
+    return f"rabbit.{key.partition('.')[0]}"
+
+
+def _pair(term: Term) -> tuple[Term, Term]:
+    if term.kind != TUPLE or len(term.parts) != 2 or term.parts[0].kind != ATOM:
+        raise Unreadable(term.line, _SHAPE)
+    return term.parts[0], term.parts[1]
+
+
+def _key(path: str) -> str:
+    for begins, called in CALLED.items():
+        if path == begins or path.startswith(f"{begins}."):
+            return (called + path.removeprefix(begins)).removeprefix(".")
+    return path
+
+
+def _stated(path: str, value: Term, line: int) -> Iterator[Stated]:
+    key = _key(path)
+    if path == "rabbit.cluster_nodes" and value.kind == TUPLE and len(value.parts) == 2:
+        yield from _stated(path, value.parts[0], line)
+        yield NODE_TYPE, value.parts[1].text, value.parts[1].line
+    elif value.kind == LIST and value.parts and all(map(_is_named, value.parts)):
+        for part in value.parts:
+            yield from _stated(f"{path}.{part.parts[0].text}", part.parts[1], part.line)
+    elif value.kind == LIST:
+        yield from ((f"{key}.{at}", _text(part), part.line) for at, part in enumerate(value.parts, 1))
+        yield from [] if value.parts else [(key, "none", line)]
+    elif _is_named(value):  # {absolute, "1GB"}, {mem_relative, 1.0}
+        yield f"{key}.{value.parts[0].text.removeprefix('mem_')}", _text(value.parts[1]), line
+    elif path == PARTITIONS and len(value.parts) == 3:  # {pause_if_all_down, Nodes, Recover}
+        strategy, nodes, recover = value.parts
+        yield key, strategy.text, line
+        yield from _stated(f"{path}.{strategy.text}.nodes", nodes, line)
+        yield f"{key}.{strategy.text}.recover", recover.text, recover.line
+    elif key in LIMITS and value.kind in (NUMBER, STRING):
+        yield f"{key}.{LIMITS[key]}", value.text, line
+    else:
+        yield key, _text(value).removeprefix(BACKENDS), line
+
+
+def _is_named(term: Term) -> bool:
+    return term.kind == TUPLE and len(term.parts) == 2 and term.parts[0].kind == ATOM
+
+
+def _text(term: Term) -> str:
+    """A listener is ``{"192.0.2.1", 5672}``, and ``192.0.2.1:5672`` in rabbitmq.conf."""
+    return ":".join(map(_text, term.parts)) if term.parts else term.text

@@ -1,0 +1,1 @@
+"""Draws timelines and outages as static SVG."""

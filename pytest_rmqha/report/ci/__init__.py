@@ -1,0 +1,1 @@
+"""Formats results for CI systems: Markdown and annotations."""

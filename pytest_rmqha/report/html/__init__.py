@@ -1,0 +1,1 @@
+"""Renders verdict.html and the other HTML pages."""

@@ -1,0 +1,1 @@
+"""The texts of the sign-off document, by language."""

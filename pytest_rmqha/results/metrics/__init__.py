@@ -1,0 +1,1 @@
+"""Computes outages, phases and latencies from a history and a timeline."""

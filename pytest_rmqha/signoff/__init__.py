@@ -1,1 +1,0 @@
-"""The sign-off document of a run: ``verdict.html``, made of its manifest and of what lies beside it."""

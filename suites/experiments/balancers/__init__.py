@@ -1,0 +1,1 @@
+"""Chapter 7: balancers and the VIP."""

@@ -1,0 +1,1 @@
+"""Chapter 0: promises that apply to any configuration."""

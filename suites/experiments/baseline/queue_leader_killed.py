@@ -1,0 +1,220 @@
+"""Kills the leader of one of the user's queues of each kind, under load, and then leaves the queues without consumers.
+
+Quorum queues have their leaders moved to one broker first. Classic queues stay where they are, so each further broker that
+leads one is killed in a round of its own. The broker returns to a backlog: a mirror that does not synchronise stays behind.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TypeVar
+
+from experiments.probes.backup_servers import the_one_that_serves
+from experiments.workloads.queue_load import Messages, QueueLoad
+from experiments.workloads.user_queues import load_access, read_inventory, restore_deleted, user_queues
+from pytest_rmqha import clock
+from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_list
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.errors import BudgetSpent, HarnessError, NoVerdict, ToolFailed
+from pytest_rmqha.faults.node import killed
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.queues.plan import ABSENCE, Inventory, Plan, Target, make_plan
+from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.replicas import Replicas
+from pytest_rmqha.waiting import Budget, await_match, seconds, with_grace
+from pytest_rmqha.workload.history import History
+from pytest_rmqha.workload.workload import Workload
+
+T = TypeVar("T")
+Kind = Sequence[Target]
+CROWD = 24
+LED_WITHIN = seconds(15)
+SERVED_WITHIN = seconds(15)
+DELIVERED_WITHIN = seconds(25)
+CROWD_WITHIN = seconds(15)
+SYNCED_WITHIN = seconds(30)
+TAKE_LEADERSHIP = (
+    "{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<{}>>, queue, <<{}>>)), "
+    "rabbit_quorum_queue:transfer_leadership(Q, node())."
+)
+
+
+@dataclass(frozen=True)
+class Round:
+    """The kill of one broker. ``history`` is that of the live traffic.
+
+    ``led_after``: seconds until another node led the queue, None if none did. ``behind``: queues whose replicas did not catch
+    up, and how. ``crowd``: new connections that were served while the broker was dead. ``served_again``: whether every
+    publisher got confirms then.
+    """
+
+    victim: str
+    history: History
+    messages: tuple[Messages, ...]
+    led_after: Mapping[Queue, float | None]
+    behind: Mapping[Queue, str]
+    crowd: int
+    served_again: bool
+
+    @property
+    def leaderless(self) -> list[Queue]:
+        return [queue for queue, after in self.led_after.items() if after is None]
+
+
+@dataclass(frozen=True)
+class Killed:
+    """``skipped``: queues that should have been loaded, or represented by another, and were not."""
+
+    plan: Plan
+    rounds: tuple[Round, ...]
+    skipped: tuple[str, ...]
+    notes: tuple[Note, ...]
+
+
+def the_home_of_queues_like_theirs_is_killed(stage: Stage) -> Killed:
+    with user_queues(stage) as found:
+        plan = make_plan(read_inventory(stage, found.queues), stage.lossy_queues)
+        pending: list[Kind] = [*plan.kinds]
+        rounds: list[Round] = []
+        serving = the_one_that_serves(stage)  # with backup servers, only its death makes the others carry the clients
+        for _ in range(len(stage.cluster.nodes) + 1):
+            victim, targets = _choose(stage, pending, None if rounds else serving)
+            with load_access(stage, {queue for target in targets for queue in target.affected_queues}):
+                rounds.append(_kill(stage, victim, targets))
+            pending = [kind for kind in pending if not any(target in kind for target in targets)]
+            if not pending or rounds[-1].leaderless or rounds[-1].behind:
+                break
+            stage.stack.steady.wait(within=seconds(60), error=NoVerdict, what="a healthy stack before the next kill")
+    messages = [one for its in rounds for one in its.messages]
+    moved = [one.target for one in messages if one.backlog and one.backlog.late.count()]
+    skipped = (str(target.queue) for kind in (*pending, plan.excess) for target in kind)
+    unread = (Note(NOT_TESTED, "the broker did not report its settings", (name,)) for name in found.unread)
+    notes = (*found.notes, *unread, *plan.coverage([one.target for one in messages], moved))
+    return Killed(plan, tuple(rounds), (*found.unread, *skipped), notes)
+
+
+def _choose(stage: Stage, kinds: Sequence[Kind], victim: Node | None) -> tuple[Node, list[Target]]:
+    """Return the broker to kill, and a queue of each kind that it leads."""
+    restore_deleted(stage)
+    replicas = {queue: queue.replicas for queue in map(Queue.from_api, stage.cluster.any_answering().api.queues())}
+
+    def candidates(node: Node) -> list[Target]:
+        chosen = []
+        for kind in kinds:
+            hosted = [one for one in kind if one.queue in replicas and node.name in replicas[one.queue].members]
+            usable = [one for one in hosted if one.queue.type == "quorum" or replicas[one.queue].leader == node.name]
+            chosen += sorted(usable, key=lambda one: (not one.route.exchange, replicas[one.queue].leader != node.name))[
+                :1
+            ]
+        return chosen
+
+    victim = victim or max(reversed(stage.cluster.nodes), key=lambda node: len(candidates(node)))
+    targets = candidates(victim)
+    for queue in {queue for one in targets for queue in one.affected_queues if queue.setting("expires")}:
+        with contextlib.suppress(ToolFailed):
+            victim.api.counts(queue.vhost, queue.name)  # restarts the timer, which has run since the import
+
+    def move_leaders() -> list[Queue]:
+        elsewhere = [one.queue for one in targets if _replicas(victim, one.queue).leader != victim.name]
+        for queue in elsewhere:
+            names = (",".join(map(str, name.encode())) for name in (queue.vhost, queue.name))
+            with contextlib.suppress(ToolFailed):
+                victim.evaluate(TAKE_LEADERSHIP.format(*names))
+        return elsewhere
+
+    elsewhere = _last(move_leaders, lambda queues: not queues, seconds(20))
+    return victim, [target for target in targets if target.queue not in elsewhere]
+
+
+def _kill(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
+    lasting = [target for target in targets if not target.is_short_lived]
+    # Dead-lettering is at-most-once while the receiving queue elects a leader: loading it then would fail by chance.
+    live = [target for target in lasting if not target.forwards] or [_own_queue(stage, victim)]
+    load = QueueLoad(stage, [*dict.fromkeys((*targets, *live))])
+    load.leave_backlog([target for target in targets if target.is_short_lived])
+    load.start(live, victim)
+    before = {target.queue: _replicas(victim, target.queue) for target in (*lasting, *live)}
+    if elsewhere := [queue for queue, replicas in before.items() if replicas.leader != victim.name]:
+        raise NoVerdict(f"{victim} was not killed, because it no longer leads {format_list(elsewhere)}")
+
+    with stage.chaos.inject(killed(stage.cluster, victim)):
+        receiving = {q for one in lasting for q in one.dead_letter_queues if len(q.replicas.members) > 1}
+        led = _await_leaders(stage, [*{*before, *receiving}], victim)
+        available = [target for target in (*lasting, *live) if led[target.queue] is not None]
+        for number in range(CROWD):
+            load.workload.idle(f"crowd.{number}")
+        served_again = all(one in available for one in live) and load.is_served(live, SERVED_WITHIN, deliveries=False)
+        with stage.timeline.waiting("new clients to be served"):
+            crowd = _last(lambda: _connected(load.workload), lambda n: n == CROWD, CROWD_WITHIN)
+        if served_again:
+            load.is_served(live, DELIVERED_WITHIN, deliveries=True)  # the history tells how long it took
+        load.stop()
+        if served_again:
+            load.leave_backlog([target for target in lasting if target in available])
+        due = clock.now() + ABSENCE
+    with stage.timeline.waiting("replicas to catch up"):
+        behind = _last(lambda: _behind(stage, before), lambda left: not left, SYNCED_WITHIN)
+    with stage.timeline.waiting("the period without consumers"):
+        await_match(clock.now, lambda now: now >= due, what="the consumers' return", within=seconds(ABSENCE + 10))
+    history, messages = load.collect()
+    of_user = tuple(one for one in messages if one.target in targets)
+    return Round(str(victim), history, of_user, {queue: led[queue] for queue in before}, behind, crowd, served_again)
+
+
+def _own_queue(stage: Stage, home: Node) -> Target:
+    """Declare a quorum queue, so that brokers and balancers are under load even if no queue of the user can be."""
+    name = stage.quorum(f"quorum.load.{len(stage.workloads)}", home=home)
+    return make_plan(Inventory([Queue.from_api(home.api.queue(stage.cluster.vhost, name))])).targets[0]
+
+
+def _replicas(via: Node, queue: Queue) -> Replicas:
+    return Replicas.of(via.api.queue(queue.vhost, queue.name))
+
+
+def _await_leaders(stage: Stage, queues: Sequence[Queue], victim: Node) -> Mapping[Queue, float | None]:
+    struck = max(e.at for e in stage.events if e.kind == "fault.injected")
+    led: dict[Queue, float] = {}
+
+    def ask() -> dict[Queue, float]:
+        via = stage.cluster.any_answering(excluded=(victim,))
+        alive = via.running_peers() - {victim.name}
+        for queue in (queue for queue in queues if queue not in led):
+            with contextlib.suppress(KeyError):  # unavailable or deleted: the others are asked all the same
+                seen = _replicas(via, queue)
+                if seen.leader in alive and seen.state in ("running", "idle", "flow"):
+                    led[queue] = clock.now() - struck
+        return led
+
+    with stage.timeline.waiting("other leaders"):
+        _last(ask, lambda found: len(found) == len(queues), with_grace(LED_WITHIN), otherwise=led)
+    return {queue: led.get(queue) for queue in queues}
+
+
+def _behind(stage: Stage, before: Mapping[Queue, Replicas]) -> dict[Queue, str]:
+    found, via = {}, stage.cluster.any_answering()
+    for queue, had in before.items():
+        try:
+            seen = _replicas(via, queue)
+        except KeyError:
+            found[queue] = "was deleted or unavailable"
+            continue
+        if late := seen.members - seen.in_sync:
+            found[queue] = f"was not synchronised on {', '.join(sorted(late))}"
+        elif len(seen.in_sync) < len(had.in_sync):
+            found[queue] = f"had {len(seen.in_sync)} of its {len(had.in_sync)} replicas"
+    return found
+
+
+def _connected(workload: Workload) -> int:
+    roles = workload.status()["roles"]
+    return sum(bool(role["connected"]) for name, role in roles.items() if name.startswith("crowd."))
+
+
+def _last(ask: Callable[[], T], matches: Callable[[T], bool], within: Budget, otherwise: T | None = None) -> T:
+    """Return the answer that matched, or the last one when time is over: the test judges it."""
+    try:
+        return await_match(ask, matches, what="what is promised", within=within, ignore=(HarnessError, KeyError))
+    except BudgetSpent:
+        return ask() if otherwise is None else otherwise

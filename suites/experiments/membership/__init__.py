@@ -1,0 +1,1 @@
+"""Chapter 5: membership, metadata and node types."""

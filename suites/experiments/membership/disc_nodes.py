@@ -1,0 +1,154 @@
+"""A disc node is killed under load, and everything is declared anew while it is away; perhaps it was the only one.
+
+A disc node dies, a queue is declared and filled, and then everybody else goes down, too: who still knows the queue?
+
+RAM nodes have the queues' definitions in memory, and what a disc node wrote last is where the cluster begins again. Started alone, a
+RAM node can't boot: it has nobody to get them from.
+
+The last disc node can't leave nor become a RAM node, and a RAM node is as good as any other to join a cluster through.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from dataclasses import dataclass
+
+from experiments.membership.ram_nodes import DISC, RAM, of_type, types
+from experiments.node_failure.leader_killed import declare_everything, exported
+from experiments.probes.stored_state import await_written, remaining, write_down
+from experiments.restart.wrong_order import GivenUp, start_where_nobody_does, watched_until_it_gives_up
+from pytest_rmqha import clock
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.faults.cluster import start_in_order, stopped_whole
+from pytest_rmqha.faults.membership import grow_replicas, join_by_hand, left_by_reset
+from pytest_rmqha.faults.node import app_stopped, killed
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.waiting import seconds
+from pytest_rmqha.workload.history import History
+
+Names = dict[str, frozenset[str]]
+
+
+@dataclass(frozen=True)
+class WithoutIt:
+    """``types``: of every broker. ``declared``: by kind, through a RAM node while the disc node was away; ``refused``: what that
+    said instead. ``exports``: what each node exported once all were back.
+    """
+
+    history: History
+    victim: str
+    types: dict[str, str]
+    declared: Names
+    refused: str
+    exports: dict[str, Names]
+
+
+def a_disc_node_is_killed(stage: Stage) -> WithoutIt:
+    cluster = stage.cluster
+    victim, keeper = of_type(cluster, DISC)[0], of_type(cluster, RAM)[0]
+    told = types(cluster)
+    workload = stage.workload(stage.replicated("ha.load", home=victim), stage.quorum("quorum.load", home=victim))
+    declared: Names = {}
+    refused = ""
+
+    with workload.running():
+        await_written(cluster, "quorum.load")
+        with stage.chaos.inject(killed(cluster, victim)):
+            workload.await_progress(within=seconds(15))
+            try:
+                declared = declare_everything(cluster, keeper, f"during.{stage.started:.0f}")
+            except ToolFailed as error:
+                refused = str(error)
+    exports = {str(node): exported(node, cluster.vhost) for node in cluster.nodes}
+    return WithoutIt(workload.history, str(victim), told, declared, refused, exports)
+
+
+EARLY, LATE = "before.its.death", "after.its.death"
+MESSAGES = 100
+ALONE = "failed_to_cluster_with"
+"""What a RAM node's boot ends with when it reaches nobody (``change_extra_db_nodes`` in rabbit_mnesia.erl of v3.10.8)."""
+
+
+@dataclass(frozen=True)
+class Forgotten:
+    """``confirmed`` and ``left``: persistent messages by queue; both queues are durable and have their home on a RAM node. None:
+    nobody knows the queue any more. ``ram_alone``: what the RAM node did that was started first.
+    """
+
+    types: dict[str, str]
+    ram_alone: GivenUp
+    confirmed: dict[str, int]
+    left: dict[str, int | None]
+
+
+def everybody_goes_down_after_a_disc_node(stage: Stage) -> Forgotten:
+    cluster = stage.cluster
+    told, (first_disc, *discs), rams = types(cluster), of_type(cluster, DISC), of_type(cluster, RAM)
+    home = rams[0]
+    workload = stage.workload(cluster.declare(EARLY, home=home), quiet_clients=False)
+    workload.prepare()
+    workload.publish_some(EARLY, MESSAGES, stream=EARLY)
+    cluster.await_messages(EARLY, MESSAGES)
+    seen: list[GivenUp] = []
+    needed = discs[-1] if discs else first_disc
+
+    def start_a_ram_node_first() -> None:
+        try:
+            if home.state() != "running":
+                started = clock.now()
+                start_in_order((home,))
+                seen.append(watched_until_it_gives_up(home, started, failed=ALONE, remedy=""))
+        finally:
+            start_in_order((needed, first_disc))
+            start_where_nobody_does((home, *rams), needed)
+
+    write_down(first_disc)
+    with stage.chaos.inject(killed(cluster, first_disc)):
+        cluster.declare(LATE, home=home)
+        workload.publish_some(LATE, MESSAGES, stream=LATE)
+        cluster.await_messages(LATE, MESSAGES)
+        confirmed = {queue: workload.progress()[queue][0] for queue in (EARLY, LATE)}
+        others = stopped_whole(cluster, stop=(*rams, *discs), start=(home,))
+        title = f"the others stopped as well, and {home}, a RAM node, started first"
+        with stage.chaos.inject(dataclasses.replace(others, title=title, heal=start_a_ram_node_first)):
+            pass
+    return Forgotten(told, seen[0], confirmed, {queue: remaining(cluster, queue, home) for queue in (EARLY, LATE)})
+
+
+RESET, CONVERT = ("reset",), ("change_cluster_node_type", RAM)
+
+
+@dataclass(frozen=True)
+class LastDisc:
+    """``answers``: what the last disc node was asked -> exit code and words. ``types``: broker -> its type, before and after a RAM
+    node had left and joined again ``through`` another one. ``members``: node -> whom it had running then.
+    """
+
+    disc: str
+    answers: dict[str, tuple[int, str]]
+    joined: str
+    through: str
+    types: tuple[dict[str, str], dict[str, str]]
+    members: dict[str, frozenset[str]]
+
+
+def the_last_disc_node_is_asked_to_go_and_a_ram_node_joins_through_another(stage: Stage) -> LastDisc:
+    cluster = stage.cluster
+    disc, (through, joins) = of_type(cluster, DISC)[0], of_type(cluster, RAM)[:2]
+    before = types(cluster)
+
+    with stage.chaos.inject(app_stopped(cluster, disc)):
+        answers = {" ".join(words): _asked(disc, *words) for words in (RESET, CONVERT)}
+    cluster.await_rejoined(disc, within=seconds(60))
+    with stage.chaos.inject(left_by_reset(cluster, stage.links, joins, through=disc, node_type=RAM)):
+        join_by_hand(stage.links, joins, through=through, node_type=RAM)
+        cluster.await_rejoined(joins, within=seconds(60))
+        grow_replicas(joins, disc)
+        after, members = types(cluster), {str(node): node.running_peers() for node in cluster.nodes}
+    return LastDisc(str(disc), answers, str(joins), str(through), (before, after), members)
+
+
+def _asked(node: Node, *words: str) -> tuple[int, str]:
+    said = node.containers.exec(node.service, "rabbitmqctl", *words)
+    return said.code, f"{said.out} {said.err}".strip()

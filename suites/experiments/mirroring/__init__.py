@@ -1,0 +1,1 @@
+"""Chapter 2: mirror synchronisation and promotion."""

@@ -1,0 +1,177 @@
+"""The documented way to lose a mirrored queue: restart one node, then the other, and never let the mirror catch up.
+
+Two queues with the same unsafe policy take the same two restarts; one is synchronised between them, the other is not. Where nobody
+asks what that costs there is only the first.
+
+Two graceful restarts, one after the other, of the only two nodes with a queue that synchronises by itself.
+
+The same restarts lose a queue that doesn't (``restarts_without_sync``).
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from dataclasses import dataclass
+
+from pytest_rmqha import clock
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, ToolFailed
+from pytest_rmqha.faults.node import stopped
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.workload.history import History, Stream
+from pytest_rmqha.workload.workload import Workload
+
+FILLED = 500
+UNSAFE = {
+    "ha_mode": "nodes",
+    "ha_sync_mode": "manual",
+    "ha_promote_on_shutdown": "always",
+    "ha_promote_on_failure": "always",
+}
+
+
+@dataclass(frozen=True)
+class Seen:
+    """Messages by queue ("synced", "unsynced"). ``unsynced`` is None where there was no such queue."""
+
+    confirmed: dict[str, int]
+    left: dict[str, int]
+    unsynced: Stream | None
+    unsynced_replicas_before_second: int
+    history_of_synced: History
+
+
+def two_restarts_with_and_without_a_sync_between(stage: Stage) -> Seen:
+    _, first, second, *_ = stage.cluster.nodes  # the first one is spared, as in experiments.partitions.cuts
+    cluster = stage.cluster
+    queues = ("unsynced", "synced") if stage.demonstrates else ("synced",)
+    for queue in queues:
+        stage.mirrored(queue, home=first, copies=2, ha_params=[first.name, second.name], **UNSAFE)
+    workload = stage.workload(*queues)
+    workload.prepare()
+    for queue in workload.queues:
+        workload.publish_some(queue, FILLED)
+
+    with stage.chaos.inject(stopped(cluster, first)):
+        for queue in workload.queues:
+            cluster.await_leader(queue, other_than=first, within=seconds(15))
+    for queue in workload.queues:
+        cluster.await_members(queue, first)
+    behind = cluster.replicas(queues[0])
+    cluster.any_answering().api.queue_action(cluster.vhost, "synced", "sync")
+    cluster.await_synced("synced", copies=2)
+    with stage.chaos.inject(stopped(cluster, second)):
+        left = {queue: _left(stage, queue, second.name) for queue in workload.queues}
+
+    for queue in workload.queues:
+        workload.consume(queue)
+    history = workload.collect()
+    streams = {s.queue: s for s in history.streams}
+    return Seen(
+        {q: s.confirmed.count() for q, s in streams.items()},
+        left,
+        streams.get("unsynced"),
+        len(behind.members - behind.in_sync),
+        dataclasses.replace(history, streams=(streams["synced"],)),
+    )
+
+
+def _left(stage: Stage, queue: str, stopped_node: str) -> int:
+    """What the queue still has once another node leads it and its statistics have been written anew."""
+    cluster = stage.cluster
+    cluster.await_leader(queue, other_than=cluster.node(stopped_node), within=seconds(15))
+    via = cluster.any_answering(excluded=(cluster.node(stopped_node),))
+    return cluster.settled_messages(queue, via)
+
+
+QUEUE = "automatic"
+AUTOMATIC_SYNC_BACKLOG, MORE = 500, 200
+ALWAYS = {"ha_promote_on_shutdown": "always", "ha_promote_on_failure": "always"}
+
+
+@dataclass(frozen=True)
+class SynchronisedRestarts:
+    """``in_sync_without_first``: while it was stopped. ``synced_after``: seconds from its return until it was in sync.
+
+    ``kept``: messages that the first node alone delivered while the second was stopped.
+    """
+
+    history: History
+    first: str
+    second: str
+    in_sync_without_first: frozenset[str]
+    led_without_first: str
+    synced_after: float
+    led_without_second: str
+    kept: int
+    streams: tuple[Stream, ...]
+
+
+def two_restarts_of_a_queue_that_synchronises_by_itself(stage: Stage) -> SynchronisedRestarts:
+    first, second, third, *_ = stage.cluster.nodes
+    cluster = stage.cluster
+    ha, quorum = stage.replicated("ha.load", home=third), stage.quorum("quorum.load", home=third)
+    stage.mirrored(QUEUE, home=first, copies=2, ha_mode="nodes", ha_params=[first.name, second.name], **ALWAYS)
+    workload = stage.workload(ha, quorum)
+    workload.prepare()
+    workload.publish_some(QUEUE, AUTOMATIC_SYNC_BACKLOG, stream="filled")
+
+    with workload.running():
+        with stage.chaos.inject(stopped(cluster, first)):
+            led_by_second = cluster.await_leader(QUEUE, other_than=first, within=seconds(15))
+            without_first = cluster.replicas(QUEUE, led_by_second).in_sync
+            workload.publish_some(QUEUE, MORE, stream="more")
+            workload.await_progress(within=seconds(15))
+        synced_after = _await_synced_by_itself(stage, first, second)
+        with stage.chaos.inject(stopped(cluster, second)):
+            led_by_first = cluster.await_leader(QUEUE, other_than=second, within=seconds(15))
+            kept = _delivered_by_what_is_left(workload)
+            workload.await_progress(within=seconds(15))
+
+    history = workload.history
+    return SynchronisedRestarts(
+        history,
+        first.name,
+        second.name,
+        without_first,
+        led_by_second.name,
+        synced_after,
+        led_by_first.name,
+        kept,
+        tuple(s for s in history.streams if s.queue == QUEUE),
+    )
+
+
+def _await_synced_by_itself(stage: Stage, *nodes: Node) -> float:
+    """Nobody asks for the sync: seconds from the moment at which the node was seen back until both are in sync."""
+    wanted = frozenset(node.name for node in nodes)
+    back_at = max(e.at for e in stage.events if e.kind == "fault.gone")
+    await_match(
+        lambda: stage.cluster.replicas(QUEUE).in_sync,
+        lambda in_sync: in_sync >= wanted,
+        what=f"{QUEUE} in sync on {', '.join(map(str, nodes))} by itself",
+        within=seconds(30),
+        ignore=(ToolFailed, KeyError),
+        error=InvariantNotUpheld,
+    )
+    return clock.now() - back_at
+
+
+def _delivered_by_what_is_left(workload: Workload) -> int:
+    """Both streams' messages that came; all of them are waited for, but not insisted on."""
+    workload.consume(QUEUE)
+
+    def delivered() -> int:
+        progress = workload.progress()
+        return sum(progress[stream][1] for stream in ("filled", "more"))
+
+    with contextlib.suppress(BudgetSpent):
+        await_match(
+            delivered,
+            lambda count: count == AUTOMATIC_SYNC_BACKLOG + MORE,
+            what=f"all {AUTOMATIC_SYNC_BACKLOG + MORE} messages of {QUEUE} delivered by its only node",
+            within=seconds(15),
+        )
+    return delivered()

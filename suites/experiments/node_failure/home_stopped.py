@@ -1,0 +1,31 @@
+"""A broker is stopped in good order that is the home of queues without copies: N15."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from experiments.probes import unreplicated_queues as unmirrored
+from pytest_rmqha.faults.node import stopped
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.waiting import seconds
+from pytest_rmqha.workload.history import History
+
+
+@dataclass(frozen=True)
+class Seen:
+    history: History
+    unmirrored: unmirrored.Unmirrored
+
+
+def the_home_of_queues_without_copies_is_stopped(stage: Stage) -> Seen:
+    keeper, *_, home = stage.cluster.nodes
+    workload = stage.workload(stage.quorum("quorum.load", home=keeper))
+    workload.prepare()
+    parked = unmirrored.park(stage, workload, home)
+    with workload.running():
+        with stage.chaos.inject(stopped(stage.cluster, home)):
+            away = unmirrored.look_while_away(stage, workload, home)
+            workload.await_progress(within=seconds(15))
+        after = unmirrored.look_afterwards(stage, workload)
+    plain = unmirrored.what_became_of_it(workload, home, parked, away, after)
+    return Seen(workload.history, plain)

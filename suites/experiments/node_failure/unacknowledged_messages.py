@@ -1,0 +1,211 @@
+"""Messages that are settled for good before the leader dies: one half acknowledged, another queue purged.
+
+What has to stay away is sent without confirms; the kept half, which lay behind it in the same queue, is confirmed.
+Order does the proof: what came back from another replica would come before the kept half, and before what follows the purge.
+
+The leader's node is killed while messages are in every state: one just confirmed, a batch held, some settled for good.
+
+On the same node live queues without mirrors: N4, N7, N15, S13 and S14 each look at their own part.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from dataclasses import dataclass
+
+from experiments.mirroring import policies as misnamed
+from experiments.node_failure import single_active_consumer as next_in_line
+from experiments.probes import unreplicated_queues as unmirrored
+from experiments.probes.unreplicated_queues import send
+from experiments.workloads import unacknowledged_batch
+from pytest_rmqha import clock
+from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.errors import InvariantNotUpheld
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.node import killed
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.workload.history import History, Stream
+from pytest_rmqha.workload.workload import Workload
+
+HALVED, PURGED = "ha.halved", "ha.purged"
+HALF, WHOLE, AFTER = 100, 200, 20
+GONE_FOR_GOOD = ("halved.acked", "purged.before")
+
+
+@dataclass(frozen=True)
+class Settled:
+    """``acked``: taken and acknowledged. ``came_back``: deliveries by stream."""
+
+    acked: int
+    kept_delivered_while_away: int
+    after_purge_delivered_while_away: int
+    came_back: dict[str, int]
+
+
+def settle(stage: Stage, workload: Workload, home: Node) -> int:
+    """Fill two replicated queues led by ``home``, acknowledge half of one and purge the other; how many were acknowledged.
+
+    BudgetSpent where the queue that is to be purged does not have all 200 messages before, and none after.
+    """
+    cluster = stage.cluster
+    for queue in (HALVED, PURGED):
+        stage.replicated(queue, home=home)
+    send(workload, HALVED, HALF, stream="halved.acked")
+    send(workload, PURGED, WHOLE, stream="purged.before")
+    cluster.await_messages(HALVED, HALF)
+    workload.publish_some(HALVED, HALF, stream="halved.kept")
+    cluster.await_messages(PURGED, WHOLE)
+
+    acked = workload.get(HALVED, limit=HALF)
+    cluster.any_answering().api.ask("DELETE", f"queues/{cluster.vhost}/{PURGED}/contents", timeout=15)
+    cluster.await_messages(HALVED, HALF)
+    cluster.await_messages(PURGED, 0)
+    return acked
+
+
+def look_while_away(workload: Workload) -> tuple[int, int]:
+    """(kept half, messages sent after the purge) that the new leaders deliver."""
+    for queue in (HALVED, PURGED):
+        workload.consume(queue)
+    workload.publish_some(PURGED, AFTER, stream="purged.after")
+
+    def ask() -> tuple[int, int]:
+        progress = workload.progress()
+        return progress["halved.kept"][1], progress["purged.after"][1]
+
+    return await_match(
+        ask,
+        lambda seen: seen == (HALF, AFTER),
+        what="the kept half, and what was sent after the purge, delivered by the new leaders",
+        within=seconds(20),
+        error=InvariantNotUpheld,
+    )
+
+
+def what_became_of_it(workload: Workload, acked: int, while_away: tuple[int, int]) -> Settled:
+    """Once the load has ended: put it together, and take what had to stay away out of the history."""
+    came_back = {s.name: s.delivered.count() for s in workload.history.streams if s.name in GONE_FOR_GOOD}
+    workload.leave_out(lambda stream: stream in GONE_FOR_GOOD)
+    return Settled(acked, *while_away, came_back)
+
+
+ONE = ("ha.one", "quorum.one")
+BATCHES = ("ha.batch", "quorum.batch")
+
+
+@dataclass(frozen=True)
+class Seen:
+    """``killed_after``: seconds from the last of the single confirms until the node was dead.
+
+    ``one_delivered``: by queue, from the survivors. ``redelivered``: of the batch, to a consumer that stayed. ``misnamed``: where
+    there is mirroring. ``delivery_counts``: x-delivery-count -> messages of the quorum queue's batch.
+    """
+
+    history: History
+    victim: str
+    killed_after: float
+    one_delivered: dict[str, int]
+    redelivered: int
+    delivery_counts: dict[int, int]
+    batches: dict[str, Stream]
+    unmirrored: unmirrored.Unmirrored
+    misnamed: misnamed.Misnamed | None
+    settled: Settled
+    leaders: dict[str, str]
+    next_in_line: next_in_line.TakenOver
+
+
+def the_leaders_node_is_killed_under_unsettled_messages(stage: Stage) -> Seen:
+    keeper, victim, *_ = stage.cluster.nodes
+    cluster = stage.cluster
+    ha, quorum = stage.replicated("ha.load", home=victim), stage.quorum("quorum.load", home=victim)
+    for queue in ("ha.one", "ha.batch"):
+        stage.replicated(queue, home=victim)
+    for queue in ("quorum.one", "quorum.batch"):
+        stage.quorum(queue, home=victim)
+    pair = misnamed.declare(stage, victim) if stage.line.has_mirrors else None
+    workload = stage.workload(ha, quorum)
+    workload.prepare()
+    parked = unmirrored.park(stage, workload, victim)
+    acked = settle(stage, workload, victim)
+    unacknowledged_batch.hold_a_batch(workload, "ha.batch", keeper)
+    unacknowledged_batch.hold_a_batch(workload, "quorum.batch", victim, reconnect=False)
+    first_had = next_in_line.line_up(stage, workload, victim, keeper)
+    timeout = keeper.gives_up_consumers_after()
+
+    dead_at: list[float] = []
+    with workload.running():
+        with stage.chaos.inject(_killed_right_after_a_confirm(cluster, victim, workload, dead_at)):
+            leaders = {
+                q: cluster.await_leader(q, other_than=victim, within=seconds(15)).name
+                for q in (ha, quorum, *ONE, *BATCHES)
+            }
+            one = _what_survivors_deliver(workload)
+            taken_over = next_in_line.await_taken_over(workload, first_had, dead_at[0], timeout)
+            counts = unacknowledged_batch.delivery_counts(cluster, "quorum.batch", keeper, timeout)
+            kept = look_while_away(workload)
+            redelivered = unacknowledged_batch.redelivered_to_its_holder(stage, workload, "ha.batch")
+            away = unmirrored.look_while_away(stage, workload, victim)
+            if pair is not None:
+                pair = misnamed.seen_while_away(pair, stage, workload, victim)
+            workload.await_progress(within=seconds(15))
+        for queue in BATCHES:
+            unacknowledged_batch.let_go(workload, queue)
+        after = unmirrored.look_afterwards(stage, workload)
+
+    plain = unmirrored.what_became_of_it(workload, victim, parked, away, after)
+    for_good = what_became_of_it(workload, acked, kept)
+    history = workload.history.without_waits_of("in-line.first", "in-line.next")
+    return Seen(
+        history,
+        victim.name,
+        dead_at[0] - _last_single_confirm(stage),
+        one,
+        redelivered,
+        counts,
+        {s.queue: s for s in history.streams if s.queue in BATCHES},
+        plain,
+        pair,
+        for_good,
+        leaders,
+        taken_over,
+    )
+
+
+def _killed_right_after_a_confirm(cluster: Cluster, victim: Node, workload: Workload, dead_at: list[float]) -> Fault:
+    """One message to each queue of ``ONE``; the node dies as soon as both are confirmed."""
+
+    def inject() -> None:
+        for queue in ONE:
+            workload.publish(queue, stream=f"one.{queue}", limit=1)
+        await_match(
+            lambda: [workload.progress().get(f"one.{queue}", (0, 0))[0] for queue in ONE],
+            lambda confirmed: confirmed == [1] * len(ONE),
+            what="one confirm from each queue",
+            within=seconds(10),
+            every=0.005,
+        )
+        victim.kill_host()
+        dead_at.append(clock.now())
+        victim.kill()  # it is dead already; from now on its host stands again and refuses
+
+    fault = killed(cluster, victim)
+    return dataclasses.replace(fault, title=f"{fault.title} right after a confirm", inject=inject)
+
+
+def _what_survivors_deliver(workload: Workload) -> dict[str, int]:
+    for queue in ONE:
+        workload.consume(queue)
+    return await_match(
+        lambda: {queue: workload.progress()[f"one.{queue}"][1] for queue in ONE},
+        lambda delivered: all(delivered.values()),
+        what="the one confirmed message of each queue, delivered by a survivor",
+        within=seconds(20),
+        error=InvariantNotUpheld,
+    )
+
+
+def _last_single_confirm(stage: Stage) -> float:
+    streams = {f"one.{queue}" for queue in ONE}
+    return max(e.at for e in stage.events if e.kind == "client" and e.text == "first_confirm" and e.subject in streams)

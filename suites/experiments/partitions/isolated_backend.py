@@ -1,0 +1,170 @@
+"""A broker without its peers, behind balancers that still reach it: who is served, and whom do the balancers drain?
+
+Where the metadata store needs a majority (Khepri) no broker pauses. The isolated one goes on listening, and whoever publishes
+through it waits for confirms that never come. Only the balancers can keep clients away from it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from experiments.partitions.cuts import pin_a_publisher, pinned_so_far
+from experiments.workloads.placement import someone_on
+from pytest_rmqha import clock
+from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.errors import BudgetSpent, HarnessError, ToolFailed
+from pytest_rmqha.faults.network import isolated
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.workload.history import History
+from pytest_rmqha.workload.workload import Counters
+
+LEADER = "ra_leaderboard:lookup_leader(rabbitmq_metadata)."
+HANDED_OVER = "ra:transfer_leadership({rabbitmq_metadata, node()}, {rabbitmq_metadata, '%s'})."
+DRAINED_WITHIN = seconds(25)
+NEWCOMERS = 12
+"""Connections opened one after the other: round robin deals four of them to each of three brokers, and at least two to each of five."""
+PATIENT = 120.0
+"""The load's publishers wait for a confirm as an ordinary client does: for good, in the time that is looked at."""
+
+
+@dataclass(frozen=True)
+class Isolated:
+    """``drained_after``: seconds from the cut until the last balancer had the victim DOWN; None if one never had.
+
+    ``waiting``: clients that connected once that was over, of ``NEWCOMERS``, and had no confirm 5 s later. ``held``: publishers
+    that were on the victim when it was cut off. ``others``: servers of healthy brokers that a balancer had DOWN meanwhile.
+    ``*_while_cut``: messages of a publisher that stays on the victim, for a queue that the victim led.
+    """
+
+    history: History
+    victim: str
+    led_the_metadata: bool
+    drained_after: float | None
+    waiting: tuple[str, ...]
+    held: tuple[str, ...]
+    others: tuple[str, ...]
+    attempted_while_cut: int
+    confirmed_while_cut: int
+
+    @property
+    def through_the_vip(self) -> History:
+        return self.history.without_waits_of("pinned", "c.pinned")
+
+
+def the_metadata_leader_is_silently_cut_off(stage: Stage) -> Isolated:
+    return _cut_off(stage, lambda leader, _follower: leader, silently=True)
+
+
+def a_metadata_follower_is_cleanly_cut_off(stage: Stage) -> Isolated:
+    return _cut_off(stage, lambda _leader, follower: follower, silently=False)
+
+
+def the_metadata_leader_is_cleanly_cut_off(stage: Stage) -> Isolated:
+    return _cut_off(stage, lambda leader, _follower: leader, silently=False)
+
+
+def a_metadata_follower_is_silently_cut_off(stage: Stage) -> Isolated:
+    return _cut_off(stage, lambda _leader, follower: follower, silently=True)
+
+
+def _cut_off(stage: Stage, choose: Callable[[Node, Node], Node], *, silently: bool) -> Isolated:
+    cluster = stage.cluster
+    leader = metadata_led_by_another_than(cluster.nodes[0], cluster)
+    keeper, follower, *_ = cluster.others(leader)
+    victim = choose(leader, follower)
+    workload = stage.workload(stage.quorum("quorum.load", home=keeper), patience=PATIENT)
+    pinned_queue = stage.quorum("quorum.pinned", home=victim)
+
+    with workload.running():
+        pin_a_publisher(workload, "pinned", pinned_queue, victim)
+        held = someone_on(victim, "quorum.load", workload, cluster, patience=PATIENT)
+        before = pinned_so_far(workload)  # a silent cut is seen in effect seconds after it struck
+        with stage.chaos.inject(isolated(cluster, stage.links, victim, silently=silently)):
+            cut = next(e.at for e in stage.events if e.kind == "fault.injected")
+            drained_after = _await_drained(stage, victim, cut)
+            newcomers = [f"new.{number}" for number in range(NEWCOMERS)]
+            for name in newcomers:
+                workload.publish("quorum.load", stream=name, limit=1, rate=0, window=1, patience=PATIENT)
+            waiting = _without_a_confirm(newcomers, workload.progress)
+            others = _others_down(stage, victim, cut)
+            attempted, confirmed = (now - then for now, then in zip(pinned_so_far(workload), before, strict=True))
+        workload.stop(stream="pinned", within=22)
+        workload.consume(pinned_queue, role="c.pinned")
+    return Isolated(
+        workload.history,
+        str(victim),
+        victim == leader,
+        drained_after,
+        waiting,
+        held,
+        others,
+        attempted,
+        confirmed,
+    )
+
+
+def metadata_leader(cluster: Cluster) -> Node:
+    """Who leads the metadata store, as a broker knows it."""
+    node = cluster.any_answering()
+    said = node.evaluate(LEADER)
+    if (found := re.search(r"\{rabbitmq_metadata,\s*'?([^'}]+)'?\}", said)) is None:
+        raise ToolFailed(f"{node} does not tell who leads the metadata store: {said.strip()[:100]!r}")
+    return cluster.node(found[1])
+
+
+def metadata_led_by_another_than(spared: Node, cluster: Cluster) -> Node:
+    """The idle clients of G1 need one broker that no fault touches for 90 s, and whoever survived the deaths before leads by now.
+
+    Where it keeps the metadata all the same, G1 has to wait longer: no reason to judge nothing.
+    """
+    leader = metadata_leader(cluster)
+    if leader == spared:
+        heir = cluster.others(spared)[-1]
+        with contextlib.suppress(BudgetSpent, ToolFailed):
+            leader.evaluate(HANDED_OVER % heir.name)
+            await_match(
+                lambda: metadata_leader(cluster), lambda now: now == heir, what=f"{heir} leads", within=seconds(5)
+            )
+    return metadata_leader(cluster)
+
+
+def _await_drained(stage: Stage, victim: Node, cut: float) -> float | None:
+    servers = {balancer: balancer.servers_of(victim, victim.services.amqp.port) for balancer in stage.balancers}
+    try:
+        await_match(
+            lambda: [str(b) for b, mine in servers.items() if not _is_down(b, mine)],
+            lambda still: not still,
+            what=f"{victim} DOWN on every balancer",
+            within=DRAINED_WITHIN,
+            ignore=(HarnessError,),
+        )
+    except BudgetSpent:
+        return None
+    return clock.now() - cut
+
+
+def _is_down(balancer: Balancer, servers: frozenset[str]) -> bool:
+    states = balancer.backends()
+    return bool(servers) and all(states.get(server, "").startswith("DOWN") for server in servers)
+
+
+def _without_a_confirm(streams: list[str], progress: Callable[[], Counters]) -> tuple[str, ...]:
+    def ask() -> tuple[str, ...]:
+        known = progress()
+        return tuple(name for name in streams if not known.get(name, (0, 0))[0])
+
+    try:
+        return await_match(ask, lambda left: not left, what="a confirm for every new client", within=seconds(5))
+    except BudgetSpent:
+        return ask()
+
+
+def _others_down(stage: Stage, victim: Node, cut: float) -> tuple[str, ...]:
+    own = {f"{b}/{server}" for b in stage.balancers for server in b.servers_of(victim)}
+    downs = (e for e in stage.events if e.kind == "backend" and e.at > cut and e.data.get("state") == "DOWN")
+    return tuple(sorted({e.subject for e in downs} - own))

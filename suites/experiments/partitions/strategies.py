@@ -1,0 +1,155 @@
+"""With ``ignore`` a cut leaves two clusters. Mending the link does not join them: somebody has to restart one side.
+
+One broker is cut off, and the cluster is to heal itself: whoever loses restarts and takes over what the winner has.
+
+The side with most clients wins. Without clients of our own on the larger side, the broker that was cut off won.
+
+``pause_if_all_down`` with one broker in its list: when that one dies, the healthy majority pauses.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from dataclasses import dataclass
+
+from experiments.partitions.cuts import pin_a_publisher, pinned_so_far, refusing
+from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.errors import BudgetSpent, ToolFailed
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.network import isolated
+from pytest_rmqha.faults.node import killed
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.workload.history import Stream
+
+TOLD_WITHIN = seconds(30)
+
+
+@dataclass(frozen=True)
+class Split:
+    """``still_split``: node -> whom it takes for partitioned, with the links whole again and before anybody was restarted."""
+
+    sides: Healed
+    still_split: dict[str, frozenset[str]]
+
+
+def both_sides_go_on(stage: Stage) -> Split:
+    cluster = stage.cluster
+    keeper, cut_off, _ = cluster.nodes
+    cut = isolated(cluster, stage.links, cut_off)
+    told: dict[str, frozenset[str]] = {}
+
+    def mend_and_restart_one_side() -> None:
+        cut.heal()
+        told.update(_await_told(cluster))
+        cut_off.stop_app()
+        cut_off.start_app()
+
+    fault = dataclasses.replace(cut, title=f"{cut}, then restarted", heal=mend_and_restart_one_side)
+    sides = both_sides_confirm(stage, fault, loser=cut_off, winner=keeper)
+    return Split(sides, told)
+
+
+def _await_told(cluster: Cluster) -> dict[str, frozenset[str]]:
+    def told() -> dict[str, frozenset[str]]:
+        views = {str(node): node.view().get(node.name, {}) for node in cluster.nodes}
+        return {node: frozenset(map(str, view.get("partitions") or ())) for node, view in views.items()}
+
+    try:
+        return await_match(
+            told,
+            lambda split: all(split.values()),
+            what="every broker that tells of a partition",
+            within=TOLD_WITHIN,
+            every=0.5,
+            ignore=(ToolFailed,),
+        )
+    except BudgetSpent:
+        return told()
+
+
+MORE = 200
+WITH_THE_WINNER = 20
+
+
+@dataclass(frozen=True)
+class Healed:
+    """``confirmed_while_cut``: messages that the losing side confirmed when the other side had a leader for the queue, too."""
+
+    heir: str
+    confirmed_while_cut: int
+    pinned: Stream
+
+
+def the_broker_cut_off_loses(stage: Stage) -> Healed:
+    keeper, cut_off, _ = stage.cluster.nodes
+    fault = isolated(stage.cluster, stage.links, cut_off)
+    return both_sides_confirm(stage, fault, loser=cut_off, winner=keeper)
+
+
+def the_broker_cut_off_wins(stage: Stage) -> Healed:
+    keeper, cut_off, _ = stage.cluster.nodes
+    fault = isolated(stage.cluster, stage.links, cut_off)
+    return both_sides_confirm(stage, fault, loser=keeper, winner=cut_off)
+
+
+def both_sides_confirm(stage: Stage, cut: Fault, *, loser: Node, winner: Node) -> Healed:
+    """A queue led by ``loser`` gets another leader on the ``winner``'s side, and a publisher on the loser's goes on."""
+    queue, load = stage.replicated("ha.pinned", home=loser), stage.replicated("ha.load", home=winner)
+    workload = stage.workload(load)
+
+    with workload.running():
+        for number in range(WITH_THE_WINNER):
+            workload.publish(load, stream=f"with.the.winner.{number}", host=winner.address, rate=5, window=100)
+        pin_a_publisher(workload, "pinned", queue, loser)
+        with stage.chaos.inject(cut):
+            heir = _leader_beside(loser, queue, winner, stage.cluster)
+            before = pinned_so_far(workload)[1]
+            await_match(
+                lambda: pinned_so_far(workload)[1],
+                lambda confirmed: confirmed >= before + MORE,
+                what=f"{MORE} messages confirmed by the side that is to lose",
+                within=seconds(15),
+            )
+            confirmed = pinned_so_far(workload)[1] - before
+        workload.stop(stream="pinned", within=22)
+        workload.consume(queue, role="c.pinned")
+    pinned = next(stream for stream in workload.history.streams if stream.name == "pinned")
+    return Healed(heir, confirmed, pinned)
+
+
+def _leader_beside(loser: Node, queue: str, side: Node, cluster: Cluster) -> str:
+    """Who leads the queue in the eyes of one side, once that is somebody else."""
+    return await_match(
+        lambda: str(side.api.queue(cluster.vhost, queue)["node"]),
+        lambda name: name != loser.name,
+        what=f"a leader of {queue} other than {loser} in the view of {side}",
+        within=seconds(15),
+        ignore=(ToolFailed, KeyError),
+    )
+
+
+@dataclass(frozen=True)
+class Paused:
+    """Services of brokers: who was killed, and who refused clients meanwhile."""
+
+    victim: str
+    others: frozenset[str]
+    refusing: frozenset[str]
+
+
+def the_only_listed_broker_is_killed(stage: Stage) -> Paused:
+    cluster = stage.cluster
+    *others, listed = cluster.nodes
+
+    with stage.chaos.inject(killed(cluster, listed)):
+        try:
+            paused = await_match(
+                lambda: refusing(stage),
+                lambda nodes: len(nodes) == len(cluster.nodes),
+                what="every broker paused",
+                within=seconds(20),
+            )
+        except BudgetSpent:
+            paused = refusing(stage)
+    return Paused(str(listed), frozenset(map(str, others)), paused)

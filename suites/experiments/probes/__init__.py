@@ -1,0 +1,1 @@
+"""Observations that several experiments share."""

@@ -1,0 +1,1 @@
+"""Chapter 4: stopping and starting the whole cluster."""

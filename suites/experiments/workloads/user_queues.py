@@ -1,0 +1,166 @@
+"""Reads the user's queues from the broker, and leaves them after an experiment as the definitions declare them."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import quote
+
+from experiments.baseline.declared_resources import self_deleting_queues
+from experiments.probes.effective_policies import IN_FORCE, completed
+from pytest_rmqha.checkers.notes import ASSUMPTION, Note
+from pytest_rmqha.cluster import Cluster
+from pytest_rmqha.config.rabbitmq.definitions import definitions_of
+from pytest_rmqha.errors import BudgetSpent, HarnessError
+from pytest_rmqha.lease import LOAD_USER, Stage
+from pytest_rmqha.queues.assumed import EXPLANATION, assumed_definitions
+from pytest_rmqha.queues.plan import Inventory
+from pytest_rmqha.queues.queue import Queue, describe
+from pytest_rmqha.steady import OURS
+from pytest_rmqha.waiting import await_match, seconds
+
+REPORTED_WITHIN = seconds(10)
+TIMEOUT = 30
+Entry = Mapping[str, Any]
+
+
+@dataclass(frozen=True)
+class UserQueues:
+    """``unread``: queues whose settings the broker did not report, because they expired first or have no statistics."""
+
+    queues: tuple[Queue, ...]
+    unread: tuple[str, ...]
+    notes: tuple[Note, ...]
+
+
+@contextlib.contextmanager
+def user_queues(stage: Stage) -> Iterator[UserQueues]:
+    """Provide the user's queues. In vhosts without one to load, those of an assumed application exist in the block."""
+    temporary = restore_deleted(stage)
+    entries = with_policies(stage.cluster, _is_users)
+    assumed: Mapping[str, Sequence[Entry]] = {}
+    try:
+        if assumed := _declare_assumed(stage, [*map(Queue.from_api, entries)]):
+            entries = with_policies(stage.cluster, _is_users)
+        read = {(entry["vhost"], entry["name"]) for entry in entries if IN_FORCE in entry}
+        expected = temporary | {(entry["vhost"], entry["name"]) for entry in entries if entry.get("durable")}
+        unread = (key for key in sorted(expected - read) if not any(one.matches(*key) for one in stage.lossy_queues))
+        names = tuple(describe("queue", one["vhost"], one["name"]) for one in assumed.get("queues", ()))
+        yield UserQueues(
+            tuple(sorted(map(Queue.from_api, entries), key=str)),
+            tuple(describe("queue", *key) for key in unread),
+            (Note(ASSUMPTION, EXPLANATION, names),) if assumed else (),
+        )
+    finally:
+        for section in ("queues", "exchanges"):
+            for entry in assumed.get(section, ()):
+                delete(stage, section, entry["vhost"], entry["name"])
+
+
+def is_judged(stage: Stage, queue: Queue) -> bool:
+    return queue.durable and not any(one.matches(queue.vhost, queue.name) for one in stage.lossy_queues)
+
+
+def with_policies(cluster: Cluster, wanted: Callable[[Entry], bool]) -> Sequence[Entry]:
+    """Return the wanted queues once the API has their policies, which come with the statistics, or after 10 s."""
+
+    def ask() -> Sequence[Entry]:
+        node = cluster.any_answering()
+        return completed(tuple(filter(wanted, node.api.queues())), node)
+
+    try:
+        return await_match(
+            ask,
+            lambda found: all(IN_FORCE in queue for queue in found),
+            what="the policies of each queue in the API",
+            within=REPORTED_WITHIN,
+            every=0.3,
+            ignore=(HarnessError,),
+        )
+    except BudgetSpent:
+        return ask()
+
+
+def read_inventory(stage: Stage, queues: Sequence[Queue]) -> Inventory:
+    consumers = stage.cluster.any_answering().api.get("consumers", TIMEOUT)
+    consumed = {(one["queue"]["vhost"], one["queue"]["name"]) for one in consumers}
+    return Inventory(
+        queues,
+        *(_list(stage, section) for section in ("exchanges", "bindings", "policies", "parameters")),
+        {queue for queue in queues if (queue.vhost, queue.name) in consumed},
+    )
+
+
+def restore_deleted(stage: Stage) -> set[tuple[str, str]]:
+    """Declare the durable auto-delete and expiring queues again, as their applications would; return vhost and name of each."""
+    files = stage.stack.configuration.definitions
+    temporary = self_deleting_queues(files)
+    if not temporary:
+        return set()
+    bodies = [definitions_of(file) for file in files]
+    queues, exchanges, bindings = (
+        [entry for body in bodies for entry in body.get(section, ())] for section in ("queues", "exchanges", "bindings")
+    )
+    durable = temporary & {(one.get("vhost"), one.get("name")) for one in queues if one.get("durable", True)}
+    api = stage.cluster.any_answering().api
+    if missing := durable - {(one["vhost"], one["name"]) for one in api.queues()}:
+        body = {
+            "queues": [one for one in queues if (one["vhost"], one["name"]) in missing],
+            "exchanges": [one for one in exchanges if one.get("auto_delete")],
+            "bindings": [one for one in bindings if (one["vhost"], one["destination"]) in missing],
+        }
+        api.ask("POST", "definitions", body, timeout=TIMEOUT + len(missing))
+    return durable
+
+
+@contextlib.contextmanager
+def load_access(stage: Stage, queues: Collection[Queue]) -> Iterator[None]:
+    """Let the load client into the vhosts of these queues, and purge them afterwards."""
+    vhosts = sorted({queue.vhost for queue in queues} - {stage.cluster.vhost})
+    try:
+        for vhost in vhosts:
+            stage.cluster.any_answering().api.put_permissions(vhost, LOAD_USER)
+        yield
+    finally:
+        for queue in queues:
+            delete(stage, "queues", queue.vhost, queue.name, "contents")
+        for vhost in vhosts:
+            delete(stage, "permissions", vhost, LOAD_USER)
+
+
+def delete(stage: Stage, *path: str) -> None:
+    """Clean up through the API. A failure must not hide the verdict: the steady state check reports a broken queue."""
+    with contextlib.suppress(HarnessError, KeyError):
+        stage.cluster.any_answering().api.ask("DELETE", "/".join(quote(part, safe="") for part in path), timeout=15)
+
+
+def _declare_assumed(stage: Stage, queues: Sequence[Queue]) -> Mapping[str, Sequence[Entry]]:
+    api = stage.cluster.any_answering().api
+    covered = {queue.vhost for queue in queues if is_judged(stage, queue) and queue.type != "stream"}
+    vhosts = [one["name"] for one in api.get("vhosts", TIMEOUT) if not one["name"].startswith(OURS)]
+    applied = {(queue.vhost, queue.policy) for queue in queues} if covered else set()
+    policies = [
+        p for p in _list(stage, "policies") if p["vhost"] not in covered and (p["vhost"], p["name"]) not in applied
+    ]
+    if covered and not policies:
+        return {}
+    vhost = None if covered else max(vhosts, default="/")
+    definitions = assumed_definitions(vhost, policies, _list(stage, "exchanges"), _list(stage, "bindings"))
+    existing = {(queue.vhost, queue.name) for queue in queues}
+    definitions["queues"] = [one for one in definitions["queues"] if (one["vhost"], one["name"]) not in existing]
+    if not definitions["queues"]:
+        return {}
+    if not vhosts:
+        api.put_vhost("/")
+    api.ask("POST", "definitions", definitions, timeout=TIMEOUT)
+    return definitions
+
+
+def _list(stage: Stage, section: str) -> list[Entry]:
+    return [*filter(_is_users, stage.cluster.any_answering().api.get(section, TIMEOUT))]
+
+
+def _is_users(entry: Entry) -> bool:
+    return not entry["vhost"].startswith(OURS) and not entry.get("exclusive")

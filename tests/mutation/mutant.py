@@ -1,0 +1,85 @@
+"""One change to the reference configuration, and what the gate must make of it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from tests.mutation.edits import Edit, copied, written
+
+REFERENCE = Path(__file__).resolve().parents[2] / "compose" / "reference"
+LINES = REFERENCE.parent / "lines"
+
+BRING_UP = ("G3",)
+"""For what shows before anything is done: the cheapest scenario there is. It needs the stack to come up whole."""
+
+
+def base(line: str, folder: Path) -> Path:
+    """The reference of a RabbitMQ line, whole, at ``folder``."""
+    return copied(REFERENCE, folder, _over(line))
+
+
+def _over(line: str) -> Path | None:
+    return LINES / line if (LINES / line).is_dir() else None
+
+
+@dataclass(frozen=True)
+class Mutant:
+    """``scenarios``: ids that bite it. ``because``: a pattern of the line that a red run must have, naming the measure.
+
+    ``missed``: why no scenario of the gate sees it; empty if one does. A mutant that is expected to be missed is run all the
+    same: the day it turns red the text is wrong. ``line``: the RabbitMQ line whose reference is changed.
+
+    ``blamed``: (file, text) of the line that is to blame beside the changed ones: the heading of a list that has lost an entry,
+    the line that runs a file whose mode is wrong. It decides nothing of a run, so no result expires with it.
+    """
+
+    id: str
+    bad: str
+    bites: str
+    edits: tuple[Edit, ...]
+    scenarios: tuple[str, ...]
+    because: str
+    missed: str = ""
+    line: str = "3.10"
+    blamed: tuple[str, str] | None = field(default=None, repr=False)
+
+    def write(self, folder: Path) -> Path:
+        return written(REFERENCE, folder, self.edits, over=_over(self.line))
+
+    def without_mistake(self, folder: Path) -> Path:
+        """What the mistake was made in, whole, at ``folder``."""
+        return base(self.line, folder)
+
+
+@dataclass(frozen=True)
+class MutantOfStack(Mutant):
+    """A mistake in a stack that differs from the reference in more than that: ``around`` are the edits that are no mistake."""
+
+    around: tuple[Edit, ...] = ()
+
+    def write(self, folder: Path) -> Path:
+        return written(REFERENCE, folder, (*self.around, *self.edits), over=_over(self.line))
+
+    def without_mistake(self, folder: Path) -> Path:
+        return written(REFERENCE, folder, self.around, over=_over(self.line))
+
+
+@dataclass(frozen=True)
+class Harmless:
+    """A change after which every promise still holds. ``scenarios``: those that look at what was changed.
+
+    ``untouched``: no change at all but the reference byte for byte, as a folder of somebody's own.
+    """
+
+    id: str
+    what: str
+    edits: tuple[Edit, ...]
+    scenarios: tuple[str, ...]
+    untouched: bool = False
+    line: str = "3.10"
+
+    def write(self, folder: Path) -> Path:
+        if self.untouched and not self.edits:
+            return base(self.line, folder)
+        return written(REFERENCE, folder, self.edits, over=_over(self.line))

@@ -1,0 +1,41 @@
+"""What was agreed is seen to its end: a scenario does not give up before."""
+
+from datetime import date
+
+import pytest
+
+from pytest_rmqha.agreement.terms import Agreement, Deviation
+from pytest_rmqha.errors import InvariantNotUpheld
+from pytest_rmqha.objectives import BALANCER_FAILOVER, COLD_START, SILENT_CLIENT, SILENT_PARTITION, Objectives
+from pytest_rmqha.waiting import grant_grace, seconds
+from tests.support.fakes import Hands, World
+
+
+@pytest.mark.parametrize(
+    ("agreement", "grace"),
+    [
+        (Agreement(), 0),
+        (Agreement({(BALANCER_FAILOVER, "failover"): 5}), 0),
+        (Agreement({(BALANCER_FAILOVER, "failover"): 14}), 4),
+        (Agreement({(SILENT_CLIENT, "noticed"): 900}), 0),
+        (Agreement(deviations=(Deviation("G7", "failover", 30, "we", "why", date(2099, 1, 1)),)), 30),
+    ],
+)
+def test_the_grace_is_what_is_allowed_beyond_the_defaults(agreement, grace):
+    assert agreement.grace == grace
+
+
+def test_a_take_over_is_awaited_for_so_much_longer(monkeypatch, request):
+    world = World()
+    world.holders.clear()
+    Hands().hold(monkeypatch, "vip")
+    request.addfinalizer(lambda: grant_grace(0))
+    grant_grace(4)
+
+    with pytest.raises(InvariantNotUpheld, match="of 14 s"):
+        world.vip.await_holder(world.balancers[0], within=seconds(10))
+
+
+def test_consumers_may_be_away_for_as_long_as_the_most_lenient_objective_says():
+    assert Objectives().longest_absence == (125, COLD_START)
+    assert Objectives({(COLD_START, "publishing"): 40}).longest_absence == (95, SILENT_PARTITION)

@@ -1,0 +1,58 @@
+"""``rmqha report verdict``: the documents of runs made again, from any folder of a run."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha import cli
+from tests.support.manifests import scenario
+from tests.support.run_folders import folder_of, measured, older
+
+
+@pytest.fixture
+def reports(tmp_path: Path) -> Path:
+    folder_of(tmp_path, older("one"))
+    folder_of(tmp_path, older("two", measured(outcome="failed")))
+    return tmp_path
+
+
+def test_each_run_gets_its_own(reports: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert cli.main(["report", "verdict", "one", str(reports / "two"), "--reports", str(reports)]) == 0
+    assert capsys.readouterr().out.splitlines() == [
+        f"passed: {reports}/one/verdict.html",
+        f"failed: {reports}/two/verdict.html",
+    ]
+    assert "Passed" in (reports / "one" / "verdict.html").read_text()
+
+
+def test_a_folder_that_only_reads_is_left_alone(reports: Path) -> None:
+    before = sorted(reports.rglob("*"))
+    arguments = ["report", "verdict", str(reports / "one"), "--lang", "zh", "--into", str(reports / "signed")]
+    assert cli.main(arguments) == 0
+    assert "通过" in (reports / "signed" / "one.html").read_text(encoding="utf-8")
+    assert sorted(set(reports.rglob("*")) - set(before)) == [reports / "signed", reports / "signed" / "one.html"]
+
+
+def test_a_merge_has_a_document_and_can_have_it_again(reports: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    folder_of(reports, older("three", scenario("suites/test_x.py::test_more", ids=("N5",))))
+    into = reports / "whole"
+    assert cli.main(["report", "merge", "one", "three", "--reports", str(reports), "--into", str(into)]) == 0
+    first = (into / "verdict.html").read_text()
+
+    assert cli.main(["report", "verdict", str(into)]) == 0
+    assert capsys.readouterr().out.endswith(f"passed: {into}/verdict.html\n")
+    assert (into / "verdict.html").read_text() == first
+    assert "merged from one three" in first and "rmq3 killed" in first
+
+
+def test_a_place_that_can_not_be_written_to_is_said(reports: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    (reports / "file").write_text("")
+    assert cli.main(["report", "verdict", str(reports / "one"), "--into", str(reports / "file" / "x")]) == 2
+    assert "a place that can be written to" in capsys.readouterr().err
+
+
+def test_a_run_that_is_not_there_is_said(reports: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert cli.main(["report", "verdict", "four", "--reports", str(reports)]) == 2
+    assert "rmqha report verdict: got four" in capsys.readouterr().err

@@ -1,0 +1,172 @@
+"""Variables of a compose file, without docker. tests/contract/test_compose_variables.py puts the same tables to compose."""
+
+from __future__ import annotations
+
+import random
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.config.compose.env_files import known_variables, project_name
+from pytest_rmqha.config.compose.interpolation import interpolated
+from pytest_rmqha.config.source import shipped
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.runs.settings import resolve
+from pytest_rmqha.stack.from_settings import declared_topology
+from pytest_rmqha.topology import Topology
+from tests.support.rewritten import TIMES
+
+SHELL = {"IP": "10.0.0.1", "EMPTY": ""}
+TEMPLATES = {
+    "$IP/24": "10.0.0.1/24",
+    "${IP}": "10.0.0.1",
+    "<$NONE${NONE}>": "<>",
+    "$$IP $$$IP $${IP}": "$IP $10.0.0.1 ${IP}",
+    "5$ a$": "5$ a$",
+    "${NONE:-a} ${EMPTY:-b} ${IP:-c}": "a b 10.0.0.1",
+    "${NONE-a} <${EMPTY-b}> ${IP-c}": "a <> 10.0.0.1",
+    "<${NONE:+a}> <${EMPTY:+b}> ${IP:+c}": "<> <> c",
+    "<${NONE+a}> ${EMPTY+b} ${IP+c}": "<> b c",
+    "${IP:?not said} ${IP?} <${EMPTY?}>": "10.0.0.1 10.0.0.1 <>",
+    "${NONE:-${EMPTY:-${IP}}}.${NONE:-$$}": "10.0.0.1.$",
+    "${NONE:-a:-b?c+d}": "a:-b?c+d",
+    '${NONE:-{"a": 1}} }': '{"a": 1} }',
+    "${NONE:-{}}": "{}",
+    "${NONE:-a}\n${IP}": "a\n10.0.0.1",
+}
+WRONG = ("${", "${}", "${IP", "${1}", "${IP }", "${IP:x}", "${NONE:-a\nb}", "${NONE:-${}}")
+ENV_FILES = {
+    "A=1\nB=$A.2": {"A": "1", "B": "1.2"},
+    "\ufeffA=1\r\n# B=2\r\nB = 3\r\n": {"A": "1", "B": "3"},
+    "IP=other\nA=$IP": {"IP": "10.0.0.1", "A": "10.0.0.1"},
+    "A='$IP' # c\nB=\"$IP\"": {"A": "$IP", "B": "10.0.0.1"},
+    "A=a # c\nB=a#b\nC=$$x": {"A": "a", "B": "a#b", "C": "$x"},
+    'A=\'it\\\'s\'\nB="\\$IP \\"q\\"\\tt"': {"A": "it's", "B": '$IP "q"\tt'},
+    "export A=1\nB: 2\nC\n": {"A": "1", "B": "2"},
+    'A="two\nlines"\nB=${C:-d}\n': {"A": "two\nlines", "B": "d"},
+}
+WRONG_ENV_FILES = {
+    "A=1\nB C=secret": 2,
+    "A!=secret": 1,
+    'A=1\n\nB="secret\n': 3,
+    "A=${B:?say it}secret": 1,
+    "A=${B!}secret": 1,
+}
+MEMBER = """
+services:
+  mq1:
+    image: ${IMAGE:-rmqha/broker:3.10}
+    hostname: $NAME
+    labels: {rmqha.role: broker}
+    networks: {stack: {ipv4_address: "${NET:?the first three numbers}.11"}}
+networks:
+  stack: {ipam: {config: [{subnet: "${NET}.0/24"}]}}
+"""
+
+
+def read(file: Path) -> Topology:
+    here = shipped.compose_folder()
+    settings = resolve(
+        lambda knob: str(file) if knob.name == "topology" else None, {}, lambda _: None, here=here, beside_ini=here
+    )
+    return declared_topology(settings, with_docker=False)
+
+
+@pytest.mark.parametrize(("text", "value"), TEMPLATES.items())
+def test_a_text_is_filled_in(text: str, value: str) -> None:
+    assert interpolated(text, SHELL, "c.yaml") == value
+
+
+@pytest.mark.parametrize("text", WRONG)
+def test_what_is_no_variable_is_refused_with_its_place(text: str) -> None:
+    with pytest.raises(
+        UserInputError, match=r"^services\.a\.ports\[1\] in compose file c\.yaml: got .*; expected \$NAME"
+    ):
+        interpolated({"a": {"ports": [1, text]}}, SHELL, "c.yaml", "services")
+
+
+def test_only_values_are_filled_in_and_none_becomes_structure() -> None:
+    tree = {"$IP": ["$MORE", 5, None, True], "b": {"c": "${MORE}"}}
+    filled = {"$IP": ["a: {b: 1} # c", 5, None, True], "b": {"c": "a: {b: 1} # c"}}
+
+    assert interpolated(tree, {**SHELL, "MORE": "a: {b: 1} # c"}, "c.yaml") == filled
+
+
+@pytest.mark.parametrize(("text", "values"), ENV_FILES.items())
+def test_an_env_file_beside_the_compose_file_is_read(tmp_path: Path, text: str, values: dict[str, str]) -> None:
+    (tmp_path / ".env").write_bytes(text.encode())
+
+    assert known_variables(tmp_path / "c.yaml", SHELL, Path("/")) == {**SHELL, **values}
+
+
+def test_white_space_quotes_comments_order_and_encoding_change_no_variable(tmp_path: Path) -> None:
+    hand, stated = random.Random(1), {"TAG": "3.13-management", "NET": "198.19.9", "GREETING": "a b=c", "EMPTY": ""}
+    for _ in range(TIMES):
+        lines = []
+        for name, value in hand.sample(sorted(stated.items()), len(stated)):
+            quoted = hand.choice((value, f'"{value}"', f"'{value}'"))
+            blank = hand.choice(("", " ", "\t"))
+            behind = hand.choice(
+                ("", "  ", " # was=3" if quoted else "")
+            )  # "#" right behind the sign is a value to compose
+            lines.append(f"{blank}{hand.choice(('', 'export '))}{name}{blank}={blank}{quoted}{behind}")
+            lines += hand.choice(([], ["", "  "], ["# TAG=3.8"]))
+        text = hand.choice(("\n", "\r\n")).join([*lines, ""])
+        (tmp_path / ".env").write_bytes(text.encode(hand.choice(("utf-8", "utf-8-sig"))))
+        assert known_variables(tmp_path / "c.yaml", {}, Path("/")) == stated, text
+
+
+@pytest.mark.parametrize(("text", "line"), WRONG_ENV_FILES.items())
+def test_an_env_file_that_compose_refuses_is_refused_with_its_line(tmp_path: Path, text: str, line: int) -> None:
+    (tmp_path / ".env").write_text(text)
+
+    with pytest.raises(
+        UserInputError, match=rf"^line {line} of env file .*/\.env: got .*; expected .*\. To do: "
+    ) as refused:
+        known_variables(tmp_path / "c.yaml", SHELL, tmp_path)
+    assert "secret" not in str(refused.value)
+
+
+def test_env_files_can_be_named_or_switched_off(tmp_path: Path) -> None:
+    for name, text in {".env": "A=beside", "1.env": "A=1\nB=1", "2.env": "A=2$B"}.items():
+        (tmp_path / name).write_text(text)
+
+    def known(**shell: str) -> str | None:
+        return known_variables(tmp_path / "c.yaml", shell, tmp_path).get("A")
+
+    assert known() == "beside"
+    assert known(COMPOSE_ENV_FILES="1.env,2.env") == "21"
+    assert known(COMPOSE_DISABLE_ENV_FILE="true") is None
+    assert known(COMPOSE_DISABLE_ENV_FILE="0") == "beside"
+    with pytest.raises(UserInputError, match=r"^env file of compose: got .*/none\.env; expected .* COMPOSE_ENV_FILES"):
+        known(COMPOSE_ENV_FILES="none.env")
+
+
+@pytest.mark.parametrize(("stated", "name"), [("My.Stack", "mystack"), (None, "myapp1"), ("...", "myapp1")])
+def test_a_project_is_named_as_its_file_says_or_as_its_folder(stated: str | None, name: str) -> None:
+    assert project_name(Path("/x/_My App.1/c.yaml"), stated) == name
+
+
+def test_a_topology_is_read_with_the_variables_that_compose_knows(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("NET", "198.18.7")
+    (tmp_path / ".env").write_text("NET=198.18.9\nNAME=${COMPOSE_PROJECT_NAME:-mq}-1\n")
+    (tmp_path / "own.yaml").write_bytes(b"\xef\xbb\xbf" + MEMBER.replace("\n", "\r\n").encode())
+
+    topology = read(tmp_path / "own.yaml")
+
+    assert [(broker.hostname, str(broker.address)) for broker in topology.brokers] == [("mq-1", "198.18.7.11")]
+
+
+def test_a_required_variable_without_a_value_is_one_clear_message(tmp_path: Path) -> None:
+    (tmp_path / "own.yaml").write_text(MEMBER)
+
+    with pytest.raises(UserInputError) as refused:
+        read(tmp_path / "own.yaml")
+
+    assert str(refused.value) == (
+        f"services.mq1.networks.stack.ipv4_address in compose file {tmp_path}/own.yaml: "
+        "got no value for the variable NET (the first three numbers); expected one, for the file requires it. "
+        "To do: set NET in the environment, or in the file .env beside the compose file."
+    )

@@ -1,0 +1,118 @@
+"""A compose file may mount what belongs to the run, and look at what does not: everything else is refused by name."""
+
+from __future__ import annotations
+
+import copy
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.config.compose.container_settings import PROJECT, refuse_foreign
+from pytest_rmqha.errors import UserInputError
+
+VOLUMES = {
+    "plain": None,
+    "read": {"name": f"{PROJECT}_read"},
+    "named": {"name": "production-data"},
+    "external": {"external": True, "name": "production-data"},
+    "bound": {"driver_opts": {"type": "none", "o": "bind", "device": "/srv/data"}},
+    "nfs": {"driver": "local", "driver_opts": {"type": "nfs", "device": ":/export"}},
+    "plugged": {"driver": "rexray"},
+    "memory": {"driver_opts": {"type": "tmpfs", "device": "tmpfs"}},
+}
+EXPECTED = "; expected nothing that was there before the run, or outlives it, where a service can write. To do: "
+
+
+def compose(**body: Any) -> dict[str, Any]:
+    return {
+        "services": {
+            "mq1": body,
+            "lb1": {},
+            "store": {"volumes": ["named:/data"]},
+            "reader": {"volumes": ["/srv:/s:ro"]},
+        },
+        "volumes": copy.deepcopy(VOLUMES),
+    }
+
+
+def refused(config: dict[str, Any]) -> str:
+    config["services"].pop("store")
+    try:
+        refuse_foreign("own", config, ("mq1", "lb1"))
+    except UserInputError as error:
+        return str(error)
+    return ""
+
+
+@pytest.mark.parametrize(
+    ("mount", "named"),
+    [
+        ("./data1:/srv", "./data1 of the host, writable at /srv"),
+        ("/dev/log:/dev/log:z", "/dev/log of the host, writable at /dev/log"),
+        ({"type": "bind", "source": "/srv/data", "target": "/srv"}, "/srv/data of the host, writable at /srv"),
+        (
+            "named:/var/lib/rabbitmq",
+            "volume production-data, which has a name of its own, writable at /var/lib/rabbitmq",
+        ),
+        ("external:/data", "external volume production-data, writable at /data"),
+        ("bound:/data", "volume bound, whose data is elsewhere (/srv/data), writable at /data"),
+        ("nfs:/data", "volume nfs, whose data is elsewhere (:/export), writable at /data"),
+        ("plugged:/data", "volume plugged, whose data is elsewhere (driver rexray), writable at /data"),
+        ("/var/run/docker.sock:/s:ro", "the engine itself (/var/run/docker.sock), writable at /s"),
+        ({"type": "cluster", "source": "x", "target": "/x"}, "x of the host, writable at /x"),
+    ],
+)
+@pytest.mark.parametrize("service", ["mq1", "lb1", "sidecar"])
+def test_what_outlives_the_run_or_was_there_before_it_is_refused_by_name(mount: Any, named: str, service: str) -> None:
+    config = compose()
+    config["services"][service] = {"volumes": [mount]}
+
+    assert refused(config).startswith(f"mounts of service {service} in topology own: got {named}{EXPECTED}")
+
+
+@pytest.mark.parametrize(
+    "mount",
+    [
+        "plain:/var/lib/rabbitmq",
+        "read:/var/lib/rabbitmq/mnesia",
+        "memory:/m",
+        "/anonymous",
+        "/etc/ssl/mine:/etc/ssl/mine:ro",
+        "named:/look:ro,z",
+        {"type": "volume", "source": "external", "target": "/look", "read_only": True},
+        {"type": "tmpfs", "target": "/tmp"},
+    ],
+)
+def test_what_belongs_to_the_run_and_what_is_only_looked_at_is_allowed(mount: Any) -> None:
+    assert refused(compose(volumes=[mount], configs=[{"source": "c", "target": "/c"}], secrets=["s"])) == ""
+
+
+@pytest.mark.parametrize(
+    "target", ["/var/lib", "/var/lib/rabbitmq", "/var/lib/rabbitmq/mnesia/", "/var/lib/rabbitmq/.erlang.cookie"]
+)
+def test_a_broker_gets_no_data_and_no_cookie_of_the_host_not_even_to_read(target: str) -> None:
+    assert f"got ./data1 of the host at {target}; expected nothing of the host there" in refused(
+        compose(volumes=[f"./data1:{target}:ro"])
+    )
+
+
+@pytest.mark.parametrize(
+    ("target", "expected"),
+    [
+        ("/etc/rabbitmq", "none that holds /etc/rabbitmq/rabbitmq.conf, "),
+        ("/etc/rabbitmq/conf.d", "none that holds /etc/rabbitmq/conf.d. To do: give these files by --rmq-config"),
+        ("/etc/rabbitmq/conf.d/20.conf", "none within /etc/rabbitmq/conf.d. To do: give these files by --rmq-config"),
+        ("/etc/haproxy/conf.d/a", "none within /etc/haproxy/conf.d. To do: "),
+    ],
+)
+def test_configuration_comes_from_the_folder_alone(target: str, expected: str) -> None:
+    assert f"got {target}; expected {expected}" in refused(compose(volumes=[f"./mine:{target}:ro"]))
+
+
+def test_mounts_that_are_taken_over_from_others_count_as_its_own() -> None:
+    config = compose(volumes_from=["store"])
+    with pytest.raises(UserInputError, match=r"service mq1 .*got volume production-data, which has a name"):
+        refuse_foreign("own", config, ("mq1", "lb1"))
+
+    assert "got volumes of container other of the host" in refused(compose(volumes_from=["container:other"]))
+    assert refused(compose(volumes_from=["container:other:ro", "reader", "mq1"])) == ""

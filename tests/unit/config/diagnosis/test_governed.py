@@ -1,0 +1,26 @@
+"""Which measures a line of a configuration governs, by itself."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_rmqha.config.diagnosis.suspects import governed
+
+
+@pytest.mark.parametrize(
+    ("name", "line", "measures"),
+    [
+        ("rabbitmq.conf", "heartbeat = 5", {"idle client", "silent client"}),
+        ("rabbitmq.conf", "# heartbeat = 5", set()),
+        ("haproxy.cfg", "heartbeat = 5", set()),
+        ("haproxy.cfg", "    balance source  # for the old clients", {"connections spread"}),
+        ("20-limits.conf", "heartbeat = 5", {"idle client", "silent client"}),
+        ("/etc/haproxy/conf.d/amqp.cfg", "  balance source", {"connections spread"}),
+        ("rabbitmq-env.conf", "heartbeat = 5", set()),
+        ("keepalived.conf", "    preempt_delay 30", {"return"}),
+        ("exported.json", '  "ha-sync-mode": "manual"', {"synchronisation"}),
+        ("check_haproxy.sh", "killall -0 haproxy", {"take-over"}),
+    ],
+)
+def test_a_line_and_what_it_governs(name: str, line: str, measures: set[str]) -> None:
+    assert governed(name, line) == measures

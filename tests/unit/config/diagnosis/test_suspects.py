@@ -1,0 +1,687 @@
+"""From a measure to the lines that govern it."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.config.diagnosis.suspects import MEASURES, suspects
+from pytest_rmqha.config.haproxy.parser import words_of
+from pytest_rmqha.config.loading.folder import TOPOLOGY_FILE, ConfigFile, layered
+from pytest_rmqha.config.loading.origin import Files
+from pytest_rmqha.config.source.config_file import MemberFiles
+from pytest_rmqha.expectations.line import Line
+from tests.mutation.blame import THE_LINE, first_named
+from tests.mutation.mutants import BY_ID
+from tests.support.rewritten import by_other_hands, file
+
+CHECK = "vrrp_script chk {\n    interval 1\n}\n"
+MEMBERS = {"rmq1": "broker", "rmq2": "broker", "rmq3": "broker", "lb1": "balancer", "lb2": "balancer"}
+
+
+def told(measure: str, folder: Path, line: Line | None = None) -> str:
+    members: list[Files] = [MemberFiles(layered([folder], name, role).values(), name) for name, role in MEMBERS.items()]
+    if (imported := folder / TOPOLOGY_FILE).is_file():
+        members.append([ConfigFile(imported.name, imported, "", imported.read_bytes(), 0o644)])
+    return suspects(measure, members, line=line)
+
+
+@pytest.mark.parametrize(
+    ("mutant", "measure", "line"),
+    [
+        ("H05", "idle client", "haproxy.cfg:17: timeout client 9s (must outlast two heartbeats)"),
+        ("R08", "silent client", "heartbeat = 0 (0 never notices"),
+        ("H12", "connections served", "haproxy.cfg:9: mode http"),
+        ("H20", "connections served", "haproxy.cfg:24: bind 198.18.40.43:5672"),
+        ("R22a", "connections served", "server rmq1 198.18.40.40:5672 check send-proxy"),
+        ("H14", "connections spread", "balance source"),
+        ("K06", "take-over", "lb1/keepalived.conf:25: advert_int 10"),
+        ("K09", "take-over", "lb2/keepalived.conf: nothing says track_script (no check is tracked)"),
+        ("K10", "take-over", "weight -20"),
+        ("K13", "take-over", "nothing says script_user"),
+        ("K15a", "take-over", "check_haproxy.sh:3: exec killall -0 haproxy"),
+        ("K08", "return", "lb1/keepalived.conf:20: state MASTER (cancels nopreempt)"),
+        ("K08b", "return", "lb1/keepalived.conf:21: preempt_delay 10 (takes the VIP back that much later"),
+        ("K27", "return", "nothing says nopreempt or preempt_delay"),
+        ("P01", "replicas", '"ha-params": 1'),
+        ("P05", "policy", '"pattern": "^ha-"'),
+        ("P08", "policy", '"apply-to": "exchanges"'),
+        ("R15", "policy", "nothing says ha-mode (without a policy a classic queue has one copy)"),
+        ("P02", "synchronisation", "mirrors catch up by hand only"),
+        ("R23", "open doors", '"name": "guest"'),
+        ("R01", "partition", "cluster_partition_handling = ignore (decides what a cut-off broker does)"),
+        ("R05", "isolated broker", "haproxy.cfg: nothing says PUT or POST (a connect, the AMQP header"),
+        ("H02b", "isolated broker", "haproxy.cfg: nothing says PUT or POST"),
+        ("H01", "marked down", "server rmq1 198.18.40.40:5672 (nobody looks at it)"),
+        ("H02", "marked down", "nothing says tcp-check expect or http-check or option httpchk (an L4 check passes on"),
+        ("H03", "marked down", "inter 60s fall 5 rise 2 on-marked-down shutdown-sessions (fall times inter"),
+        ("H04", "sessions", "nothing says on-marked-down shutdown-sessions (sessions stay on a broker that is DOWN)"),
+        ("H11", "marked down", "tcp-check connect port 15672 (another port than AMQP's is looked at)"),
+        ("P19", "replicas", '"x-quorum-initial-group-size": 1 (decides how many members a quorum queue gets)'),
+        ("P04", "loss", '"ha-promote-on-failure": "always" (a mirror that lacks messages may lead)'),
+        ("R02", "loss", "cluster_partition_handling = autoheal (one side's messages are dropped)"),
+        ("O10", "loss", "boots without its peers: what they had later is lost"),
+        ("H04", "stall", "nothing says on-marked-down shutdown-sessions"),
+        ("K06", "stall", "lb1/keepalived.conf:25: advert_int 10"),
+        ("R12", "cold start", "mnesia_table_loading_retry_limit = 1 (how long a broker waits for its peers)"),
+    ],
+)
+def test_a_mutant_is_traced_to_its_line(mutant: str, measure: str, line: str, tmp_path: Path) -> None:
+    said = told(measure, BY_ID[mutant].write(tmp_path / "config"))
+
+    assert line in said
+    assert first_named(BY_ID[mutant], said) == THE_LINE, said
+
+
+def test_the_default_tick_time_is_suspect_only_where_neither_file_states_one(tmp_path: Path) -> None:
+    (tmp_path / "rabbitmq.conf").write_text("cluster_partition_handling = pause_minority\n")
+    assert "rabbitmq.conf: nothing says net_ticktime (by default a silent cut" in told("partition", tmp_path)
+
+    (tmp_path / "advanced.config").write_text("[{kernel, [{net_ticktime, 80}]}].\n")
+    assert "nothing says net_ticktime" not in told("partition", tmp_path)
+    assert "advanced.config:1: [{kernel, [{net_ticktime, 80}]}]. (a silent cut" in told("partition", tmp_path)
+
+
+def test_how_long_a_pause_waits_for_a_queue_that_hangs_is_looked_for_in_a_partition(tmp_path: Path) -> None:
+    (tmp_path / "advanced.config").write_text("[{rabbit, [{classic_queue_shutdown_timeout, 600000}]}].\n")
+
+    assert "classic_queue_shutdown_timeout, 600000}]}]. (how long a broker that pauses waits" in told(
+        "partition", tmp_path
+    )
+
+
+def test_a_claim_that_is_never_repeated_is_as_good_as_none(tmp_path: Path) -> None:
+    (tmp_path / "keepalived.conf").write_text("global_defs {\n    vrrp_garp_master_refresh 0\n}\n")
+
+    assert ":2: vrrp_garp_master_refresh 0 (0 is never: after a split" in told("one holder", tmp_path)
+
+
+def test_a_check_that_default_server_states_is_stated(tmp_path: Path) -> None:
+    lines = "default-server check inter 9s\ntcp-check expect binary 01\nserver rmq1 192.0.2.1:5672\n"
+    (tmp_path / "haproxy.cfg").write_text(lines)
+
+    assert told("marked down", tmp_path).count("haproxy.cfg:") == 1
+    assert "nobody looks at it" not in told("marked down", tmp_path)
+
+
+def test_a_front_end_that_knows_amqp_by_its_name_turns_none_of_the_runs_clients_away() -> None:
+    rules = "  tcp-request content accept if { req_ssl_hello_type 1 }\n  tcp-request content reject\n"
+    by_name = f"frontend tls\n  bind :443\n{rules}  use_backend mq if {{ req.ssl_sni mq.example.org }}\n  default_backend web\n"
+    ends = "backend mq\n  server a 192.0.2.1:5672\nbackend web\n  server w 192.0.2.9:443\n"
+    amqp = "listen amqp\n  bind :5672\n  server a 192.0.2.1:5672\n"
+
+    def said(text: str) -> str:
+        return suspects("connections served", [MemberFiles([file("haproxy.cfg", text)], "lb1", "192.0.2.3")])
+
+    assert said(by_name + ends + amqp) == ""
+    assert "haproxy.cfg:4: tcp-request content reject (turns clients away" in said(
+        by_name.replace("default_backend web", "default_backend mq") + ends
+    )
+
+
+@pytest.mark.parametrize(
+    ("port", "expects", "is_told"),
+    [
+        (15692, "option httpchk GET /metrics", False),
+        (9419, "option httpchk GET /metrics", False),
+        (15692, "option tcp-check", True),
+        (9200, "option httpchk", True),
+    ],
+)
+def test_an_answer_of_prometheus_shows_a_broker_that_works(
+    port: int, expects: str, is_told: bool, tmp_path: Path
+) -> None:
+    server = f"server a 192.0.2.1:5672 check port {port}"
+    (tmp_path / "haproxy.cfg").write_text(f"listen mq\n  bind :5672\n  {expects}\n  {server}\n")
+    (tmp_path / "rabbitmq.conf").write_text("prometheus.tcp.port = 9419\n")
+
+    assert (f"{server} (another port than AMQP's" in told("marked down", tmp_path)) is is_told
+
+
+def test_who_does_not_repeat_its_claim_to_the_vip_is_suspect_after_a_split(tmp_path: Path) -> None:
+    (tmp_path / "keepalived.conf").write_text("vrrp_instance A {\n    advert_int 1\n}\n")
+
+    assert "nothing says garp_master_refresh (after a split clients" in told("one holder", tmp_path)
+
+    (tmp_path / "keepalived.conf").write_text("global_defs {\n    vrrp_garp_master_refresh 10\n}\n")
+    assert told("one holder", tmp_path) == ""
+
+
+@pytest.mark.parametrize("check", ["check ssl verify none", "ssl verify none check", "check check-ssl"])
+def test_a_check_by_tls_is_more_than_a_connect(check: str, tmp_path: Path) -> None:
+    (tmp_path / "haproxy.cfg").write_text(f"listen a\n    bind :5671\n    server a 192.0.2.1:5671 {check}\n")
+
+    assert told("marked down", tmp_path) == ""
+
+
+@pytest.mark.parametrize(
+    ("vhost", "queue", "is_told"),
+    [
+        ({}, {"arguments": {"x-queue-type": "quorum"}}, False),
+        ({"metadata": {"default_queue_type": "quorum"}}, {"arguments": {}}, False),
+        ({"metadata": {"default_queue_type": "quorum"}}, {"arguments": {"x-queue-type": "classic"}}, True),
+        ({"metadata": {"default_queue_type": "undefined"}}, {}, True),
+        ({}, {"durable": False}, False),
+    ],
+)
+def test_a_policy_takes_no_mirror_from_a_queue_that_has_none(
+    vhost: dict[str, object], queue: dict[str, object], is_told: bool, tmp_path: Path
+) -> None:
+    policy = {"vhost": "/", "name": "limits", "pattern": "^orders$", "definition": {"max-length": 9}}
+    body = {"vhosts": [{"name": "/", **vhost}], "queues": [{"vhost": "/", "name": "orders", **queue}]}
+    (tmp_path / "definitions.json").write_text(json.dumps({**body, "policies": [policy]}))
+    (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/definitions.json\n")
+
+    assert ("decides who has a mirror" in told("replicas", tmp_path)) == is_told
+
+
+@pytest.mark.parametrize(
+    ("stated", "vhost", "is_told"),
+    [
+        ("quorum", {}, False),
+        ("classic", {}, True),
+        ("rabbit_classic_queue", {}, True),
+        ("quorum", {"metadata": {"default_queue_type": "classic"}}, True),
+        ("classic", {"metadata": {"default_queue_type": "quorum"}}, False),
+    ],
+)
+def test_a_queue_may_have_its_type_from_the_brokers_settings(
+    stated: str, vhost: dict[str, object], is_told: bool, tmp_path: Path
+) -> None:
+    policy = {"vhost": "/", "name": "ha", "pattern": "^ha", "definition": {"ha-mode": "all"}}
+    queue = {"vhost": "/", "name": "orders"}
+    body = {"vhosts": [{"name": "/", **vhost}], "queues": [queue], "policies": [policy]}
+    (tmp_path / "definitions.json").write_text(json.dumps(body))
+    loads = "load_definitions = /etc/rabbitmq/definitions.json\n"
+    (tmp_path / "rabbitmq.conf").write_text(f"{loads}default_queue_type = {stated}\n")
+
+    assert ("decides who has a mirror" in told("replicas", tmp_path)) is is_told
+
+
+@pytest.mark.parametrize(
+    ("line", "measures"),
+    [
+        (None, ["partition", "policy", "synchronisation"]),
+        (Line("3.13"), ["partition", "policy", "synchronisation"]),
+        (Line("4.0"), ["partition"]),
+        (Line("4.0", "khepri"), []),
+        (Line("4.3"), []),
+    ],
+    ids=str,
+)
+def test_what_a_line_does_not_have_is_not_missing(line: Line | None, measures: list[str], tmp_path: Path) -> None:
+    (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/definitions.json\nnet_ticktime = 8\n")
+    (tmp_path / "definitions.json").write_text('{"queues": [{"vhost": "/", "name": "orders"}]}')
+
+    found = [measure for measure in ("partition", "policy", "synchronisation") if told(measure, tmp_path, line)]
+    assert found == measures
+
+
+def test_what_a_rule_needs_is_a_fact_of_a_line() -> None:
+    assert {rule.needs for rules in MEASURES.values() for rule in rules} <= {"", *Line("3.10").facts}
+
+
+def test_a_comment_is_no_suspect(tmp_path: Path) -> None:
+    (tmp_path / "haproxy.cfg").write_text("# mode http\n    mode tcp\n    server a mq1:5672\n")
+
+    assert told("connections served", tmp_path) == ""
+
+
+def test_a_page_in_mode_http_is_no_suspect_and_defaults_are(tmp_path: Path) -> None:
+    page = "listen stats\n    bind 192.0.2.1:8404\n    mode http\n"
+    (tmp_path / "haproxy.cfg").write_text(f"defaults\n    mode tcp\n{page}listen amqp\n    bind :5672\n")
+    assert told("connections served", tmp_path) == ""
+
+    (tmp_path / "haproxy.cfg").write_text(f"{page}defaults\n    mode http\nlisten amqp\n    bind :5672\n")
+    lines = told("connections served", tmp_path)
+    assert "haproxy.cfg:5: mode http" in lines
+    assert "haproxy.cfg:3" not in lines
+
+
+def test_amqp_is_where_the_brokers_listen(tmp_path: Path) -> None:
+    page = "listen page\n    mode http\n    bind :80\n    timeout client 5s\n    server a 192.0.2.1:15672 check\n"
+    amqp = "listen mq\n    bind :5670\n    timeout client 3h\n    server a 192.0.2.1:{0} check port {0}\n"
+    (tmp_path / "rabbitmq.conf").write_text("listeners.tcp.default = 5673\n")
+    (tmp_path / "haproxy.cfg").write_text(page + amqp.format(5673))
+    assert told("connections served", tmp_path) == ""
+    assert "timeout client 5s" not in told("idle client", tmp_path)
+    assert "another port than AMQP's" not in told("marked down", tmp_path)
+
+    (tmp_path / "haproxy.cfg").write_text(page + amqp.format(5672))
+    assert "nothing says 5673 (a broker's port for AMQP, to which" in told("connections served", tmp_path)
+    assert "check port 5672 (another port than AMQP's is looked at)" in told("marked down", tmp_path)
+
+
+def test_what_the_amqp_section_states_itself_is_not_looked_for_in_defaults(tmp_path: Path) -> None:
+    own = "listen amqp\n    bind :5672\n    mode http\n    timeout client 9s\n    no option redispatch\n"
+    (tmp_path / "haproxy.cfg").write_text(
+        f"defaults\n    mode tcp\n    timeout client 5s\n    option redispatch\n{own}"
+    )
+
+    assert "haproxy.cfg:7: mode http" in told("connections served", tmp_path)
+    assert told("idle client", tmp_path) == (
+        f"; see {tmp_path.name}/haproxy.cfg:8: timeout client 9s (must outlast two heartbeats)"
+    )
+    assert "haproxy.cfg:9: no option redispatch (a failed connect" in told("sessions", tmp_path)
+    assert "nothing says option redispatch" not in told("sessions", tmp_path)
+
+
+def test_a_front_end_and_its_backend_override_what_each_of_them_heeds(tmp_path: Path) -> None:
+    front = "frontend f\n    bind :5672\n    timeout client 3h\n    default_backend b\n"
+    back = "backend b\n    timeout server 3h\n    balance leastconn\n    server a 192.0.2.1:5672\n"
+    (tmp_path / "haproxy.cfg").write_text(
+        f"defaults\n    timeout client 5s\n    timeout server 5s\n    balance source\n{front}{back}"
+    )
+
+    assert "5s" not in told("idle client", tmp_path)
+    assert told("connections spread", tmp_path) == ""
+
+
+def test_suspects_are_bounded(tmp_path: Path) -> None:
+    (tmp_path / "haproxy.cfg").write_text("timeout client 1s\n" * 9)
+
+    assert told("idle client", tmp_path).endswith("and 5 more")
+
+
+def test_an_unknown_measure_is_our_own_mistake() -> None:
+    with pytest.raises(KeyError):
+        suspects("luck", [])
+
+
+def test_every_rule_has_something_to_look_for() -> None:
+    assert all(rule.shows or rule.unless for rules in MEASURES.values() for rule in rules)
+
+
+def test_of_a_json_file_only_what_matches_is_told(tmp_path: Path) -> None:
+    """An export is one line, with everybody's password hash in it."""
+    (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/definitions.json\n")
+    users = '{"users":[{"name":"guest","password_hash":"secret=="}],'
+    (tmp_path / "definitions.json").write_text(
+        users + '"policies":[{"pattern":"^a","definition":{"ha-mode":"exactly","ha-params":1}},{"pattern":"^b"}]}'
+    )
+
+    for measure in ("open doors", "replicas", "loss", "stall"):
+        assert "secret" not in told(measure, tmp_path)
+    assert '"name":"guest" (the default user)' in told("open doors", tmp_path)
+    assert all(text in told("replicas", tmp_path) for text in ('"pattern":"^a"', '"pattern":"^b"', '"ha-params":1'))
+
+
+@pytest.mark.parametrize(
+    ("measure", "name", "line", "shown"),
+    [
+        ("one holder", "keepalived.conf", "    auth_pass hunter2x", ":1: auth_pass *** (must fit"),
+        ("open doors", "rabbitmq.conf", "default_pass = guest", ":1: default_pass = *** (lets"),
+        ("take-over", "check.sh", "curl -fsu mon:hunter2x http://[::1] || pidof haproxy", "-fsu mon:*** http"),
+    ],
+)
+def test_a_password_is_not_shown(measure: str, name: str, line: str, shown: str, tmp_path: Path) -> None:
+    (tmp_path / name).write_text(line + "\n")
+
+    assert shown in told(measure, tmp_path)
+
+
+def test_the_check_of_another_service_is_no_suspect(tmp_path: Path) -> None:
+    lines = told("marked down", BY_ID["H03"].write(tmp_path / "config"))
+
+    assert lines.startswith("; see config/haproxy.cfg:35: default-server inter 60s fall 5 rise 2 on-marked-down")
+    assert "15672" not in lines
+    assert "haproxy.cfg:48" not in lines
+
+
+def test_what_only_another_services_section_states_is_missing(tmp_path: Path) -> None:
+    page = "backend page\n    option httpchk\n    default-server check on-marked-down shutdown-sessions\n"
+    amqp = "listen amqp\n    bind :5672\n    server rmq1 192.0.2.1:5672\n"
+    (tmp_path / "haproxy.cfg").write_text(page + amqp)
+
+    assert "haproxy.cfg:6: server rmq1 192.0.2.1:5672 (nobody looks at it)" in told("marked down", tmp_path)
+    assert "nothing says tcp-check expect" in told("marked down", tmp_path)
+    assert "nothing says on-marked-down shutdown-sessions" in told("sessions", tmp_path)
+
+
+def test_lines_are_of_the_definitions_that_the_broker_loads(tmp_path: Path) -> None:
+    policy = '{{"policies": [{{"pattern": "{}", "definition": {{"ha-params": 1}}}}]}}'
+    (tmp_path / "definitions.json").write_text(policy.format("^ours"))
+    (tmp_path / "cluster-defs.json").write_text(policy.format("^theirs"))
+    (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/cluster-defs.json\n")
+
+    for measure in ("replicas", "loss", "synchronisation"):
+        assert "/cluster-defs.json" in told(measure, tmp_path)
+        assert "/definitions.json" not in told(measure, tmp_path)
+    assert 'cluster-defs.json:1: "pattern": "^theirs" (decides who has a mirror)' in told("replicas", tmp_path)
+
+    (tmp_path / "rabbitmq.conf").write_text("heartbeat = 20\n")
+    assert told("replicas", tmp_path) == ""
+
+
+def test_each_broker_is_asked_for_its_own_definitions(tmp_path: Path) -> None:
+    for name in ("a.json", "b.json"):
+        (tmp_path / name).write_text('{"policies": [{"pattern": "^q"}]}')
+    for broker, name in (("rmq1", "a.json"), ("rmq3", "b.json")):
+        (tmp_path / broker).mkdir()
+        (tmp_path / broker / "rabbitmq.conf").write_text(f"load_definitions = /etc/rabbitmq/{name}\n")
+
+    assert "a.json:1" in told("replicas", tmp_path)
+    assert "b.json:1" in told("replicas", tmp_path)
+
+
+@pytest.mark.parametrize("place", ["/etc/keepalived/vi.conf", "/opt/vrrp/vi.conf"])
+def test_what_an_included_file_states_is_stated(place: str, tmp_path: Path) -> None:
+    (tmp_path / "keepalived.conf").write_text(f"include {place}\n")
+    (tmp_path / "vi.conf").write_text(
+        "vrrp_instance x {\n    advert_int 10\n    nopreempt\n    garp_master_refresh 5\n    track_script { chk }\n}\n"
+    )
+
+    for measure in ("take-over", "return", "one holder"):
+        assert "nothing says" not in told(measure, tmp_path)
+    assert "vi.conf:2: advert_int 10 (three of them pass" in told("take-over", tmp_path)
+
+
+WEIGHED = """vrrp_script chk
+{{
+    script "{script}"
+    weight 2
+}}
+vrrp_instance a {{
+    @lb1 priority 150
+    @lb2 priority 100
+    {flag}
+    track_script {{ chk }}
+}}
+"""
+
+
+def test_beside_nopreempt_nobody_is_told_to_take_a_larger_weight(tmp_path: Path) -> None:
+    conf = tmp_path / "keepalived.conf"
+    conf.write_text(WEIGHED.format(flag="nopreempt", script="/etc/keepalived/check.sh"))
+    assert ":4: weight 2 (no weight moves the VIP beside nopreempt, and without one" in told("take-over", tmp_path)
+    assert "must be larger" not in told("take-over", tmp_path)
+
+    conf.write_text(WEIGHED.format(flag="", script="/etc/keepalived/check.sh"))
+    assert ":4: weight 2 (must be larger than the gap" in told("take-over", tmp_path)
+
+
+def test_a_nopreempt_that_keepalived_drops_changes_no_advice(tmp_path: Path) -> None:
+    """It does where the initial state is MASTER, as the first balancer's often is."""
+    flags = "state MASTER\n    nopreempt"
+    (tmp_path / "keepalived.conf").write_text(WEIGHED.format(flag=flags, script="/etc/keepalived/check.sh"))
+
+    assert ":4: weight 2 (must be larger than the gap" in told("take-over", tmp_path)
+    assert "beside nopreempt" not in told("take-over", tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("every", "is_slow"),
+    [("1", False), ("1.0", False), ("0.5", False), ("01", False), ("1.5", True), ("3", True), ("10", True)],
+)
+def test_only_adverts_slower_than_the_usual_are_suspect(every: str, is_slow: bool, tmp_path: Path) -> None:
+    (tmp_path / "keepalived.conf").write_text(f"vrrp_instance a {{\n    advert_int {every}\n}}\n")
+
+    for measure in ("take-over", "one holder", "stall"):
+        assert (f"advert_int {every} (" in told(measure, tmp_path)) is is_slow
+
+
+@pytest.mark.parametrize(
+    ("script", "why"),
+    [
+        ("/usr/bin/killall -0 haproxy", "passes on a frozen haproxy, or asks for another program"),
+        ("/bin/kill -0 `cat /run/haproxy.pid`", "passes on a frozen haproxy, or asks for another program"),
+        ("systemctl is-active --quiet haproxy", "passes on a frozen haproxy, or asks for another program"),
+        ("service haproxy status", "passes on a frozen haproxy, or asks for another program"),
+        ("ss -ltn | grep -q :5672", "passes on a frozen haproxy, or asks for another program"),
+        ("nc -w 1 -z 127.0.0.1 5672", "passes on a frozen haproxy, whose port still accepts"),
+        ("bash -c '</dev/tcp/127.0.0.1/80'", "passes on a frozen haproxy, whose port still accepts"),
+        ("</dev/tcp/127.0.0.1/80", "passes on a frozen haproxy, whose port still accepts"),
+        (
+            "/usr/lib/nagios/plugins/check_tcp -H localhost -p 5672",
+            "passes on a frozen haproxy, whose port still accepts",
+        ),
+    ],
+)
+def test_a_check_may_stand_in_the_line_itself(script: str, why: str, tmp_path: Path) -> None:
+    (tmp_path / "keepalived.conf").write_text(WEIGHED.format(flag="nopreempt", script=script))
+
+    assert f'keepalived.conf:3: script "{script}" ({why})' in told("take-over", tmp_path)
+
+
+RESTARTS = "#!/bin/bash\nif [ `ps -C haproxy --no-header | wc -l` -eq 0 ]; then\n  killall keepalived\nfi\n"
+
+
+@pytest.mark.parametrize(
+    ("script", "line"),
+    [
+        (RESTARTS, "2: if [ `ps -C haproxy"),
+        ("#!/bin/sh\nnc -z localhost 5672 || exit 1\n", "2: nc -z localhost"),
+        ("#!/bin/sh\n[ -e /run/haproxy.pid ]\n", "2: [ -e /run/haproxy.pid ]"),
+        ("#!/bin/sh\necho show info | nc -U /run/haproxy.sock\n", ""),
+        ("#!/usr/bin/python3\nimport socket\nsocket.create_connection(('', 80), 1)\n", "3: socket.create_connection"),
+        ("#!/usr/bin/python3\ns = socket.create_connection(('', 80), 1)\nprint(s.recv(1))\n", ""),
+        ("#!/bin/bash\nexec 3<>/dev/tcp/127.0.0.1/5672\nprintf AMQP >&3\nread -t 1 -n 1 <&3\n", ""),
+    ],
+)
+def test_a_check_without_an_ending_is_a_script_and_ending_a_program_is_no_check(
+    script: str, line: str, tmp_path: Path
+) -> None:
+    (tmp_path / "keepalived.conf").write_text(
+        WEIGHED.format(flag="", script="/usr/local/bin/alive").replace("    weight 2\n", "")
+    )
+    (tmp_path / "alive").write_text(script)
+    (tmp_path / "alive").chmod(0o755)
+
+    said = told("take-over", tmp_path)
+    assert f"/alive:{line}" in said if line else said == ""
+    assert said.count("/alive:") == bool(line)
+
+
+def test_a_script_by_which_haproxy_checks_a_broker_says_nothing_of_haproxy(tmp_path: Path) -> None:
+    (tmp_path / "keepalived.conf").write_text(f"{CHECK}vrrp_instance a {{\n    track_script {{ chk }}\n}}\n")
+    (tmp_path / "haproxy.cfg").write_text("listen a\n bind :5672\n external-check command /etc/haproxy/mq.sh\n")
+    (tmp_path / "mq.sh").write_text('nc -z "$3" "$4"\n')
+
+    assert told("take-over", tmp_path) == ""
+
+
+@pytest.mark.parametrize(
+    ("pace", "named"), [("interval 2\nfall 3", ""), ("interval 60", "interval 60"), ("fall 3\ninterval 5", "fall 3")]
+)
+def test_a_check_that_looks_seldom_is_named(pace: str, named: str, tmp_path: Path) -> None:
+    script = 'vrrp_script {} {{\nscript "/bin/true"\n{}\n}}\n'
+    checks = script.format("haproxy", pace) + script.format("gateway", "interval 99")
+    (tmp_path / "keepalived.conf").write_text(checks + "vrrp_instance a {\n    track_script { haproxy }\n}\n")
+
+    said = told("take-over", tmp_path)
+    assert "99" not in said and (f": {named} (so seldom haproxy is looked at" in said if named else said == "")
+
+
+def test_clients_that_stick_to_a_broker_are_not_spread(tmp_path: Path) -> None:
+    lines = "listen a\n bind :5672\n balance leastconn\n stick-table type ip size 1k\n stick on src\n"
+    (tmp_path / "haproxy.cfg").write_text(lines)
+
+    assert told("connections spread", tmp_path).endswith(
+        "haproxy.cfg:5: stick on src (keeps clients on the broker of the first one)"
+    )
+
+
+@pytest.mark.parametrize(
+    ("rules", "named"),
+    [
+        ("reject if !inside", "reject if !inside"),
+        ("reject unless { src 192.0.2.0/24 }", ""),
+        ("accept if { src 10.0.0.0/8 192.0.2.0/24 }\n tcp-request content reject", ""),
+        ("accept if inside\n tcp-request content reject", "reject"),
+        ("reject if { src 192.0.2.9 }", ""),
+        ("reject if { src_conn_rate gt 1000 }", ""),
+        ("reject if { sc0_conn_cur(per_ip) ge 10 }", "reject if { sc0_conn_cur(per_ip) ge 10 }"),
+        ("reject if { src -f /etc/haproxy/others.txt }", "reject if { src -f /etc/haproxy/others.txt }"),
+    ],
+)
+def test_a_line_that_turns_the_runs_clients_away_is_named(rules: str, named: str) -> None:
+    """They are in the network of the balancers."""
+    cfg = f"listen a\n bind :5672\n acl inside src 10.0.0.0/8\n tcp-request content {rules}\n server b 10.0.0.1:5672\n"
+    said = suspects("connections served", [MemberFiles([file("haproxy.cfg", cfg)], "lb1", "192.0.2.3")])
+
+    assert f": tcp-request content {named} (turns clients away" in said if named else said == ""
+
+
+def test_so_few_clients_at_a_time_are_suspect(tmp_path: Path) -> None:
+    lines = "listen a\n bind :5672\n maxconn 2000\n server b 10.0.0.1:5672 maxconn 8\n"
+    (tmp_path / "haproxy.cfg").write_text(lines)
+
+    assert told("connections served", tmp_path).endswith(
+        "haproxy.cfg:4: server b 10.0.0.1:5672 maxconn 8 (more clients wait)"
+    )
+
+
+def test_a_check_may_stand_in_a_section_of_its_own(tmp_path: Path) -> None:
+    check = "healthcheck amqp\n type tcp-check\n tcp-check send-binary 414d515000000901\n tcp-check expect binary 01\n"
+    servers = "listen a\n bind :5672\n server b 10.0.0.1:5672 check healthcheck amqp\n"
+    (tmp_path / "haproxy.cfg").write_text(servers + check)
+    assert told("marked down", tmp_path) == ""
+
+    (tmp_path / "haproxy.cfg").write_text(servers.replace("healthcheck amqp", "") + check)
+    assert "an L4 check passes on a frozen broker" in told("marked down", tmp_path)
+
+
+@pytest.mark.parametrize("inside", ["127.0.0.1", "[::1]", "ipv4@127.0.0.1"])
+def test_a_page_that_only_the_balancer_reaches_needs_no_password(inside: str, tmp_path: Path) -> None:
+    (tmp_path / "haproxy.cfg").write_text(f"listen page\n bind {inside}:8404\n mode http\n stats uri /\n")
+
+    assert told("open doors", tmp_path) == ""
+
+
+def test_a_listen_that_hands_its_clients_on_heeds_no_time_out_of_servers(tmp_path: Path) -> None:
+    front = "listen a\n bind :5672\n timeout client 3h\n default_backend b\n"
+    back = "backend b\n timeout server 3h\n server a 192.0.2.1:5672\n"
+    (tmp_path / "haproxy.cfg").write_text(f"defaults\n timeout server 5s\n{front}{back}")
+
+    assert told("idle client", tmp_path) == ""
+
+
+def test_a_page_for_the_worst_case_needs_no_check(tmp_path: Path) -> None:
+    servers = " server sorry 127.0.0.1:9081 backup\n server a 192.0.2.1:5672 check ssl\n"
+    (tmp_path / "haproxy.cfg").write_text(f"listen a\n bind :5672\n{servers}")
+
+    assert told("marked down", tmp_path) == ""
+
+
+@pytest.mark.parametrize(
+    ("measure", "first", "why"),
+    [
+        ("connections spread", "a 192.0.2.1:5672 weight 200", "gives it another share than the others"),
+        ("connections spread", "a 192.0.2.1:5672 weight 1", ""),
+        ("connections spread", "a 192.0.2.1:5672 disabled", "gets nobody"),
+        ("connections served", "a 192.0.2.1:5673", ""),
+    ],
+)
+def test_a_server_that_gets_another_share_is_named(measure: str, first: str, why: str, tmp_path: Path) -> None:
+    others = " server b 192.0.2.2:5672\n server sorry 127.0.0.1:80 weight 9 backup\n"
+    (tmp_path / "haproxy.cfg").write_text(f"listen mq\n bind :5672\n server {first}\n{others}")
+
+    said = told(measure, tmp_path)
+    assert f"haproxy.cfg:3: server {first} ({why})" in said if why else said == ""
+
+
+def test_servers_at_a_port_where_no_broker_listens_are_named(tmp_path: Path) -> None:
+    (tmp_path / "haproxy.cfg").write_text("listen mq\n bind :5672\n server a 192.0.2.1:5673\n")
+    assert "haproxy.cfg:3: server a 192.0.2.1:5673 (no broker listens there)" in told("connections served", tmp_path)
+
+    (tmp_path / "rabbitmq.conf").write_text("listeners.tcp.default = 5673\n")
+    assert told("connections served", tmp_path) == ""
+
+
+def test_the_next_proxy_of_a_chain_may_get_the_proxy_protocol(tmp_path: Path) -> None:
+    chain = " server next {} send-proxy-v2\nlisten b\n bind abns@mq accept-proxy\n server a 192.0.2.1:5672\n"
+    for address in ("abns@mq", "127.0.0.1:5674"):
+        (tmp_path / "haproxy.cfg").write_text("listen a\n bind :5672\n" + chain.format(address))
+        assert told("connections served", tmp_path) == ""
+
+
+def test_a_process_that_is_tracked_is_a_check_and_a_weak_one(tmp_path: Path) -> None:
+    (tmp_path / "keepalived.conf").write_text("vrrp_instance a {\n    track_process {\n        haproxy\n    }\n}\n")
+
+    assert told("take-over", tmp_path).endswith("keepalived.conf:2: track_process { (passes on a frozen haproxy)")
+
+
+def test_a_parameter_is_replaced_and_a_hosts_own_line_counts(tmp_path: Path) -> None:
+    (tmp_path / "keepalived.conf").write_text("$EVERY=10\nvrrp_instance a {\n@lb1 advert_int $EVERY # 1\n}\n")
+
+    assert "keepalived.conf:3: advert_int 10 (three of them pass" in told("take-over", tmp_path)
+
+
+def test_a_comment_behind_a_line_states_nothing(tmp_path: Path) -> None:
+    (tmp_path / "haproxy.cfg").write_text("listen a\n bind :5672\n server rmq1 192.0.2.1:5672 # check\n")
+
+    assert "haproxy.cfg:3: server rmq1 192.0.2.1:5672 (nobody looks at it)" in told("marked down", tmp_path)
+
+
+def test_white_space_comments_order_and_line_ends_change_no_suspect() -> None:
+    """But where a line stands, of course."""
+    cfg = [("defaults", ("mode http", "timeout client 5s")), ("listen a", ("bind :5672", "balance source", "mode tcp"))]
+    vrrp = [("vrrp_instance a", ("nopreempt", "advert_int 9", "track_script x"))]
+    wanted = {"idle client": "timeout client 5s", "connections spread": "balance source", "take-over": "advert_int 9"}
+
+    theirs = by_other_hands(vrrp, "#!", ends=("{", "}"), times=20)
+    for one, other in zip(by_other_hands(cfg, "#", times=20), theirs, strict=True):
+        files = [file("haproxy.cfg", one), file("keepalived.conf", other)]
+        for measure, line in wanted.items():
+            told = re.findall(r":\d+: (.*?) \(", suspects(measure, [files]))
+            assert [" ".join(text.split()) for text in told] == [line]
+        assert suspects("connections served", [files]) == ""
+
+
+def test_one_balancers_file_does_not_speak_for_the_other(tmp_path: Path) -> None:
+    for balancer, says in (("lb1", "track_script { chk }"), ("lb2", "advert_int 1")):
+        (tmp_path / balancer).mkdir()
+        (tmp_path / balancer / "keepalived.conf").write_text(f"{CHECK}vrrp_instance x {{\n    {says}\n}}\n")
+
+    assert told("take-over", tmp_path) == "; see lb2/keepalived.conf: nothing says track_script (no check is tracked)"
+
+
+@pytest.mark.parametrize(
+    ("globals_", "is_missed"),
+    [
+        ("", False),
+        ("enable_script_security", True),
+        ("enable_script_security\nscript_user root", False),
+        ("enable_script_security\nvrrp_script chk {\n    user root\n}", False),
+    ],
+)
+def test_a_script_user_is_missed_only_under_script_security(globals_: str, is_missed: bool, tmp_path: Path) -> None:
+    (tmp_path / "keepalived.conf").write_text(f"{globals_}\ntrack_script {{ chk }}\n")
+
+    assert ("nothing says script_user" in told("take-over", tmp_path)) is is_missed
+
+
+def test_a_line_of_another_host_is_no_suspect() -> None:
+    text = "vrrp_instance a {\n@lb1 advert_int 10\n@lb2 advert_int 1\n@lb2 nopreempt\n@lb1 state MASTER\n}\n"
+    one, two = (MemberFiles([file("keepalived.conf", text)], host) for host in ("lb1", "lb2"))
+
+    assert "advert_int 10" not in suspects("take-over", [two])
+    assert "advert_int 10" in suspects("take-over", [one])
+    assert suspects("return", [two]) == ""
+    assert "nothing says nopreempt" in suspects("return", [one])
+
+
+def test_a_file_is_not_read_anew_for_each_of_its_lines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Twice as many lines cost twice as much."""
+    read = 0
+
+    def counted(line: str) -> list[str]:
+        nonlocal read
+        read += 1
+        return words_of(line)
+
+    monkeypatch.setattr("pytest_rmqha.config.haproxy.parser.words_of", counted)
+
+    def cost(sections: int) -> int:
+        nonlocal read
+        read = 0
+        body = " bind 192.0.2.9:5672\n tcp-request connection reject if { src 10.9.0.0/16 }\n stats uri /x\n server a 192.0.2.1:5672 weight 2\n"
+        (tmp_path / "haproxy.cfg").write_text("".join(f"listen l{n}\n{body}" for n in range(sections)))
+        for measure in MEASURES:
+            told(measure, tmp_path)
+        return read
+
+    assert cost(40) <= 2.1 * cost(20)

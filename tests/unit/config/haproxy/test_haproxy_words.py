@@ -1,0 +1,203 @@
+"""A line means the same however it is quoted, and whatever names its keywords had once."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_rmqha.config.diagnosis.rules.measures import MEASURES
+from pytest_rmqha.config.diagnosis.suspects import suspects
+from pytest_rmqha.config.haproxy.binds import listens
+from pytest_rmqha.config.haproxy.parser import idle_limits, typed, words_of, words_with
+from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.source.config_file import MemberFiles
+from tests.support.rewritten import file
+
+CHECKED = "check inter 2s fall 2 on-marked-down shutdown-sessions"
+SOUND = f"""\
+defaults
+    mode tcp
+    option redispatch
+    timeout client 3h
+    timeout server 3h
+listen mq
+    bind 192.0.2.6:5672
+    tcp-check expect binary 01
+    server a 192.0.2.1:5672 {CHECKED}
+    server b 192.0.2.2:5672 {CHECKED}
+"""
+
+
+def said(measure: str, text: str, environment: dict[str, str] | None = None) -> str:
+    conf = file("keepalived.conf", "vrrp_instance a {\n  virtual_ipaddress { 192.0.2.6 }\n}\n")
+    cfg = file("haproxy.cfg", text, "/etc/haproxy/haproxy.cfg")
+    return suspects(measure, [MemberFiles([cfg, conf], "lb1", "192.0.2.3", environment)])
+
+
+@pytest.mark.parametrize(
+    ("line", "words"),
+    [
+        (r'http-check send hdr Authorization "Basic \"x\" y" # z', ["http-check", "send", "hdr", "Authorization", 'Basic "x" y']),
+        (r"option httpchk GET /\ HTTP/1.0", ["option", "httpchk", "GET", "/ HTTP/1.0"]),
+        (r"http-request replace-path /ui/(.*)\.x /\1", ["http-request", "replace-path", r"/ui/(.*)\.x", r"/\1"]),
+        (r"tcp-check send PING\r\n\x41", ["tcp-check", "send", "PING\r\nA"]),
+        ("clitimeout 50000", ["timeout", "client", "50000"]),
+        ("srvtimeout 50000", ["timeout", "server", "50000"]),
+        ("redispatch", ["option", "redispatch"]),
+        ("server redispatch 192.0.2.1:5672", ["server", "redispatch", "192.0.2.1:5672"]),
+    ],
+)  # fmt: skip
+def test_words_are_taken_as_haproxy_takes_them(line: str, words: list[str]) -> None:
+    assert words_of(line) == words
+    assert words_of(typed(words)) == words
+
+
+@pytest.mark.parametrize(
+    ("value", "words"),
+    [("check inter 2s", ["server", "a", "h:1", "check", "inter", "2s"]), (None, ["server", "a", "h:1", "${HOW[*]}"])],
+)
+def test_a_variable_may_be_several_words(value: str | None, words: list[str]) -> None:
+    assert words_with('server a h:1 "${HOW[*]}"', {"HOW": value} if value else {}) == words
+
+
+@pytest.mark.parametrize(
+    ("line", "words"),
+    [
+        ('stats auth "ops:${V}"', ["stats", "auth", "ops:x"]),
+        ("stats auth ops:${V}", ["stats", "auth", "ops:${V}"]),
+        ("stats auth 'ops:$V'", ["stats", "auth", "ops:$V"]),
+        (r'stats auth "ops:\$V"', ["stats", "auth", "ops:$V"]),
+        ("bind ${V}:5672 crt ${V}.pem", ["bind", "x:5672", "crt", "${V}.pem"]),
+        ("server a '$V':5672 check addr $V", ["server", "a", "x:5672", "check", "addr", "x"]),
+    ],
+)
+def test_a_variable_counts_in_double_quotes_and_in_addresses(line: str, words: list[str]) -> None:
+    assert words_with(line, {"V": "x"}) == words
+
+
+@pytest.mark.parametrize(
+    ("line", "is_told"),
+    [
+        ("stats auth ops:${PASSWORD}", True),
+        ("bind :5671 ssl crt ${CERTS-/etc/ssl}/mq.pem", True),
+        ('stats auth "ops:${PASSWORD}"', False),
+        ("bind ${VIP}:5672", False),
+        ("acl api path_reg ^/api/(a$|b)$", False),
+        ("mode tcp # was ${MODE}", False),
+    ],
+)
+def test_a_variable_that_stays_as_it_is_written_is_named(line: str, is_told: bool) -> None:
+    cfg = file("haproxy.cfg", f"listen mq\n  {line}\n", "/etc/haproxy/haproxy.cfg")
+    told = [(found.line, found.text.partition(" stays")[0]) for found in across({}, {"lb1": [cfg]}, {}, "3.10")]
+    assert told == ([(2, "a variable outside of double quotes")] if is_told else [])
+
+
+@pytest.mark.parametrize("quote", ["", '"', "'"])
+def test_a_sound_line_is_no_suspect_however_it_is_quoted(quote: str) -> None:
+    lines = [" ".join(f"{quote}{word}{quote}" for word in line.split()) for line in SOUND.splitlines()]
+
+    for measure in MEASURES:
+        if measure != "isolated broker":  # no check in the clear finds that one
+            assert "haproxy.cfg" not in said(measure, "\n".join(lines))
+
+
+def test_an_address_from_variables_is_the_address() -> None:
+    text = SOUND.replace("192.0.2.6:5672", '"${VIP}:${PORT-5672}"')
+
+    assert said("connections served", text, {"VIP": "192.0.2.6"}) == ""
+    assert 'haproxy.cfg:7: bind "${VIP}:${PORT-5672}" (must be reached at the VIP' in said(
+        "connections served", text, {"VIP": "192.0.2.3"}
+    )
+
+
+def test_time_outs_under_their_old_names_cut_idle_clients_too() -> None:
+    old = SOUND.replace("timeout client 3h", "clitimeout 50000").replace("timeout server 3h", "srvtimeout 50000")
+    cfg = file("haproxy.cfg", old.replace("option redispatch", "redispatch"), "/etc/haproxy/haproxy.cfg")
+
+    assert idle_limits(cfg) == [(4, "client", 50.0), (5, "server", 50.0)]
+    assert said("idle client", cfg.text).startswith("; see mine/haproxy.cfg:4: clitimeout 50000 (must outlast")
+    assert said("sessions", cfg.text) == ""
+
+
+def test_a_management_behind_the_same_front_end_is_not_judged_as_amqp() -> None:
+    front = "frontend all\n  bind :5672\n  bind :15672\n  use_backend ui if { dst_port 15672 }\n  default_backend mq\n"
+    ends = "backend mq\n  server a 192.0.2.1:5672 check\nbackend ui\n  server a 192.0.2.1:15672\n"
+
+    assert "nobody looks at it" not in said("marked down", front + ends)
+    assert "server a 192.0.2.1:5699 (nobody looks at it)" in said(
+        "marked down", front + ends.replace("5672 check", "5699")
+    )
+
+
+def test_only_the_way_that_clients_of_the_run_take_is_judged() -> None:
+    """They come in the clear where there is such a way, and one service may have several ports."""
+    server = "  server a 192.0.2.1:5672 check\n"
+    tls = f"listen amqps\n  bind :5671 ssl crt /a.pem\n  balance source\n{server}"
+    clear = f"frontend mq\n  bind :5672\n  default_backend mq\nbackend mq\n{server}"
+
+    assert said("connections spread", tls + clear) == ""
+    assert "haproxy.cfg:3: balance source (puts" in said("connections spread", tls)
+    assert "haproxy.cfg:9: balance source (puts" in said(
+        "connections spread", tls + clear.replace(server, f"  balance source\n{server}")
+    )
+
+
+def test_a_backend_that_nobody_uses_is_not_judged() -> None:
+    front = "frontend mq\n  bind :5672\n  default_backend old\n"
+    ends = "backend old\n  server a 192.0.2.1:5672 check\nbackend new\n  balance source\n  server a mq-new:5672\n"
+
+    assert said("connections spread", front + ends) == ""
+    assert ": balance source (puts clients" in said("connections spread", front.replace("old", "new") + ends)
+
+
+@pytest.mark.parametrize(
+    ("limit", "is_told"), [("3h", True), ("0", True), ("30s", True), ("10s", False), ("5000", False)]
+)
+def test_a_client_waits_for_a_broker_that_is_cut_off_as_long_as_haproxy_connects(limit: str, is_told: bool) -> None:
+    text = SOUND.replace("timeout client", f"timeout connect {limit}\n    timeout client")
+
+    for measure in ("connections served", "sessions", "stall"):
+        assert (f"haproxy.cfg:4: timeout connect {limit} (so long" in said(measure, text)) is is_told
+
+
+@pytest.mark.parametrize(
+    ("page", "is_told"), [("mode tcp", False), ("mode http", True), ("mode http\n  stats auth a:b", False)]
+)
+def test_a_page_of_statistics_is_open_in_mode_http_only(page: str, is_told: bool) -> None:
+    text = f"defaults\n  mode tcp\n  stats uri /haproxy\nlisten mq\n  bind :5672\nlisten page\n  bind :80\n  {page}\n"
+    assert ("stats uri /haproxy (asks nobody" in said("open doors", text)) is is_told
+
+
+@pytest.mark.parametrize(("check", "is_told"), [("option httpchk GET /", False), ("option tcplog", True)])
+def test_who_follows_a_server_that_has_to_answer_is_checked(check: str, is_told: bool) -> None:
+    pages = f"listen ui\n  bind :15672\n  {check}\n  server a 192.0.2.1:15672 check\n"
+    text = f"{pages}listen mq\n  bind :5672\n  server a 192.0.2.1:5672 track ui/a\n"
+
+    assert ("an L4 check passes on a frozen broker" in said("marked down", text)) is is_told
+
+
+def test_old_front_ends_state_their_address_in_the_heading() -> None:
+    cfg = file("haproxy.cfg", "frontend mq *:5672\nlisten ui :15672\nfrontend a from b\n", "/etc/haproxy/haproxy.cfg")
+    assert listens([cfg]).ports == {5672, 15672}
+
+
+@pytest.mark.parametrize(
+    ("measure", "default", "a", "b", "after", "line"),
+    [
+        ("marked down", "check", "", "no-check", "", "server b 192.0.2.2:5672 no-check (nobody looks at it)"),
+        ("marked down", "", "check", "", "check", "server b 192.0.2.2:5672 (nobody looks at it)"),
+        ("marked down", "check", "", "", "", ""),
+        ("connections spread", "weight 100", "weight 100", "", "", ""),
+        ("connections spread", "weight 100", "", "weight 10", "", "server b 192.0.2.2:5672 weight 10 (gives it another"),
+        ("connections spread", "weight 100", "weight 100", "weight 0", "", "server b 192.0.2.2:5672 weight 0 (gives it"),
+        ("sessions", "", CHECKED, "check", "", "server b 192.0.2.2:5672 check (its sessions stay when it is DOWN)"),
+        ("sessions", CHECKED, "", "", "", ""),
+    ],
+)  # fmt: skip
+def test_a_server_has_the_options_of_default_server_lines_before_it(
+    measure: str, default: str, a: str, b: str, after: str, line: str
+) -> None:
+    servers = f"default-server inter 2s {default}\nserver a 192.0.2.1:5672 {a}\nserver b 192.0.2.2:5672 {b}\n"
+    sound = "listen mq\nbind :5672\noption redispatch\ntcp-check expect binary 01\n"
+    found = said(measure, f"{sound}{servers}default-server inter 2s {after}\n".replace(" \n", "\n"))
+
+    assert found.partition(": ")[2].startswith(line) if line else found == ""

@@ -1,0 +1,383 @@
+"""A keepalived.conf as keepalived reads it: blocks, conditions, parameters, included files."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.config.diagnosis.suspects import suspects
+from pytest_rmqha.config.keepalived.parser import read
+from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, vips_beside, vrrp_of
+from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.loading.passwords import passwords_of
+from pytest_rmqha.config.source.config_file import MemberFiles
+from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
+from tests.support import read_folders
+from tests.support.rewritten import by_other_hands, file
+
+ADDRESSES = {"lb1": "192.0.2.3", "lb2": "192.0.2.4"}
+INCLUDED = "authentication {\nauth_type PASS\ninclude /etc/keepalived/its_password.conf\n}"
+AUTH = "authentication {{\nauth_type {}\nauth_pass {}\n}}"
+FOR_BOTH = """\
+vrrp_script chk { script "/etc/keepalived/alive.sh" }
+vrrp_instance VI_1
+{
+    state BACKUP
+    nopreempt
+    virtual_router_id 51
+@lb1 priority 150
+@lb2 priority 100
+    unicast_peer
+    {
+@^lb1   192.0.2.3
+@^lb2   192.0.2.4
+    }
+    virtual_ipaddress { 192.0.2.6/24 dev eth0 }
+    track_script { chk }
+}
+"""
+
+
+def texts(text: str, host: str | None = None) -> list[str]:
+    return [line.text for line in read([file("keepalived.conf", text)], host).lines]
+
+
+def instances(text: str, host: str | None = None) -> tuple[VrrpInstance, ...]:
+    found = vrrp_of([file("keepalived.conf", text)], host)
+    assert found is not None
+    return found.instances
+
+
+def test_one_file_for_both_hosts_says_to_each_what_is_meant_for_it() -> None:
+    (first,), (second,) = instances(FOR_BOTH, "lb1"), instances(FOR_BOTH, "lb2")
+
+    assert (first.name, first.vips, first.peers) == ("VI_1", {"192.0.2.6"}, {"192.0.2.4"})
+    assert (second.values["priority"][1], second.peers) == ("100", {"192.0.2.3"})
+    both = {name: [file("keepalived.conf", FOR_BOTH)] for name in ADDRESSES}
+    assert across({}, both, ADDRESSES, "3.10") == []
+    assert across({}, both, ADDRESSES, "3.10", {"lb1": "lb1.example.org", "lb2": "lb2.example.org"}) == []
+    # On hosts of other names both lines of unicast_peer count, and neither priority does.
+    (elsewhere,) = instances(FOR_BOTH, "a")
+    assert elsewhere.peers == {"192.0.2.3", "192.0.2.4"} and "priority" not in elsewhere.values
+
+
+@pytest.mark.parametrize(
+    ("text", "read_as"),
+    [
+        ("$VIP=10.0.0.1\n$VIP\n", ["10.0.0.1"]),
+        ("$NET=10.0.$SUB\n$NET=10.0.${SUB}\n$SUB=7\n${NET}.1/24 dev eth0", ["10.0.7.1/24 dev eth0"]),
+        ("$VIP=10.0.0.1\n$VIP/24", ["$VIP/24"]),
+        ("$OTHER", ["$OTHER"]),
+        ("$A = 5", ["$A = 5"]),
+        ("@lb1 $P=240\n@lb2 $P=200\npriority $P", ["priority 240"]),
+        ("$ON=@lb2\n$ON priority 1\n@^lb2 priority 2", ["priority 2"]),
+        (
+            "$I= \\\n  vrrp_instance V_${N} { \\\n  priority 5 \\\n  }\n$N=1\n$I",
+            ["vrrp_instance V_1 {", "priority 5", "}"],
+        ),
+        ("$A=$A x\n$A", None),
+        ('script "a # b ! c" # d\nstate MASTER!x', ['script "a # b ! c"', "state MASTER"]),
+        (r'script "sh -c \"curl -f h/#a || ! true\"" # d', [r'script "sh -c \"curl -f h/#a || ! true\""']),
+        ("@lb1\n@lb1x state MASTER", []),
+        ("router_id ${_INSTANCE}", ["router_id lb1"]),
+    ],
+)
+def test_parameters_and_conditions(text: str, read_as: list[str] | None) -> None:
+    found = texts(text, "lb1")
+    assert found == read_as if read_as is not None else len(found) == 1
+
+
+def test_a_line_that_is_not_understood_is_named() -> None:
+    text = "vrrp_instance a {\n  virtual_ipaddress {\n    ~SEQ(N, 1, 9) 10.0.0.$N\n  }\n}\n"
+    (found,) = across({}, {"lb1": [file("keepalived.conf", text)]}, ADDRESSES, "3.10")
+
+    assert (found.line, found.severity) == (3, UNCHECKED)
+    assert "~SEQ(N, 1, 9)" in found.text
+
+
+def test_included_files_count_with_their_own_lines() -> None:
+    conf = file("keepalived.conf", "include conf.d/*.conf\nincluder /opt/other.inc\n")
+    more = [
+        file("b.conf", "\nvrrp_instance b {\n  advert_int 2\n}\n", "/etc/keepalived/conf.d/b.conf"),
+        file("other.inc", "include keepalived.conf\nstatic_ipaddress {\n}\n", "/opt/other.inc"),
+        file("loose.conf", "vrrp_instance loose {\n}\n", "/etc/keepalived/loose.conf"),
+    ]
+    found = vrrp_of([conf, *more])
+
+    assert found is not None and [instance.name for instance in found.instances] == ["b"]
+    line, value = found.instances[0].values["advert_int"]
+    assert (line.file.name, line.number, value) == ("b.conf", 3, "2")
+
+
+@pytest.mark.parametrize(
+    ("address", "beside", "said"),
+    [
+        ("192.0.2.7", ("192.0.2.7",), set()),
+        ("2001:db8::7", (), {(UNCHECKED, "2001:db8::7 of VI_2 is not watched: it is no IPv4 address")}),
+    ],
+)
+def test_a_second_vip_is_watched_if_it_is_of_ipv4(
+    address: str, beside: tuple[str, ...], said: set[tuple[str, str]]
+) -> None:
+    second = FOR_BOTH.replace("VI_1", "VI_2").replace("192.0.2.6", address).replace("_id 51", "_id 52")
+    both = {name: [file("keepalived.conf", FOR_BOTH + second)] for name in ADDRESSES}
+
+    assert vips_beside("192.0.2.6", both) == beside
+    assert {(f.severity, f.text) for f in across({}, both, ADDRESSES, "3.10", vip="192.0.2.6")} == said
+
+
+@pytest.mark.parametrize(
+    ("here", "there", "said"),
+    [
+        ("virtual_router_id 051", "virtual_router_id 51", ""),
+        ("advert_int 1.0", "priority 9", ""),
+        ("advert_int 1", "advert_int 3", "advert_int 1 here, 3 on lb2"),
+        ("version 3\nadvert_int 1", "version 3\nadvert_int 3", ""),
+        ("version 3\nauthentication { auth_pass one }", "version 3", ""),
+        ("version 3", "version 2", "version 3 here, 2 on lb2"),
+        (AUTH.format("AH", 1), AUTH.format("PASS", 1), "auth_type AH here, PASS on lb2"),
+        (AUTH.format("PASS", 1), "priority 9", "auth_type PASS here, none on lb2"),
+        ("authentication { auth_pass one }", "priority 9", ""),
+        ("version 3", "priority 9", "version 3 here, 2 on lb2"),
+        ("}\nglobal_defs {\nvrrp_version 3", "version 3\nadvert_int 2", ""),
+    ],
+)
+def test_balancers_have_to_agree_as_keepalived_compares(here: str, there: str, said: str) -> None:
+    """VRRP 3 knows no passwords, and a backup takes the master's interval."""
+    text = "vrrp_instance a {{\n  virtual_ipaddress {{ 192.0.2.6 }}\n{}\n}}\n"
+    both = {name: [file("keepalived.conf", text.format(its))] for name, its in (("lb1", here), ("lb2", there))}
+
+    found = [f.text for f in across({}, both, ADDRESSES, "3.10")]
+    assert found == ([f"{said} (instances a, a): both will hold the VIP"] if said else [])
+
+
+def test_a_password_in_a_file_that_is_not_here_is_one() -> None:
+    text = "vrrp_instance a {{\n  virtual_ipaddress {{ 192.0.2.6 }}\n{}\n}}\n"
+    both = {
+        name: [file("keepalived.conf", text.format(its))]
+        for name, its in (("lb1", INCLUDED), ("lb2", AUTH.format("PASS", 1)))
+    }
+
+    (found,) = across({}, both, ADDRESSES, "3.10")
+
+    assert found.text.startswith("the passwords differ (auth_pass; instances a, a)")
+
+
+@pytest.mark.parametrize(
+    ("of_script", "tracked", "state", "warned"),
+    [
+        ("weight 2", "chk", "BACKUP", True),
+        ("weight -20", "chk", "BACKUP", True),
+        ("rise 2", "chk weight 5", "BACKUP", True),
+        ("weight 0", "chk", "BACKUP", False),
+        ("weight 2", "chk weight 0", "BACKUP", False),
+        ("weight 2", "other", "BACKUP", False),
+        ("weight 2", "chk", "MASTER", False),
+    ],
+)
+def test_a_weight_beside_nopreempt(of_script: str, tracked: str, state: str, warned: bool) -> None:
+    """``state MASTER`` takes nopreempt back, and 0 is no weight."""
+    text = FOR_BOTH.replace("{ chk }", f"{{ {tracked} }}").replace('alive.sh" }', f'alive.sh"\n{of_script}\n}}')
+    both = {name: [file("keepalived.conf", text.replace("BACKUP", state))] for name in ADDRESSES}
+    found = [f for f in across({}, both, ADDRESSES, "3.10") if "nopreempt" in f.text]
+
+    assert [f.severity for f in found] == [WARNING] * warned
+    assert all("no weight ever moves the VIP" in f.text for f in found)
+
+
+@pytest.mark.parametrize(
+    ("globals_", "own", "deaf"),
+    [
+        ("vrrp_strict", "priority 100", "vrrp_strict"),
+        ("vrrp_strict", "priority 100\naccept", "vrrp_strict"),
+        ("vrrp_strict\nvrrp_version 3", "priority 100\naccept", ""),
+        ("vrrp_strict", "strict_mode off", ""),
+        ("vrrp_strict", "priority 255", ""),
+        ("#vrrp_strict", "no_accept", "no_accept"),
+        ("", "priority 100", ""),
+    ],
+)
+def test_a_strict_holder_hears_no_client(globals_: str, own: str, deaf: str) -> None:
+    """A famous line of keepalived's sample configuration."""
+    text = f"global_defs {{\n{globals_}\n}}\nvrrp_instance a {{\n{own}\nvirtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
+    files = [file("keepalived.conf", text)]
+
+    said = [f.text for f in across({}, {"lb1": files}, ADDRESSES, "3.10")]
+    assert said == [f"{deaf}: the holder of a's addresses drops what clients send there"] * bool(deaf)
+    assert (f": {deaf} (the VIP's holder drops" in suspects("connections served", [files])) is bool(deaf)
+
+
+@pytest.mark.parametrize(
+    ("other", "differing"),
+    [
+        ("virtual_ipaddress { 192.0.2.6/24 }", "192.0.2.7"),
+        ("virtual_ipaddress { 192.0.2.7/32\n192.0.2.6 dev eth0 }", ""),
+        ("virtual_ipaddress { 192.0.2.6 }\nvirtual_ipaddress_excluded { 192.0.2.7 }", "192.0.2.7"),
+        ("virtual_ipaddress { 192.0.2.6\n192.0.2.7\nfd00::7 }", ""),
+    ],
+)
+def test_both_balancers_advertise_the_same_addresses(other: str, differing: str) -> None:
+    texts = {"lb1": "virtual_ipaddress {\n192.0.2.6\n192.0.2.7\n}", "lb2": other}
+    files = {name: [file("keepalived.conf", f"vrrp_instance a {{\n{text}\n}}\n")] for name, text in texts.items()}
+
+    said = [f.text for f in across({}, files, ADDRESSES, "3.10")]
+    assert [text.partition(" differ in ")[2].partition(":")[0] for text in said] == [differing] * bool(differing)
+    told = suspects("one holder", [*files.values()])
+    assert ("virtual_ipaddress { 192.0.2.6 192.0.2.7 } (must fit" in told) is bool(differing)
+
+
+def test_a_peer_and_a_source_may_have_a_prefix_length() -> None:
+    text = (
+        "vrrp_instance a {{\nunicast_src_ip {}/24\nunicast_peer {{\n{}/24\n}}\nvirtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
+    )
+    one, two = ADDRESSES.values()
+    files = {
+        "lb1": [file("keepalived.conf", text.format(one, two))],
+        "lb2": [file("keepalived.conf", text.format(two, one))],
+    }
+
+    assert across({}, files, ADDRESSES, "3.10") == []
+    assert "unicast_peer" not in suspects("one holder", [*files.values()])
+
+
+def test_a_password_behind_a_parameter_is_known() -> None:
+    text = "$SECRET=hunter2x\nauthentication {\n  auth_pass $SECRET\n}\n"
+    assert "hunter2x" in passwords_of([file("keepalived.conf", text)])
+
+
+def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
+    lines = ("advert_int 2", "nopreempt", "priority 150", "@lb1 state BACKUP", "@lb2 state MASTER", 'notify "/a"')
+    blocks = [("vrrp_script chk", ("weight 2", "script /x.sh")), ("vrrp_instance VI_1", lines)]
+
+    for text in by_other_hands(blocks, "#!", ends=("{", "}")):
+        (instance,) = instances(text, "lb1")
+        values = {key: value for key, (_, value) in instance.values.items()}
+        assert values == {"advert_int": "2", "nopreempt": "", "priority": "150", "state": "BACKUP", "notify": "/a"}
+        assert instance.name == "VI_1"
+
+
+def test_an_instance_is_known_by_its_own_heading() -> None:
+    """In quotes, and beside others whose names begin alike."""
+    ten, one = (
+        f"vrrp_instance {name} {{\n  advert_int 1\n  virtual_ipaddress {{ 192.0.2.{n} }}\n}}\n"
+        for n, name in ((7, "VI_10"), (6, '"VI_1"'))
+    )
+    found = instances(ten + one)
+
+    assert [(i.name, i.line.number, i.vips) for i in found] == [("VI_10", 1, {"192.0.2.7"}), ("VI_1", 5, {"192.0.2.6"})]
+
+
+def test_a_second_instance_of_the_same_name_is_left_out_and_named() -> None:
+    text = "vrrp_instance A {\n  virtual_ipaddress { 192.0.2.7 }\n}\n"
+    copied = file("keepalived.conf", text + text.replace("2.7", "2.6"))
+    (found,) = across({}, {"lb1": [copied]}, ADDRESSES, "3.10")
+
+    assert [i.vips for i in instances(copied.text)] == [{"192.0.2.7"}]
+    assert (found.line, found.text) == (
+        4,
+        "there is another vrrp_instance A before it, and keepalived leaves this block out",
+    )
+
+
+def test_who_speaks_from_another_network_is_looked_for_there() -> None:
+    text = "vrrp_instance A {{\n  unicast_src_ip 10.9.0.{}\n  unicast_peer {{ 10.9.0.{} }}\n  virtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
+
+    assert (
+        across(
+            {},
+            {n: [file("keepalived.conf", text.format(*its))] for n, its in (("lb1", "34"), ("lb2", "43"))},
+            ADDRESSES,
+            "3.10",
+        )
+        == []
+    )
+    (found,) = across(
+        {},
+        {n: [file("keepalived.conf", text.format(*its))] for n, its in (("lb1", "35"), ("lb2", "43"))},
+        ADDRESSES,
+        "3.10",
+    )
+    assert "unicast_peer of A lacks 10.9.0.4 (lb2)" in found.text
+
+
+def test_a_file_that_was_copied_to_the_other_host_speaks_from_the_wrong_address() -> None:
+    text = "vrrp_instance A {{\n  unicast_src_ip 192.0.2.3\n  unicast_peer {{ 192.0.2.{} }}\n  virtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
+    files = {"lb1": [file("keepalived.conf", text.format(4))], "lb2": [file("keepalived.conf", text.format(3))]}
+    (found,) = across({}, files, ADDRESSES, "3.10")
+    said = suspects("one holder", [MemberFiles(of, name, ADDRESSES[name]) for name, of in files.items()])
+
+    assert (found.line, found.text) == (2, "unicast_src_ip of A is the address of lb1: nobody hears lb2")
+    assert (
+        said.startswith("; see mine/keepalived.conf:2: unicast_src_ip 192.0.2.3 (must fit")
+        and "unicast_peer" not in said
+    )
+
+
+def test_only_the_peers_that_are_wrong_are_blamed_and_never_at_any_length() -> None:
+    text = "vrrp_instance {} {{\n  unicast_peer {{\n    {}\n  }}\n  virtual_ipaddress {{ 192.0.2.{} }}\n}}\n"
+
+    def said(wrong: str) -> str:
+        files = [
+            file(
+                "keepalived.conf", text.format("A", theirs, 7) + text.format("B", wrong if name == "lb1" else theirs, 6)
+            )
+            for name, theirs in (("lb1", ADDRESSES["lb2"]), ("lb2", ADDRESSES["lb1"]))
+        ]
+        members = [
+            MemberFiles([one], name, address) for one, (name, address) in zip(files, ADDRESSES.items(), strict=True)
+        ]
+        return suspects("one holder", members)
+
+    assert said("192.0.2.9").startswith("; see mine/keepalived.conf:8: unicast_peer { 192.0.2.9 } (must fit")
+    assert said("\n".join(f"192.0.2.{n}" for n in range(50, 90))).startswith(
+        "; see mine/keepalived.conf:8: unicast_peer { … (must"
+    )
+    assert "unicast_peer" not in said(ADDRESSES["lb2"])
+
+
+def test_only_the_instance_that_differs_is_blamed_and_before_what_is_not_stated() -> None:
+    text = "vrrp_instance A {{\n  virtual_router_id 5\n  virtual_ipaddress {{ 192.0.2.7 }}\n}}\nvrrp_instance B {{\n  virtual_router_id {}\n  virtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
+    said = suspects("one holder", [[file("keepalived.conf", text.format(n))] for n in (6, 7)])
+
+    assert said.startswith("; see mine/keepalived.conf:6: virtual_router_id 6 (must fit on both balancers)")
+    assert "virtual_router_id 5" not in said
+
+
+@pytest.mark.parametrize(
+    ("text", "place", "hosts"),
+    [
+        ("@lb1 include /etc/keepalived/two.conf", "/etc/keepalived/two.conf", ["lb1"]),
+        ("@lb1 include two.conf", "/etc/keepalived/two.conf", ["lb1"]),
+        ("@^lb2 include tw*.conf", "/etc/keepalived/two.conf", ["lb1"]),
+        ("$D=/opt/vrrp\ninclude ${D}/two.conf", "/opt/vrrp/two.conf", ["lb1", "lb2"]),
+        ("include ${_PWD}/two.conf", "/etc/keepalived/two.conf", ["lb1", "lb2"]),
+        ("$MORE=include two.conf\n$MORE", "/etc/keepalived/two.conf", ["lb1", "lb2"]),
+        ("@lb1 include of-${_INSTANCE}.conf", "/etc/keepalived/of-lb1.conf", ["lb1"]),
+        ("@lb1 $F=two\n@lb2 $F=three\n@lb1 include ${F}.conf", "/etc/keepalived/two.conf", ["lb1"]),
+    ],
+)
+def test_conditions_and_parameters_come_before_an_include(
+    text: str, place: str, hosts: list[str], tmp_path: Path
+) -> None:
+    included = tmp_path / Path(place).name
+    included.write_text("vrrp_instance two {\n virtual_ipaddress { 192.0.2.7 }\n}\n")
+    (tmp_path / "keepalived.conf").write_text(text)
+
+    balancers = read_folders.read(tmp_path)[1].balancers
+
+    assert [one.target for one in balancers["lb1"] if one.origin == included] == [place]
+    assert [name for name, its in balancers.items() if vips_beside("", {name: its}) == ("192.0.2.7",)] == hosts
+    assert [
+        line for line in read_folders.said(tmp_path).splitlines() if "has the VIP" not in line
+    ] == []  # its one instance has another
+
+
+def test_a_script_stands_where_a_parameter_of_an_included_file_puts_it(tmp_path: Path) -> None:
+    (tmp_path / "keepalived.conf").write_text('@lb1 include site.conf\nvrrp_script a { script "${D}/alive.sh" }\n')
+    (tmp_path / "site.conf").write_text("$D=/opt/checks\n")
+    (tmp_path / "alive.sh").write_text("#!/bin/sh\n")
+
+    files = read_folders.read(tmp_path)[1].members["lb1"]
+
+    assert [one.target for one in files if one.name == "alive.sh"] == ["/opt/checks/alive.sh"]

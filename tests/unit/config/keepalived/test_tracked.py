@@ -1,0 +1,109 @@
+"""Which checks keepalived really runs for an instance, and what is said of those that it leaves out."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_rmqha.config.diagnosis.suspects import suspects
+from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, vrrp_of
+from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.source.config_file import MemberFiles
+from tests.support.rewritten import file
+
+ADDRESSES = {"lb1": "192.0.2.3", "lb2": "192.0.2.4"}
+CHECK = 'vrrp_script chk {\n  script "/usr/bin/curl -f http://127.0.0.1/alive"\n  weight -60\n}\n'
+GROUP = "vrrp_sync_group G {\n  group {\n    A\n    B\n  }\n%s}\n"
+TRACKS = "  track_script {\n    chk\n  }\n"
+
+
+def both(text: str) -> dict[str, MemberFiles]:
+    """``PRIORITY`` stands for one that differs between the balancers."""
+    found = {"lb1": text.replace("PRIORITY", "150"), "lb2": text.replace("PRIORITY", "100")}
+    return {n: MemberFiles([file("keepalived.conf", its)], n, ADDRESSES[n]) for n, its in found.items()}
+
+
+def instance(name: str, vip: int, more: str = "") -> str:
+    return f"vrrp_instance {name} {{\n  virtual_router_id {vip}\n  priority PRIORITY\n  virtual_ipaddress {{\n    192.0.2.{vip}\n  }}\n{more}}}\n"
+
+
+def read(text: str) -> VrrpInstance:
+    found = vrrp_of(both(text)["lb1"])
+    assert found is not None
+    return found.instances[0]
+
+
+@pytest.mark.parametrize(
+    ("text", "weights", "left_out"),
+    [
+        (CHECK + instance("A", 6, TRACKS), {"chk": -60}, {}),
+        (CHECK + GROUP % "" + instance("A", 6, TRACKS), {}, {"chk": "it has a weight, and A is in a sync group"}),
+        (CHECK + GROUP % "  sync_group_tracking_weight\n" + instance("A", 6, TRACKS), {"chk": -60}, {}),
+        (CHECK + GROUP % TRACKS + instance("A", 6), {"chk": -60}, {}),
+        (CHECK + GROUP % "" + instance("C", 6, TRACKS), {"chk": -60}, {}),
+        (CHECK.replace("-60", "0") + GROUP % "" + instance("A", 6, TRACKS), {"chk": 0}, {}),
+        (CHECK + instance("A", 6, TRACKS).replace("PRIORITY", "255"), {}, {"chk": "it has a weight, and A the priority 255"}),
+        (CHECK.replace(" chk", " check") + instance("A", 6, TRACKS), {}, {}),
+        ("include /opt/checks.conf\n" + instance("A", 6, TRACKS), {}, {}),
+        (CHECK.replace(" chk", ' "chk"') + instance('"A"', 6, TRACKS), {"chk": -60}, {}),
+    ],
+    ids=["alone", "in a group", "a group that allows it", "by the group", "in no group", "no weight", "the owner", "misspelt", "perhaps elsewhere", "in quotes"],
+)  # fmt: skip
+def test_a_weighted_check_is_left_out_in_a_sync_group(
+    text: str, weights: dict[str, int], left_out: dict[str, str]
+) -> None:
+    tracked = read(text).tracked
+
+    assert {check: weight for check, (_, weight) in tracked.weights.items()} == weights
+    assert {check: why for check, (_, why) in tracked.left_out.items()} == left_out
+    assert list(tracked.unknown) == ["chk"] * ("vrrp_script check" in text)
+
+
+def test_a_check_that_is_left_out_is_warned_of_and_blamed_before_all_others() -> None:
+    text = CHECK.replace("/usr/bin/curl -f http://127.0.0.1/alive", "killall -0 haproxy") + GROUP % ""
+    members = both(text + instance("A", 6, TRACKS) + instance("B", 7, TRACKS))
+
+    found = [f for f in across({}, members, ADDRESSES, "3.10") if "leaves the check chk out" in f.text]
+    assert {(f.line, "is in a sync group" in f.text) for f in found} == {(3, True)}
+    assert "see mine/keepalived.conf:3: weight -60 (with a weight keepalived leaves the check out" in suspects(
+        "take-over", [*members.values()]
+    )
+
+
+@pytest.mark.parametrize("tracks", ["  track_script {\n    chek\n  }\n", "  track_script { chek weight 9 }\n"])
+def test_a_misspelt_check_is_blamed_where_it_is_tracked(tracks: str) -> None:
+    said = suspects("take-over", [*both(CHECK + instance("A", 6, tracks)).values()])
+
+    line = tracks.splitlines()[-2 if tracks.count("\n") > 1 else 0].strip()
+    assert f": {line} (no vrrp_script before it has that name" in said.partition("), ")[0]
+
+
+def test_a_check_that_is_defined_after_its_instance_is_not_tracked() -> None:
+    members = both(instance("A", 6, TRACKS) + CHECK)
+
+    (found,) = across({}, members, ADDRESSES, "3.10")
+    assert (found.line, found.text.partition(":")[0]) == (8, "keepalived leaves the check chk out")
+    assert "keepalived.conf:8: chk (no vrrp_script before it" in suspects("take-over", [*members.values()])
+
+
+def test_a_check_that_nobody_tracks_is_not_blamed() -> None:
+    of_nginx = 'vrrp_script web {\n  script "/etc/keepalived/web.sh"\n  interval 90\n  weight 2\n}\n'
+    members = both(of_nginx + CHECK + instance("A", 6, TRACKS))
+    for files in members.values():
+        files.append(file("web.sh", "#!/bin/sh\nkillall -0 nginx\n"))
+    assert suspects("take-over", [*members.values()]) == ""
+
+    tracked = both(of_nginx + CHECK + instance("A", 6, TRACKS.replace("chk", "web")))
+    assert "keepalived.conf:4: weight 2 (must be larger" in suspects("take-over", [*tracked.values()])
+
+
+def test_a_quick_check_that_nobody_tracks_hides_no_slow_one() -> None:
+    slow = CHECK.replace("weight -60", "interval 30")
+    members = both('vrrp_script web {\n  script "/bin/true"\n  interval 1\n}\n' + slow + instance("A", 6, TRACKS))
+
+    assert "keepalived.conf:7: interval 30 (so seldom" in suspects("take-over", [*members.values()])
+
+
+def test_a_brace_without_a_heading_is_no_check() -> None:
+    vrrp = vrrp_of([file("keepalived.conf", "{\n  weight 2\n}\nvrrp_script a {\n  weight 3\n}\n")])
+    assert vrrp is not None
+    assert [line.number for line in vrrp.unused] == [5]

@@ -1,0 +1,151 @@
+"""Several files of one balancer are read as its programs read them, and each finding names the file that it is in."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+from typing import cast
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from pytest_rmqha.adapters.engine import FileToPut
+from pytest_rmqha.config.diagnosis.suspects import suspects
+from pytest_rmqha.config.haproxy.binds import listens
+from pytest_rmqha.config.haproxy.parser import idle_limits, waiting_servers
+from pytest_rmqha.config.keepalived.vrrp import vrrp_of
+from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.source.config_file import ConfigFile, haproxy_texts
+from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
+from pytest_rmqha.stack import bring_up
+from pytest_rmqha.stack.accounts import Secrets
+from pytest_rmqha.stack.parts import Parts
+from pytest_rmqha.stack.preflight import read
+from pytest_rmqha.stack.preflight_script import script
+from pytest_rmqha.topology import BalancerSpec
+from tests.support.file_variants import QUICK, typed
+
+DEFAULTS = ("defaults", "mode tcp", "timeout client 5s", "timeout server 3h")
+AMQP = ("listen amqp", "bind :5672", "bind $PORT", "server a 192.0.2.1:5672 check backup")
+PAGE = ("listen page", "bind :8404", "timeout client 1m")
+
+
+def file(target: str, text: str, mode: int = 0o644) -> ConfigFile:
+    return ConfigFile(Path(target).name, Path("/mine") / target, f"/etc/{target}", text.encode(), mode)
+
+
+def haproxy(*texts: str) -> list[ConfigFile]:
+    names = ["haproxy/haproxy.cfg", *(f"haproxy/conf.d/{n}.cfg" for n in range(1, len(texts)))]
+    return [file(name, text) for name, text in zip(names, texts, strict=True)]
+
+
+def test_a_finding_names_the_file_of_its_line() -> None:
+    files = haproxy("\n".join(DEFAULTS), "\n".join(AMQP))
+
+    assert listens([*files, *haproxy("listen b\n bind :7\n")]).unread == ("conf.d/1.cfg:3: bind $PORT",)
+    assert "haproxy/haproxy.cfg:3: timeout client 5s (must" in suspects("idle client", [files])
+    assert "conf.d/1.cfg:4: server a 192.0.2.1:5672 check backup" not in suspects("marked down", [files])
+    (told,) = across({"rmq1": []}, {"lb1": files}, {}, "3.10")
+    assert (told.file, told.line) == ("/mine/haproxy/haproxy.cfg", 3)
+    assert told.text.startswith("timeout client of 5 s against a heartbeat of 60 s")
+
+
+@QUICK
+@given(st.data())
+def test_where_a_haproxy_cfg_is_cut_in_two_changes_nothing(data: st.DataObject) -> None:
+    blocks = [data.draw(typed(block, "##")) for block in (DEFAULTS, PAGE, AMQP)]
+    cut = data.draw(st.integers(1, 3))
+    files = haproxy(*("\n".join(part) for part in (blocks[:cut], blocks[cut:]) if part))
+
+    (text,) = haproxy_texts(files)
+    assert listens(files).ports == {5672, 8404}
+    assert waiting_servers(text) == {"amqp/a"}
+    assert [(which, seconds) for _, which, seconds in idle_limits(text)] == [("client", 5), ("server", 10800)]
+
+
+def test_haproxy_is_started_with_its_folder_where_there_is_one() -> None:
+    put: dict[str, list[FileToPut]] = {}
+    engine = SimpleNamespace(put=put.__setitem__, holds=lambda *_: True)
+    members = {"lb1": haproxy("", "global"), "lb2": haproxy("")}
+    topology = SimpleNamespace(brokers=(), balancers=[BalancerSpec(name, name, "192.0.2.1") for name in members])
+    stack = SimpleNamespace(topology=topology, config_files=members, secrets=Secrets(), engine=engine)
+
+    bring_up.copy_files(cast(Parts, stack))
+
+    options = {name: next(f.content for f in files if f.path == "/etc/default/haproxy") for name, files in put.items()}
+    assert b"EXTRAOPTS='-f /etc/haproxy/conf.d -f /run/rmqha/statistics.cfg'\n" in options["lb1"]
+    assert b"EXTRAOPTS='-f /run/rmqha/statistics.cfg'\n" in options["lb2"]
+    assert "further='-f /etc/haproxy/conf.d'\n" in script("balancer", members["lb1"])
+    assert "further=''\n" in script("balancer", members["lb2"])
+
+
+@pytest.mark.parametrize(
+    ("pattern", "read_"),
+    [
+        ("conf.d/*.conf", "a1 b1 b2"),
+        ("/etc/keepalived/conf.d/b?.conf", "b1 b2"),
+        ("conf.d/{b[2-9],a*}.conf", "b2 a1"),
+        ('"conf.d/a1.conf"', "a1"),
+        ("conf.d", ""),
+    ],
+)
+def test_an_include_finds_what_keepalived_finds(pattern: str, read_: str) -> None:
+    names = ("b2", "a1", "b1")
+    more = [file(f"keepalived/conf.d/{name}.conf", f"vrrp_instance {name} {{\n  priority 1\n}}\n") for name in names]
+
+    vrrp = vrrp_of([file("keepalived/keepalived.conf", f"include {pattern}\n"), *more])
+    assert vrrp is not None
+    assert [instance.name for instance in vrrp.instances] == read_.split()
+
+
+def test_an_included_file_that_may_be_executed_is_not_read_and_said_so() -> None:
+    files = [
+        file("keepalived/keepalived.conf", "\ninclude vrrp.conf\n"),
+        file("keepalived/vrrp.conf", "vrrp_instance a {\n  priority 1\n}\n", 0o755),
+    ]
+
+    (told,) = across({}, {"lb1": files}, {}, "3.10")
+    assert (told.file, told.line, told.severity) == ("/mine/keepalived/keepalived.conf", 2, WARNING)
+    assert (
+        told.text == "/etc/keepalived/vrrp.conf may be executed, and keepalived reads no such file: chmod -x vrrp.conf"
+    )
+
+
+@pytest.mark.parametrize(("include", "is_said"), [("conf.d/*.conf", True), ("a.conf", True), ("/etc/a.conf", False)])
+def test_an_include_that_finds_nothing_is_said_so(include: str, is_said: bool) -> None:
+    """A path is looked for in the image, which may have it."""
+    keepalived = file("keepalived/keepalived.conf", f"include {include}\n")
+    rabbitmq = file("rabbitmq/rabbitmq.conf", "include more/*.conf\n")
+
+    said = across({"rmq1": [rabbitmq]}, {"lb1": [keepalived]}, {}, "3.10")
+    assert [(Path(f.file).name, f.line) for f in said] == [("rabbitmq.conf", 1), ("keepalived.conf", 1)][: 1 + is_said]
+    assert all("so nothing is included" in f.text and f.severity == WARNING for f in said)
+
+
+def test_a_pattern_that_stands_for_too_many_is_not_followed_and_said_so() -> None:
+    files = [file("keepalived/keepalived.conf", f"include {'{a,b}' * 20}\n")]
+
+    assert [(f.line, f.severity) for f in across({}, {"lb1": files}, {}, "3.10")] == [(1, UNCHECKED)]
+
+
+def test_keepalived_names_an_included_file_by_a_relative_path() -> None:
+    files = [file("keepalived/keepalived.conf", "include conf.d/*.conf\n"), file("keepalived/conf.d/a.conf", "x\n")]
+    said = "(conf.d/a.conf: Line 1) Unknown keyword 'x'"
+    output = f"@@rmqha begin keepalived\n{said}\n@@rmqha end keepalived 5\n"
+
+    found = [str(f) for f in read("balancer", "lb1", output, files) if f.source == "keepalived -t"]
+    assert found == ["/mine/keepalived/conf.d/a.conf:1: warning: Unknown keyword 'x' [keepalived -t]"]
+
+
+@QUICK
+@given(st.data())
+def test_how_an_included_file_is_typed_changes_nothing(data: st.DataObject) -> None:
+    lines = ("vrrp_instance a {", "advert_int 3", "virtual_ipaddress {", "192.0.2.1/24", "}", "}")
+    main = data.draw(typed(("include conf.d/*.conf",), "#!"))
+    text = data.draw(typed(lines, "#!"))
+
+    vrrp = vrrp_of([file("keepalived/keepalived.conf", main), file("keepalived/conf.d/a.conf", text)])
+    assert vrrp is not None
+    (instance,) = vrrp.instances
+    assert (instance.values["advert_int"][1], instance.vips) == ("3", {"192.0.2.1"})

@@ -1,0 +1,63 @@
+"""Lines that were copied from a web page look right, and are not."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_rmqha.config.lint.consistency import across
+from tests.support.rewritten import file
+
+
+@pytest.mark.parametrize(
+    ("name", "line", "character"),
+    [
+        ("keepalived.conf", "script \u201ckillall -0 haproxy\u201d", "left double quotation mark (U+201C)"),
+        ("keepalived.conf", 'script "killall -0 haproxy\u2033', "double prime (U+2033)"),
+        ("keepalived.conf", "weight \u201320", "en dash (U+2013)"),
+        ("haproxy.cfg", "listen mq\n\u00a0 bind :5672", "no-break space (U+00A0)"),
+        ("haproxy.cfg", "listen mq\n\u3000bind :5672", "ideographic space (U+3000)"),
+        ("check.sh", "killall \u20130 haproxy", "en dash (U+2013)"),
+        ("keepalived.conf", "advert_int 1 # \u201cone\u201d \u2013 second", ""),
+        ("haproxy.cfg", "listen K\u00f6ln\n  description R\u00e9seau d\u2019Albi 1\u20132", ""),
+        ("definitions.json", '{"users": [], "note": "\u201ca\u201d"}', ""),
+    ],
+)
+def test_what_a_web_page_has_instead_of_quotes_blanks_and_dashes_is_named(name: str, line: str, character: str) -> None:
+    found = [(f.line, f.text.partition(",")[0]) for f in across({}, {"lb1": [file(name, line)]}, {}, "3.10")]
+    assert found == ([(line.count("\n") + 1, character)] if character else [])
+
+
+@pytest.mark.parametrize(
+    ("name", "line", "is_told"),
+    [
+        ("haproxy.cfg", "server {{ host }} {{ ip }}:5672 check", True),
+        ("keepalived.conf", "{% if inventory_hostname == 'lb1' %}", True),
+        ("rabbitmq.conf", "default_pass = <%= @password %>", True),
+        ("definitions.json", '{"users": [{"name": "ops", "password": "{{ password }}"}]}', True),
+        ("haproxy.cfg", 'log-format "%{+Q}r %[src] {%ci}" # {{ was }}', False),
+        ("advanced.config", "[{rabbit, [{a, {{b, {c, 1}}, 2}}]}].", False),
+        ("check.sh", "docker inspect -f '{{.State.Running}}' haproxy", False),
+    ],
+)
+def test_a_template_that_nobody_has_filled_in_is_named(name: str, line: str, is_told: bool) -> None:
+    found = [f.line for f in across({}, {"lb1": [file(name, f"\n{line}\n")]}, {}, "3.10") if "template" in f.text]
+    assert found == [2] * is_told
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "line", "told"),
+    [
+        ("rabbitmq.conf", "default_pass = 'a#b'", "3.10", "the single quotes"),
+        ("rabbitmq.conf", "default_pass = 'a#b'", "4.0", ""),
+        ("rabbitmq.conf", 'default_pass = "ab" # c', "4.0", "the double quotes"),
+        ("rabbitmq.conf", "default_pass = a'b", "3.10", ""),
+        ("conf.d/10-a.conf", "cluster_name = 'a b'", "3.10", "the single quotes"),
+        ("rabbitmq-env.conf", "NODENAME=rabbit@mq\r", "3.10", "a carriage return"),
+        ("rabbitmq-env.conf", 'NODENAME="rabbit@mq"', "3.10", ""),
+        ("rabbitmq.conf", "heartbeat = 20\r", "3.10", ""),
+    ],
+)
+def test_what_belongs_to_a_value_though_it_looks_as_if_not_is_named(name: str, text: str, line: str, told: str) -> None:
+    broker = [file(name, f"\n{text}\n", f"/etc/rabbitmq/{name}")]
+    found = [(f.line, f.text) for f in across({"rmq1": broker}, {}, {}, line) if "part of the value" in f.text]
+    assert [(number, said.startswith(told)) for number, said in found] == ([(2, True)] if told else [])

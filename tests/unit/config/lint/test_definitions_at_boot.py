@@ -1,0 +1,89 @@
+"""Definitions that end a broker's boot, although each JSON of them is fine: what lacks, contradicts or names nobody."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.config.lint.consistency import settings_said
+from pytest_rmqha.config.lint.definitions import definitions_said, importable
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING
+from tests.support.rewritten import file
+
+ALL = {"configure": ".*", "write": ".*", "read": ".*"}
+USER = {"name": "app", "password_hash": "x", "tags": ""}
+
+
+def broker(
+    body: dict[str, Any], settings: str = "load_definitions = /etc/rabbitmq/definitions.json"
+) -> list[ConfigFile]:
+    texts = {"rabbitmq.conf": settings, "definitions.json": json.dumps(body)}
+    return [ConfigFile(n, Path("/mine") / n, f"/etc/rabbitmq/{n}", text.encode(), 0o644) for n, text in texts.items()]
+
+
+@pytest.mark.parametrize(("line", "severity"), [("3.8", WARNING), ("3.12", WARNING), ("3.13", ERROR), ("4.3", ERROR)])
+def test_the_export_of_one_vhost_is_told_once(line: str, severity: str) -> None:
+    queues = [{"name": name, "durable": True, "auto_delete": False} for name in "ab"]
+    binding = {"source": "x", "destination": "a", "destination_type": "queue", "routing_key": ""}
+
+    (found,) = importable(file("definitions.json", json.dumps({"queues": queues, "bindings": [binding]})), line)
+
+    assert found.severity == severity
+    assert "name no vhost, as in the export of a single one" in found.text
+
+
+@pytest.mark.parametrize(
+    ("user", "said"),
+    [
+        (USER, []),
+        ({"name": "by-certificate", "tags": []}, []),
+        ({"name": "of-3.6", "administrator": "true"}, []),
+        ({"name": "a", "password": "x"}, ['users: a: without tags; "tags": "" gives it none']),
+        ({**USER, "password": "x"}, ["users: app: has both password and password_hash; leave one"]),
+    ],
+)
+def test_a_user_that_no_broker_takes(user: dict[str, Any], said: list[str]) -> None:
+    found = importable(file("definitions.json", json.dumps({"users": [user]})), "4.2")
+
+    assert [(f.severity, f.text) for f in found] == [(ERROR, text) for text in said]
+
+
+def test_a_policy_needs_no_priority_and_a_pattern() -> None:
+    policy = {"vhost": "/", "name": "p", "definition": {"max-length": 9}}
+    found = importable(file("definitions.json", json.dumps({"policies": [policy, {**policy, "pattern": "."}]})), "4.2")
+
+    assert [(f.severity, f.text) for f in found] == [(ERROR, "policies: p: without pattern")]
+
+
+def test_permissions_for_somebody_or_something_that_is_not_declared() -> None:
+    permissions = [
+        {"user": user, "vhost": vhost, **ALL} for user, vhost in (("app", "shop"), ("ap", "shop"), ("app", "/"))
+    ]
+    found = definitions_said(broker({"users": [USER], "vhosts": [{"name": "shop"}], "permissions": permissions}), "4.2")
+
+    assert [f.text for f in found] == [
+        "permissions: user ap is not among the users of the definitions: the import fails",
+        "permissions: vhost / is not among the vhosts of the definitions: the import fails",
+    ]
+    assert {f.severity for f in found} == {ERROR}
+
+
+@pytest.mark.parametrize(("line", "wrong"), [("3.8", 0), ("3.10", 2)])
+def test_the_management_of_3_8_finds_the_default_user_and_vhost(line: str, wrong: int) -> None:
+    body = {"permissions": [{"user": "guest", "vhost": "/", **ALL}]}
+    files = broker(body, "management.load_definitions = /etc/rabbitmq/definitions.json")
+
+    assert len(definitions_said(files, line)) == wrong
+
+
+def test_definitions_from_another_place_are_named_as_not_looked_at() -> None:
+    (found,) = settings_said(
+        broker({}, "definitions.import_backend = https\ndefinitions.https.url = https://a.org/d.json")
+    )
+
+    assert (found.line, found.severity) == (2, UNCHECKED)
+    assert found.text.endswith("name a file by load_definitions")

@@ -1,0 +1,102 @@
+"""Brokers that would not come together, by what their files say of their peers."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.config.lint.peers import peers_said, preferred_said
+from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
+
+BACKEND = "cluster_formation.peer_discovery_backend = "
+
+
+def broker(number: int, text: str, place: str = "/mine", domain: str = "") -> MemberFiles:
+    conf = ConfigFile(
+        "rabbitmq.conf", Path(place) / "rabbitmq.conf", "/etc/rabbitmq/rabbitmq.conf", text.encode(), 0o644
+    )
+    known = {"HOSTNAME": f"mq{number}{domain}", **({"RABBITMQ_USE_LONGNAME": "true"} if domain else {})}
+    return MemberFiles([conf], f"mq{number}", environment=known)
+
+
+def listing(*names: str) -> str:
+    return "".join(f"cluster_formation.classic_config.nodes.{n} = {name}\n" for n, name in enumerate(names, 1))
+
+
+def preferring(*names: str) -> str:
+    listed = "".join(
+        f"cluster_partition_handling.pause_if_all_down.nodes.{n} = {name}\n" for n, name in enumerate(names, 1)
+    )
+    return f"cluster_partition_handling = pause_if_all_down\n{listed}"
+
+
+def said(*texts: str, line: str = "4.2", domain: str = "") -> list[tuple[int, str]]:
+    """Of brokers with these files, or of three that share the only one."""
+    shared = texts * 3 if len(texts) == 1 else texts
+    places = ["/mine"] * 3 if len(texts) == 1 else [f"/mine/mq{n}" for n in range(1, len(texts) + 1)]
+    members = {f"b{n}": broker(n, text, at, domain) for n, (text, at) in enumerate(zip(shared, places, strict=True), 1)}
+    return [(f.line, f.text) for f in dict.fromkeys([*peers_said(members, line), *preferred_said(members, line)])]
+
+
+@pytest.mark.parametrize(
+    "texts",
+    [
+        (listing("rabbit@mq1", "rabbit@mq2", "rabbit@mq3"),),
+        (listing("rabbit@mq1"),),
+        (listing("rabbit@mq1", "rabbit@mq2", "rabbit@mq33"),),
+        ("", listing("rabbit@mq1"), listing("rabbit@mq2"), listing("rabbit@mq5"), listing("rabbit@mq1", "rabbit@mq4")),
+        (f"{BACKEND}classic\n{listing('rabbit@mq1')}",),
+        (f"{BACKEND}consul",),
+        (f"{BACKEND}rabbit_peer_discovery_dns",),
+    ],
+    ids=["all", "the first", "one is misspelt", "five in a chain", "another name", "consul", "dns"],
+)  # fmt: skip
+def test_nothing_is_said_of_brokers_that_come_together_or_ask_a_service(texts: tuple[str, ...]) -> None:
+    assert said(*texts) == []
+
+
+def test_who_lists_nobody_that_is_there_is_named_with_the_line() -> None:
+    good = listing(*(f"rabbit@mq{n}" for n in range(1, 5)))
+    found = said(good, good, good, good, f"heartbeat = 9\n{listing('rabbit@mq', 'rabbit@mq5')}")
+
+    text = "rabbit@mq is no broker, and who has this list finds no other one: it boots alone; they are rabbit@mq1, rabbit@mq2, "
+    assert found == [(2, f"{text}rabbit@mq3, rabbit@mq4, rabbit@mq5")]
+
+
+def test_short_names_are_no_long_ones() -> None:
+    ((line, text),) = said(listing("rabbit@mq1", "rabbit@mq2", "rabbit@mq3"), domain=".a.org")
+
+    assert (line, text.partition(",")[0]) == (1, "rabbit@mq1 is no broker")
+    assert said(listing("rabbit@mq1.a.org"), domain=".a.org") == []
+
+
+def test_a_list_that_is_nowhere_is_told_once() -> None:
+    ((line, text),) = said("heartbeat = 9\n")
+
+    assert line == 0
+    assert text.startswith("nothing here names a peer: unless its image joins it, a broker boots alone")
+
+
+@pytest.mark.parametrize(
+    ("backend", "line", "asked"), [("k8s", "4.0", ["Kubernetes"]), ("k8s", "4.1", []), ("rabbit_peer_discovery_aws", "4.3", ["AWS"])]
+)  # fmt: skip
+def test_a_service_that_no_run_has(backend: str, line: str, asked: list[str]) -> None:
+    found = said(f"{BACKEND}{backend}", line=line)
+
+    assert [text.partition(" asks ")[2].partition(",")[0] for _, text in found] == asked
+
+
+@pytest.mark.parametrize(
+    ("names", "found"),
+    [
+        (["rabbit@mq1", "rabbit@mq2"], []),
+        (["rabbit@mq1", "rabbit@qm2"], [(5, "rabbit@qm2 is no broker: pause_if_all_down leaves it out; they are")]),
+        (["rabbit@qm1"], [(4, "rabbit@qm1 is no broker: pause_if_all_down leaves it out, so nobody ever pauses; they are")]),
+    ],
+)  # fmt: skip
+def test_names_that_no_broker_has_do_not_count_for_a_pause(names: list[str], found: list[tuple[int, str]]) -> None:
+    text = listing("rabbit@mq1", "rabbit@mq2") + preferring(*names)
+
+    assert said(text, line="3.10") == [(n, f"{text} rabbit@mq1, rabbit@mq2, rabbit@mq3") for n, text in found]
+    assert said(text, line="4.3") == [], "4.3 has no such strategy"

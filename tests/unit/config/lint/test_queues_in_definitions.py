@@ -1,0 +1,84 @@
+"""Queues that a broker declares while it is alone have one replica, and a policy may reach those that come later."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.config.diagnosis.suspects import suspects
+from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.source.config_file import ConfigFile
+
+LOADS = "load_definitions = /etc/rabbitmq/definitions.json\n"
+HINT = "cluster_formation.target_cluster_size_hint = "
+
+
+def file(name: str, text: str) -> ConfigFile:
+    return ConfigFile(name, Path("/mine") / name, f"/etc/rabbitmq/{name}", text.encode(), 0o644)
+
+
+def body(*queues: tuple[str, str], pattern: str = "") -> str:
+    """``queues``: name and type of each."""
+    policy = {"vhost": "/", "name": "p", "pattern": pattern, "definition": {"max-length": 900}}
+    stated = [
+        {"vhost": "/", "name": name, "durable": True, "auto_delete": False, "arguments": {"x-queue-type": kind}}
+        for name, kind in queues
+    ]
+    return json.dumps({"queues": stated, "policies": [policy] if pattern else []})
+
+
+def brokers(count: int, settings: str, definitions: str) -> dict[str, list[ConfigFile]]:
+    files = [file("rabbitmq.conf", LOADS + settings), file("definitions.json", definitions)]
+    return {f"rmq{number}": files for number in range(1, count + 1)}
+
+
+@pytest.mark.parametrize(
+    ("count", "settings", "kind", "is_alone"),
+    [
+        (3, "", "quorum", True),
+        (3, "", "stream", True),
+        (3, f"{HINT}2\n", "quorum", True),
+        (3, f"{HINT}3\n", "quorum", False),
+        (3, "", "classic", False),
+        (1, "", "quorum", False),
+    ],
+)
+def test_a_queue_of_many_replicas_is_declared_when_all_brokers_are_there(
+    count: int, settings: str, kind: str, is_alone: bool
+) -> None:
+    members = brokers(count, settings, body(("events", kind)))
+
+    found = [finding.text for finding in across(members, {}, {}, "3.10")]
+    named = suspects("replicas", members.values())
+
+    assert [text.partition(":")[0] for text in found] == (["events"] if is_alone else [])
+    assert (f'definitions.json:1: "x-queue-type": "{kind}" (declared while its broker is alone' in named) is is_alone
+    assert all(f"{HINT}{count} lets the last one declare them" in text for text in found)
+
+
+def test_many_such_queues_are_told_in_one_line() -> None:
+    members = brokers(3, "", body(*((f"q{number}", "quorum") for number in range(6))))
+
+    (found,) = across(members, {}, {}, "3.10")
+    assert found.text.startswith("q0, q1, q2, q3 and 2 more: declared by the first broker")
+
+
+@pytest.mark.parametrize(
+    ("pattern", "later", "words"),
+    [
+        ("^ha", [("ha.orders", "classic")], None),
+        ("^ha", [("orders", "classic")], "^ha matches none of the queues of vhost /"),
+        ("^now", [], None),
+    ],
+)
+def test_a_policy_may_reach_a_queue_that_is_imported_once_the_cluster_has_formed(
+    pattern: str, later: list[Any], words: str | None
+) -> None:
+    members, imported = brokers(3, "", body(("now", "classic"), pattern=pattern)), file("topology.json", body(*later))
+
+    found = [finding.text for finding in across(members, {}, {}, "3.10", imported=imported)]
+
+    assert [words in text for text in found] == [True] if words else found == []

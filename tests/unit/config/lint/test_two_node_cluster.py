@@ -1,0 +1,42 @@
+"""What a cluster of two does when one broker is away is said before a run."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_rmqha.config.lint.peers import of_two_said
+from pytest_rmqha.expectations.line import Line
+from tests.support.rewritten import file
+
+CUT = "cluster_partition_handling"
+
+
+@pytest.mark.parametrize(
+    ("text", "line", "said"),
+    [
+        (
+            "heartbeat = 20",
+            "3.10",
+            f"by {CUT} = ignore, the default, the other serves on without quorum queues. After a cut",
+        ),
+        (
+            f"\n{CUT} = pause_minority",
+            "3.10",
+            f"by {CUT} = pause_minority (/mine/rabbitmq.conf:2), the other stops serving",
+        ),
+        (f"{CUT} = autoheal", "4.1", "one of them drops what it has confirmed since"),
+        (f"{CUT} = pause_minority", "4.3", "on 4.3 (khepri), quorum queues and declarations stand still on the other"),
+    ],
+)
+def test_of_two_brokers_one_alone_is_no_majority(text: str, line: str, said: str) -> None:
+    files = [file("rabbitmq.conf", text, "/etc/rabbitmq/rabbitmq.conf")]
+
+    (found,) = of_two_said({"rmq1": files, "rmq2": files}, Line(line))
+    assert found.startswith("two brokers, and one alone is no majority. When one is away, ")
+    assert said in found
+    assert of_two_said({"rmq1": files, "rmq2": files, "rmq3": files}, Line(line)) == []
+
+
+def test_a_misspelt_handling_is_left_to_the_brokers_own_check() -> None:
+    files = [file("rabbitmq.conf", f"{CUT} = pause", "/etc/rabbitmq/rabbitmq.conf")]
+    assert of_two_said({"rmq1": files, "rmq2": files}, Line("3.10")) == []

@@ -1,0 +1,364 @@
+"""Where clients find AMQP and the management, as somebody's files say."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.config.haproxy.binds import listens
+from pytest_rmqha.config.loading.endpoints import header_lines, servers_elsewhere, services_of
+from pytest_rmqha.config.rabbitmq.listeners import listeners_of
+from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS, ConfigFile
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.topology import Services, Way
+from tests.support.read_folders import read
+
+VIP = "192.0.2.100"
+SERVERS = "  server a 192.0.2.1:5672 check\n"
+PAGES = "  server a 192.0.2.1:15672 check\n"
+
+
+def file(name: str, text: str) -> ConfigFile:
+    target = {**BROKER_TARGETS, **BALANCER_TARGETS}[name]
+    return ConfigFile(name, Path("/mine") / name, target, text.encode(), 0o644)
+
+
+def served(*haproxy: str, rabbitmq: str = "") -> Services:
+    brokers = {f"rmq{n}": [file("rabbitmq.conf", rabbitmq)] for n in (1, 2, 3)}
+    balancers: Mapping[str, Sequence[ConfigFile]] = {
+        f"lb{n}": [file("haproxy.cfg", text)] for n, text in enumerate(haproxy, 1)
+    }
+    return services_of(brokers, balancers, VIP)
+
+
+@pytest.mark.parametrize(
+    ("haproxy", "amqp", "management"),
+    [
+        ("listen mq\n  bind *:5670\n" + SERVERS + "listen ui\n  bind *:15670\n" + PAGES, Way(5670), Way(15670)),
+        ("frontend f\n  bind :5671 ssl crt /a.pem\n  default_backend b\nbackend b\n" + SERVERS, Way(5671, True), None),
+        ("listen ui\n  mode http\n  bind 192.0.2.100:15672\n" + PAGES, None, Way(15672)),
+        ("listen mq\n  bind *:5671 ssl crt /a.pem\n  bind *:5672\n" + SERVERS, Way(5672), None),
+        ("listen mq\n  bind 127.0.0.1:5672\n  bind 192.0.2.100:5673\n" + SERVERS, Way(5673), None),
+        ("listen mq\n  bind *:5672\n  server a 192.0.2.1 check\n", Way(5672), None),
+        ("listen mq\n  bind *:6000\n  server-template a 3 mq.local:5672 check\n", Way(6000), None),
+        ("listen mq\n  mode http\n  bind *:5672\n" + SERVERS, Way(5672), None),
+        ("listen mq\n  bind *:5672\n  server a 192.0.2.1:5699 check\n", Way(5672), None),
+        ("listen mq\n  disabled\n  bind *:5670\n" + SERVERS, Way(5672), None),
+        ("listen mq\n  bind *:$PORT\n" + SERVERS, Way(5672), Way(15672)),
+        ("listen web\n  bind *:443\n  server a 192.0.2.7:80\n", Way(5672), None),
+    ],
+    ids=[
+        "other ports", "TLS ends at haproxy", "management only", "the clear way first", "the VIP's address first", "the client's port",
+        "a template", "a wrong mode", "a wrong server", "nothing in service", "a variable", "something else",
+    ],
+)  # fmt: skip
+def test_what_is_behind_the_vip_is_read_from_haproxy(haproxy: str, amqp: Way | None, management: Way | None) -> None:
+    found = served(haproxy, haproxy)
+    assert (found.amqp_at_vip, found.management_at_vip) == (amqp, management)
+
+
+@pytest.mark.parametrize(
+    ("found", "said"),
+    [
+        (Services(), []),
+        (Services(amqp_at_vip=Way(5671, True)), ["at the VIP: AMQP on 5671 by TLS"]),
+        (Services(management_at_vip=Way(80, prefix="/mq")), ["at the VIP: the management on 80 below /mq"]),
+        (Services(management_at_vip=None), []),
+        (
+            Services(amqp_at_vip=None),
+            ["AMQP is not behind the VIP: clients of the run know the brokers, and try one after the other"],
+        ),
+    ],
+)
+def test_the_header_names_unusual_ways_in(found: Services, said: list[str]) -> None:
+    assert header_lines(found) == said
+
+
+def test_what_no_client_of_the_run_uses_is_named_with_its_line() -> None:
+    more = "  bind :5671 ssl crt /a.pem\nlisten mqtt\n  bind :1883\n  server a 192.0.2.1:1883\nfrontend state\n  bind :80\n"
+    cfg = "listen mq\n" + SERVERS + "  bind :5672\n  bind 127.0.0.1:5673\n" + more
+    found = served(cfg, cfg)
+
+    assert found.others == ("port 5671 (/mine/haproxy.cfg:5)", "port 1883 (/mine/haproxy.cfg:7)")
+    assert header_lines(found) == [f"behind the VIP and not judged: {', '.join(found.others)}"]
+
+
+def test_a_management_that_only_requests_for_its_own_name_reach_is_named_and_not_judged() -> None:
+    web = "frontend web\n  mode http\n  bind :443\n  use_backend ui if { hdr(host) mq.example.org }\n  default_backend shop\n"
+    ends = "backend ui\n" + PAGES + "backend shop\n  server a 192.0.2.9:80\n"
+    found = served(web + ends + "listen mq\n  bind :5672\n" + SERVERS)
+
+    assert (found.management_at_vip, found.others) == (None, ("port 443 (/mine/haproxy.cfg:3)",))
+
+
+@pytest.mark.parametrize(
+    ("redirect", "is_way"),
+    [
+        ("redirect scheme https code 301 if !{ ssl_fc }", False),
+        ("http-request redirect scheme https unless { ssl_fc }", False),
+        ("acl acme path_beg /.well-known/\n  http-request redirect scheme https if !acme !{ ssl_fc }", False),
+        ("http-request redirect location https://%[hdr(host)]%[path] if { dst_port 80 }", False),
+        ("acl shop hdr(host) shop.example.org\n  redirect scheme https if shop !{ ssl_fc }", True),
+        ("redirect location /cluster/ if { path / }", True),
+    ],
+)
+def test_a_port_that_sends_everybody_to_tls_is_no_way_in(redirect: str, is_way: bool) -> None:
+    ui = "listen ui\n  mode http\n  bind :80\n  bind :443 ssl crt /a.pem\n"
+    assert served(f"{ui}  {redirect}\n{PAGES}").management_at_vip == (Way(80) if is_way else Way(443, tls=True))
+    assert served(
+        f"frontend f\n{ui[10:]}  default_backend b\nbackend b\n  mode http\n  {redirect}\n{PAGES}"
+    ).management_at_vip == (Way(80) if is_way else Way(443, tls=True))
+
+
+@pytest.mark.parametrize(
+    ("condition", "is_way"),
+    [
+        ("if { req.ssl_sni -i mq.example.org }", False),
+        ("if mine or { path_beg /mq }", False),
+        ("if !mine", True),
+        ("unless mine", True),
+        ("if { dst_port 443 }", True),
+        ("if mine || TRUE", True),
+    ],
+)
+def test_who_comes_by_address_reaches_what_needs_no_name(condition: str, is_way: bool) -> None:
+    front = f"frontend f\n  bind :443\n  acl mine hdr(host) mq.example.org\n  use_backend ui {condition}\n"
+    found = served(f"{front}  default_backend shop\nbackend ui\n{PAGES}backend shop\n  server a 192.0.2.9:80\n")
+
+    assert found.management_at_vip == (Way(443) if is_way else None)
+
+
+@pytest.mark.parametrize(
+    ("choice", "amqp", "management"),
+    [
+        ("use_backend ui if { dst_port 15670 }\n  use_backend mq if { dst_port 5670 }", Way(5670), Way(15670)),
+        ("acl is_ui dst_port 15000:\n  use_backend ui if is_ui\n  default_backend mq", Way(5670), Way(15670)),
+        ("use_backend mq if { dst_port lt 6000 }\n  default_backend ui", Way(5670), Way(15670)),
+        ("use_backend mq unless { dst_port :100 }\n  default_backend ui", Way(5670), None),
+    ],
+)
+def test_one_front_end_may_choose_the_service_by_the_port(choice: str, amqp: Way, management: Way | None) -> None:
+    front = f"frontend all\n  bind :5670\n  bind :15670\n  {choice}\n"
+    found = served(f"{front}backend mq\n{SERVERS}backend ui\n{PAGES}")
+
+    assert (found.amqp_at_vip, found.management_at_vip) == (amqp, management)
+
+
+def test_servers_of_other_services_are_told_from_brokers_and_from_their_mistakes() -> None:
+    amqp = (
+        "listen mq\n  bind :5672\n  server a 192.0.2.1:5672\n  server lost 192.0.2.77:5672\n  server late rmq1:5699\n"
+    )
+    more = "  server same rmq1.example.org\n  server sorry 127.0.0.1:9081 backup\nlisten mqtt\n  server a rmq1.example.org:1883\n"
+    web = "frontend web\n  default_backend shop\nbackend shop\n  server a ipv4@192.0.2.9:80\n  server-template b 2 shop.local:${PORT}\n  server c $HOST:80\n"
+    files = [file("haproxy.cfg", amqp + more + web)]
+
+    found = servers_elsewhere(files, {"PORT": "81"}, {"rmq1", "192.0.2.1"}, {5672})
+    assert found == {"mq/sorry", "shop/a", "shop/b1", "shop/b2"}
+
+
+def test_a_strangers_address_beside_brokers_is_a_mistake_that_is_judged() -> None:
+    """With both its address and its port mistyped a broker's server would else be asked by nobody."""
+    mistyped = "listen mq\n  bind :5672\n  server a 192.0.2.1:5672\n  server b 192.0.2.77:5673\n"
+
+    assert not servers_elsewhere([file("haproxy.cfg", mistyped)], {}, {"rmq1", "192.0.2.1"}, {5672})
+
+
+def test_nobody_waits_for_servers_that_no_front_end_leads_to() -> None:
+    """As of the cluster that a team is about to move to."""
+    front = "frontend mq\n  bind :5672\n  default_backend {}\n"
+    ends = "backend old\n  server a 192.0.2.1:5672\nbackend new\n  server-template b 2 mq-new:5672\n"
+
+    def elsewhere(name: str) -> frozenset[str]:
+        return servers_elsewhere([file("haproxy.cfg", front.format(name) + ends)], {}, {"192.0.2.1"}, {5672})
+
+    assert elsewhere("old") == {"new/b1", "new/b2"}
+    assert elsewhere("%[dst_port,map_int(/etc/haproxy/ports.map)]") == frozenset()
+
+
+def test_other_services_of_the_brokers_hosts_are_not_the_brokers() -> None:
+    """OpenStack's controllers have databases and web services beside the broker, and a run starts the broker only."""
+    other = "listen db\n  bind :3306\n  server a 192.0.2.1:3306 check\n  server b rmq2:3306 backup\nbackend web\n  server a rmq1:5000\n"
+    mine = "listen mq\n  bind :5672\n  server a 192.0.2.1:5673\nlisten metrics\n  bind :9000\n  server a rmq1:15692\n  server b rmq2:9001\n"
+    files, hosts = [file("haproxy.cfg", other + mine)], {"rmq1", "rmq2", "192.0.2.1"}
+
+    assert servers_elsewhere(files, {}, hosts, {5672}, {15692, 9001}) == {"db/a", "db/b", "web/a"}
+
+
+@pytest.mark.parametrize(("count", "names"), [("${N}-3", 0), ("x", 0), ("2-3", 2), ("1-9999999999", 10_000)])
+def test_a_template_of_servers_costs_no_more_than_any_haproxy_has(count: str, names: int) -> None:
+    shop = f"backend shop\n  server-template s {count} shop.example.org:80\n"
+
+    assert len(servers_elsewhere([file("haproxy.cfg", shop)], {}, {"rmq1"}, {5672})) == names
+
+
+def test_a_way_in_without_a_certificate_is_preferred() -> None:
+    asks = "listen mq\n  bind :5671 ssl crt /a.pem ca-file /ca.pem verify required\n  bind :5673 ssl crt /a.pem\n"
+    assert served(asks + SERVERS).amqp_at_vip == Way(5673, tls=True)
+
+
+def test_who_wants_the_proxy_protocol_is_no_way_in_for_clients() -> None:
+    wants = "listen mq\n" + SERVERS + "  bind :5672 accept-proxy\n"
+    assert served(wants + "  bind :5673\n").amqp_at_vip == Way(5673)
+
+    with pytest.raises(UserInputError, match=r"haproxy\.cfg:3: got accept-proxy"):
+        served(wants)
+
+
+def test_variables_of_the_balancers_count() -> None:
+    cfg = [file("haproxy.cfg", 'listen mq\n  bind "*:${PORT}"\n  server a "$BROKER:5672"\n')]
+    found = services_of({"a": []}, {"lb1": cfg}, VIP, {"lb1": {"PORT": "5670"}})
+
+    assert found.amqp_at_vip == Way(5670)
+    assert (listens(cfg, {"PORT": "5670"}).ports, listens(cfg).unread) == (
+        {5670},
+        ('mine/haproxy.cfg:2: bind "*:${PORT}"',),
+    )
+
+
+def test_the_way_that_both_balancers_have_counts() -> None:
+    both, one = "listen mq\n  bind *:5680\n" + SERVERS, "listen mq\n  bind *:5672,*:5680\n" + SERVERS
+    assert served(one, both).amqp_at_vip == Way(5680)
+
+
+def test_a_broker_that_speaks_tls_itself_is_passed_through_or_wrapped_by_haproxy() -> None:
+    conf = "listeners.tcp = none\nlisteners.ssl.default = 5671\n"
+    passed = "listen mq\n  bind *:5671\n  server a 192.0.2.1:5671 check\n"
+    wrapped = "listen mq\n  bind *:5672\n  default-server ssl verify none\n  server a 192.0.2.1:5671 check\n"
+
+    assert served(passed, rabbitmq=conf).amqp_at_vip == Way(5671, tls=True)
+    assert served(wrapped, rabbitmq=conf).amqp_at_vip == Way(5672)
+    assert served(passed, rabbitmq=conf).amqp == Way(5671, tls=True)
+
+
+def test_a_server_at_amqps_usual_port_counts_where_the_brokers_listen_elsewhere() -> None:
+    wrong = "listen mq\n  bind *:5670\n" + SERVERS + "listen ui\n  bind *:80\n" + PAGES
+    found = served(wrong, rabbitmq="listeners.tcp.default = 5673\n")
+
+    assert (found.amqp, found.amqp_at_vip, found.management_at_vip) == (Way(5673), Way(5670), Way(80))
+
+
+def test_paths_of_the_management_begin_with_its_prefix_everywhere() -> None:
+    found = served("listen ui\n  bind *:15672\n" + PAGES, rabbitmq="management.path_prefix = /mq/\n")
+
+    assert found.management.url("192.0.2.1") == "http://192.0.2.1:15672/mq"
+    assert found.management_at_vip == found.management
+
+
+@pytest.mark.parametrize(
+    ("conf", "amqp", "management"),
+    [
+        ("", [Way(5672)], [Way(15672)]),
+        ("listeners.tcp.1 = 192.0.2.1:5673\nmanagement.tcp.port = 8080\n", [Way(5673)], [Way(8080)]),
+        ("listeners.tcp.a = 127.0.0.1:5672\nlisteners.tcp.b = 192.0.2.1:5680\n", [Way(5680), Way(5672)], [Way(15672)]),
+        ("listeners.ssl.default = 5671\n", [Way(5672), Way(5671, True)], [Way(15672)]),
+        ("management.ssl.port = 15671\n", [Way(5672)], [Way(15671, True)]),
+        ("management.ssl.cacertfile = /ca.pem\n", [Way(5672)], [Way(15672, True)]),
+        ("management.listener.port = 15671\nmanagement.listener.ssl = true\n", [Way(5672)], [Way(15671, True)]),
+        ("management.tcp.port = 80\nmanagement.ssl.port = 443\n", [Way(5672)], [Way(80), Way(443, True)]),
+    ],
+)
+def test_a_broker_listens_where_its_settings_say(conf: str, amqp: list[Way], management: list[Way]) -> None:
+    found = listeners_of([file("rabbitmq.conf", conf)])
+    assert ([*found.amqp], [*found.management]) == (amqp, management)
+
+
+def test_the_port_may_be_a_variable_which_settings_win_over() -> None:
+    env = ConfigFile("rabbitmq-env.conf", Path("e"), BROKER_TARGETS["rabbitmq-env.conf"], b"NODE_PORT=5673\n", 0o644)
+    stated = file("rabbitmq.conf", "listeners.tcp.default = 5680\n")
+
+    assert listeners_of([env]).amqp == (Way(5673),)
+    assert listeners_of([env], {"RABBITMQ_NODE_PORT": "5674"}).amqp == (Way(5674),)
+    assert listeners_of([env, stated]).amqp == (Way(5680),)
+
+
+def test_brokers_that_all_keep_to_their_own_hosts_are_refused_by_the_variable() -> None:
+    alone = {"RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1"}
+
+    with pytest.raises(UserInputError, match=r"AMQP by RABBITMQ_NODE_IP_ADDRESS of the compose file: got 127\.0\.0\.1"):
+        services_of({"a": [], "b": []}, {}, None, {"a": alone, "b": alone})
+    assert listeners_of([file("rabbitmq.conf", "listeners.tcp.1 = 5680")], alone).amqp == (Way(5680),)
+    assert listeners_of([], {"RABBITMQ_NODE_IP_ADDRESS": "0.0.0.0"}).amqp == (Way(5672),)
+
+
+def test_one_broker_that_listens_elsewhere_does_not_decide_for_the_others() -> None:
+    usual, other = [file("rabbitmq.conf", "")], [file("rabbitmq.conf", "listeners.tcp.default = 5673\n")]
+    assert services_of({"a": other, "b": usual, "c": usual}, {}, None).amqp == Way(5672)
+
+
+@pytest.mark.parametrize(
+    ("conf", "line"),
+    [
+        ("# ours\nlisteners.tcp = none\n", r"rabbitmq\.conf:2.*listeners\.tcp = none"),
+        (
+            "listeners.tcp = none\nlisteners.ssl.1 = 5671\nssl_options.fail_if_no_peer_cert = true\n",
+            r"rabbitmq\.conf:3.*fail_if_no_peer_cert",
+        ),
+    ],
+)
+def test_brokers_that_let_no_client_of_the_run_in_are_refused_with_the_line(conf: str, line: str) -> None:
+    with pytest.raises(UserInputError, match=line):
+        listeners_of([file("rabbitmq.conf", conf)])
+
+
+def test_a_certificate_that_haproxy_asks_of_each_client_is_refused_with_the_line() -> None:
+    cfg = "listen mq\n  bind *:5671 ssl crt /a.pem ca-file /ca.pem verify required\n" + SERVERS
+    with pytest.raises(UserInputError, match=r"haproxy\.cfg:2.*verify required"):
+        served(cfg)
+
+
+def with_two_vips(folder: Path, amqp: str, management: str = ":15672") -> Services:
+    (folder / "keepalived.conf").write_text("vrrp_instance a {\nvirtual_ipaddress {\n198.18.40.46\n198.18.40.47\n}\n}")
+    (folder / "haproxy.cfg").write_text(f"listen mq\n  bind {amqp}\n{SERVERS}listen ui\n  bind {management}\n{PAGES}")
+    return read(folder)[1].services
+
+
+def test_what_is_bound_at_another_vip_is_named_and_not_judged(tmp_path: Path) -> None:
+    found = with_two_vips(tmp_path, "198.18.40.46:5672,198.18.40.47:5672", "198.18.40.47:15672")
+
+    assert (found.amqp_at_vip, found.management_at_vip) == (Way(5672), None)
+    assert found.others == (
+        f"port 5672 of 198.18.40.47 ({tmp_path}/haproxy.cfg:2)",
+        f"port 15672 of 198.18.40.47 ({tmp_path}/haproxy.cfg:5)",
+    )
+
+
+@pytest.mark.parametrize("besides", ["", ",127.0.0.1:5672"])
+def test_amqp_at_another_vip_alone_is_refused_with_the_label(besides: str, tmp_path: Path) -> None:
+    with pytest.raises(UserInputError, match=r"haproxy\.cfg:2: .*another VIP only.*rmqha\.vip: 198\.18\.40\.47"):
+        with_two_vips(tmp_path, f"198.18.40.47:5672{besides}")
+
+
+def test_amqp_at_a_balancers_own_address_is_left_to_the_run(tmp_path: Path) -> None:
+    assert with_two_vips(tmp_path, "198.18.40.43:5672") == Services()
+
+
+@pytest.mark.parametrize(
+    ("server", "bind", "way"),
+    [
+        ("abnsz@in", "abnsz@in", Way(5670)),
+        ("abns@in send-proxy-v2", "abns@in accept-proxy", Way(5670)),
+        ("unix@/run/in.sock", "/run/in.sock", Way(5670)),
+        ("/run/in.sock", "stream+unix@/run/in.sock", Way(5670)),
+        ("127.0.0.1:7000", "127.0.0.1:7000", Way(5670)),
+        ("abns@in send-proxy", "abns@in accept-proxy ssl crt /a.pem", Way(5670, True)),
+        ("abns@in ssl", "abns@in ssl crt /a.pem verify required", Way(5670)),
+        ("abns@a\nlisten between\n  bind abns@a\n  server s abns@in", "abns@in", Way(5670)),
+        ("abns@a\nlisten ring\n  bind abns@a\n  server s abns@a", "abns@in", None),
+        ("abns@in", "abnsz@in", None),
+        ("abns@in", "abns@in\n  disabled", None),
+    ],
+)
+def test_a_chain_of_proxies_is_followed(server: str, bind: str, way: Way | None) -> None:
+    inner = f"frontend inner\n  bind {bind}\n  default_backend mq\nbackend mq\n{SERVERS}"
+    found = served(f"listen outer\n  bind :5670\n  server s {server}\n{inner}listen ui\n  bind :15672\n{PAGES}")
+
+    assert found.amqp_at_vip == way
+
+
+def test_no_check_is_asked_of_a_link_of_a_chain() -> None:
+    outer = "listen outer\n  bind :5670\n  server s abns@in\n  server checked abns@in check\n  server typo abns@im\n"
+    files = [file("haproxy.cfg", f"{outer}listen inner\n  bind abns@in\n{SERVERS}")]
+
+    assert servers_elsewhere(files, {}, {"192.0.2.1"}, {5672}) == {"outer/s"}

@@ -1,0 +1,119 @@
+"""Five brokers with long names and a node port of their own: the example, and what is reckoned from it before anything runs."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from pytest_rmqha.config.compose.reader import from_compose
+from pytest_rmqha.config.diagnosis.suspects import suspects
+from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source import shipped
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.faults.network import isolated, pair_cut
+from pytest_rmqha.session.capabilities import lacking
+from pytest_rmqha.stack.from_settings import refuse_files
+from pytest_rmqha.stack.hosts import known_hosts
+from pytest_rmqha.stack.override import (
+    link_addresses,
+    override,
+    proxies_for,
+    refuse_without_room,
+    usual_distribution_port,
+)
+from tests.support.fakes import World
+
+EXAMPLE = Path(__file__).parents[4] / "examples" / "five-brokers"
+SERVICES = [f"mq{n}" for n in range(1, 6)]
+NODES = [f"rabbit@{service}.five.example" for service in SERVICES]
+
+
+@pytest.fixture(scope="module")
+def files() -> Configuration:
+    compose = yaml.safe_load((EXAMPLE / "compose.yaml").read_text(encoding="utf-8"))
+    own = EXAMPLE / "config"
+    return Configuration.read(from_compose(compose, "five"), [shipped.compose_folder() / "reference", own], own)
+
+
+def test_the_example_is_accepted_and_nothing_is_said_of_it(files: Configuration) -> None:
+    refuse_files(files)
+    hosts = {b.service: b.hostname for b in files.topology.balancers}
+    addresses = {b.service: b.address for b in files.topology.balancers}
+
+    assert across(files.brokers, files.balancers, addresses, "3.10", hosts, files.topology.vip or "") == []
+    assert (files.services.amqp.port, files.services.front.port, files.services.others) == (5673, 5672, ())
+    assert files.servers_elsewhere("lb1") == frozenset()
+    assert list(files.node_names.values()) == NODES
+
+
+def test_no_line_of_it_is_suspect_where_a_minority_or_a_cold_start_is_in_question(files: Configuration) -> None:
+    for measure in ("cold start", "connections served", "connections spread", "loss", "idle client", "silent client"):
+        assert suspects(measure, files.members.values(), line=Line("3.10")) == "", measure
+    assert "cluster_partition_handling" not in suspects("partition", files.members.values(), line=Line("3.10"))
+
+
+def test_each_of_twenty_links_has_an_address_that_is_nobody_elses(files: Configuration) -> None:
+    links = link_addresses(files.topology)
+    addresses = [link.address for link in links]
+
+    assert (addresses[0], addresses[-1], len(set(addresses))) == ("198.19.8.201", "198.19.8.220", 20)
+    assert len({proxy["listen"] for proxy in proxies_for(links)}) == 40
+    taken = replace(files.topology.balancers[0], address="198.19.8.220")
+    with pytest.raises(
+        UserInputError, match=r"address of lb1: got 198\.19\.8\.220; .* 198\.19\.8\.198 to 198\.19\.8\.220"
+    ):
+        refuse_without_room(replace(files.topology, balancers=(taken, files.topology.balancers[1])))
+
+
+def test_a_broker_finds_each_peer_by_any_name_behind_their_own_link(files: Configuration) -> None:
+    links = link_addresses(files.topology)
+    known = known_hosts(files.topology, links, files.node_names)
+    behind = {(link.source, link.target): link.address for link in links}
+
+    for source in SERVICES:
+        of = dict(known[source])
+        assert source not in of
+        for target in set(SERVICES) - {source}:
+            assert of[target] == of[f"{target}.five.example"] == behind[source, target]
+    assert dict(known["lb1"])["mq5.five.example"] == "198.19.8.15"
+
+
+def test_brokers_talk_to_each_other_where_the_link_proxies_listen(files: Configuration) -> None:
+    told = usual_distribution_port(files.topology, files.members)
+    images = {"broker": "b", "balancer": "l", "toxiproxy": "t", "client": "c"}
+    compose: dict[str, Any] = {"services": dict.fromkeys(files.members), "networks": {"backbone": {}}}
+    links = link_addresses(files.topology)
+    services = json.loads(override(files.topology, images, {}, links, compose, told, files.node_names))["services"]
+
+    assert [services[name]["environment"] for name in SERVICES] == [{"RABBITMQ_DIST_PORT": "25672"}] * 5
+
+
+def test_scenarios_of_exactly_three_brokers_are_left_out_with_the_reason(files: Configuration) -> None:
+    assert lacking(("five_nodes", "majority", "links", "vip"), files.topology, "3.10") == ""
+    assert lacking(("three_nodes",), files.topology, "3.10") == (
+        "five has 5 brokers, it takes exactly 3, each with a part of its own and a replica of every queue"
+    )
+
+
+def test_who_is_cut_off_is_alone_and_the_other_four_keep_every_link() -> None:
+    world = World(size=5)
+    alone, *others = world.nodes
+    fault = isolated(world.cluster, world.links, alone)
+    fault.inject()
+
+    cut = {link for link in world.links.all if not link.is_clear()}
+    assert cut == {link for link in world.links.all if alone in (link.source, link.target)}
+    assert (len(cut), len(world.links.all)) == (8, 20)
+    fault.heal()
+    pair_cut(world.cluster, world.links, others[0], others[3]).inject()
+    assert {(link.source, link.target) for link in world.links.all if not link.is_clear()} == {
+        (others[0], others[3]),
+        (others[3], others[0]),
+    }

@@ -1,0 +1,377 @@
+"""What is in force of all files that a broker reads, and the line that states it."""
+
+from __future__ import annotations
+
+import itertools
+from pathlib import Path
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from pytest_rmqha.config.diagnosis.suspects import suspects
+from pytest_rmqha.config.lint.consistency import across, refuse_another_port
+from pytest_rmqha.config.loading.folder import files_of_members
+from pytest_rmqha.config.loading.origin import imported_definitions, loaded_definitions
+from pytest_rmqha.config.loading.passwords import passwords_of
+from pytest_rmqha.config.rabbitmq.broker_settings import settings_of
+from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
+from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, member_of
+from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.topology import BrokerSpec, Topology
+from tests.support.file_variants import QUICK, SAVED, between, typed
+
+
+def file(target: str, text: str | bytes) -> ConfigFile:
+    """``target``: below /etc/rabbitmq."""
+    content = text if isinstance(text, bytes) else text.encode()
+    return ConfigFile(Path(target).name, Path("/mine") / target, f"/etc/rabbitmq/{target}", content, 0o644)
+
+
+def places(*files: ConfigFile) -> dict[str, tuple[str, str, int]]:
+    found = settings_of(files).values
+    return {key: (one.value, one.file.name, one.line) for key, one in found.items()}
+
+
+def test_a_later_file_wins_and_the_others_stay() -> None:
+    main = file("rabbitmq.conf", "heartbeat = 20\ncluster_name = a\nlisteners.tcp.default = 5672\n")
+    late = file("conf.d/20.conf", "heartbeat = 0\n")
+    early = file("conf.d/10-x.conf", "\nheartbeat = 5\ncluster_name = b\n")
+
+    assert places(late, main, early) == {
+        "listeners.tcp.default": ("5672", "rabbitmq.conf", 3),
+        "cluster_name": ("b", "10-x.conf", 3),
+        "heartbeat": ("0", "20.conf", 1),
+    }
+    assert places(early) == {"heartbeat": ("5", "10-x.conf", 2), "cluster_name": ("b", "10-x.conf", 3)}
+
+
+def test_an_included_file_counts_where_it_is_included() -> None:
+    main = file("rabbitmq.conf", "heartbeat = 1\ncluster_name = a\ninclude more/*.conf # b\nheartbeat = 2\n")
+    more = file("more/x.conf", "heartbeat = 3\ncluster_name = c\ninclude x.conf\n")
+
+    assert places(main, more) == {"cluster_name": ("c", "x.conf", 2), "heartbeat": ("2", "rabbitmq.conf", 4)}
+    assert [why for _, _, why in settings_of([main, more]).unread] == ["more than 10 files that include one another"]
+
+
+@pytest.mark.parametrize(
+    ("line", "values"),
+    [
+        ('SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 10"', {"net_ticktime": "10"}),
+        ("export RABBITMQ_SERVER_ERL_ARGS='+P 1048576 -kernel net_ticktime 10 +K true'", {"net_ticktime": "10"}),
+        ('SERVER_ADDITIONAL_ERL_ARGS="-rabbit heartbeat 20 channel_max 9"', {"heartbeat": "20", "channel_max": "9"}),
+        ('SERVER_ADDITIONAL_ERL_ARGS="-rabbit tcp_listeners [5673]"', {"listeners.tcp.1": "5673"}),
+        ("SERVER_ERL_ARGS='-rabbitmq_management path_prefix \"/mq\"'", {"management.path_prefix": "/mq"}),
+        (
+            r'SERVER_ERL_ARGS="-rabbit tcp_listeners [{\"::\",5673}] heartbeat 9"',
+            {"listeners.tcp.1": ":::5673", "heartbeat": "9"},
+        ),
+        ('# SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 10"', {}),
+        ('CTL_ERL_ARGS="-kernel net_ticktime 10"', {}),
+        ('SERVER_ERL_ARGS="+P 9999 \\\n  -kernel net_ticktime \\\n  10"', {"net_ticktime": "10"}),
+        ('SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime $TICKS -proto_dist inet6_tcp"', {}),
+    ],
+)
+def test_erlangs_arguments_count_where_no_file_says_otherwise(line: str, values: dict[str, str]) -> None:
+    environment = file("rabbitmq-env.conf", f"NODENAME=rabbit\n{line}\n")
+    assert places(environment) == {key: (value, "rabbitmq-env.conf", 2) for key, value in values.items()}
+
+    conf, terms = file("rabbitmq.conf", "heartbeat = 5\n"), file("advanced.config", "[{kernel, [{net_ticktime, 8}]}].")
+    found = places(environment, conf, terms)
+    assert (found["heartbeat"][0], found["net_ticktime"][0]) == ("5", "8")
+
+
+def test_a_tick_time_among_erlangs_arguments_is_not_missed() -> None:
+    said = file("rabbitmq-env.conf", 'SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 99"\n')
+    told = suspects("partition", [[file("rabbitmq.conf", "heartbeat = 5\n"), said]])
+
+    assert "nothing says net_ticktime" not in told
+    assert 'rabbitmq-env.conf:1: SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 99" (a silent cut' in told
+
+
+def test_a_value_may_go_over_lines() -> None:
+    assert places(file("rabbitmq.conf", "a = '''\nx = 1\ny'''\nb = 2\n")) == {
+        "a": ("x = 1\ny", "rabbitmq.conf", 1),
+        "b": ("2", "rabbitmq.conf", 4),
+    }
+
+
+def test_a_value_may_stand_in_a_file_of_its_own_and_is_not_shown() -> None:
+    conf = file("rabbitmq.conf", "default_pass = $(<secrets/pass)\ndefault_user = $(</run/x)\n")
+    files = [conf, file("secrets/pass", "hunter2x\n")]
+
+    assert places(*files)["default_pass"] == ("hunter2x", "rabbitmq.conf", 1)
+    assert [(n, why) for _, n, why in settings_of(files).unread] == [
+        (2, "its value is in /run/x, and the folder has no such file")
+    ]
+    assert "hunter2x" not in suspects("open doors", [files])
+    assert "hunter2x" in passwords_of(files)
+
+
+def test_a_value_may_be_a_variable_or_another_setting() -> None:
+    conf = file(
+        "rabbitmq.conf",
+        "heartbeat = $(BEAT)\ncluster_name = $( STAGE )-$(heartbeat)\na = $(b)\nb = $(a)\nc = $(NONE)\n",
+    )
+    settings = settings_of(MemberFiles([conf], environment={"BEAT": "20", "STAGE": "prod", "heartbeat": "1"}))
+
+    assert {key: one.value for key, one in settings.values.items()} == {
+        "heartbeat": "20",
+        "cluster_name": "prod-20",
+        "a": "$(a)",
+        "b": "$(b)",
+        "c": "$(NONE)",
+    }
+    assert (conf, 5, "its value is in the variable NONE, which the compose file does not state") in settings.unread
+
+
+def test_none_switches_off_what_another_file_listens_on() -> None:
+    usual = file("rabbitmq.conf", "listeners.tcp.default = 5672\nlisteners.ssl.default = 5671\n")
+
+    assert amqp_ports([[usual, file("conf.d/tls.conf", "listeners.tcp = none\n")]]) == (5671,)
+
+
+def test_a_password_in_terms_may_go_over_lines() -> None:
+    assert "hunter2x" in passwords_of([file("advanced.config", '[{rabbit, [{default_pass,\n  <<"hunter2x">>}]}].')])
+
+
+CLASSIC = """%% as of 3.6
+[{kernel, [{net_ticktime, 120}, {inet_dist_listen_min, 9100}]},
+ {rabbit, [
+   {tcp_listeners, [5672, {"127.0.0.1", 5673}]},
+   {ssl_listeners, []},
+   {cluster_nodes, {['rabbit@rmq1', 'rabbit@rmq2'], ram}},
+   {cluster_partition_handling, {pause_if_all_down, ['rabbit@rmq1'], autoheal}},
+   {cluster_formation, [{peer_discovery_backend, rabbit_peer_discovery_dns}]},
+   {vm_memory_high_watermark, {absolute, "1GB"}},
+   {disk_free_limit, 50000000},
+   {default_pass, <<"hunter2x">>}, {loopback_users, []},
+   {heartbeat, 0}]},
+ {rabbitmq_management, [
+   {listener, [{port, 15672}, {ssl, false}]},
+   {load_definitions, "/etc/rabbitmq/definitions.json"}]}].
+"""
+
+
+def test_the_classic_file_counts_under_the_names_of_the_new_one() -> None:
+    assert {key: (value, line) for key, (value, _, line) in places(file("rabbitmq.config", CLASSIC)).items()} == {
+        "net_ticktime": ("120", 2),
+        "distribution.listener.port_range.min": ("9100", 2),
+        "listeners.tcp.1": ("5672", 4),
+        "listeners.tcp.2": ("127.0.0.1:5673", 4),
+        "listeners.ssl": ("none", 5),
+        "cluster_formation.classic_config.nodes.1": ("rabbit@rmq1", 6),
+        "cluster_formation.classic_config.nodes.2": ("rabbit@rmq2", 6),
+        "cluster_partition_handling": ("pause_if_all_down", 7),
+        "cluster_partition_handling.pause_if_all_down.nodes.1": ("rabbit@rmq1", 7),
+        "cluster_partition_handling.pause_if_all_down.recover": ("autoheal", 7),
+        "cluster_formation.peer_discovery_backend": ("dns", 8),
+        "vm_memory_high_watermark.absolute": ("1GB", 9),
+        "disk_free_limit.absolute": ("50000000", 10),
+        "default_pass": ("hunter2x", 11),
+        "loopback_users": ("none", 11),
+        "heartbeat": ("0", 12),
+        "management.listener.port": ("15672", 14),
+        "management.listener.ssl": ("false", 14),
+        "management.load_definitions": ("/etc/rabbitmq/definitions.json", 15),
+    }
+
+
+def test_whoever_asks_for_a_setting_gets_that_of_the_classic_file() -> None:
+    files = [file("rabbitmq.config", CLASSIC), file("definitions.json", "{}"), file("rabbitmq.conf", "heartbeat = 20")]
+
+    assert loaded_definitions(files) == files[1]
+    assert "rabbitmq.config:12: {heartbeat, 0}]}, (0 never notices" in suspects("silent client", [files])
+    assert "rabbitmq.config:7: {cluster_partition_handling" in suspects("partition", [files])
+    assert '{default_pass, <<"***' in suspects("open doors", [files])
+    assert "hunter2x" not in suspects("open doors", [files])
+    with pytest.raises(UserInputError, match=r"rabbitmq\.config:2: got 9100"):
+        refuse_another_port(files, 25672)
+
+    said = {(Path(f.file).name, f.line): f.text for f in across({"rmq1": files}, {}, {}, "3.10")}
+    assert said["rabbitmq.config", 12] == "heartbeat 0: a dead connection is never noticed"
+    assert said["rabbitmq.conf", 0] == "is not read, for there is a rabbitmq.config"
+
+
+def test_each_file_of_a_folder_of_definitions_is_imported() -> None:
+    conf = file("rabbitmq.conf", "load_definitions = /etc/rabbitmq/defs/\n")
+    policy = '{"policies": [{"name": "p", "vhost": "/", "pattern": "^%s", "definition": {"ha-mode": "all"}}]}'
+    files = [file("defs/2.json", policy % "b"), file("defs/1", policy % "a"), conf, file("other/1.json", "{}")]
+    queue = file("defs/3.json", '{"queues": [{"name": "a", "vhost": "/", "durable": true, "auto_delete": false}]}')
+
+    assert imported_definitions(files) == [files[1], files[0]]
+    assert all(name in suspects("replicas", [files]) for name in ("defs/1:1: ", "defs/2.json:1: "))
+    assert [Path(f.file).name for f in across({"rmq1": [*files, queue]}, {}, {}, "3.10")] == ["2.json"]
+
+
+def test_advanced_replaces_a_variable_with_all_that_is_in_it() -> None:
+    conf = file("rabbitmq.conf", "listeners.tcp.a = 1\nlisteners.tcp.b = 2\nlisteners.ssl.a = 3\nheartbeat = 20\n")
+    advanced = file("advanced.config", "[{rabbit, [{tcp_listeners, [5672]}]}, {rabbit, [{heartbeat, 5}]}].")
+
+    assert places(conf, advanced) == {
+        "listeners.ssl.a": ("3", "rabbitmq.conf", 3),
+        "listeners.tcp.1": ("5672", "advanced.config", 1),
+        "heartbeat": ("5", "advanced.config", 1),
+    }
+
+
+@pytest.mark.parametrize(
+    ("text", "line", "why"),
+    [
+        ("[{rabbit,\n [{heartbeat 0}]}].", 2, "not understood here: , or } was expected before a number"),
+        ("[{rabbit, []}].\n[].", 2, "not understood here: one list of applications, each with a list of its settings"),
+        ("[{rabbit, [heartbeat]}].", 1, "not understood here: one list of applications"),
+        ("", 1, "not understood here: one list of applications"),
+    ],
+)
+def test_terms_that_are_not_understood_are_said_so(text: str, line: int, why: str) -> None:
+    (told,) = across({"rmq1": [file("advanced.config", text)]}, {}, {}, "3.10")
+
+    assert (told.file, told.line, told.severity) == ("/mine/advanced.config", line, UNCHECKED)
+    assert told.text.startswith(why)
+
+
+def test_of_a_long_line_only_the_setting_is_quoted() -> None:
+    terms = f'[{{rabbit, [{{heartbeat, 0}}, {{x, "{"y" * 200}"}}]}}].'
+
+    assert suspects("silent client", [[file("advanced.config", terms)]]).startswith(
+        "; see mine/advanced.config:1: heartbeat = 0 (0 never"
+    )
+
+
+LINES = ("cluster_name = a b", "heartbeat = 0", "load_definitions = /d.json", "heartbeat = 20")
+
+
+@QUICK
+@given(st.data(), st.integers(0, 4), SAVED)
+def test_where_the_settings_stand_and_how_they_are_typed_changes_nothing(
+    data: st.DataObject, cut: int, encoding: str
+) -> None:
+    halves = [data.draw(typed(lines, "##")) for lines in (LINES[:cut], LINES[cut:])]
+    names = data.draw(st.sampled_from((("rabbitmq.conf", "conf.d/a.conf"), ("conf.d/1.conf", "conf.d/10.conf"))))
+    files = [file(name, text.encode(encoding)) for name, text in zip(names, halves, strict=True)]
+
+    assert {key: " ".join(value.split()) for key, (value, _, _) in places(*files).items()} == {
+        "cluster_name": "a b",
+        "load_definitions": "/d.json",
+        "heartbeat": "20",
+    }
+
+
+@QUICK
+@given(st.data(), SAVED)
+def test_how_the_classic_file_is_typed_changes_nothing(data: st.DataObject, encoding: str) -> None:
+    tokens = [
+        "[",
+        "{",
+        "rabbit",
+        ",",
+        "[",
+        "{",
+        "heartbeat",
+        ",",
+        "0",
+        "}",
+        ",",
+        "{",
+        "tcp_listeners",
+        ",",
+        "[",
+        "5672",
+        "]",
+        "}",
+        "]",
+        "}",
+        "]",
+        ".",
+    ]
+    gaps = itertools.cycle(data.draw(st.lists(between("%"), min_size=1, max_size=4)))
+    text = "".join(gap + token for gap, token in zip(gaps, tokens, strict=False))
+
+    found = places(file("rabbitmq.config", f"{text}\n".encode(encoding)))
+    assert {key: value for key, (value, _, _) in found.items()} == {"heartbeat": "0", "listeners.tcp.1": "5672"}
+
+
+def test_a_mark_that_the_program_does_not_take_is_said_of_each_file() -> None:
+    said = across({"rmq1": [file("conf.d/a.conf", "\ufeffheartbeat = 20\n")]}, {}, {}, "3.10")
+
+    assert [(Path(f.file).name, f.line, f.severity) for f in said] == [("a.conf", 1, WARNING)]
+
+
+@pytest.mark.parametrize(
+    ("line", "elsewhere"),
+    [
+        ("CONFIG_FILE=/etc/rabbitmq/cluster", "/etc/rabbitmq/cluster"),
+        ('export RABBITMQ_CONFIG_FILES="/opt/mq/conf.d"', "/opt/mq/conf.d"),
+        ("ADVANCED_CONFIG_FILE=/etc/rabbitmq/advanced.config.new", "/etc/rabbitmq/advanced.config.new"),
+        ("CONFIG_FILE=/etc/rabbitmq/rabbitmq", ""),
+        ("CONFIG_FILE='/etc/rabbitmq/rabbitmq.conf'", ""),
+        ("RABBITMQ_CONFIG_FILES=/etc/rabbitmq/conf.d/*.conf", ""),
+        ("# CONFIG_FILE=/opt/a.conf", ""),
+    ],
+)
+def test_settings_that_the_environment_has_elsewhere_are_said_to_be_not_looked_at(line: str, elsewhere: str) -> None:
+    found = across({"rmq1": [file("rabbitmq-env.conf", line)]}, {}, {}, "3.10")
+
+    assert [(told.severity, told.text.split(" are not looked at")[0]) for told in found] == (
+        [(UNCHECKED, f"the settings in {elsewhere}")] if elsewhere else []
+    )
+
+
+def test_so_are_those_that_a_sourced_file_has_elsewhere() -> None:
+    files = [file("rabbitmq-env.conf", ". /etc/rabbitmq/site.env"), file("site.env", "CONFIG_FILE=/opt/a.conf")]
+
+    [told] = across({"rmq1": files}, {}, {}, "3.10")
+    assert told.text.startswith("the settings in /opt/a.conf are not looked at")
+
+
+ARGUMENTS = "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS"
+
+
+@pytest.mark.parametrize(
+    ("line", "net_ticktime"),
+    [
+        ("", "99"),
+        (f'{ARGUMENTS}="-kernel net_ticktime 10"', "10"),
+        (f'{ARGUMENTS}="${ARGUMENTS} -rabbit heartbeat 5"', "99"),
+        ('SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 10"', "99"),
+        ('SERVER_START_ARGS="-kernel net_ticktime 10"', "10"),
+        ('SERVER_ADDITIONAL_ERL_ARGS="+P 9999 \\\n -kernel net_ticktime 10"', "99"),
+    ],
+)
+def test_what_the_compose_file_tells_erlang_counts_beside_the_environment_file(line: str, net_ticktime: str) -> None:
+    files = MemberFiles([file("rabbitmq-env.conf", line)], environment={ARGUMENTS: "+P 9999 -kernel net_ticktime 99"})
+
+    assert settings_of(files).values["net_ticktime"].value == net_ticktime
+
+
+def test_the_compose_files_variables_are_heard_where_files_are_compared_and_blamed() -> None:
+    given = {ARGUMENTS: "-kernel net_ticktime 99 -rabbit heartbeat 20", "RABBITMQ_NODE_PORT": "5673"}
+    broker = MemberFiles([file("rabbitmq.conf", "cluster_name = a\n")], environment=given)
+    page = "listen page\n    bind :5672\n    mode http\nlisten mq\n    bind :5673\n    timeout client 50s\n"
+    balancer = [ConfigFile("haproxy.cfg", Path("haproxy.cfg"), "/etc/haproxy/haproxy.cfg", page.encode(), 0o644)]
+
+    assert across({"rmq1": broker}, {"lb1": balancer}, {}, "3.10") == []
+    assert suspects("partition", [broker]).endswith(
+        f"the compose file's environment: {ARGUMENTS}=-kernel net_ticktime 99 -rabbit heartbeat 20 "
+        "(a silent cut is seen after up to 1.25 times that)"
+    )
+    assert "nothing says 5673" not in suspects("connections served", [broker, balancer])
+
+
+def test_a_distribution_port_in_the_compose_file_is_refused() -> None:
+    broker = MemberFiles(environment={ARGUMENTS: "-kernel inet_dist_listen_min 9100"})
+
+    with pytest.raises(UserInputError, match="distribution port in the compose file's environment: got 9100"):
+        refuse_another_port(broker, 25672)
+
+
+def test_a_member_of_a_topology_has_its_variables(tmp_path: Path) -> None:
+    spec = BrokerSpec("rmq1", "mq1.example.org", "192.0.2.1", environment=(("RABBITMQ_NODE_PORT", "5673"),))
+    topology = Topology("t", (spec,), (), None, "192.0.2.0/24", "192.0.2.254", "n")
+
+    (files,) = files_of_members(topology, [tmp_path], None).values()
+
+    assert amqp_ports([files]) == (5673,)
+    assert member_of(files).host == "mq1"

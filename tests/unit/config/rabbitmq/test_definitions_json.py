@@ -1,0 +1,91 @@
+"""Definitions as people save them: what each line of RabbitMQ makes of it is said in one sentence."""
+
+from __future__ import annotations
+
+import json
+import random
+
+import pytest
+
+from pytest_rmqha.config.lint.definitions import importable
+from pytest_rmqha.config.rabbitmq.definitions import definitions_of
+from pytest_rmqha.config.source.findings import ERROR, WARNING
+from tests.support.rewritten import TIMES, file
+
+BODY = {"vhosts": [{"name": "/"}], "users": [{"name": "Müller", "tags": "a,] // b"}], "rabbit_version": "3.10.8"}
+TEXT = json.dumps(BODY, indent=2, ensure_ascii=False)
+SECTIONS = {"vhosts": BODY["vhosts"], "users": BODY["users"]}
+
+
+@pytest.mark.parametrize(
+    ("content", "line", "until_3_10", "since_3_11", "said"),
+    [
+        (TEXT.encode(), 0, None, None, ""),
+        (TEXT.replace("\n", "\r\n").encode(), 0, None, None, ""),
+        (TEXT.encode("utf-16"), 1, ERROR, ERROR, "saved in UTF-16, and RabbitMQ reads UTF-8 alone"),
+        (TEXT.encode("utf-16-le"), 1, ERROR, ERROR, "saved in UTF-16-LE"),
+        (TEXT.encode("latin-1"), 9, WARNING, ERROR, "no UTF-8: invalid start byte at byte"),
+        (TEXT.replace('8"\n}', '8",}').encode(), 13, WARNING, ERROR, "no JSON"),
+        (("/* by\nhand */" + TEXT).encode(), 1, WARNING, ERROR, "no JSON"),
+        (TEXT.replace("a,]", r"^amq\.").encode(), 10, WARNING, ERROR, r"no JSON: Invalid \escape"),
+        (TEXT.replace("a,]", "a\t").encode(), 10, WARNING, ERROR, "no JSON: Invalid control character"),
+        (TEXT.replace("3.10", "3./**/10").replace('"/"', "nu/**/ll").encode(), 4, ERROR, ERROR, "no JSON"),
+        (TEXT[:-1].encode(), 14, ERROR, ERROR, "no JSON"),
+    ],
+)  # fmt: skip
+def test_what_each_line_makes_of_a_file(
+    content: bytes, line: int, until_3_10: str | None, since_3_11: str | None, said: str
+) -> None:
+    definitions = file("definitions.json", content)
+    for versions, severity in ((("3.8", "3.10"), until_3_10), (("3.11", "3.13", "4.0", "4.3", ""), since_3_11)):
+        for version in versions:
+            found = importable(definitions, version)
+            assert [f.severity for f in found] == ([severity] if severity else []), version
+            assert all(f.line == line and said in f.text for f in found), found
+
+
+@pytest.mark.parametrize(
+    ("line", "severity"),
+    [("3.10", [WARNING]), ("3.11", [ERROR]), ("4.1", [ERROR]), ("4.2", [WARNING]), ("4.3", []), ("", [])],
+)
+def test_a_byte_order_mark_is_refused_from_3_11_to_4_2_4(line: str, severity: list[str]) -> None:
+    found = importable(file("definitions.json", TEXT.encode("utf-8-sig")), line)
+
+    assert [f.severity for f in found] == severity
+    assert all(f.line == 1 and "(BOM), which RabbitMQ 3.11 to 4.2.4 refuse" in f.text for f in found)
+
+
+def test_a_backslash_before_any_letter_stays() -> None:
+    text = r'{"policies": [{"pattern": "^a\.b\\.\"\u00e9\u12"}]}'
+    assert definitions_of(file("definitions.json", text)) == {"policies": [{"pattern": r"^a\.b\." + '"é' + r"\u12"}]}
+
+
+def test_encoding_white_space_order_and_what_jsx_forgives_change_nothing() -> None:
+    hand = random.Random(1)
+    for _ in range(TIMES):
+        sections = dict(hand.sample(sorted(BODY.items()), len(BODY)))
+        text = json.dumps(sections, indent=hand.choice((None, 1, "\t")), ensure_ascii=hand.random() < 0.5)
+        text = hand.choice(("", "// old: {\n", "/* , ] */")) + text.replace("\n", hand.choice(("\n", "\r\n")))
+        text = text[:-1] + hand.choice(("", ",", " ,\n")) + "}"
+        content = text.encode(hand.choice(("utf-8", "utf-8-sig", "utf-16")))
+        assert definitions_of(file("definitions.json", content)) == SECTIONS
+
+
+@pytest.mark.parametrize(
+    ("line", "said"),
+    [
+        ("3.10", ["queues: q: without durable, auto_delete", "exchanges: x: without durable, auto_delete"]),
+        ("3.11", ["exchanges: x: without durable, auto_delete"]),
+        ("4.2", []),
+        ("4.3", []),
+    ],
+)
+def test_newer_lines_know_what_a_queue_is_that_says_nothing_of_it(line: str, said: list[str]) -> None:
+    body = {"queues": [{"name": "q", "vhost": "/"}], "exchanges": [{"name": "x", "vhost": "/", "type": "topic"}]}
+
+    assert [f.text for f in importable(file("definitions.json", json.dumps(body)), line)] == said
+
+
+def test_what_is_no_object_has_no_sections() -> None:
+    assert definitions_of(file("definitions.json", "[1]")) == {}
+    assert definitions_of(file("definitions.json", "{")) == {}

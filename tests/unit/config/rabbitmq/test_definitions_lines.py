@@ -1,0 +1,34 @@
+"""The line of an entry of definitions, however the file is laid out."""
+
+import json
+from pathlib import Path
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from pytest_rmqha.config.rabbitmq.definitions import line_of
+from pytest_rmqha.config.source.config_file import ConfigFile
+from tests.support.file_variants import QUICK, SAVED, between
+
+
+def saved(text, encoding="utf-8"):
+    return ConfigFile("definitions.json", Path("definitions.json"), "", text.encode(encoding), 0o644)
+
+
+@QUICK
+@given(st.data(), st.text('{}[]:,"\\/*ä', max_size=6), SAVED)
+def test_a_key_is_found_whatever_stands_around_it(data, name, encoding):
+    entry = dict(data.draw(st.permutations([("name", name), ("arguments", {"vhost": 1}), ("vhost", "here")])))
+    body = {"users": [{"name": name}], "queues": [{"name": name, "vhost": "/"}, 7, entry]}
+    text = "".join(line + data.draw(between(["//"])) for line in json.dumps(body, indent=1).splitlines())
+
+    found = line_of(saved(text, encoding), "queues", entry, "vhost")
+
+    assert found == text.partition('"vhost": "here"')[0].count("\n") + 1
+
+
+def test_a_key_that_lacks_is_where_the_entry_begins_and_an_entry_that_lacks_is_nowhere():
+    file = saved('{"queues": [\n{\n"vhost": "/"}]}')
+
+    assert line_of(file, "queues", {"vhost": "/"}) == 2
+    assert line_of(file, "users", {"vhost": "/"}) == 0

@@ -1,0 +1,111 @@
+"""Erlang terms, as rabbitmq.config and advanced.config have them."""
+
+from __future__ import annotations
+
+import itertools
+import time
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from pytest_rmqha.config.rabbitmq.erlang_terms import (
+    ATOM,
+    BINARY,
+    LIST,
+    MAP,
+    NUMBER,
+    STRING,
+    TUPLE,
+    Term,
+    Unreadable,
+    terms,
+)
+from tests.support.file_variants import QUICK, between
+
+
+@pytest.mark.parametrize(
+    ("text", "kind", "said"),
+    [
+        ("rabbit@host", ATOM, "rabbit@host"),
+        ("'rabbit@a-b'", ATOM, "rabbit@a-b"),
+        (r'"a\n\"\x41\x{e4}\101"', STRING, 'a\n"AäA'),
+        ('"a" % one\n "b"', STRING, "ab"),
+        ('<<"ä"/utf8, 66>>', BINARY, "äB"),
+        ("<<>>", BINARY, ""),
+        ("<<65:8/native-unsigned, 66:8>>", BINARY, "AB"),
+        ("-0.4", NUMBER, "-0.4"),
+        ("1_000", NUMBER, "1000"),
+        ("16#ff", NUMBER, "255"),
+        ("$a", NUMBER, "97"),
+        ("1.0e-3", NUMBER, "1.0e-3"),
+    ],
+)
+def test_a_term(text: str, kind: str, said: str) -> None:
+    assert terms(f"{text}.") == [Term(kind, 1, said)]
+
+
+def test_lists_tuples_and_maps_know_their_lines() -> None:
+    found = terms("%% ours\n{a, [1,\n 2 | b]}.\n#{a => {}}.")
+
+    one = Term(LIST, 2, "", (Term(NUMBER, 2, "1"), Term(NUMBER, 3, "2"), Term(ATOM, 3, "b")))
+    pair = Term(TUPLE, 4, "", (Term(ATOM, 4, "a"), Term(TUPLE, 4)))
+    assert found == [Term(TUPLE, 2, "", (Term(ATOM, 2, "a"), one)), Term(MAP, 4, "", (pair,))]
+
+
+@pytest.mark.parametrize(
+    ("text", "line", "why"),
+    [
+        ("[a,\n b", 2, ", or ] was expected before the end of the file"),
+        ("[a,\n].", 2, "a term was expected before ]"),
+        ("{a,,b}.", 1, "a term was expected before ,"),
+        ('[{default_pass "hunter2x"}].', 1, ", or } was expected before a string"),
+        ("[]\n", 2, "a full stop was expected before the end of the file"),
+        ("\nName.", 2, "N begins no Erlang term that is understood here"),
+        ('"""\na\n""".', 1, '" begins no Erlang term that is understood here'),
+        ("<<a>>.", 1, "text or bytes were expected in a binary"),
+        ("2#9.", 1, "no number to that base"),
+        ("[" * 102, 1, "more than 100 lists and tuples within one another"),
+        (" " * 1_000_001, 0, "more than 1 MB of Erlang terms"),
+    ],
+)
+def test_what_cannot_be_read_is_told_by_its_line_and_without_a_password(text: str, line: int, why: str) -> None:
+    with pytest.raises(Unreadable) as told:
+        terms(text)
+    assert (told.value.line, told.value.why) == (line, why)
+
+
+def test_time_grows_with_the_text_only() -> None:
+    def took(times: int) -> float:
+        begun = time.process_time()
+        terms(f"[{','.join(['{rabbit, [{heartbeat, 20}]}'] * times)}].")
+        return time.process_time() - begun
+
+    assert took(4000) < 40 * max(took(500), 0.005)
+
+
+LEAVES = st.one_of(
+    st.sampled_from(("a", "'x y'", "rabbit@h", "0", "-1", "0.5", '"a%b"', '"}"', '<<"c">>', "$%", "$ ")).map(
+        lambda leaf: [leaf]
+    )
+)
+TOKENS = st.recursive(
+    LEAVES,
+    lambda inner: st.tuples(st.sampled_from(("[]", "{}")), st.lists(inner, max_size=3)).map(
+        lambda made: [made[0][0], *[t for n, part in enumerate(made[1]) for t in ([","] * bool(n) + part)], made[0][1]]
+    ),
+    max_leaves=12,
+)
+
+
+def bare(term: Term) -> object:
+    return term.kind, term.text, [bare(part) for part in term.parts]
+
+
+@QUICK
+@given(tokens=TOKENS, data=st.data())
+def test_white_space_comments_and_line_ends_change_nothing(tokens: list[str], data: st.DataObject) -> None:
+    gaps = itertools.cycle(data.draw(st.lists(between("%"), min_size=1, max_size=4)))
+    typed = "".join(gap + token for gap, token in zip(gaps, tokens, strict=False))
+
+    assert list(map(bare, terms(f"{typed}.\r\n"))) == list(map(bare, terms(f"{''.join(tokens)}.")))

@@ -1,0 +1,54 @@
+"""A broker without its management can't be asked anything: said by the line that leaves it out."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.config.rabbitmq.plugins import refuse_without_management
+from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
+from pytest_rmqha.errors import UserInputError
+
+
+def broker(text: str | None, variable: str = "") -> MemberFiles:
+    place = Path("/mine/enabled_plugins")
+    files = [ConfigFile(place.name, place, "/etc/rabbitmq/enabled_plugins", (text or "").encode(), 0o644)]
+    return MemberFiles(files if text is not None else [], "mq1", environment={"RABBITMQ_ENABLED_PLUGINS": variable})
+
+
+@pytest.mark.parametrize(
+    ("text", "variable"),
+    [
+        ("[rabbitmq_management,rabbitmq_prometheus].\n", ""),
+        ("%% ours\n[ rabbitmq_mqtt,\n  rabbitmq_shovel_management ].", ""),
+        ("[rabbitmq_mqtt].", "rabbitmq_mqtt,rabbitmq_management"),
+        ("[].", "ALL"),
+        (None, ""),
+        ("rabbitmq_management\n", ""),
+        ("[rabbitmq_management", ""),
+    ],
+)
+def test_nothing_is_refused_that_has_it_or_can_not_be_read(text: str | None, variable: str) -> None:
+    refuse_without_management(broker(text, variable))
+
+
+@pytest.mark.parametrize(
+    ("text", "variable", "said"),
+    [
+        (
+            "\n[rabbitmq_shovel, rabbitmq_prometheus].",
+            "",
+            r"enabled_plugins:2: got rabbitmq_prometheus, rabbitmq_shovel;",
+        ),
+        ("[].", "", r"enabled_plugins:1: got none; .*To do: add rabbitmq_management"),
+        (
+            "[rabbitmq_management].",
+            "rabbitmq_mqtt",
+            r"RABBITMQ_ENABLED_PLUGINS of the compose file: got rabbitmq_mqtt;",
+        ),
+    ],
+)
+def test_what_leaves_the_management_out_is_named(text: str, variable: str, said: str) -> None:
+    with pytest.raises(UserInputError, match=said):
+        refuse_without_management(broker(text, variable))

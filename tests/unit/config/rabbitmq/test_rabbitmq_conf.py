@@ -1,0 +1,57 @@
+"""A rabbitmq.conf as cuttlefish reads it."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.rabbitmq.rabbitmq_conf import conf_values
+from pytest_rmqha.config.source.findings import WARNING
+from tests.support.rewritten import by_other_hands, file
+
+
+@pytest.mark.parametrize(
+    ("line", "read_as"),
+    [
+        ("heartbeat = 20 # was 0", {"heartbeat": "20"}),
+        ("heartbeat=20#0", {"heartbeat": "20"}),
+        ("default_pass = 'a # b' # c", {"default_pass": "a # b"}),
+        ("default_pass = a'b", {"default_pass": "a'b"}),
+        ('default_pass = "ab"', {"default_pass": '"ab"'}),
+        ("log.file = false\t", {"log.file": "false"}),
+        (r"users.a\.b.tags = x", {"users.a.b.tags": "x"}),
+        ("cluster_name = größe", {"cluster_name": "größe"}),
+        ("Heartbeat = 20", {"Heartbeat": "20"}),
+        ("# heartbeat = 20", {}),
+        ("include conf.d/*.conf", {}),
+        ("a b = 5", {}),
+    ],
+)
+def test_a_line(line: str, read_as: dict[str, str]) -> None:
+    assert {key: value for key, (_, value) in conf_values(file("rabbitmq.conf", line)).items()} == read_as
+
+
+def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
+    stated = {
+        "heartbeat": "20",
+        "cluster_name": "a b",
+        "listeners.tcp.1": "192.0.2.1:5672",
+        "load_definitions": "/d.json",
+    }
+    for text in by_other_hands([("log.file = false", [f"{key} = {value}" for key, value in stated.items()])], "#"):
+        values = {key: " ".join(value.split()) for key, (_, value) in conf_values(file("rabbitmq.conf", text)).items()}
+        assert values == stated | {"log.file": "false"}
+
+
+@pytest.mark.parametrize(
+    ("encoding", "said"), [("utf-8-sig", "begins with a byte order mark"), ("utf-16", "saved in UTF-16"), ("utf-8", "")]
+)
+def test_a_file_that_its_program_cannot_read_is_named_in_one_sentence(encoding: str, said: str) -> None:
+    conf = file("rabbitmq.conf", "\nheartbeat = 0\n".encode(encoding))
+    first, *others = across({"rmq1": [conf]}, {}, {}, "3.10")
+
+    assert conf_values(conf) == {"heartbeat": (2, "0")}
+    assert "never noticed" in (others[0] if said else first).text
+    if said:
+        assert (first.line, first.severity, len(others)) == (1, WARNING, 1)
+        assert said in first.text

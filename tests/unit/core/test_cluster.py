@@ -1,0 +1,343 @@
+"""The brokers' questions, asked of management answers that are typed by hand."""
+
+from __future__ import annotations
+
+import base64
+import copy
+import threading
+
+import pytest
+
+from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, ToolFailed
+from pytest_rmqha.replicas import Replicas
+from pytest_rmqha.waiting import seconds
+from tests.support.fakes import Answer, Hands, World
+from tests.support.waits import GIVE_UP
+
+A, B, C = "rabbit@host1", "rabbit@host2", "rabbit@host3"
+
+
+@pytest.fixture
+def world() -> World:
+    return World()
+
+
+@pytest.fixture
+def hands(monkeypatch: pytest.MonkeyPatch) -> Hands:
+    hands = Hands()
+    hands.hold(monkeypatch, "cluster")
+    return hands
+
+
+# replicas
+
+
+def test_a_mirrored_queue_has_its_leader_among_its_members() -> None:
+    payload = {"node": A, "slave_nodes": [B, C], "synchronised_slave_nodes": [B], "state": "running", "messages": 7}
+
+    assert Replicas.of(payload) == Replicas(A, frozenset({A, B, C}), frozenset({A, B}), "running", 7)
+
+
+def test_a_plain_classic_queue_has_one_replica() -> None:
+    assert Replicas.of({"node": B, "messages": 0}) == Replicas(B, frozenset({B}), frozenset({B}), "running", 0)
+
+
+def test_a_count_that_is_not_reported_is_not_zero() -> None:
+    assert Replicas.of({"node": B}).messages is None
+
+
+def test_a_quorum_queues_online_members_are_in_sync() -> None:
+    payload = {"leader": C, "node": A, "members": [A, B, C], "online": [A, C], "state": "running", "messages": 1}
+
+    assert Replicas.of(payload) == Replicas(C, frozenset({A, B, C}), frozenset({A, C}), "running", 1)
+
+
+def test_a_quorum_queue_that_says_nothing_of_who_is_online_has_nobody_in_sync() -> None:
+    assert Replicas.of({"leader": C, "members": [A, C]}).in_sync == frozenset()
+
+
+def test_a_queue_without_a_leader_has_no_nameless_replica() -> None:
+    lost = Replicas.of({"state": "down"})
+
+    assert (lost.leader, lost.members, lost.in_sync, lost.state) == (None, frozenset(), frozenset(), "down")
+
+
+# nodes
+
+
+@pytest.mark.parametrize("name", ["rmq2", "host2", "rabbit@host2"])
+def test_a_node_goes_by_three_names(world: World, name: str) -> None:
+    assert world.cluster.node(name) is world.nodes[1]
+
+
+def test_an_unknown_node_is_told_with_the_known_ones(world: World) -> None:
+    with pytest.raises(ToolFailed, match="no broker is called 'rmq9'; there are rmq1, rmq2, rmq3"):
+        world.cluster.node("rmq9")
+
+
+def test_a_mute_node_does_not_answer(world: World) -> None:
+    world.apis[0].mute = True
+
+    assert [n.answers() for n in world.nodes] == [False, True, True]
+    assert world.cluster.any_answering() == world.nodes[1]
+    assert world.cluster.any_answering(excluded=[world.nodes[1]]) == world.nodes[2]
+
+
+def test_when_nobody_answers_the_asked_ones_are_named(world: World) -> None:
+    for api in world.apis:
+        api.mute = True
+
+    with pytest.raises(ToolFailed, match=r"answers \(asked rmq2, rmq3\)"):
+        world.cluster.any_answering(excluded=[world.nodes[0]])
+
+
+def test_the_leader_is_a_node(world: World) -> None:
+    world.has_queue("q", node=B)
+    world.has_queue("orphan")
+
+    assert world.cluster.leader_of("q") == world.nodes[1]
+    with pytest.raises(ToolFailed, match="orphan has no leader"):
+        world.cluster.leader_of("orphan")
+
+
+def test_at_once_is_at_the_same_time_and_raises_afterwards(world: World) -> None:
+    all_there = threading.Barrier(3)
+    did: list[str] = []
+
+    def verb(node: Node) -> None:
+        all_there.wait(timeout=GIVE_UP)
+        if node == world.nodes[0]:
+            raise ToolFailed("no rmq1")
+        did.append(node.service)
+
+    with pytest.raises(ToolFailed, match="no rmq1"):
+        world.cluster.at_once(verb)
+    assert sorted(did) == ["rmq2", "rmq3"]
+
+
+def test_at_once_with_nobody_is_nobody(world: World) -> None:
+    did: list[str] = []
+
+    world.cluster.at_once(lambda node: did.append(node.service), [])
+
+    assert did == []
+
+
+# a new leader
+
+
+def test_the_dead_leaders_successor_is_awaited_and_noted(world: World, hands: Hands) -> None:
+    queue = world.has_queue("q", node=A, state="running")
+    world.loses(world.nodes[0])
+
+    def elect() -> None:
+        if hands.at > 101:
+            queue["node"] = C
+
+    hands.then = elect
+    leader = world.cluster.await_leader("q", other_than=world.nodes[0], within=seconds(5))
+
+    assert leader == world.nodes[2]
+    event = world.timeline.last("leader", "q")
+    assert event is not None
+    assert event.text == C
+
+
+@pytest.mark.parametrize(
+    ("leader", "state", "why"),
+    [
+        (A, "running", "it still names the old one"),
+        (B, "down", "the queue does not run"),
+        ("rabbit@gone", "running", "nobody sees that node"),
+        (None, "running", "there is none"),
+    ],
+)
+def test_what_is_no_new_leader(world: World, hands: Hands, leader: str | None, state: str, why: str) -> None:
+    world.has_queue("q", node=leader, state=state)
+
+    with pytest.raises(InvariantNotUpheld, match="a leader of q other than rmq1"):
+        world.cluster.await_leader("q", other_than=world.nodes[0], within=seconds(1))
+    assert world.timeline.last("leader") is None, why
+
+
+def test_the_old_leader_is_not_asked_who_leads(world: World, hands: Hands) -> None:
+    world.has_queue("q", node=B, state="running")
+    world.apis[0].found = [{"name": "q", "vhost": "/", "node": A, "state": "running"}]
+
+    assert world.cluster.await_leader("q", other_than=world.nodes[0], within=seconds(1)) == world.nodes[1]
+
+
+# counts
+
+
+def test_a_count_is_the_queues_own_and_at_once(world: World, hands: Hands) -> None:
+    world.has_queue("q", node=A, messages=12)
+
+    assert world.cluster.settled_messages("q", world.nodes[0]) == 12
+    assert hands.at == 100
+
+
+def test_a_queue_that_does_not_answer_yet_is_waited_for(world: World, hands: Hands) -> None:
+    hands.then = lambda: world.has_queue("q", node=A, messages=0) if hands.at > 110 else None
+
+    assert world.cluster.settled_messages("q", world.nodes[0]) == 0
+    assert hands.at > 110
+
+
+def test_a_queue_that_never_answers_has_no_count(world: World, hands: Hands) -> None:
+    with pytest.raises(BudgetSpent, match="the count of q"):
+        world.cluster.settled_messages("q", world.nodes[0])
+
+
+def test_what_consumers_hold_counts_as_well(world: World, hands: Hands) -> None:
+    world.has_queue("q", node=A, messages=5, messages_ready=2, messages_unacknowledged=3)
+
+    world.cluster.await_messages("q", 5)
+    world.cluster.await_messages("q", 2)
+    with pytest.raises(BudgetSpent, match="last seen: 5"):
+        world.cluster.await_messages("q", 3)
+
+
+def test_exactly_so_many_messages_are_awaited(world: World, hands: Hands) -> None:
+    world.has_queue("q", node=A, messages=3)
+
+    world.cluster.await_messages("q", 3)
+    with pytest.raises(BudgetSpent, match=r"2 messages in q.*last seen: 3"):
+        world.cluster.await_messages("q", 2)
+
+
+@pytest.mark.parametrize(("ready", "unacked", "held"), [(0, 0, False), (2, 0, True), (0, 2, True)])
+def test_messages_are_held_by_the_queue_or_by_sessions_of_the_vhost(
+    world: World, ready: int, unacked: int, held: bool
+) -> None:
+    world.has_queue("q", node=A, messages_ready=ready)
+    world.containers.says = lambda _service, command: Answer(out=f"{unacked if 'V =:= <<47>>' in command[-1] else 9}\n")
+
+    assert world.cluster.holds_messages(["q"]) == held
+    assert world.cluster.holds_messages(["a queue that does not answer"])
+
+
+def test_synced_is_enough_copies_and_no_member_behind(world: World, hands: Hands) -> None:
+    queue = world.has_queue("q", leader=A, members=[A, B, C], online=[A, B])
+
+    with pytest.raises(BudgetSpent, match="2 replicas of q in sync"):
+        world.cluster.await_synced("q", copies=2, within=seconds(1))
+    queue["online"] = [A, B, C]
+    assert world.cluster.await_synced("q", copies=3).in_sync == {A, B, C}
+
+
+def test_members_are_awaited_in_sync_or_not(world: World, hands: Hands) -> None:
+    world.has_queue("q", node=A, slave_nodes=[B], synchronised_slave_nodes=[])
+
+    world.cluster.await_members("q", *world.nodes[:2])
+    with pytest.raises(BudgetSpent, match="replicas of q on rmq2, rmq3"):
+        world.cluster.await_members("q", *world.nodes[1:])
+
+
+def test_rejoined_is_the_view_of_every_node(world: World, hands: Hands) -> None:
+    world.cluster.await_rejoined(world.nodes[0])
+    world.apis[2].seen[A]["running"] = False
+
+    with pytest.raises(BudgetSpent, match="rmq1 back in the view of every node"):
+        world.cluster.await_rejoined(world.nodes[0], within=seconds(1))
+
+
+def test_clients_are_told_by_a_node_that_is_not_excluded(world: World) -> None:
+    said = f'["{base64.b64encode(b"c.q").decode()} {C}",\n "{base64.b64encode("ü".encode()).decode()} {B}"]\n'
+    world.containers.says = lambda service, _command: Answer(out=said if service == "rmq2" else "")
+
+    assert world.cluster.clients(excluded=world.nodes[:1]) == {"c.q": C, "ü": B}
+
+
+# what is written
+
+
+def test_a_policy_is_written_with_dashes(world: World) -> None:
+    world.cluster.policy("p", "^q$", ha_mode="exactly", ha_params=2)
+
+    assert world.apis[0].wrote == [("policy", "/", "p", "^q$", {"ha-mode": "exactly", "ha-params": 2})]
+
+
+def test_a_queue_asks_for_its_home_itself_in_the_words_of_its_type(world: World, hands: Hands) -> None:
+    world.has_queue("q", node=B)
+
+    world.cluster.declare("q", home=world.nodes[1])
+    world.cluster.declare("q", home=world.nodes[1], x_queue_type="quorum")
+
+    assert world.apis[1].wrote == [
+        ("queue", "/", "q", {"x-queue-master-locator": "client-local"}, B),
+        ("queue", "/", "q", {"x-queue-type": "quorum", "x-queue-leader-locator": "client-local"}, B),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("version", "argument"),
+    [
+        ("3.13.7", "x-queue-master-locator"),
+        ("4.0.5", "x-queue-leader-locator"),
+        ("4.3.2", "x-queue-leader-locator"),
+        ("4.9.0-rc.1", "x-queue-leader-locator"),
+    ],
+)
+def test_a_classic_queue_asks_for_its_home_in_the_words_of_the_brokers_line(
+    world: World, hands: Hands, version: str, argument: str
+) -> None:
+    world.has_queue("q", node=B)
+    world.apis[1].version = version
+
+    world.cluster.declare("q", home=world.nodes[1])
+
+    assert world.apis[1].wrote == [("queue", "/", "q", {argument: "client-local"}, B)]
+
+
+def test_a_queue_that_is_led_elsewhere_is_not_declared(world: World, hands: Hands) -> None:
+    world.has_queue("q", node=A)
+
+    with pytest.raises(BudgetSpent, match="q led by rmq2"):
+        world.cluster.declare("q", home=world.nodes[1])
+
+
+# definitions
+
+
+EXPORT = {
+    "rabbit_version": "3.10.8",
+    "users": [{"name": "a", "tags": "x"}, {"name": "b", "tags": "y"}],
+    "policies": [{"name": "p", "definition": {"ha-mode": "all", "ha-sync-mode": "automatic"}}],
+    "global_parameters": {"k": 1},
+}
+
+
+def digests(world: World) -> set[str]:
+    return {world.cluster.definitions_digest(node) for node in world.nodes}
+
+
+def test_versions_and_the_order_of_lists_and_keys_make_no_difference(world: World) -> None:
+    world.apis[0].exported = EXPORT
+    world.apis[1].exported = {**EXPORT, "rabbit_version": "3.10.9", "product_name": "Other", "product_version": "9"}
+    world.apis[2].exported = {
+        "rabbitmq_definition_format": "cluster",
+        "global_parameters": {"k": 1},
+        "policies": [{"definition": {"ha-sync-mode": "automatic", "ha-mode": "all"}, "name": "p"}],
+        "users": list(reversed(EXPORT["users"])),  # type: ignore[call-overload]
+    }
+
+    assert len(digests(world)) == 1
+
+
+def test_anything_else_does(world: World) -> None:
+    changed = copy.deepcopy(EXPORT)
+    changed["policies"][0]["definition"]["ha-mode"] = "exactly"  # type: ignore[index]
+    world.apis[0].exported = EXPORT
+    world.apis[1].exported = changed
+    world.apis[2].exported = {**EXPORT, "bindings": []}
+
+    assert len(digests(world)) == 3
+
+
+def test_a_scenarios_cluster_looks_into_its_own_vhost(world: World) -> None:
+    world.has_queue("q", node=A, messages=1)
+    world.has_queue("q", vhost="mine", node=B, messages=2)
+
+    assert Cluster(world.nodes, world.timeline, "mine").replicas("q").messages == 2

@@ -1,0 +1,46 @@
+"""An expression goes to a broker's Erlang by the quick way, and by its command line where that fails."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.clock import now, when_up_for
+from pytest_rmqha.node import EVALUATED, QUICKLY
+from tests.support.fakes import Answer, World
+
+
+def asked(quick: Answer) -> tuple[str, list[tuple[str, ...]]]:
+    """What came of ``node().``, and every command that it took."""
+    world, commands = World(), []
+
+    def says(_service: str, command: tuple[str, ...]) -> Answer:
+        commands.append(command)
+        return Answer(out="slow\n") if command[0] == "rabbitmqctl" else quick
+
+    world.containers.says = says
+    return world.cluster.nodes[0].evaluate(" node(). "), commands
+
+
+def test_the_quick_way_is_enough_where_it_answers() -> None:
+    said, commands = asked(Answer(out=f"rabbit@rmq1\n{EVALUATED}"))
+
+    assert said == "rabbit@rmq1\n"
+    assert commands == [
+        ("sh", "-c", QUICKLY, "sh", "rabbit@host1", f'io:format("~p~n{EVALUATED}", [begin node() end]).')
+    ]
+
+
+@pytest.mark.parametrize("quick", [Answer(), Answer(127, err="no erl_call"), Answer(out="half of it")])
+def test_what_the_quick_way_does_not_finish_goes_to_the_command_line(quick: Answer) -> None:
+    said, commands = asked(quick)
+
+    assert (said, commands[1:]) == ("slow\n", [("rabbitmqctl", "eval", "node().")])
+
+
+def test_the_hosts_uptime_is_a_moment_on_our_clock() -> None:
+    """Both are read here; a container of this host reads the same file."""
+    up = float(Path("/proc/uptime").read_text().split()[0])
+
+    assert when_up_for(up) == pytest.approx(now(), abs=0.5)

@@ -1,0 +1,99 @@
+"""What a scenario made: it goes with its lease, and colours no verdict but its own; what the stack took from it does."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
+from tests.support.fakes import FakeClient, FakeStack, Hands, World
+from tests.unit.core.test_lease import VHOST, leased
+
+
+@pytest.fixture
+def hands(monkeypatch: pytest.MonkeyPatch) -> Hands:
+    hands = Hands(stride=25)
+    hands.hold(monkeypatch, "steady")
+    return hands
+
+
+@pytest.fixture
+def world() -> World:
+    return World()
+
+
+@pytest.fixture
+def stack(world: World, hands: Hands) -> FakeStack:
+    return FakeStack(world, FakeClient())
+
+
+MIRRORED = {
+    "type": "classic",
+    "state": "running",
+    "node": "rabbit@host1",
+    "slave_nodes": ["rabbit@host2", "rabbit@host3"],
+    "synchronised_slave_nodes": ["rabbit@host2"],
+}
+BY_HAND = {"ha-mode": "all"}
+BY_ITSELF = {"ha-mode": "all", "ha-sync-mode": "automatic"}
+
+
+def made(world: World, policy: dict[str, str], vhost: str = VHOST, **changes: object) -> None:
+    """A queue of the scenario, one of whose mirrors has not got everything."""
+    queue = {"name": "mine", "vhost": vhost, **MIRRORED, "effective_policy_definition": policy, **changes}
+    world.apis[0].objects.queues.append(queue)
+
+
+@pytest.mark.parametrize("vhost", [VHOST, f"{VHOST}.next"])
+def test_a_mirror_that_a_broken_off_scenario_did_not_synchronise_colours_nothing(
+    world: World, stack: FakeStack, hands: Hands, vhost: str
+) -> None:
+    with pytest.raises(ToolFailed, match="no answer in time") as caught, leased(stack):
+        world.apis[0].put_vhost(vhost)
+        made(world, BY_HAND, vhost)
+        raise ToolFailed("no answer in time")
+
+    assert not hasattr(caught.value, "__notes__")
+    assert not stack.worn
+    assert hands.at == 100, "nobody waits for what nobody does"
+    with leased(stack):
+        assert world.apis[0].objects.queues == [], "it went with its vhost"
+
+
+@pytest.mark.parametrize(
+    ("policy", "changes", "told"),
+    [
+        (BY_ITSELF, {}, "replicas on rabbit@host3 not in sync"),
+        (BY_HAND, {"slave_nodes": ["rabbit@host2"]}, "has 2 replicas of 3"),
+        (BY_HAND, {"state": "down", "mute": True}, "is down with leader rabbit@host1"),
+    ],
+)
+def test_what_the_stack_took_from_a_broken_off_scenario_is_the_stacks(
+    world: World, stack: FakeStack, policy: dict[str, str], changes: dict[str, object], told: str
+) -> None:
+    with pytest.raises(InvariantNotUpheld, match=f"healthy within 60 s after.*{told}"), leased(stack):
+        made(world, policy, **changes)
+        raise ToolFailed("no answer in time")
+
+    assert stack.worn
+
+
+def test_queues_of_others_are_asked_whatever_became_of_the_scenario(world: World, stack: FakeStack) -> None:
+    with (
+        pytest.raises(InvariantNotUpheld, match="queue mine in /: replicas on rabbit@host3 not in sync"),
+        leased(stack),
+    ):
+        made(world, BY_HAND, "/")
+        raise ToolFailed("no answer in time")
+
+
+def test_a_scenario_that_comes_to_its_end_leaves_its_queues_in_sync(world: World, stack: FakeStack) -> None:
+    with pytest.raises(InvariantNotUpheld, match="replicas on rabbit@host3 not in sync"), leased(stack):
+        made(world, BY_HAND)
+
+
+def test_further_vhosts_of_a_scenario_go_with_its_own(world: World, stack: FakeStack) -> None:
+    with leased(stack):
+        for vhost in (f"{VHOST}.next", f"{VHOST}2", "rmqha.patience"):
+            world.apis[0].put_vhost(vhost)
+
+    assert world.apis[0].objects.vhosts == {"/", f"{VHOST}2", "rmqha.patience"}

@@ -1,0 +1,353 @@
+"""Steady state: each sentence that says what is not whole, and silence when all is."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
+from pytest_rmqha.expectations.problems import Measure
+from pytest_rmqha.steady import SteadyState
+from pytest_rmqha.vip import Vip
+from pytest_rmqha.waiting import seconds
+from tests.support.fakes import Answer, Hands, World
+
+A, B, C = "rabbit@host1", "rabbit@host2", "rabbit@host3"
+
+
+@pytest.fixture
+def world() -> World:
+    return World()
+
+
+@pytest.fixture
+def steady(world: World) -> SteadyState:
+    return SteadyState(world.cluster, world.balancers, world.vip, world.links)
+
+
+def mirrored(**changes: Any) -> dict[str, Any]:
+    return {
+        "type": "classic",
+        "state": "running",
+        "node": A,
+        "slave_nodes": [B, C],
+        "synchronised_slave_nodes": [B, C],
+        "effective_policy_definition": {"ha-mode": "all"},
+        "arguments": {},
+        **changes,
+    }
+
+
+def quorum(**changes: Any) -> dict[str, Any]:
+    online = [A, B, C]
+    return {"type": "quorum", "state": "running", "leader": A, "members": online, "online": online, **changes}
+
+
+def test_a_whole_stack_has_no_problems(world: World, steady: SteadyState) -> None:
+    world.has_queue("m", **mirrored())
+    world.has_queue("q", **quorum())
+    world.has_queue("plain", type="classic", state="running", node=B)
+
+    assert steady.problems() == []
+
+
+def test_one_broker_alone_is_whole() -> None:
+    world = World(size=1)
+    world.has_queue("m", **mirrored(slave_nodes=[], synchronised_slave_nodes=[]))
+
+    assert SteadyState(world.cluster, (), None, None).problems() == []
+
+
+# members
+
+
+@pytest.mark.parametrize("state", ["exited", "paused", "restarting"])
+def test_a_container_that_does_not_run(world: World, steady: SteadyState, state: str) -> None:
+    world.containers.states["rmq2"] = state
+
+    assert steady.problems() == [f"container of rmq2 is {state}"]
+
+
+def test_a_node_that_misses_a_peer(world: World, steady: SteadyState) -> None:
+    world.apis[2].seen[A]["running"] = False
+
+    assert steady.problems() == [f"rmq3: sees {[B, C]} running instead of {[A, B, C]}"]
+
+
+def test_a_node_that_sees_a_stranger(world: World, steady: SteadyState) -> None:
+    world.apis[0].seen["rabbit@odd"] = {**world.apis[0].seen[A], "name": "rabbit@odd"}
+
+    assert steady.problems() == [f"rmq1: sees {[A, B, C, 'rabbit@odd']} running instead of {[A, B, C]}"]
+
+
+def test_a_partition(world: World, steady: SteadyState) -> None:
+    world.apis[0].seen[B]["partitions"] = [C]
+
+    assert steady.problems() == [f"rmq1: sees {B} partitioned from {[C]}"]
+
+
+@pytest.mark.parametrize("alarm", ["mem", "disk_free"])
+def test_an_alarm(world: World, steady: SteadyState, alarm: str) -> None:
+    world.apis[1].seen[C][f"{alarm}_alarm"] = True
+
+    assert steady.problems() == [f"rmq2: sees a {alarm} alarm on {C}"]
+
+
+# queues
+
+
+@pytest.mark.parametrize(
+    ("queue", "problems"),
+    [
+        (mirrored(state="down", mute=True), [f"queue q in / is down with leader {A}, and does not answer"]),
+        (
+            {name: value for name, value in quorum(mute=True).items() if name != "state"},
+            [f"queue q in / is led by nobody with leader {A}, and does not answer"],
+        ),
+        (
+            {name: value for name, value in mirrored(mute=True).items() if name != "state"},
+            [f"queue q in / is led by nobody with leader {A}, and does not answer"],
+        ),
+        (quorum(leader="rabbit@gone"), ["queue q in / is running with leader rabbit@gone"]),
+        (mirrored(synchronised_slave_nodes=[B]), [f"queue q in /: replicas on {C} not in sync"]),
+        (quorum(online=[A]), [f"queue q in /: replicas on {B}, {C} not in sync"]),
+        (quorum(online=[A], raft={A: "follower", B: "leader", C: "follower"}), []),  # an isolated leader's old report
+        (
+            quorum(online=[A], raft={A: "leader", B: "noproc", C: "follower"}),
+            [f"queue q in /: replicas on {B} not in sync"],
+        ),
+        (mirrored(slave_nodes=[B], synchronised_slave_nodes=[B]), ["queue q in / has 2 replicas of 3"]),
+        (quorum(members=[A], online=[A]), ["queue q in / has 1 replicas of 3"]),
+        (
+            mirrored(slave_nodes=[], effective_policy_definition={"ha-mode": "exactly", "ha-params": 2}),
+            ["queue q in / has 1 replicas of 2"],
+        ),
+    ],
+)
+def test_a_queue_that_is_not_whole(
+    world: World, steady: SteadyState, queue: dict[str, Any], problems: list[str]
+) -> None:
+    world.has_queue("q", **queue)
+
+    assert steady.problems() == problems
+
+
+@pytest.mark.parametrize(
+    "queue",
+    [
+        mirrored(
+            slave_nodes=[B],
+            synchronised_slave_nodes=[B],
+            effective_policy_definition={"ha-mode": "exactly", "ha-params": 2},
+        ),
+        mirrored(effective_policy_definition={"ha-mode": "exactly", "ha-params": 9}),
+        quorum(members=[A], online=[A], arguments={"x-quorum-initial-group-size": 1}),
+        mirrored(slave_nodes=[], effective_policy_definition=None, arguments=None),
+    ],
+)
+def test_a_queue_with_as_many_replicas_as_it_asked_for(
+    world: World, steady: SteadyState, queue: dict[str, Any]
+) -> None:
+    world.has_queue("q", **queue)
+
+    assert steady.problems() == []
+
+
+@pytest.mark.parametrize(
+    ("vhost", "queue", "measure"),
+    [
+        ("/", mirrored(synchronised_slave_nodes=[B]), Measure.SYNCHRONISED),
+        ("/", mirrored(slave_nodes=[B], synchronised_slave_nodes=[B]), Measure.REPLICAS),
+        ("/", quorum(online=[A]), ""),
+        ("rmqha.test-x", mirrored(synchronised_slave_nodes=[B]), ""),
+        ("rmqha.test-x", quorum(members=[A], online=[A]), ""),
+    ],
+)
+def test_the_files_govern_their_own_queues_alone(
+    world: World, steady: SteadyState, vhost: str, queue: dict[str, Any], measure: str
+) -> None:
+    world.has_queue("q", vhost=vhost, **queue)
+
+    assert [problem.measure for problem in steady.problems()] == [measure]
+
+
+def test_a_quorum_queue_begins_with_three_members_on_five_brokers_as_well() -> None:
+    world = World(size=5)
+    world.has_queue("q", **quorum())
+    steady = SteadyState(world.cluster, (), None, None)
+
+    assert steady.problems() == []
+
+    world.has_queue("wide", **quorum(arguments={"x-quorum-initial-group-size": 5}))
+    world.has_queue("poor", **quorum(members=[A, B], online=[A, B]))
+
+    assert steady.problems() == ["queue wide in / has 3 replicas of 5", "queue poor in / has 2 replicas of 3"]
+
+
+def test_no_queue_needs_more_replicas_than_there_are_brokers(world: World, steady: SteadyState) -> None:
+    world.has_queue("q", **quorum(arguments={"x-quorum-initial-group-size": 5}))
+
+    assert steady.problems() == []
+
+
+# metadata, the VIP, backends, links
+
+
+def test_definitions_that_differ(world: World, steady: SteadyState) -> None:
+    world.apis[1].exported = {"users": [{"name": "extra"}]}
+
+    (problem,) = steady.problems()
+    assert problem.startswith("definitions differ between nodes: rmq1 ")
+    assert ", rmq2 " in problem
+
+
+@pytest.mark.parametrize(("holders", "told"), [([], "no balancer holds"), (["lb1", "lb2"], "lb1 and lb2 both hold")])
+def test_not_exactly_one_holder(world: World, steady: SteadyState, holders: list[str], told: str) -> None:
+    world.holders[:] = holders
+
+    assert steady.problems() == [f"{told} the VIP {world.vip.address}"]
+
+
+def test_backends_that_are_not_up(world: World, steady: SteadyState) -> None:
+    world.pages["lb1"].servers = {"amqp/rmq1": "UP", "amqp/rmq3": "DOWN", "amqp/rmq2": "NOLB"}
+    world.pages["lb2"].servers = {}
+
+    assert steady.problems() == ["lb1 has amqp/rmq2, amqp/rmq3 not UP", "lb2 has no backends"]
+
+
+def test_servers_of_other_services_are_not_judged(world: World, steady: SteadyState) -> None:
+    """Nobody starts them for a run."""
+    world.pages["lb1"].servers = {"amqp/rmq1": "UP", "shop/a": "DOWN", "amqp/sorry": "no"}
+    first, second = world.balancers
+    beside = dataclasses.replace(first, elsewhere=frozenset({"shop/a", "amqp/sorry"}))
+
+    assert dataclasses.replace(steady, balancers=(beside, second)).problems() == []
+    assert len(steady.problems()) == 2
+
+
+def test_a_server_that_the_file_disables_is_no_failure_and_one_without_an_address_is(
+    world: World, steady: SteadyState
+) -> None:
+    world.pages["lb1"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "MAINT", "amqp/rmq3": "DRAIN"}
+    world.pages["lb2"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "MAINT (resolution)"}
+    assert steady.problems() == ["lb2 finds no address for the name of amqp/rmq2"]
+
+    world.pages["lb2"].servers = {"amqp/rmq1": "MAINT"}
+    assert steady.problems() == ["lb2 has no backends in service"]
+
+
+def test_a_link_that_is_still_cut_or_slowed(world: World, steady: SteadyState) -> None:
+    first, second = world.links.all[:2]
+    first.close()
+    second.delay(100)
+
+    assert steady.problems() == [f"link {first} is still cut or slowed", f"link {second} is still cut or slowed"]
+
+
+# a look that fails
+
+
+def test_a_node_that_does_not_answer_is_a_problem_and_no_error(world: World, steady: SteadyState) -> None:
+    world.apis[1].mute = True
+
+    assert steady.problems() == ["rmq2: ToolFailed: no answer", "ToolFailed: no answer"]
+
+
+def test_nobody_answers(world: World, steady: SteadyState) -> None:
+    for api in world.apis:
+        api.mute = True
+
+    problems = steady.problems()
+    assert "ToolFailed: no broker's management API answers (asked rmq1, rmq2, rmq3)" in problems
+    assert {"rmq1: ToolFailed: no answer", "rmq3: ToolFailed: no answer"} < set(problems)
+
+
+def test_a_page_that_does_not_answer_is_a_problem(world: World, steady: SteadyState) -> None:
+    world.pages["lb2"].servers = None
+
+    assert steady.problems() == ["ToolFailed: no page"]
+
+
+def test_a_key_that_is_missing_is_a_problem(world: World, steady: SteadyState) -> None:
+    world.apis[0].found.append({"vhost": "/"})
+
+    assert steady.problems() == ["KeyError: 'name'"]
+
+
+def test_an_error_of_ours_is_no_problem_of_the_stack(
+    world: World, steady: SteadyState, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(world.apis[0], "queues", lambda: [None])
+
+    with pytest.raises((TypeError, AttributeError)):
+        steady.problems()
+
+
+# waiting
+
+
+@pytest.mark.parametrize("error", [StackNotUp, InvariantNotUpheld])
+def test_the_wait_names_what_is_still_amiss(
+    world: World, steady: SteadyState, monkeypatch: pytest.MonkeyPatch, error: type[Exception]
+) -> None:
+    Hands(stride=5).hold(monkeypatch, "steady")
+    world.holders.clear()
+
+    with pytest.raises(error, match=r"^the stack did not become healthy within 20 s: no balancer holds the VIP"):
+        steady.wait(within=seconds(20), error=error, what="steady state after x")
+
+
+def test_the_wait_ends_when_all_is_whole(steady: SteadyState) -> None:
+    steady.wait(within=seconds(0), error=StackNotUp, what="steady state")
+
+
+def test_a_node_that_tells_nothing_of_partitions_yet_is_not_whole(world: World, steady: SteadyState) -> None:
+    del world.apis[0].seen["rabbit@host2"]["partitions"]
+
+    assert steady.problems() == ["rmq1: tells neither partitions nor alarms of rabbit@host2 yet"]
+
+
+def test_a_dead_keepalived_on_the_balancer_without_the_vip_is_not_whole(world: World, steady: SteadyState) -> None:
+    world.stopped.add(("lb2", "keepalived"))
+
+    assert steady.problems() == ["keepalived does not run on lb2"]
+
+
+def test_servers_that_haproxy_has_not_looked_at(world: World, steady: SteadyState) -> None:
+    world.pages["lb2"].check = "INI"
+
+    assert steady.problems() == ["lb2 has not looked at amqp/rmq1, amqp/rmq2 yet"]
+
+
+@pytest.mark.parametrize("state", ["syncing", "down", None])
+def test_a_queue_that_answers_is_led_whatever_was_last_reported(
+    world: World, steady: SteadyState, state: str | None
+) -> None:
+    queue = world.has_queue("q", **mirrored(state=state))
+    if state is None:
+        del queue["state"]
+
+    assert steady.problems() == []
+
+
+@pytest.mark.parametrize(("answer", "is_whole"), [("true", True), ("false", False)])
+def test_brokers_whose_statistics_are_late_are_asked_themselves(
+    world: World, steady: SteadyState, answer: str, is_whole: bool
+) -> None:
+    before = world.containers.says
+    world.containers.says = lambda s, c: Answer(out=f"{answer}\n") if c[0] == "rabbitmqctl" else before(s, c)
+    del world.apis[0].seen[B]["partitions"]
+
+    assert (steady.problems() == []) == is_whole
+    world.holders.clear()
+    assert len(steady.problems()) == 2, "while something else is amiss nobody is asked"
+
+
+def test_each_address_that_the_balancers_move_has_one_holder(world: World) -> None:
+    """``World`` answers for its own VIP alone: the other one is nobody's."""
+    other = Vip("192.0.2.101", world.balancers)
+    steady = SteadyState(world.cluster, world.balancers, world.vip, world.links, (other,))
+
+    assert steady.problems() == ["no balancer holds the VIP 192.0.2.101"]

@@ -1,0 +1,168 @@
+"""Which upgrades are taken, what is refused with which way out, and what ``--rmq-upgrade-to`` becomes in a run's settings."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from pytest_rmqha.config.compose.reader import from_compose
+from pytest_rmqha.config.source import shipped
+from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.expectations.line import LINES
+from pytest_rmqha.expectations.upgrades import PATHS, refuse_upgrade, way
+from pytest_rmqha.images import store
+from pytest_rmqha.runs.settings import Settings, resolve
+from pytest_rmqha.stack import next_version
+from pytest_rmqha.stack.from_settings import on_its_line
+from pytest_rmqha.topology import Topology
+
+OFFICIAL = "rabbitmq:{}-management"
+
+
+@pytest.fixture
+def held(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
+    """image -> what its RABBITMQ_VERSION says; any other is not on the engine."""
+    found: dict[str, str] = {}
+
+    def told(_client: object, image: str) -> str:
+        if image not in found:
+            raise ToolFailed(f"no image {image}")
+        return found[image]
+
+    monkeypatch.setattr(store, "_engine", lambda _timeout: None)
+    monkeypatch.setattr(store, "_told_version", told)
+    monkeypatch.setattr(store, "_exists", lambda _client, tag: tag in found)
+    return found
+
+
+@pytest.fixture
+def three() -> Topology:
+    return from_compose(yaml.safe_load(shipped.topology_file("3node").read_text()), "3node")
+
+
+def asked(**given: str) -> Settings:
+    options: dict[str, Any] = given
+    here = Path("/here")
+    return resolve(lambda knob: options.get(knob.name), {}, lambda _: None, here=here, beside_ini=here)
+
+
+def test_each_line_has_its_followers_and_leads_to_the_newest() -> None:
+    assert tuple(PATHS) == LINES
+    assert way("3.8", "4.3") == ("3.9", "3.10", "3.11", "3.12", "3.13", "4.2", "4.3")
+    assert all(way(line, LINES[-1]) for line in LINES[:-1])
+
+
+@pytest.mark.parametrize(
+    ("running", "wished"),
+    [("3.12", "3.13"), ("3.13.7", "4.1.3"), ("3.13", "4.2"), ("4.2.5", "4.3"), ("4.2.1", "4.2.5"), ("4.2", "4.2.5")],
+)
+def test_one_series_after_the_other_and_any_later_patch_release(running: str, wished: str) -> None:
+    refuse_upgrade(running, wished)
+
+
+@pytest.mark.parametrize(
+    ("running", "wished", "said"),
+    [
+        ("3.10", "3.13", r"got 3.13, from 3.10; expected 3.11\. .*a run for each: 3.11, then 3.12, then 3.13"),
+        ("3.12.13", "4.0", r"expected 3.13\. .*: 3.13, then 4.0"),
+        ("4.1", "4.3", r"expected 4.2\. .*: 4.2, then 4.3"),
+        ("4.1.3", "3.13.7", "there is no way back"),
+        ("4.3", "4.2", "none: 4.3 is the newest series.*there is no way back"),
+        ("4.2.5", "4.2.5", "a later release than 4.2.5"),
+        ("4.2.5", "4.2.1", "a later release than 4.2.5"),
+        ("4.2.5", "4.9.1", "upgrade to one of the series 3.8, "),
+    ],
+)
+def test_what_leads_nowhere_is_refused_with_the_way_there(running: str, wished: str, said: str) -> None:
+    with pytest.raises(UserInputError, match=said):
+        refuse_upgrade(running, wished)
+
+
+def test_the_option_takes_a_line_or_an_image() -> None:
+    assert asked().upgrade_to is None
+    assert asked(upgrade_to="4.3").upgrade_to == "4.3"
+    assert asked(upgrade_to=OFFICIAL.format("4.2")).upgrade_to == "rabbitmq:4.2-management"
+    with pytest.raises(UserInputError, match=r"--rmq-upgrade-to: got 4.4; expected one of the lines 3.8, "):
+        asked(upgrade_to="4.4")
+
+
+def test_the_line_of_the_next_image_is_known_before_anything_starts(held: dict[str, str], three: Topology) -> None:
+    held |= {"team/rabbit:old": "3.13.7", "team/rabbit:new": "4.1.3"}
+
+    settings = on_its_line(asked(image="team/rabbit:old", upgrade_to="team/rabbit:new"), three)
+
+    assert (settings.version, settings.upgrade_line) == ("3.13", "4.1")
+    assert [spec.tag for spec in next_version.image_of(settings)] == ["team/rabbit:new"]
+    next_version.refuse_without_image(settings)
+
+
+def test_without_the_engine_an_official_name_tells_and_any_other_is_asked_later(
+    held: dict[str, str], three: Topology
+) -> None:
+    with pytest.raises(UserInputError, match=r"then 3.13, then 4.2"):
+        on_its_line(asked(version="3.10", upgrade_to=OFFICIAL.format("4.2")), three)
+
+    settings = on_its_line(asked(version="3.10", upgrade_to="team/rabbit:new"), three)
+    assert settings.upgrade_line == ""
+    with pytest.raises(UserInputError, match="run 'rmqha images build --broker-image team/rabbit:new' first"):
+        next_version.refuse_without_image(settings)
+
+
+def test_an_image_that_does_not_say_what_it_holds_is_refused_in_a_run(held: dict[str, str], three: Topology) -> None:
+    held["team/rabbit:new"] = ""
+    settings = on_its_line(asked(upgrade_to="team/rabbit:new"), three)
+
+    with pytest.raises(UserInputError, match=r"team/rabbit:new, which does not say .*ENV RABBITMQ_VERSION"):
+        next_version.refuse_without_image(settings)
+
+
+@pytest.mark.parametrize(
+    ("given", "said"),
+    [
+        ({"version": "4.2", "upgrade_to": "4.2"}, "another version than the brokers have at first"),
+        ({"version": "4.2", "upgrade_to": "4.3", "reuse": "run-1"}, "4.3 with --rmq-reuse=run-1"),
+    ],
+)
+def test_the_same_again_and_a_stack_of_another_run_are_refused(
+    held: dict[str, str], three: Topology, given: dict[str, str], said: str
+) -> None:
+    assert not held
+    with pytest.raises(UserInputError, match=said):
+        on_its_line(asked(**given), three)
+
+
+def files_of(settings: Settings, three: Topology) -> str:
+    """What the next version of rmq1 reads."""
+    found = next_version.next_version(settings, three)
+    assert found is not None
+    return "".join(file.content.decode() for file in found.members["rmq1"])
+
+
+def test_the_next_version_gets_the_reference_of_its_own_line(held: dict[str, str], three: Topology) -> None:
+    assert not held
+    assert next_version.next_version(asked(), three) is None
+
+    mirrored = on_its_line(asked(version="3.12", upgrade_to="3.13"), three)
+    assert mirrored.files_like == "3.10"
+    assert '"ha-mode"' in files_of(mirrored, three)
+
+    last = on_its_line(asked(version="3.13", upgrade_to="4.2"), three)
+    assert last.files_like == "4.0", "mirrored queues are moved before the upgrade"
+    assert '"ha-mode"' not in files_of(last, three)
+    assert "cluster_partition_handling = pause_minority" in files_of(last, three), "it stays on Mnesia"
+
+    assert "\ncluster_partition_handling" not in files_of(
+        on_its_line(asked(version="4.2", upgrade_to="4.3"), three), three
+    )
+
+
+def test_somebodys_own_files_stay_as_they_are(held: dict[str, str], three: Topology, tmp_path: Path) -> None:
+    assert not held
+    (tmp_path / "rabbitmq.conf").write_text("heartbeat = 17\n")
+
+    settings = on_its_line(asked(version="3.13", upgrade_to="4.1", config=str(tmp_path)), three)
+
+    assert "heartbeat = 17\n" in files_of(settings, three)

@@ -1,0 +1,93 @@
+"""A broker that changes its type: what is done and undone, and that every node has to tell the new type."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_rmqha.errors import FaultNotInjected, ToolFailed
+from pytest_rmqha.faults import Fault
+from pytest_rmqha.faults.chaos import Chaos
+from pytest_rmqha.faults.node_type import type_changed
+from tests.support.fakes import Answer, World
+
+TURN = "rmq1: rabbitmqctl change_cluster_node_type"
+
+
+def tell(world: World, kind: str, *, by: slice = slice(None)) -> None:
+    for api in world.apis[by]:
+        api.seen["rabbit@host1"]["type"] = kind
+
+
+@pytest.fixture
+def world() -> World:
+    """The first broker is a RAM node; it becomes what it is told to."""
+    world = World()
+    tell(world, "ram")
+
+    def says(_service: str, command: tuple[str, ...]) -> Answer:
+        if "change_cluster_node_type" in command:
+            tell(world, command[-1])
+        return Answer()
+
+    world.containers.says = says
+    return world
+
+
+@pytest.fixture
+def fault(world: World) -> Fault:
+    return type_changed(world.cluster, world.nodes[0], "disc", through=world.nodes[1])
+
+
+def test_a_healthy_node_has_its_own_type(fault: Fault) -> None:
+    assert (fault.in_effect(), fault.is_gone()) == (False, True)
+
+
+def test_its_quorum_replicas_are_taken_away_before_and_come_back_after(world: World, fault: Fault) -> None:
+    fault.inject()
+
+    assert [done for done in world.containers.done if "diagnostics" not in done] == [
+        "rmq2: rabbitmq-queues shrink rabbit@host1",
+        "rmq1: rabbitmqctl stop_app",
+        f"{TURN} disc",
+        "rmq1: rabbitmqctl start_app",
+        "rmq2: rabbitmq-queues grow rabbit@host1 all",
+    ]
+    assert (fault.in_effect(), fault.is_gone()) == (True, False)
+
+
+def test_a_type_that_one_node_does_not_tell_is_neither_changed_nor_back(world: World, fault: Fault) -> None:
+    fault.inject()
+    tell(world, "ram", by=slice(2, 3))
+
+    assert (fault.in_effect(), fault.is_gone()) == (False, False)
+
+
+def test_it_is_changed_back_once(world: World, fault: Fault) -> None:
+    fault.inject()
+    fault.heal()
+    fault.heal()
+
+    assert [done for done in world.containers.done if done.startswith(TURN)] == [f"{TURN} disc", f"{TURN} ram"]
+    assert (fault.in_effect(), fault.is_gone(), fault.undone()) == (False, True, True)
+
+
+def test_a_refused_change_starts_the_broker_again(world: World, fault: Fault) -> None:
+    world.containers.says = lambda _service, command: Answer(70 if "change_cluster_node_type" in command else 0)
+
+    with pytest.raises(ToolFailed, match="change_cluster_node_type disc"):
+        fault.inject()
+
+    assert world.containers.done[-1] == "rmq1: rabbitmqctl start_app"
+
+
+def test_healing_what_was_never_injected_touches_nothing(world: World, fault: Fault) -> None:
+    fault.heal()
+
+    assert world.containers.done == []
+
+
+def test_a_change_to_the_type_that_it_has_is_no_fault(world: World) -> None:
+    same = type_changed(world.cluster, world.nodes[0], "ram", through=world.nodes[1])
+
+    with pytest.raises(FaultNotInjected, match="before anything was done"), Chaos(world.timeline).inject(same):
+        pytest.fail("the block must not run")

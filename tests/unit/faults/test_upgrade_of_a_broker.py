@@ -1,0 +1,220 @@
+"""One broker is upgraded: when that is over, what its new container gets, and what becomes of the stack and of the old log."""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, cast
+from unittest import mock
+
+import pytest
+
+from pytest_rmqha.adapters.compose import ComposeProject
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
+from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.faults.chaos import Chaos
+from pytest_rmqha.faults.upgrade import upgraded
+from pytest_rmqha.session.leasing import lease
+from pytest_rmqha.stack import replacing
+from pytest_rmqha.stack.member_logs import MemberLogs, between
+from pytest_rmqha.stack.next_version import NextVersion
+from pytest_rmqha.stack.override import data_volumes
+from pytest_rmqha.topology import BrokerSpec, Topology
+from tests.support.fakes import FakeClient, FakeStack, Hands, World
+
+ONE = Topology("one", (BrokerSpec("rmq1", "rmq1", "198.18.40.40"),), (), None, "198.18.40.0/24", "198.18.40.1", "s")
+
+
+def test_an_upgrade_is_over_when_the_broker_itself_tells_another_version() -> None:
+    world, put = World(), list[Node]()
+    victim = world.nodes[0]
+    fault = upgraded(world.cluster, victim, put.append)
+
+    fault.inject()
+    world.loses(victim)
+    assert fault.in_effect()
+    assert put == []
+
+    fault.heal()
+    fault.heal()
+    world.finds(victim)
+    assert (put, victim.state()) == ([victim], "running")
+    assert not fault.is_gone(), "it came back with its old version"
+
+    world.apis[0].version = "3.11.28"
+    assert fault.is_gone()
+
+
+def test_a_next_version_that_does_not_start_is_the_stacks_failure_with_its_last_words() -> None:
+    world, hands = World(), Hands(stride=5)
+    victim, chaos = world.nodes[0], Chaos(world.timeline, clock=hands.now, sleep=hands.sleep)
+    hands.then = lambda: world.loses(victim)
+    world.containers.lines["rmq1"] = ["unknown key cluster_formation.randomized_startup_delay_range.min"]
+
+    def ends_at_once() -> None:
+        world.containers.kill("rmq1")
+
+    said = r"rmq1 ends while it starts as the next version(?s:.*)unknown key"
+    fault = upgraded(world.cluster, victim, lambda _: None)
+    with pytest.raises(InvariantNotUpheld, match=said), chaos.inject(fault):
+        hands.then = ends_at_once
+
+
+def test_a_next_version_that_is_restarted_again_and_again_is_not_awaited() -> None:
+    world = World()
+    fault = upgraded(world.cluster, world.nodes[0], lambda _: None)
+    fault.inject()
+    world.loses(world.nodes[0])
+    fault.heal()
+    world.containers.lines["rmq1"] = ["unknown key", "start-broker: the broker ended with 1 by itself"] * 3
+
+    with pytest.raises(InvariantNotUpheld, match="unknown key"):
+        fault.is_gone()
+
+
+def test_a_next_version_that_never_joins_is_the_stacks_failure_too() -> None:
+    world, hands = World(), Hands(stride=50)
+    victim, chaos = world.nodes[0], Chaos(world.timeline, clock=hands.now, sleep=hands.sleep)
+    hands.then = lambda: world.loses(victim)
+
+    said = r"the stack does not come back by itself: .*rmq1 stopped and upgraded"
+    fault = upgraded(world.cluster, victim, lambda _: None)
+    with pytest.raises(InvariantNotUpheld, match=said), chaos.inject(fault):
+        pass
+    assert chaos.active == ()
+
+
+def test_a_broker_that_was_never_stopped_keeps_its_version() -> None:
+    world, put = World(), list[Node]()
+    fault = upgraded(world.cluster, world.nodes[0], put.append)
+
+    fault.heal()
+
+    assert put == []
+    assert fault.is_gone()
+
+
+def test_an_upgraded_stack_is_built_anew_for_the_next_scenario() -> None:
+    world = World()
+    stack = FakeStack(world, FakeClient())
+    with lease(stack, "test_upgrade", lambda: Chaos(stack.timeline)) as stage:
+        with pytest.raises(HarnessError, match="nobody said what to upgrade to"):
+            _ = stage.upgrade_line
+        stack.upgrade_line = Line("3.11")
+        assert stage.upgrade_line.name == "3.11"
+        stage.upgrade(world.nodes[1])
+
+    assert (stack.upgraded, stack.worn) == (["rmq2"], True)
+
+
+class Engine:
+    """The container of rmq1, in which the user rabbitmq has another number once it was replaced."""
+
+    def __init__(self, before: int, after: int) -> None:
+        self.numbers = [before, after]
+        self.tags = {"rmq1": "old:1", "rmq2": "new:1", "lb1": "lb:1"}
+        self.done: list[str] = []
+
+    def read(self, _service: str, path: str) -> bytes:
+        assert path == "/etc/passwd"
+        return f"rabbitmq:x:{self.numbers[0]}:{self.numbers[0]}::/:/bin/sh\n".encode()
+
+    def members(self) -> dict[str, Any]:
+        return {name: SimpleNamespace(attrs={"Config": {"Image": tag}}) for name, tag in self.tags.items()}
+
+    def logs(self, service: str, **_: object) -> str:
+        return f"2026-12-23T04:00:00.1Z {service} says goodbye\n"
+
+    def forget(self) -> None:
+        self.numbers = self.numbers[1:]
+        self.done.append("forget")
+
+    def put(self, service: str, files: list[Any]) -> None:
+        self.done.append(f"{service}: {' '.join(f'{file.path} ({file.uid})' for file in files)}")
+
+    def holds(self, _service: str, _path: str) -> bool:
+        return True
+
+    def on_host_of(self, service: str, *command: str) -> None:
+        self.done.append(f"host of {service}: {' '.join(command)}")
+
+
+def replaced(tmp_path: Path, engine: Engine) -> Any:
+    def replace(service: str, changed: Path) -> None:
+        engine.done.append(f"replace {service}: {json.dumps(json.loads(changed.read_text())['services'])}")
+
+    stack = SimpleNamespace(
+        engine=engine,
+        topology=ONE,
+        reports=tmp_path,
+        project=SimpleNamespace(replace=replace),
+        logs=MemberLogs(ONE, cast(Any, engine), cast(Any, None)),
+        secrets=SimpleNamespace(cookie="c", admin="a"),
+        next_version=NextVersion("new:1", Line("4.2"), {"rmq1": []}),
+    )
+    with mock.patch.object(replacing.restart_loop, "install") as install:
+        replacing.put_next_version(cast(Any, stack), "rmq1")
+    install.assert_called_once_with(stack, {"rmq1": "new:1", "rmq2": "new:1"})
+    return stack
+
+
+def test_the_new_container_has_the_cookie_the_data_and_who_was_upgraded_before(tmp_path: Path) -> None:
+    engine = Engine(999, 100)
+    stack = replaced(tmp_path, engine)
+
+    assert engine.done == [
+        'replace rmq1: {"rmq1": {"image": "new:1"}, "rmq2": {"image": "new:1"}}',
+        "forget",
+        "rmq1: /var/lib/rabbitmq/.erlang.cookie (100) /run/rmqha/admin (0)",
+        "host of rmq1: chown -R 100:100 /var/lib/rabbitmq",
+    ]
+    assert stack.logs.earlier["rmq1"].endswith("rmq1 says goodbye\n")
+
+
+def test_data_that_has_its_owner_already_is_left_alone(tmp_path: Path) -> None:
+    engine = Engine(999, 999)
+    replaced(tmp_path, engine)
+    assert not any("chown" in did for did in engine.done)
+
+
+def test_without_a_next_version_nothing_is_replaced() -> None:
+    with pytest.raises(HarnessError, match="nobody said what to upgrade to"):
+        replacing.put_next_version(cast(Any, SimpleNamespace(next_version=None)), "rmq1")
+
+
+def test_a_container_is_made_anew_with_the_changed_file_on_top(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    project = ComposeProject("rmqha-it", [tmp_path / "stack.yaml"], {})
+    ran: list[list[str]] = []
+    monkeypatch.setattr(project, "_bounded", lambda command, _what, within: ran.append([*command, f"{within:g}"]))
+
+    project.replace("rmq1", tmp_path / "more.json")
+
+    files = ["-f", f"{tmp_path}/stack.yaml", "-f", f"{tmp_path}/more.json"]
+    assert ran == [["docker", "compose", *files, "create", "--pull", "never", "--force-recreate", "rmq1", "60"]]
+
+
+def test_the_log_of_a_replaced_container_counts_in_its_time() -> None:
+    log = "2026-12-23T04:00:00.1Z early\n2026-12-23T04:00:10.9Z in time\n2026-12-23T04:00:20Z late\n"
+    since, until = (datetime(2026, 12, 23, 4, 0, second, tzinfo=UTC) for second in (5, 15))
+
+    assert between(log, since, until) == "2026-12-23T04:00:10.9Z in time\n"
+    assert between(log, since).count("\n") == 2
+    assert between("", since) == ""
+
+
+@pytest.mark.parametrize(
+    ("service", "volumes"),
+    [
+        ({}, {"rmq1": "rmqha-data-rmq1"}),
+        ({"volumes": [{"type": "volume", "target": "/var/lib/rabbitmq"}]}, {"rmq1": "rmqha-data-rmq1"}),
+        ({"volumes": [{"type": "volume", "source": "theirs", "target": "/var/lib/rabbitmq"}]}, {}),
+        ({"tmpfs": ["/var/lib/rabbitmq"]}, {}),
+    ],
+)
+def test_a_broker_without_a_volume_of_its_own_for_its_data_gets_one(
+    service: dict[str, Any], volumes: dict[str, str]
+) -> None:
+    assert data_volumes(ONE, {"services": {"rmq1": service}}) == volumes

@@ -1,0 +1,87 @@
+"""examples/howto-2016: what is said of the printed configuration, and of each of its mistakes alone in the mended one."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.config.diagnosis.rules.measures import MEASURES
+from pytest_rmqha.config.keepalived.vrrp import vips_beside
+from pytest_rmqha.config.lint.image_files import missing_paths
+from tests.mutation.howto import CHECK, ENGINE, EXAMPLE, MENDED, MISTAKES, PRINTED, main
+from tests.mutation.scenarios import answered_by
+from tests.support.read_folders import blamed, read, said
+
+
+@pytest.mark.parametrize("name", [name for name, mistake in MISTAKES.items() if mistake.seen_by not in (ENGINE, "")])
+def test_a_mistake_is_named_by_file_and_line_and_the_mended_files_are_not(name: str, tmp_path: Path) -> None:
+    mistake, folder = MISTAKES[name], tmp_path / "config"
+    assert main([name, str(folder)]) == 0
+
+    look = said if mistake.seen_by == CHECK else lambda place: blamed(place, mistake.seen_by)
+    assert mistake.seen_by in (CHECK, *MEASURES)
+    assert re.search(mistake.says, look(folder)), look(folder)
+    assert not re.search(mistake.says, look(MENDED))
+
+
+@pytest.mark.parametrize("name", [name for name, mistake in MISTAKES.items() if mistake.seen_by in (ENGINE, "")])
+def test_every_other_mistake_is_a_configuration_too(name: str, tmp_path: Path) -> None:
+    assert main([name, str(tmp_path / "config")]) == 0
+    read(tmp_path / "config")
+
+
+def test_a_script_that_is_nowhere_is_named_once_the_image_was_looked_into(tmp_path: Path) -> None:
+    main(["no-such-script", str(tmp_path / "config")])
+    _, files = read(tmp_path / "config")
+
+    found = missing_paths(files.balancers["lb1"], {"/etc/keepalived/vip_changed.sh": "absent"})
+
+    assert re.search(MISTAKES["no-such-script"].says, "\n".join(map(str, found)))
+
+
+def test_the_printed_files_are_named_with_what_keeps_the_stack_from_one_holder_and_more() -> None:
+    found = said(PRINTED, "3node-ram")
+    for words in (
+        r"lb1/keepalived\.conf:29: warning: the passwords differ .*gateway",
+        r"lb1/keepalived\.conf:52: warning: the passwords differ .*rabbitmq",
+        r"haproxy\.cfg:10: warning: timeout client of 60 s",
+        r"definitions\.json:\d+: warning: policy ha: \^ha\\\. matches none of the queues of vhost /",
+    ):
+        assert re.search(words, found), found
+
+
+def test_of_the_mended_files_nothing_is_said_and_both_vips_are_known() -> None:
+    for topology in ("3node", str(EXAMPLE / "compose.yaml")):
+        assert said(MENDED, topology) == ""
+        declared, files = read(MENDED, topology)
+        assert vips_beside(declared.vip or "", files.balancers) == ("198.18.40.45",)
+
+
+def test_nginx_may_read_the_page_of_the_moves_whatever_keepalived_hides(tmp_path: Path) -> None:
+    (tmp_path / "log" / "keepalived").mkdir(parents=True)
+    script = (MENDED / "notify.sh").read_text(encoding="utf-8").replace("/var/", f"{tmp_path}/")
+
+    subprocess.run(["sh", "-c", script, "sh", "INSTANCE", "gateway", "MASTER", "250"], check=True, umask=0o177)
+
+    page = tmp_path / "www" / "html" / "vip.txt"
+    assert page.read_text(encoding="utf-8").endswith("Z INSTANCE gateway MASTER 250\n")
+    assert page.stat().st_mode & 0o777 == 0o644
+
+
+def test_whoever_makes_a_mistake_is_told_which_tests_show_it(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main(["guest", str(tmp_path / "config")]) == 0
+    assert f"--rmq-config={tmp_path}/config -k 'test_no_default_login" in capsys.readouterr().out
+    assert all(set(mistake.shown_by) <= set(answered_by()) for mistake in MISTAKES.values())
+
+
+def test_a_folder_that_is_there_is_not_written_over(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["guest", str(tmp_path)]) == 1
+    assert "howto: " in capsys.readouterr().err
+    assert main(["no-such-mistake"]) == 2
+    assert main([]) == 0
+    assert "killall" in capsys.readouterr().out

@@ -1,0 +1,122 @@
+"""Which line of the files a red verdict names first, and until when a kept result counts."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.config.diagnosis.suspects import see
+from tests.mutation import judging
+from tests.mutation.blame import ELSEWHERE, ITS_FILE, NOTHING, THE_LINE, first_named
+from tests.mutation.expiry import fingerprint, is_current
+from tests.mutation.judging import Result
+from tests.mutation.mutant import LINES, REFERENCE
+from tests.mutation.mutants import BY_ID
+from tests.mutation.scenarios import sources_of
+from tests.support.read_folders import places
+
+
+def number_of(text: str, file: str = "rabbitmq.conf") -> int:
+    return next(n for n, line in enumerate((REFERENCE / file).read_text().splitlines(), 1) if line.startswith(text))
+
+
+@pytest.mark.parametrize(
+    ("mutant", "said", "named"),
+    [
+        ("R08", "BROKEN x: 3 s; see config/rabbitmq.conf:{}: heartbeat = 0 (never)", THE_LINE),
+        ("R08", "BROKEN x: 3 s; see rabbitmq.conf:1: # something, config/rabbitmq.conf:{}: heartbeat = 0", ITS_FILE),
+        ("R08", "BROKEN x: 3 s; see config/haproxy.cfg:9: mode tcp, config/rabbitmq.conf:{}: heartbeat = 0", ELSEWHERE),
+        ("R08", "BROKEN x: 3 s at config/rabbitmq.conf", NOTHING),
+        ("R08", "got 1 error before anything was started: rabbitmq.conf:{}: error: no", THE_LINE),
+        ("K09", "BROKEN x: y; see lb1/keepalived.conf: nothing says track_script (no check counts)", THE_LINE),
+        ("K09", "BROKEN x: y; see lb1/keepalived.conf: nothing says nopreempt", ITS_FILE),
+    ],
+)
+def test_a_red_line_names_the_changed_line_or_another(mutant: str, said: str, named: str) -> None:
+    assert first_named(BY_ID[mutant], said.replace("{}", str(number_of("heartbeat")))) == named
+
+
+def test_a_members_own_copy_is_held_against_the_file_that_it_was_copied_from() -> None:
+    changed = number_of("cluster_formation.classic_config.nodes.1")
+
+    assert first_named(BY_ID["R13"], f"BROKEN x; see rmq3/rabbitmq.conf:{changed}: nodes.1 = rabbit@rqm1") == THE_LINE
+    assert first_named(BY_ID["R13"], f"BROKEN x; see rmq3/rabbitmq.conf:{changed + 5}: x") == ITS_FILE
+
+
+def test_a_mutant_of_another_line_is_made_of_that_lines_reference(tmp_path: Path) -> None:
+    folder = BY_ID["R25"].write(tmp_path / "config")
+
+    assert (folder / "definitions.json").read_bytes() == (LINES / "4.3" / "definitions.json").read_bytes()
+    assert "classic_queue.default_version = 1" in (folder / "rabbitmq.conf").read_text()
+
+
+def test_a_result_counts_until_what_it_was_asked_changes() -> None:
+    mutant = BY_ID["R08"]
+    kept = Result("R08", judging.CAUGHT, asked_of=fingerprint(mutant))
+
+    assert is_current(mutant, kept)
+    assert not is_current(mutant, None)
+    assert not is_current(mutant, replace(kept, asked_of=""))
+    assert not is_current(replace(mutant, because="another"), kept)
+    assert not is_current(replace(mutant, scenarios=("G1",)), kept)
+    assert not is_current(replace(mutant, line="4.3"), kept)
+
+
+def test_the_plays_of_a_test_are_part_of_what_was_asked(tmp_path: Path) -> None:
+    (tmp_path / "plays").mkdir()
+    play = tmp_path / "plays" / "one.py"
+    play.write_text("def act(): ...\n")
+    (tmp_path / "test_x.py").write_text(
+        "from plays.one import act\n@pytest.mark.rmq_scenario('G1')\ndef test_a(observe):\n    observe(act)\n"
+        "@pytest.mark.rmq_scenario('G2')\ndef test_b():\n    pass\n"
+    )
+    before = [sources_of([name], tmp_path) for name in ("G1", "G2")]
+
+    play.write_text("def act(): return 1\n")
+
+    assert sources_of(["G1"], tmp_path) != before[0]
+    assert sources_of(["G2"], tmp_path) == before[1]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "expires"),
+    [("LONG = 5", "LONG = 6", True), ("return 1", "return 2", True), ("return 7", "return 8", False)],
+    ids=["what a play uses", "what a fixture uses", "another play of the same file"],
+)
+def test_a_result_expires_with_whatever_its_tests_use_and_nothing_else(tmp_path, before, after, expires):
+    (tmp_path / "plays").mkdir()
+    (tmp_path / "plays" / "one.py").write_text("from plays.two import wait\ndef act(): wait()\n")
+    two = tmp_path / "plays" / "two.py"
+    two.write_text("LONG = 5\ndef wait(): return LONG\ndef look(): return 1\ndef other(): return 7\n")
+    (tmp_path / "test_x.py").write_text(
+        "from plays import two\nfrom plays.one import act\n@pytest.fixture\ndef whole(): return two.look()\n"
+        "@pytest.mark.rmq_scenario('G1')\ndef test_a(observe, whole):\n    observe(act)\n"
+    )
+    asked = sources_of(["G1"], tmp_path)
+
+    two.write_text(two.read_text().replace(before, after))
+
+    assert (sources_of(["G1"], tmp_path) != asked) is expires
+
+
+@pytest.mark.parametrize(
+    ("mutant", "measure"),
+    [
+        ("P01", "replicas"),
+        ("P19", "replicas"),
+        ("P05", "policy"),
+        ("P08", "policy"),
+        ("P09", "policy"),
+        ("P23", "declared things"),
+        ("P25", "logins"),
+        ("R12", "cold start"),
+        ("H20", "connections served"),
+        ("K12", "take-over"),
+    ],
+)
+def test_the_measure_that_a_mistake_breaks_leads_to_its_line_first(mutant, measure, tmp_path):
+    said = see(places(BY_ID[mutant].write(tmp_path / "config"), [measure]))
+
+    assert first_named(BY_ID[mutant], said) == THE_LINE, said

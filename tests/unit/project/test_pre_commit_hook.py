@@ -1,0 +1,43 @@
+"""The hook for pre-commit: what it calls checks a folder, and its pattern lets no file of a configuration through."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+import yaml
+
+from pytest_rmqha import cli
+from pytest_rmqha.config.source.findings import ERROR, Finding
+from tests.unit.commands.test_config_command import engine as engine
+
+ROOT = Path(__file__).resolve().parents[3]
+[HOOK] = yaml.safe_load((ROOT / ".pre-commit-hooks.yaml").read_text(encoding="utf-8"))
+
+
+@pytest.mark.parametrize("code", [0, 1])
+def test_the_entry_checks_the_folder(
+    tmp_path: Path,
+    engine: list[Finding],
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    code: int,
+) -> None:
+    engine += [Finding("haproxy.cfg", 3, ERROR, "unknown keyword")] * code
+    (tmp_path / "config").mkdir()
+    (tmp_path / "config" / "haproxy.cfg").write_text("global\n")
+    monkeypatch.chdir(tmp_path)
+    program, *words = [*shlex.split(HOOK["entry"]), *HOOK["args"]]
+
+    assert program == "rmqha"
+    assert cli.main(words) == code
+    assert ("haproxy.cfg:3: error: unknown keyword" in capsys.readouterr().out) is bool(code)
+
+
+def test_a_change_to_any_file_of_a_configuration_calls_it() -> None:
+    files = [path for path in (ROOT / "examples" / "own-files").rglob("*") if path.is_file()]
+    assert len(files) > 5
+    assert [path.name for path in files if not re.search(HOOK["files"], str(path))] == []
+    assert not re.search(HOOK["files"], "README.md")

@@ -1,0 +1,115 @@
+"""What a pipeline shows of a run: each red line at the file and line of the repository that holds the configuration."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha import cli
+from tests.support.manifests import scenario
+from tests.support.run_folders import folder_of, measured, older
+
+SILENT = (
+    "BROKEN silent_client_is_noticed: a client stayed connected 80.4 s, 100% too long; heartbeat 0 s; "
+    "see rmq/rabbitmq.conf:2: heartbeat = 0 (0 never notices, two to three are waited), and 2 more (measured 80.4, budget 80)"
+)
+ABSENT = (
+    "BROKEN the_vip_is_taken_over: not at all, budget 10 s; see lb1/keepalived.conf: nothing says track_script "
+    "(no check is tracked), reference/haproxy.cfg:7: retries 0"
+)
+
+
+def failed(name: str, *verdicts: str, error: str = "") -> dict[str, object]:
+    return {**scenario(f"suites/t.py::test_{name}", "failed", ids=(name,)), "verdicts": list(verdicts), "error": error}
+
+
+@pytest.fixture
+def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A repository whose configuration is in ops/rmq; commands run somewhere in it."""
+    for name in (".git/config", "ops/rmq/rabbitmq.conf", "ops/rmq/lb1/keepalived.conf", "ops/rmq/lb2/keepalived.conf"):
+        (tmp_path / "repo" / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "repo" / name).touch()
+    monkeypatch.chdir(tmp_path / "repo" / "ops")
+    return tmp_path / "repo"
+
+
+def said(capsys: pytest.CaptureFixture[str], *words: object) -> str:
+    assert cli.main(["report", *map(str, words)]) == 0
+    return capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    "config", ["{repo}/ops/rmq", "/builds/team/broker/ops/rmq"], ids=["here", "on another machine"]
+)
+def test_github_shows_a_suspect_line_where_it_stands(
+    tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str], config: str
+) -> None:
+    found = older("one", failed("G2", SILENT), failed("G7", ABSENT), settings={"config": config.format(repo=checkout)})
+
+    assert said(capsys, "annotations", folder_of(tmp_path, found)) == (
+        "::error file=ops/rmq/rabbitmq.conf,line=2,title=G2 not kept::a client stayed connected 80.4 s, 100%25 too long; "
+        "heartbeat 0 s. Look at: heartbeat = 0 (0 never notices, two to three are waited)\n"
+        "::error file=ops/rmq/lb1/keepalived.conf,line=1,title=G7 not kept::not at all, budget 10 s. "
+        "Look at: nothing says track_script (no check is tracked)\n"
+    )
+
+
+def test_a_line_that_several_promises_name_is_shown_once_and_broken_ones_come_first(
+    tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    lost = scenario("suites/t.py::test_n2", "harness", ids=("N2",)) | {
+        "verdicts": [],
+        "error": "ToolFailed: no, engine: x",
+    }
+    red = (lost, failed("V1", SILENT.replace("80.4 s", "never")), failed("G2", SILENT))
+    out = said(capsys, "annotations", folder_of(tmp_path, older("one", *red, settings={"config": "/x/ops/rmq"})))
+
+    first, second = out.splitlines()
+    assert first.startswith(
+        "::error file=ops/rmq/rabbitmq.conf,line=2,title=G2 V1 not kept::V1: a client stayed connected never"
+    )
+    assert "%0AG2: a client stayed connected 80.4 s" in first
+    assert second == "::warning title=N2 without an answer::ToolFailed: no, engine: x"
+
+
+def test_gitlab_gets_a_code_quality_report(tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    red = (failed("G2", SILENT), failed("N1", error="InvariantNotUpheld: BROKEN x: 3 messages were lost"))
+    folder = folder_of(tmp_path, older("one", *red, settings={"config": "/x/ops/rmq"}))
+
+    issues = json.loads(said(capsys, "annotations", folder, "--format=gitlab"))
+
+    places = [(one["location"]["path"], one["location"]["lines"]["begin"], one["severity"]) for one in issues]
+    assert places == [("ops/rmq/rabbitmq.conf", 2, "critical"), ("ops/rmq", 1, "critical")]
+    assert all({"description", "check_name", "fingerprint"} <= one.keys() for one in issues)
+    assert len({one["fingerprint"] for one in issues}) == 2
+
+
+def test_a_green_run_has_nothing_to_show(tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    folder = folder_of(tmp_path, older("one"))
+    assert said(capsys, "annotations", folder) == ""
+    assert json.loads(said(capsys, "annotations", folder, "--format=gitlab")) == []
+
+
+def test_the_summary_says_the_result_the_red_rows_and_the_change(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    lines = ["-default_pass = 0ldS3cret", "+heartbeat = 0", "+# ```"]
+    change = {"name": "rabbitmq.conf", "members": ["rmq1", "rmq2"], "what": "changed", "lines": lines, "note": ""}
+    found = older("one", failed("G2", SILENT.replace("a client", "a <b>|client")), measured(), config_changes=[change])
+
+    out = said(capsys, "summary", folder_of(tmp_path, found))
+
+    assert out.startswith("## ✕ RabbitMQ: Failed\n\nNOT SAFE: ")
+    row = next(line for line in out.splitlines() if line.startswith("| **G2**"))
+    assert "| NOT KEPT | a \\<b\\>\\|client stayed connected" in row
+    assert "`rmq/rabbitmq.conf:2: heartbeat = 0 (0 never notices, two to three are waited), and 2 more`" in row
+    assert "<summary>rabbitmq.conf of rmq1 rmq2</summary>\n\n````diff\n-default_pass = ***\n+heartbeat = 0\n" in out
+    assert "S3cret" not in out
+
+
+def test_the_summary_of_a_green_run_is_short(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    out = said(capsys, "summary", folder_of(tmp_path, older("one")), "--lang=zh")
+    assert out.startswith("## ✓ RabbitMQ: 通过\n\nSAFE: every promise was kept.")
+    assert "|" not in out

@@ -1,0 +1,241 @@
+"""The last sentence: safe only when everything was asked and kept; else what is worst, in plain words, and where to look."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.catalogue import CATALOGUE, DEMONSTRATION, PROMISE, promised
+from pytest_rmqha.checkers.logs import blamed_on_the_version
+from pytest_rmqha.report.terminal.final_line import last_sentence
+from pytest_rmqha.runs.records import (
+    FAILED,
+    HARNESS,
+    NOT_CHOSEN,
+    NOT_UP,
+    PASSED,
+    LeftOut,
+    Measured,
+    Run,
+    ScenarioRecord,
+    left_to_profile,
+)
+from pytest_rmqha.runs.situations import SITUATIONS
+from pytest_rmqha.session.terminal_summary import summary
+from tests.support.manifests import manifest
+
+SEE = '; see reference/definitions.json:12: "ha-sync-mode": "manual" (by hand only), my files/x.cfg:3: retries 0'
+
+
+def record(
+    ids: str,
+    outcome: str = PASSED,
+    *,
+    kind: str = PROMISE,
+    says: str = "",
+    error: str = "",
+    outage: float | None = None,
+    lost: int = 0,
+    play: str = "",
+) -> ScenarioRecord:
+    names = tuple(ids.split())
+    verdicts = (f"BROKEN a_checker: {says}",) if says else ()
+    measured = Measured(outage, lost, play=play)
+    return ScenarioRecord(names, f"t.py::test_{names[0]}_{kind}", kind, outcome, 1.0, measured, verdicts, error)
+
+
+COLD = record("B1", outage=38.0, play="cold")
+KILL = record("N1", outage=4.25, play="kill")
+SHOWN = record("S1", kind=DEMONSTRATION, outage=90.0, lost=500, play="restarts")
+
+
+def run_of(*records: ScenarioRecord, left_out: tuple[LeftOut, ...] = (), **more: Any) -> dict[str, Any]:
+    """The manifest of a run whose profile asks for what these tests answer."""
+    scenarios, out = [asdict(one) for one in records], [asdict(one) for one in left_out]
+    return manifest("run-1", *scenarios, left_out=out, **{"promises": [], "again": "", **more})
+
+
+def said(*records: ScenarioRecord, **more: Any) -> str:
+    return "\n".join(last_sentence(run_of(*records, **more)))
+
+
+def section(*records: ScenarioRecord) -> list[str]:
+    return summary(records, [], [], Run("r", Path("reports/r"), 0.0, "pytest suites/"), run_of(*records))
+
+
+def test_every_scenario_of_the_catalogue_has_plain_words() -> None:
+    assert SITUATIONS.keys() == CATALOGUE.keys()
+
+
+def test_a_green_run_is_safe_and_says_what_the_worst_was() -> None:
+    shares = record("S2", outage=90.0, lost=500, play="restarts")
+    assert said(KILL, COLD, SHOWN, shares) == (
+        "SAFE: every promise was kept. No confirmed message was lost; the longest outage was 38 s, "
+        "when the whole cluster was stopped and started again."
+    )
+
+
+def test_what_nobody_measured_is_not_said() -> None:
+    assert said(record("G10")) == "SAFE: every promise was kept."
+
+
+def test_a_loss_names_its_situation_and_the_line_to_look_at() -> None:
+    losing = record("N1", FAILED, says=f"3 were never delivered{SEE} (measured 3, budget 1)", lost=3, play="kill")
+    assert said(losing, COLD) == (
+        "NOT SAFE: 3 confirmed messages were lost when the leader's node was killed. The longest outage was 38 s, "
+        'when the whole cluster was stopped and started again. Look at reference/definitions.json:12 ("ha-sync-mode": "manual").'
+    )
+
+
+def test_another_broken_promise_says_what_was_seen() -> None:
+    slow = record("V2", FAILED, says="refused for 34 s; see my files/k.conf:9: advert_int 5", outage=34.0, play="host")
+    assert said(KILL, slow) == (
+        "NOT SAFE: a promise was broken when the balancer that holds the VIP was killed: refused for 34 s. "
+        "The longest outage was 34 s, at that time. Look at my files/k.conf:9 (advert_int 5)."
+    )
+
+
+def test_a_known_defect_of_the_version_is_not_looked_for_in_the_files() -> None:
+    text = f"InvariantNotUpheld: {blamed_on_the_version(['its boot hangs'], f'rmq1 is away{SEE}')}"
+    assert said(record("B5", FAILED, error=text)) == (
+        "NOT SAFE: a defect of this RabbitMQ version, not of the files: its boot hangs. "
+        "It showed when the whole cluster was stopped and started all at once."
+    )
+
+
+def test_a_stack_that_never_stood_is_told_once() -> None:
+    text = f"InvariantNotUpheld: {NOT_UP}: 2 holders; see lb1/keepalived.conf:22: virtual_router_id differs"
+    reds = [record(name, FAILED, error=text) for name in ("G1", "N1", "V1")]
+    lines = section(*reds)
+    assert lines[:3] == [
+        "the stack was started",
+        "    G1 N1 V1: FAILED",
+        f"       {text}  (t.py::test_G1_promise and 2 more)",
+    ]
+    assert lines[-1] == f"NOT SAFE: {NOT_UP}: 2 holders. Look at lb1/keepalived.conf:22 (virtual_router_id differs)."
+
+
+def test_no_verdict_is_neither_safe_nor_broken() -> None:
+    assert said(KILL, record("N2", HARNESS)) == (
+        "UNDECIDED: no promise was seen broken, but 1 promise could not be judged: N2. Go on with --rmq-resume=run-1."
+    )
+
+
+def test_a_demonstration_never_speaks_against_the_configuration() -> None:
+    blind = record("S1", FAILED, kind=DEMONSTRATION, says="nothing was lost")
+    assert said(KILL, blind).startswith("UNDECIDED: no promise was broken, but a demonstration did not show")
+    assert said(SHOWN).startswith("INCOMPLETE: only demonstrations ran.")
+
+
+CHOICE = (LeftOut("a", ("P2", "G1"), NOT_CHOSEN), LeftOut("b", ("S1",), NOT_CHOSEN, DEMONSTRATION))
+
+
+@pytest.mark.parametrize(
+    ("left_out", "again", "holes"),
+    [
+        (CHOICE, "pytest suites/ -k 'not x'", "2 promises were not asked (-k): G1 P2"),
+        (CHOICE, "pytest suites/ --deselect=a -m gate", "2 promises were not asked (-m --deselect): G1 P2"),
+        (CHOICE, "pytest suites/", "2 promises were not asked (not chosen): G1 P2"),
+        (
+            (LeftOut("a", ("N2",), "belongs to shard 2/3"),),
+            "",
+            "1 promise was not asked (left to other shards): N2",
+        ),
+    ],
+)
+def test_what_was_not_asked_is_named_and_the_run_is_not_safe(
+    left_out: tuple[LeftOut, ...], again: str, holes: str
+) -> None:
+    assert said(KILL, left_out=left_out, again=again) == f"INCOMPLETE: nothing red, but {holes}."
+
+    first, last = said(record("N1", FAILED, says="x"), left_out=left_out, again=again).splitlines()
+    assert first == f"INCOMPLETE, too: {holes}."
+    assert last.startswith("NOT SAFE: a promise was broken when the leader's node was killed: x.")
+
+
+def test_what_the_stack_cannot_have_and_the_profile_does_not_ask_is_no_gap() -> None:
+    others = (LeftOut("a", ("N3",), left_to_profile("nightly", "gate")), LeftOut("b", ("C2",), "three has disc nodes"))
+    assert said(KILL, left_out=others).startswith("SAFE: ")
+
+
+def test_what_an_earlier_run_has_kept_is_whole_only_together_with_it() -> None:
+    settled = LeftOut("c", ("N2",), "passed already in run-0")
+    assert said(KILL, left_out=(settled,)) == (
+        "INCOMPLETE: nothing red, but 1 promise was kept in run-0, whose evidence is not here (rmqha report merge): N2."
+    )
+
+
+@pytest.mark.parametrize(
+    ("more", "holes"),
+    [
+        (
+            {"not_reached": ["a"], "promises": ["N1", "N2"]},
+            "1 promise was not asked (the session ended before): N2. Go on with --rmq-resume=run-1",
+        ),
+        ({"not_reached": ["a"]}, "the session ended before 1 of its tests. Go on with --rmq-resume=run-1"),
+        ({"promises": ["N1", "N2", "G1"]}, "2 promises were not part of the run: G1 N2"),
+        ({"uncollected": ["a.py"]}, "a.py could not be collected"),
+        ({"narrowed": ["only a.py was asked"]}, "only a.py was asked"),
+        ({"lacking": ["x", "y"]}, "2 things are lacking, as said above"),
+        ({"exit_status": 3}, "run-1 ended with exit status 3"),
+    ],
+)
+def test_it_is_safe_only_where_the_document_says_so(more: dict[str, Any], holes: str) -> None:
+    assert said(KILL, **more) == f"INCOMPLETE: nothing red, but {holes}."
+
+
+def test_somebodys_own_scenarios_alone_prove_no_stack_safe() -> None:
+    own = said(record("X1"), promises=list(promised("gate")))
+    assert own.startswith(
+        f"INCOMPLETE: nothing red, but {len(promised('gate'))} promises were not part of the run: G1 "
+    )
+
+
+def test_a_red_of_an_earlier_run_stays() -> None:
+    red = LeftOut("c", ("N2",), "FAILED already in run-1: a verdict is never retried")
+    assert said(KILL, left_out=(red,)) == "NOT SAFE: N2 FAILED already in run-1, and a verdict is never retried."
+
+
+def test_a_run_without_scenarios_says_nothing() -> None:
+    assert said() == said(left_out=CHOICE) == ""
+
+
+def test_it_is_the_last_line_of_the_section() -> None:
+    lines = section(KILL)
+    assert lines[-4:-1] == ["again: pytest suites/", "reports: reports/r", ""]
+    assert lines[-1].startswith("SAFE: ")
+
+
+def test_one_play_is_one_line_with_all_its_ids() -> None:
+    two = [record("N15", outage=38.0, play="cold"), record("N15", outage=4.25, play="kill")]
+    lines = section(KILL, COLD, *two)
+    assert lines[:2] == [
+        "the leader's node was killed: nothing lost, 4.2 s without service (N1 N15)",
+        "the whole cluster was stopped and started again: nothing lost, 38.0 s without service (N15 B1)",
+    ], "an id that several plays answer names neither"
+
+
+def test_a_red_play_comes_last_and_tells_each_outcome() -> None:
+    red = record("C14", FAILED, error="InvariantNotUpheld: gone", outage=38.0, play="cold")
+    shares = record("S2", lost=500, outage=90.0, play="restarts")
+    lines = section(red, COLD, KILL, SHOWN, shares)
+    assert lines[1].endswith(": 500 messages lost on purpose, 90.0 s without service (S2; demonstration S1)")
+    assert lines[2:6] == [
+        "the whole cluster was stopped and started again: nothing lost, 38.0 s without service",
+        "    C14: FAILED",
+        "       InvariantNotUpheld: gone  (t.py::test_C14_promise)",
+        "    B1: passed",
+    ]
+
+
+def test_a_safe_run_says_of_how_many_messages_nobody_knows() -> None:
+    unread = replace(
+        KILL, measured=replace(KILL.measured, undecided=12, why_undecided="big could not be read to the end")
+    )
+
+    assert "No confirmed message was seen lost, but of 12 nobody knows (big could not be read to the end);" in said(
+        unread
+    )

@@ -1,0 +1,35 @@
+"""Where the ids of a report lead to."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_rmqha.report.html import manual
+from pytest_rmqha.report.html.manual import repository_page
+
+
+@pytest.mark.parametrize(
+    ("cloned", "page"),
+    [
+        ("https://git.example.org/team/rmqha.git", "https://git.example.org/team/rmqha"),
+        ("https://ci:tok3n@git.example.org:8443/team/rmqha/", "https://git.example.org:8443/team/rmqha"),
+        ("git@git.example.org:team/rmqha.git", "https://git.example.org/team/rmqha"),
+        ("ssh://git@git.example.org/team/rmqha.git", "https://git.example.org/team/rmqha"),
+        ("/srv/git/rmqha.git", ""),
+        ("file:///srv/git/rmqha.git", ""),
+        ("", ""),
+        ("https://[bad", ""),
+    ],
+)
+def test_a_clone_address_leads_to_its_web_page_without_the_login(cloned: str, page: str) -> None:
+    assert repository_page(cloned) == page
+
+
+@pytest.mark.parametrize(("source", "address"), [(("", ""), ""), (("https://a.example/b", "abc"), "#N1")])
+def test_an_id_leads_to_its_row_or_nowhere(
+    monkeypatch: pytest.MonkeyPatch, source: tuple[str, str], address: str
+) -> None:
+    monkeypatch.setattr(manual, "_source", lambda: source)
+
+    assert manual.address("N1").endswith(address)
+    assert manual.address("N1").startswith(source[0])

@@ -1,0 +1,285 @@
+"""The sign-off document: what it says, that it needs nothing else, and that somebody's words stay words."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from html.parser import HTMLParser
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.report.html import page
+from pytest_rmqha.results.document import Deviation
+from pytest_rmqha.results.legacy import check_of
+from pytest_rmqha.runs.manifest import DOCUMENT
+from tests.support.manifests import left_out, scenario
+from tests.support.run_folders import ANY_STACK, LEDGER, PLAY, folder_of, measured, older
+
+NASTY = "<script>alert(\"q\")</script> & 'x' {ids} \x1b[31m"
+FETCHES = {
+    "script",
+    "link",
+    "img",
+    "iframe",
+    "object",
+    "embed",
+    "base",
+    "form",
+    "audio",
+    "video",
+    "source",
+    "image",
+    "use",
+}
+
+
+class Read(HTMLParser):
+    """Text, tags and attributes as a browser has them."""
+
+    def __init__(self, markup: str) -> None:
+        super().__init__()
+        self.tags: list[str] = []
+        self.attributes: list[tuple[str, str | None]] = []
+        self.words: list[str] = []
+        self.open: list[str] = []
+        self.feed(markup)
+        self.text = re.sub(r"\s+", " ", " ".join(self.words))
+
+    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+        self.tags.append(tag)
+        self.attributes += attrs
+        if tag != "meta":
+            self.open.append(tag)
+
+    def handle_endtag(self, tag: str) -> None:
+        assert self.open.pop() == tag
+
+    def handle_data(self, data: str) -> None:
+        if self.open and self.open[-1] != "style":
+            self.words.append(data)
+
+
+def made(place: Path, found: dict[str, Any], **more: Any) -> Read:
+    folder = folder_of(place, found)
+    page.write(found, folder, **more)
+    return Read((folder / DOCUMENT).read_text(encoding="utf-8"))
+
+
+def test_the_first_page_says_what_holds_for_what(tmp_path: Path) -> None:
+    own = {"value": "/srv/stack", "source": "option"}
+    commit = {"commit": "abc123", "changed": True}
+    found = older(config_commit=commit)
+    found["settings"]["config"] = own
+    text = made(tmp_path, found).text
+
+    first = text[: text.index("Promises and what was measured")]
+    wanted = (
+        "Passed Every promise of the profile “gate” was asked, and the stack kept all 12.",
+        "promises kept 12 of 12",
+        "confirmed messages lost 0 longest outage (N1) 6.3 s",
+        "2025-01-01 00:00 to 2025-01-01 01:00 UTC",
+        "topology 3node, RabbitMQ line 3.10, virtual IP 198.18.40.46",
+        "RabbitMQ 3.10.8 · HAProxy 2.6.12-1",
+        "rmq1 rmq2 broker:1 sha256:aa",
+        f"rmq1 rmq2 rabbitmq.conf {'c' * 64}",
+        "/srv/stack; what is not in there comes from the reference; git commit abc123, with changes that are not committed",
+    )
+    assert [said for said in wanted if said not in first.replace("\u00a0", " ")] == []
+
+
+def test_a_promise_stands_beside_its_measure_and_limit(tmp_path: Path) -> None:
+    text = made(tmp_path, older()).text
+    row = text[text.index("N1 SIGKILL the leader's node, mirrors synced") :]
+    assert row.startswith(
+        "N1 SIGKILL the leader's node, mirrors synced N1 kept publishers stood still 6.3 s, limit 15 s "
+        "confirmed messages lost 0 of 98, limit 0"
+    )
+
+
+def test_the_picture_has_each_outage_in_its_phases(tmp_path: Path) -> None:
+    found = made(tmp_path, older())
+    assert "rmq3 killed N1 new leader 5.54 s first confirm 0.78 s 6.3 s longest: new leader, 5.5 s" in found.text
+    assert "lb1 killed" not in found.text, "after that fault nobody stood still"
+
+
+def test_a_red_promise_has_its_story(tmp_path: Path) -> None:
+    said = (
+        "BROKEN the_vip_is_taken_over: lb1 took the VIP not at all, budget 10 s; see lb1/keepalived.conf:25: advert_int 10 "
+        "(three of them pass, then), config/check.sh: nothing says track (no check) (measured 11, budget 10)"
+    )
+    text = made(tmp_path, older("old", measured(outcome="failed", verdicts=[said]))).text
+
+    story = text[text.index("What went wrong") : text.index("Promises and what was measured")]
+    assert "NOT KEPT N1 SIGKILL" in story
+    assert (
+        "What was done 00:10:03 UTC: rmq3 killed, for 6.0 s 00:10:20 UTC: lb1 killed What happened lb1 took the VIP not at all, budget 10 s"
+        in story
+    )
+    assert "Clients stood still for 6.3 s; the longest part, 5.5 s: new leader" in story
+    assert (
+        "Where to look lb1/keepalived.conf:25: advert_int 10 (three of them pass, then) config/check.sh: nothing"
+        in story
+    )
+    assert f"scenarios/{PLAY}.svg" in story and "evidence/" not in story
+
+
+def test_demonstrations_stand_apart(tmp_path: Path) -> None:
+    shown = {**measured(("S1",), outcome="failed"), "kind": "demonstration"}
+    text = made(tmp_path, older("old", measured(), shown)).text
+    assert "What went wrong" not in text
+    assert (
+        text.index("They never count against the stack.")
+        < text.index("S1 ha-sync-mode")
+        < text.index("damage not seen")
+    )
+
+
+def test_what_was_not_tested_says_why(tmp_path: Path) -> None:
+    more = [left_out("a", "3node has 3 brokers, it takes exactly 1", ("B13",)), left_out("b", "belongs to shard 2/3")]
+    text = made(tmp_path, older(left_out=[*older()["left_out"], *more], not_reached=["x.py::test_it_holds"])).text
+    assert "The run ended before it holds Only in the profile “nightly” N3 SIGKILL a mirror/follower" in text
+    assert "3node has 3 brokers, it takes exactly 1 B13 single mode" in text
+    assert "In part 2/3 of the run N2" in text
+
+
+def test_the_checksum_is_that_of_the_sums_and_the_document_is_in_none(tmp_path: Path) -> None:
+    text = made(tmp_path, older()).text
+    sums = (tmp_path / "old" / "SHA256SUMS").read_bytes()
+    assert hashlib.sha256(sums).hexdigest() in text
+    assert DOCUMENT.encode() not in sums
+
+
+@pytest.mark.parametrize("harm", ["timeline.jsonl", f"scenarios/{PLAY}.txt"])
+def test_evidence_that_was_changed_is_no_pass(tmp_path: Path, harm: str) -> None:
+    folder = folder_of(tmp_path, older())
+    (folder / harm).write_text("better numbers")
+    doc = page.write(older(), folder)
+    assert doc.standing.state == "incomplete"
+    assert f"Files changed or vanished after the run had ended: {harm}" in Read((folder / DOCUMENT).read_text()).text
+
+
+def test_sums_that_lead_out_of_the_folder_are_not_followed(tmp_path: Path) -> None:
+    folder = folder_of(tmp_path, older())
+    (tmp_path / "outside").write_text("x")
+    outside = hashlib.sha256(b"x").hexdigest()
+    (folder / "SHA256SUMS").write_text(f"{outside}  ../outside\n{outside}  {tmp_path}/outside\n")
+    assert page.write(older(), folder).evidence.altered == ("../outside", f"{tmp_path}/outside")
+
+
+def test_a_run_that_was_killed_has_a_document(tmp_path: Path) -> None:
+    found = older(unfinished=True, exit_status=None, not_reached=["x.py::test_more"])
+    for key in ("stack", "images", "image_tags", "config_sha256"):
+        found.pop(key)
+    folder = tmp_path / "old"
+    folder.mkdir()
+    doc = page.write(found, folder)
+    text = Read((folder / DOCUMENT).read_text()).text
+    assert doc.standing.state == "incomplete"
+    assert "The stack never stood" in text and "This run ended before it could write its checksums" in text
+
+
+def test_accepted_deviations_have_their_place(tmp_path: Path) -> None:
+    red = measured(outcome="failed")
+    deviation = Deviation(red["nodeid"], "moved in March", "A. Rossi", "2025-03-31")
+    text = made(tmp_path, older("old", red), deviations=[deviation]).text
+    assert "Passed with conditions" in text
+    assert "N1 SIGKILL the leader's node, mirrors synced moved in March A. Rossi 2025-03-31" in text
+
+
+@pytest.mark.parametrize("lang", ["en", "zh"])
+def test_somebodys_words_stay_words(tmp_path: Path, lang: str) -> None:
+    """In every place where a run's folder has some."""
+    check = f"BROKEN x: {NASTY}; see {NASTY}:1: {NASTY}"
+    red = measured((NASTY,), outcome="failed", nodeid=f"t.py::test_{NASTY}", verdicts=[check], error=NASTY)
+    shown = {**red, "kind": "demonstration", "nodeid": "d"}
+    outage = {"fault": NASTY, "at": NASTY, "lasted": 1.0, "seconds": 2.0, "phases": [{"label": NASTY, "seconds": 2.0}]}
+    found = older(
+        "old",
+        red,
+        shown,
+        outages={PLAY: [outage]},
+        left_out=[left_out("n", NASTY, (NASTY,)), left_out("m", f"passed already in {NASTY}")],
+        not_reached=[NASTY],
+        lacking=[NASTY],
+        merged=[NASTY],
+        own_scenarios={NASTY: NASTY},
+        images={NASTY: NASTY},
+        image_tags={NASTY: NASTY},
+        config_sha256={NASTY: {NASTY: NASTY}},
+        config_commit={"commit": NASTY, "changed": False},
+        stack={"vip": NASTY, "rabbitmq": NASTY},
+        again=NASTY,
+        started=NASTY,
+        versions={"pytest-rmqha": NASTY},
+    )
+    found["settings"]["config"] = {"value": NASTY, "source": "option"}
+    read = made(tmp_path, found, lang=lang, deviations=[Deviation("d", NASTY, NASTY, NASTY)])
+
+    assert not FETCHES & set(read.tags)
+    assert read.text.count("<script>alert(\"q\")</script> & 'x' {ids} \ufffd[31m") > 20
+    assert "\x1b" not in read.text
+
+
+@pytest.mark.parametrize(
+    ("said", "secret"),
+    [
+        ("PLAIN amqp://load:hunter2@198.18.40.46 refused", "hunter2"),
+        ("see lb1/keepalived.conf:9: auth_pass s3same", "s3same"),
+        ("default_pass = tr0ub4dor", "tr0ub4dor"),
+    ],
+)
+def test_passwords_never_appear(tmp_path: Path, said: str, secret: str) -> None:
+    red = measured(outcome="failed", error=said, verdicts=[f"BROKEN x: {said}; see {said}"])
+    found = older("old", red, again=f"{said}\n{said}", left_out=[left_out("n", said)], merged=[said], lacking=[said])
+    folder = folder_of(tmp_path, found)
+    page.write(found, folder)
+    markup = (folder / DOCUMENT).read_text()
+    assert secret not in markup
+    assert markup.count("***") > 4
+
+
+def test_the_document_needs_nothing_from_elsewhere(tmp_path: Path) -> None:
+    read = made(tmp_path, older("old", measured(outcome="failed")))
+    addresses = {value for name, value in read.attributes if name in ("src", "href", "srcset", "xlink:href", "data")}
+    style = Path(page.__file__).with_name("page.css").read_text()
+    assert addresses == {f"scenarios/{PLAY}.svg"}
+    assert not FETCHES & set(read.tags) and not [name for name, _ in read.attributes if name.startswith("on")]
+    assert not re.search(r"url\(|@import|//", style)
+
+
+def test_the_language_is_that_of_the_run_or_the_one_asked_for(tmp_path: Path) -> None:
+    found = older()
+    found["settings"]["lang"] = {"value": "zh", "source": "option"}
+    assert "通过" in made(tmp_path / "a", found).text
+    assert "Passed" in made(tmp_path / "b", found, lang="en").text
+
+
+@pytest.mark.parametrize(
+    ("line", "wanted"),
+    [
+        ("HELD x(15 s): took 2.0 s, budget 15 s (measured 2, budget 15)", ("x", 2.0, 15.0, "s", ())),
+        ("HELD x: 3 %, budget 67 % of all (measured 3, budget 67)", ("x", 3.0, 67.0, "%", ())),
+        ("HELD x: all are there", ("x", None, None, "", ())),
+        ("BROKEN x: no; see a.cfg:3: b, c, d.conf:9 e", ("x", None, None, "", ("a.cfg:3: b, c", "d.conf:9 e"))),
+        ("somebody's own: line", ("", None, None, "", ())),
+    ],
+)
+def test_the_line_of_a_checker(line: str, wanted: tuple[object, ...]) -> None:
+    check = check_of(line)
+    assert (check.name, check.measured, check.budget, check.unit, check.places) == wanted
+
+
+def test_the_small_run_is_like_a_real_one() -> None:
+    assert {name for one in older()["scenarios"] for name in one["ids"]} == {*ANY_STACK, "N1"}
+    assert "by phases" in LEDGER and json.dumps(scenario("a"))
+
+
+def test_undecided_messages_stand_beside_the_lost_ones(tmp_path: Path) -> None:
+    found = older()
+    unread = {"undecided": 12, "why_undecided": "big could not be read to the end"}
+    found["scenarios"][0]["measured"].update(unread)
+
+    assert "confirmed messages lost (12 undecided: big could not be read to the end)" in made(tmp_path, found).text

@@ -1,0 +1,88 @@
+"""Both languages say the same: no key, no value and no title is missing."""
+
+from __future__ import annotations
+
+import re
+from string import Formatter
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha import catalogue
+from pytest_rmqha.report.charts.outage_chart import COLOURS, GROUPS
+from pytest_rmqha.report.html.appendix import REASONS, reason_in
+from pytest_rmqha.report.html.markup import text
+from pytest_rmqha.report.locales import texts_en, texts_zh, titles_zh
+from pytest_rmqha.report.locales.translator import LANGUAGES, Words
+from pytest_rmqha.results.metrics.phases import NAMES, NEVER
+from pytest_rmqha.results.overall import OPEN, STATES
+from pytest_rmqha.runs import records, shards
+from pytest_rmqha.runs.resume import STATES as STATES_OF_A_RUN
+from pytest_rmqha.runs.settings import LANGUAGES as SETTING
+from pytest_rmqha.session.markers import Marks
+from pytest_rmqha.session.selection import why_left_out
+
+CHINESE = re.compile(r"[\u4e00-\u9fff]")
+
+
+def values_in(sentence: str) -> set[str]:
+    return {name for _, name, _, _ in Formatter().parse(sentence) if name}
+
+
+@pytest.mark.parametrize("table", ["TEXTS", "CHECKS", "PHASES"])
+def test_both_languages_have_the_same_keys(table: str) -> None:
+    english, chinese = getattr(texts_en, table), getattr(texts_zh, table)
+    assert english.keys() == chinese.keys()
+    assert [key for key in english if not english[key].strip() or not chinese[key].strip()] == []
+
+
+def test_a_sentence_names_the_same_values_in_both_languages() -> None:
+    differ = [key for key, said in texts_en.TEXTS.items() if values_in(said) != values_in(texts_zh.TEXTS[key])]
+    assert differ == []
+
+
+def test_every_title_has_chinese_words() -> None:
+    lacking = titles_zh.TITLES.keys() ^ catalogue.CATALOGUE.keys()
+    assert lacking == set(), "signoff/titles_zh.py has a line for each scenario of the catalogue"
+    assert titles_zh.CHAPTERS.keys() == catalogue.CHAPTERS.keys()
+    bare = [name for name, title in titles_zh.TITLES.items() if not CHINESE.search(title)]
+    assert bare == ["R5"], "R5 is named by two commands alone"
+
+
+def test_the_setting_offers_the_languages_that_there_are() -> None:
+    assert tuple(LANGUAGES) == SETTING
+
+
+@pytest.mark.parametrize("words", LANGUAGES.values(), ids=LANGUAGES)
+def test_what_is_looked_up_by_a_made_up_key_is_there(words: Words) -> None:
+    wanted = {f"state_{state}" for state in STATES} | {f"said_{state}" for state in STATES}
+    wanted |= {f"open_{why}" for why in (*OPEN, "altered")} | {f"group_{group}" for group in GROUPS} | set(REASONS)
+    assert wanted - words.texts.keys() == set()
+
+
+def test_reasons_of_ours_are_said_in_the_language_of_the_document() -> None:
+    """As the code that leaves a test out words them."""
+    gate, own = SimpleNamespace(profile="gate"), SimpleNamespace(profile="gate", is_reference=False)
+    nightly, shown = Marks(profile="nightly"), Marks(kind=catalogue.DEMONSTRATION)
+    reasons = [
+        why_left_out(nightly, gate, None, {}),  # type: ignore[arg-type]
+        why_left_out(shown, own, None, {}),  # type: ignore[arg-type]
+        shards.why_elsewhere(2, 3),
+        records.NOT_CHOSEN,
+        f"{STATES_OF_A_RUN[records.PASSED]}run-1",
+        f"{STATES_OF_A_RUN[records.FAILED]}run-1: a verdict is never retried",
+    ]
+    said = [reason_in(LANGUAGES["zh"], reason) for reason in reasons]
+    assert [reason for reason, words in zip(reasons, said, strict=True) if not CHINESE.search(words)] == []
+    assert reason_in(LANGUAGES["zh"], "no haproxy here") == "no haproxy here"
+
+
+def test_every_phase_of_an_outage_has_a_name_and_a_colour() -> None:
+    phases = {*NAMES.values(), NEVER}
+    assert phases == texts_en.PHASES.keys() == COLOURS.keys()
+
+
+@pytest.mark.parametrize("words", LANGUAGES.values(), ids=LANGUAGES)
+def test_our_own_sentences_are_not_taken_for_passwords(words: Words) -> None:
+    said = [*words.texts.values(), *words.titles.values()]
+    assert [sentence for sentence in said if "***" in text(sentence)] == []

@@ -1,0 +1,201 @@
+"""``rmqha report compare``: what changed between two runs, and what is only noise."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_rmqha import cli
+from pytest_rmqha.results.compare.times import RULE, is_change
+from pytest_rmqha.results.metrics.outages import with_outages
+from pytest_rmqha.runs.merge import merge
+from tests.support.manifests import left_out, scenario
+from tests.support.run_folders import LOST, PLAY, STALL, STOOD, folder_of, measured, older
+
+NO_MIRRORS = "line 4.0 has no mirrored queues, lines 3.8 to 3.13 have"
+
+
+def stalled(seconds: float, outcome: str = "HELD") -> str:
+    return STALL.replace("HELD", outcome).replace("measured 6.312", f"measured {seconds}")
+
+
+def compare(capsys: pytest.CaptureFixture[str], *folders: Path) -> tuple[int, list[str]]:
+    code = cli.main(["report", "compare", *map(str, folders)])
+    return code, capsys.readouterr().out.splitlines()
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "limit", "counts"),
+    [
+        (2.0, 9.0, 15, True),
+        (9.0, 2.0, 15, True),
+        (1.0, 7.4, 15, False),  # far from the limit
+        (12.0, 14.9, 15, False),  # near, but a fifth of the limit is 3 s
+        (14.9, 15.1, 15, False),  # even where it crosses: the verdict says that
+        (0.5, 1.4, 2, False),  # not a second
+        (0.5, 1.6, 2, True),
+    ],
+)
+def test_the_rule_for_noise(before: float, now: float, limit: float, counts: bool) -> None:
+    assert is_change(before, now, limit) is counts
+
+
+def test_the_manual_has_the_rule_word_for_word() -> None:
+    manual = Path(__file__).resolve().parents[3] / "docs" / "comparing-runs.md"
+    assert RULE.removeprefix("a ") in " ".join(manual.read_text(encoding="utf-8").split())
+
+
+def test_the_same_again_has_nothing_to_say(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    one, two = folder_of(tmp_path, older("one")), folder_of(tmp_path, older("two", settings={"seed": 6}))
+
+    code, said = compare(capsys, one, two)
+
+    assert code == 0
+    assert said[0] == "before: one, topology 3node, version 3.10, profile gate: passed"
+    assert "nothing has changed beyond noise" in said
+    assert said[-2].startswith(
+        "1 measured time is within noise: a time counts as changed when it moved by more than 1 s"
+    )
+    assert said[-1] == "no promise is worse than before"
+
+
+def test_a_promise_that_is_broken_now_is_first_and_ends_red(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    mirrors = scenario("t::s2", ids=("S2",))
+    before = folder_of(tmp_path, older("before", measured(), mirrors))
+    red = measured(outcome="failed", verdicts=[stalled(22.0, "BROKEN"), LOST])
+    new = scenario("t::v1", ids=("V1",))
+    now = folder_of(tmp_path, older("now", red, new, left_out=[left_out("t::s2", NO_MIRRORS, ("S2",))]))
+
+    code, said = compare(capsys, before, now)
+
+    assert code == 1
+    head = said.index("promises and demonstrations:")
+    assert said[head + 1].startswith("  BROKEN, was kept: N1 ")
+    assert said[head + 2].startswith("      nothing was confirmed for 6.3 s, budget 15 s")
+    assert said[head + 3].startswith("  not asked any more, was kept: S2 ")
+    assert said[head + 4] == f"      {NO_MIRRORS}"
+    assert said[head + 5].startswith("  kept, newly asked: V1 ")
+    assert "  publishers stood still: 6.3 s, now 22.0 s, limit 15 s (N1)" in said
+    assert said[-1] == "WORSE: N1 kept before, broken now"
+    assert compare(capsys, now, before)[0] == 0, "what is kept again is no trouble"
+
+
+def test_an_outage_says_which_phase_has_grown(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The earlier run is of format 1 and has ledgers, the later one notes its outages."""
+    before = folder_of(tmp_path, older("before"))
+    phases = [{"label": "new leader", "seconds": 12.0}, {"label": "first confirm", "seconds": 0.7}]
+    outages = {PLAY: [{"fault": "rmq1 killed", "at": "", "lasted": 1.0, "seconds": 12.7, "phases": phases}]}
+    slow = measured(verdicts=[stalled(12.7), LOST])
+    now = folder_of(tmp_path, older("now", slow, format=2, outages=outages))
+
+    _, said = compare(capsys, before, now)
+
+    place = said.index("  publishers stood still: 6.3 s, now 12.7 s, limit 15 s (N1)")
+    assert said[place + 1 : place + 3] == ["      rmq1 killed: new leader 5.5 s, now 12.0 s", ""]
+
+
+def test_versions_images_and_settings(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    other: dict[str, Any] = {
+        "stack": {**STOOD["stack"], "rabbitmq": "4.0.5"},
+        "images": {**STOOD["images"], "lb1": "sha256:cc"},
+        "settings": {"version": "4.0", "budget_scale": 2.0},
+    }
+    _, said = compare(capsys, folder_of(tmp_path, older("one")), folder_of(tmp_path, older("two", **other)))
+
+    head = said.index("versions, images and settings:")
+    assert said[head + 1 : said.index("", head)] == [
+        "  the setting version: 3.10, now 4.0",
+        "  the setting budget_scale: 1.0, now 2.0",
+        "  the image id of lb1: sha256:bb, now sha256:cc",
+        "  rabbitmq: 3.10.8, now 4.0.5",
+    ]
+
+
+def with_conf(place: Path, name: str, digest: str, text: str | None) -> Path:
+    sums = {member: {"rabbitmq.conf": digest * 64} for member in ("rmq1", "rmq2")}
+    folder = folder_of(place, older(name, config_sha256=sums))
+    if text is not None:
+        (folder / "configuration" / "rmq1").mkdir(parents=True)
+        (folder / "configuration" / "rmq1" / "rabbitmq.conf").write_text(text)
+    return folder
+
+
+@pytest.mark.parametrize(
+    ("text", "told"),
+    [
+        (
+            "default_pass = 0ldS3cret\nnet_ticktime = 60\n",
+            ["rabbitmq.conf of rmq1, rmq2: changed", "    -net_ticktime = 10", "    +net_ticktime = 60"],
+        ),
+        (
+            "default_pass = n3wS3cret\nnet_ticktime = 10\n",
+            ["rabbitmq.conf of rmq1, rmq2: only in passwords, comments, blanks or the order of keys"],
+        ),
+        (None, ["rabbitmq.conf of rmq1, rmq2: its text is not in both runs' folders"]),
+    ],
+    ids=["a line", "a password", "an older run"],
+)
+def test_a_changed_file_shows_its_lines_and_never_a_password(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], text: str | None, told: list[str]
+) -> None:
+    """The veil is put on again: a folder may have been filled by other hands."""
+    before = with_conf(tmp_path, "before", "a", "default_pass = 0ldS3cret\nnet_ticktime = 10\n")
+
+    _, said = compare(capsys, before, with_conf(tmp_path, "now", "b", text))
+
+    head = said.index("configuration:")
+    assert said[head + 1 : said.index("", head)] == [f"  {line}" for line in told]
+    assert not any("S3cret" in line for line in said)
+
+
+def test_a_long_diff_is_cut_and_says_so(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    lines = [f"channel_max.{n} = 1" for n in range(50)]
+    before = with_conf(tmp_path, "before", "a", "\n".join(lines))
+    _, said = compare(capsys, before, with_conf(tmp_path, "now", "b", ""))
+    assert sum(line.startswith("      -channel_max") for line in said) == 20
+    assert "      and 30 more" in said
+
+
+def test_an_interrupted_run_has_no_answer_to_what_it_did_not_reach(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Its manifest has the test without its ids: the whole run knows them."""
+    shown = {**scenario("t::s1", ids=("S4",)), "kind": "demonstration"}
+    whole = older("whole", measured(), scenario("t::v1", ids=("V1",)), scenario("t::v2", ids=("V2",)), shown)
+    ended = older("ended", measured(), not_reached=["t::v1", "t::v2", "t::s1"], exit_status=2, config_sha256={})
+
+    code, said = compare(capsys, folder_of(tmp_path, whole), folder_of(tmp_path, ended))
+
+    assert said[said.index("promises and demonstrations:") + 1 : -2] == [
+        "  not judged, was kept: V1 V2",
+        "      the run ended before",
+        "  demonstration not judged, was damage seen: S4 SIGKILL the master, only unsynced mirrors, on-failure always",
+        "      the run ended before",
+        "",
+    ], "and nothing of files that nobody knows"
+    assert (code, said[-1]) == (0, "OPEN: V1 V2 kept before, without an answer now")
+
+
+def test_a_merged_run_is_compared_like_any_other(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    parts = [older("a"), older("b", scenario("t::v1", ids=("V1",)))]
+    merged = merge([with_outages(part, folder_of(tmp_path, part)) for part in parts], "merged")
+
+    _, said = compare(capsys, folder_of(tmp_path, older("one")), folder_of(tmp_path, merged))
+
+    head = said.index("promises and demonstrations:")
+    assert said[head + 1].startswith("  kept, newly asked: V1 ")
+    assert said[head + 2] == ""
+
+
+def test_bad_input_is_said_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    one = folder_of(tmp_path, older("one"))
+    for others, told in (
+        ([str(one), str(one)], f"rmqha: rmqha report compare: got {one} twice; expected two runs. To do: "),
+        ([str(one), str(tmp_path / "none")], "rmqha: rmqha report compare: got none; expected the name of a run"),
+    ):
+        assert cli.main(["report", "compare", *others]) == 2
+        said = capsys.readouterr()
+        assert said.err.startswith(told)
+        assert (said.out, said.err.count("\n")) == ("", 1)

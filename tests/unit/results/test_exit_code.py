@@ -1,0 +1,46 @@
+"""The exit codes of ``rmqha verify``: safe, unsafe, interrupted, no verdict, wrong use and nothing ran are told apart."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN, SAFE, UNSAFE, WRONG_USE, code_of
+from pytest_rmqha.runs.merge import merge
+from pytest_rmqha.runs.records import NOT_CHOSEN
+from tests.support.manifests import left_out
+from tests.support.run_folders import measured, older
+
+RED = measured(outcome="failed")
+
+
+@pytest.mark.parametrize(
+    ("found", "code"),
+    [
+        (older(), SAFE),
+        (older("old", measured(outcome="accepted"), exit_status=0), SAFE),
+        (older("old", RED), UNSAFE),
+        (older("old", RED, measured(("N2",), outcome="harness")), UNSAFE),
+        (older("old", RED, not_reached=["n"], exit_status=2), UNSAFE),
+        (older(not_reached=["n"], exit_status=2), INTERRUPTED),
+        (older("old", measured(outcome="harness")), NO_VERDICT),
+        (older("old", measured(outcome="undecided")), NO_VERDICT),
+        (older(not_reached=["n"], exit_status=3), NO_VERDICT),
+        (older(not_reached=["n"], exit_status=2, uncollected=["a.py"]), NO_VERDICT),
+        (older(left_out=[left_out("n", NOT_CHOSEN)]), NO_VERDICT),
+        (older(left_out=[left_out("n", "belongs to shard 2/3")]), SAFE),
+        (older(left_out=[left_out("n", "passed already in run-1")]), SAFE),
+        (older(left_out=[left_out("n", "belongs to shard 2/3"), left_out("m", NOT_CHOSEN, ("N3",))]), NO_VERDICT),
+        (older("old", measured(outcome="undecided"), left_out=[left_out("n", "belongs to shard 2/3")]), NO_VERDICT),
+        (older(not_reached=["n"], exit_status=4), WRONG_USE),
+        ({**older(), "scenarios": [], "exit_status": 5}, NOTHING_RAN),
+    ],
+)
+def test_a_run_ends_with_its_verdict(found: dict[str, Any], code: int) -> None:
+    assert code_of(found) == code
+
+
+@pytest.mark.parametrize(("outcome", "code"), [("passed", SAFE), ("failed", UNSAFE), ("harness", NO_VERDICT)])
+def test_a_merge_ends_with_the_verdict_of_the_whole(outcome: str, code: int) -> None:
+    assert code_of(merge([older("one"), older("two", measured(("N2",), outcome=outcome))], "whole")) == code

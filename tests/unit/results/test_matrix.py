@@ -1,0 +1,215 @@
+"""Promises by RabbitMQ lines: the table, the page, and the series of runs behind ``make matrix``."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_rmqha import cli
+from pytest_rmqha.expectations.line import Line
+from scripts import matrix as series
+from tests.support.manifests import left_out, scenario
+from tests.support.run_folders import folder_of, measured, older
+from tests.unit.report.test_signoff_document import FETCHES, NASTY, Read
+
+NO_MIRRORS = "line 4.3 has no mirrored queues, lines 3.8 to 3.13 have"
+NIGHTLY = "profile gate has it not, nightly has"
+
+
+def of_line(name: str, version: str, *scenarios: dict[str, Any], **more: Any) -> dict[str, Any]:
+    settings = {"version": version, **more.pop("settings", {})}
+    return older(name, *scenarios, settings=settings, **more)
+
+
+def shard(index: int, *scenarios: dict[str, Any]) -> dict[str, Any]:
+    return older(f"part{index}", *scenarios, shard={"index": index, "count": 2, "of": "x"}, left_out=[])
+
+
+def matrix(capsys: pytest.CaptureFixture[str], reports: Path, *names: str) -> tuple[int, list[str]]:
+    code = cli.main(["report", "matrix", *names, "--reports", str(reports)])
+    return code, capsys.readouterr().out.splitlines()
+
+
+@pytest.fixture
+def lines(tmp_path: Path) -> Path:
+    """Three lines: one kept all, one has a broken promise and one without a verdict, one was not asked and ended early."""
+    folder_of(tmp_path, of_line("new", "4.3", measured(("V1",)), left_out=[left_out("t::n1", NO_MIRRORS, ("N1",))]))
+    red = measured(outcome="failed", verdicts=["BROKEN order_is_kept: 3 messages out of order; see a.conf:1: x"])
+    open_ = scenario("t::v1", "undecided", ids=("V1",))
+    folder_of(tmp_path, of_line("middle", "4.0", red, open_, settings={"store": "khepri"}))
+    folder_of(tmp_path, of_line("old", "3.10", measured(), scenario("t::v1", ids=("V1",))))
+    return tmp_path
+
+
+def test_the_terminal_has_a_row_a_promise_and_a_reason_for_what_is_not_kept(
+    lines: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    code, said = matrix(capsys, lines, "new", "middle", "old")
+
+    cells = {row[:3].strip(): re.split(r" {2,}", row[56:].strip()) for row in said[: said.index("")]}
+    assert said[0].split() == ["3.10", "4.0", "khepri", "4.3"]
+    assert said[1].split() == ["passed", "failed", "passed"]
+    assert cells["N1"] == ["kept", "BROKEN", "not asked"]
+    assert cells["V1"] == ["kept", "not judged", "kept"]
+    assert "4.0 khepri: BROKEN: N1: 3 messages out of order" in said
+    assert f"4.3: not asked: N1: {NO_MIRRORS}" in said
+    assert said[said.index("asked of no line:") + 1] == f"  {NIGHTLY}: N3"
+    assert (code, said[-1]) == (1, "matrix: RED: 4.0 khepri")
+
+
+def test_green_lines_end_green(lines: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    code, said = matrix(capsys, lines, "old", "new")
+    assert (code, said[-2:]) == (0, [f"page: {lines}/matrix.html", "matrix: green"])
+
+
+def test_each_cell_leads_to_the_document_of_its_run(lines: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The runs had none yet: they get one."""
+    matrix(capsys, lines, "new", "middle", "old")
+    found = Read((lines / "matrix.html").read_text(encoding="utf-8"))
+
+    links = [value for name, value in found.attributes if name == "href" and value]
+    assert {"./old/verdict.html#N1", "./middle/verdict.html#N1", "./new/verdict.html"} <= set(links)
+    for link in links:
+        file, _, anchor = link.partition("#")
+        document = Read((lines / file).read_text(encoding="utf-8"))
+        assert not anchor or ("id", anchor) in document.attributes, link
+    assert not FETCHES & set(found.tags)
+
+
+def test_somebodys_words_stay_words(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    red = {**scenario("t::x1", "failed", ids=("X1",)), "error": f"{NASTY} default_pass = Sup3r"}
+    folder = folder_of(tmp_path, older('a:b#"?%<i>', red, own_scenarios={"X1": NASTY}))
+
+    matrix(capsys, tmp_path, str(folder))
+
+    markup = (tmp_path / "matrix.html").read_text(encoding="utf-8")
+    found = Read(markup)
+    assert "<script>alert(\"q\")</script> & 'x' {ids}" in found.text
+    assert not FETCHES & set(found.tags) and "i" not in found.tags
+    assert "Sup3r" not in markup
+    assert ("href", './a:b%23"%3F%25<i>/verdict.html#X1') in found.attributes
+
+
+def test_the_shards_of_a_run_are_one_column(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    folder_of(tmp_path, shard(1, measured()))
+    folder_of(tmp_path, shard(2, scenario("t::v1", "failed", ids=("V1",))))
+
+    code, said = matrix(capsys, tmp_path, "part1", "part2")
+
+    assert (code, said[0].split()) == (1, ["3.10"])
+    page = Read((tmp_path / "matrix.html").read_text(encoding="utf-8"))
+    assert ("href", "./part2/verdict.html#V1") in page.attributes, "the shard that has seen it"
+    assert ("href", "./part1/verdict.html#N1") in page.attributes
+
+
+def test_a_shard_that_is_missing_is_red(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    folder_of(tmp_path, shard(1, measured()))
+    code, said = matrix(capsys, tmp_path, "part1")
+    assert (code, said[1].split(), said[-1]) == (1, ["incomplete"], "matrix: RED: 3.10")
+
+
+def test_two_runs_of_one_line_are_told_apart(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    for name in ("one", "two"):
+        folder_of(tmp_path, older(name))
+    assert matrix(capsys, tmp_path, "one", "two")[1][0].split() == ["3.10", "one", "3.10", "two"]
+
+
+def test_bad_input_is_said_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    folder_of(tmp_path, older("one"))
+    folder_of(tmp_path, {**shard(1), "seed": 7, "settings": older(settings={"seed": 7})["settings"]})
+    folder_of(tmp_path, shard(2))
+    for arguments, told in (
+        (["one", "one"], f"rmqha report matrix: got {tmp_path}/one twice; expected each run once. To do: "),
+        (["one", "none"], "rmqha report matrix: got none; expected the name of a run"),
+        (["part1", "part2"], "rmqha report merge: got seed is 7 in part1 and 5 in part2"),
+        (["one", "--into", str(tmp_path / "one/manifest.json/x")], "the page of the matrix: got "),
+    ):
+        assert cli.main(["report", "matrix", *arguments, "--reports", str(tmp_path)]) == 2
+        said = capsys.readouterr()
+        assert said.err.startswith(f"rmqha: {told}")
+        assert (said.out, said.err.count("\n")) == ("", 1)
+
+
+# the series
+
+LEAVES_A_RUN = """
+import sys
+from pathlib import Path
+from tests.support.run_folders import folder_of, measured, older
+_, line, outcome, folder = sys.argv
+folder_of(Path(folder), older("run" + line, measured(outcome=outcome), settings={"version": line}))
+raise SystemExit(outcome != "passed")
+"""
+
+
+def test_a_red_line_does_not_end_the_series_and_one_without_a_run_has_a_column(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def commands(line: Line, folder: Path, arguments: Sequence[str]) -> list[list[str]]:
+        assert arguments == ["--rmq-profile=gate", "--rmq-deadline=9"]
+        if line.name == "4.0":
+            return [[sys.executable, "-c", "raise SystemExit('ERROR: no image')"], ["never", "reached"]]
+        outcome = "failed" if line.name == "3.8" else "passed"
+        return [[sys.executable, "-c", LEAVES_A_RUN, line.name, outcome, str(folder)]]
+
+    monkeypatch.setattr(series, "commands", commands)
+    code = series.main(["3.8", "4.0:khepri", "4.3", "--rmq-deadline=9", "--reports", str(tmp_path)])
+
+    said = capsys.readouterr().out.splitlines()
+    table = [line.split() for line in said if line.startswith((" ", "N1"))]
+    assert table[0] == ["3.8", "4.0", "khepri", "4.3"]
+    assert table[1] == ["failed", "no", "run", "passed"]
+    assert table[2][-4:] == ["BROKEN", "not", "judged", "kept"]
+    assert "4.0 khepri: no run: ERROR: no image" in said
+    assert (code, said[-1]) == (1, "matrix: RED: 3.8, 4.0 khepri")
+    page = Read((tmp_path / "matrix.html").read_text(encoding="utf-8"))
+    assert ("href", "./matrix/3.8/run3.8/verdict.html#N1") in page.attributes
+    assert "No run" in page.text and "ERROR: no image" in page.text
+
+
+def test_a_run_that_ends_red_after_a_green_manifest_is_red(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    late = f"{LEAVES_A_RUN}\nraise SystemExit('ERROR: the stack is still there')".replace(
+        "raise SystemExit(outcome", "(outcome"
+    )
+    monkeypatch.setattr(
+        series, "commands", lambda line, folder, _: [[sys.executable, "-c", late, line.name, "passed", str(folder)]]
+    )
+    assert series.main(["3.10", "--reports", str(tmp_path)]) == 1
+    assert "matrix: 3.10 RED: ERROR: the stack is still there" in capsys.readouterr().out
+
+
+def test_an_interrupt_ends_the_series_and_the_page_has_what_there_is(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def run_for(_command: list[str], output: Path, _longest: float) -> tuple[int, bool, bool]:
+        folder_of(output.parent, of_line("cut", "3.8", measured(), exit_status=2, not_reached=["t::v1"]))
+        output.write_text("!!! KeyboardInterrupt !!!")
+        return 2, True, True
+
+    monkeypatch.setattr(series, "run_for", run_for)
+    monkeypatch.setattr(series, "commands", lambda *_: [["pytest"]])
+    assert series.main(["3.8", "3.10", "--reports", str(tmp_path)]) == 1
+    said = capsys.readouterr().out.splitlines()
+    assert "3.10: no run: the series was ended before" in said
+    assert said[-1] == "matrix: RED: 3.8, 3.10"
+
+
+def test_a_line_gets_its_images_and_its_store() -> None:
+    images, run = series.commands(series.line_of("4.0:khepri"), Path("/r"), ["--rmq-profile=gate"])
+    assert images[-3:] == ["images", "build", "--version=4.0"]
+    assert run[-5:] == ["suites/", "--rmq-version=4.0", "--rmq-store=khepri", "--rmq-reports=/r", "--rmq-profile=gate"]
+    assert not [word for word in series.commands(Line("3.10"), Path("/r"), [])[1] if "store" in word]
+
+
+def test_a_wrong_line_is_said_before_anything_runs(capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit) as ended:
+        series.main(["3.10", "3.7"])
+    assert ended.value.code == 2
+    assert "RabbitMQ version: got 3.7; expected one of the lines 3.8" in capsys.readouterr().err

@@ -1,0 +1,91 @@
+"""What a run keeps of the files that it has judged: text without passwords, and nothing that may be one."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+from typing import cast
+
+import pytest
+
+from pytest_rmqha.config.loading.folder import ConfigFile
+from pytest_rmqha.errors import StackNotUp
+from pytest_rmqha.runs import saved_config
+from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.stack.accounts import Secrets
+from pytest_rmqha.stack.from_settings import stand_up
+from pytest_rmqha.stack.stack import Stack
+
+
+def file(name: str, text: str) -> ConfigFile:
+    return ConfigFile(name, Path(name), f"/etc/{name}", text.encode(), 0o644)
+
+
+def stack(folder: Path, dump_policy: str = "on-failure") -> Stack:
+    files = {
+        "rmq1": [
+            file("rabbitmq.conf", "default_pass = Sup3r\ncluster_name = shop\n"),
+            file("advanced.config", '[{rabbit, [{ldap, {"cn=x", "unnamed"}}]}].'),
+        ],
+        "lb1": [file("haproxy.cfg", "stats auth ops:hunter2x\n# hunter2x\n"), file("key.pem", "PRIVATE")],
+    }
+    known = SimpleNamespace(
+        dump_policy=dump_policy,
+        reports=folder,
+        secrets=Secrets(cookie="c00kie"),
+        config_files=files,
+        imported=file("topology.json", '{"cookie": "c00kie"}'),
+    )
+    return cast(Stack, known)
+
+
+def test_the_text_is_kept_without_passwords(tmp_path: Path) -> None:
+    Stack.keep_files(stack(tmp_path))
+
+    assert saved_config.text_of(tmp_path, "rmq1", "rabbitmq.conf") == "default_pass = ***\ncluster_name = shop\n"
+    assert saved_config.text_of(tmp_path, "lb1", "haproxy.cfg") == "stats auth ops:***\n\n"
+    assert saved_config.text_of(tmp_path, saved_config.IMPORTED, "topology.json") == '{"cookie": "***"}\n'
+
+
+def test_a_file_of_a_folder_is_kept_and_takes_nobodys_place(tmp_path: Path) -> None:
+    main = ConfigFile("rabbitmq.conf", Path("a"), "/etc/rabbitmq/rabbitmq.conf", b"heartbeat = 20", 0o644)
+    more = ConfigFile("9.conf", Path("b"), "/etc/rabbitmq/conf.d/9.conf", b"default_pass = Sup3r", 0o644)
+    other = ConfigFile("rabbitmq.conf", Path("c"), "/etc/rabbitmq/conf.d/rabbitmq.conf", b"heartbeat = 5", 0o644)
+
+    saved_config.keep(tmp_path, {"rmq1": [other, more, main]}, str)
+
+    assert saved_config.text_of(tmp_path, "rmq1", "rabbitmq.conf") == "heartbeat = 20\n"
+    assert saved_config.text_of(tmp_path, "rmq1", "9.conf") == "default_pass = ***\n"
+    assert saved_config.text_of(tmp_path, "rmq1", "../rmq1/9.conf") is None
+
+
+def test_files_whose_passwords_nobody_can_find_are_not_kept(tmp_path: Path) -> None:
+    Stack.keep_files(stack(tmp_path))
+
+    kept = sorted(path.name for path in tmp_path.rglob("*") if path.is_file())
+    assert kept == ["haproxy.cfg", "rabbitmq.conf", "topology.json"]
+    assert saved_config.text_of(tmp_path, "rmq1", "advanced.config") is None
+
+
+def test_who_wants_no_evidence_gets_none(tmp_path: Path) -> None:
+    Stack.keep_files(stack(tmp_path, "never"))
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize("member", ["..", "a/b", "", "/etc"])
+def test_a_manifest_can_not_name_a_file_elsewhere(tmp_path: Path, member: str) -> None:
+    (tmp_path / "rabbitmq.conf").write_text("not of the run")
+    assert saved_config.text_of(tmp_path / "run", member, "rabbitmq.conf") is None
+
+
+def test_files_are_kept_even_if_the_stack_never_stands() -> None:
+    did: list[str] = []
+
+    def up() -> None:
+        did.append("up")
+        raise StackNotUp("rmq1 does not boot")
+
+    never = cast(Stack, SimpleNamespace(keep_files=lambda: did.append("kept"), up=up))
+    with pytest.raises(StackNotUp):
+        stand_up(never, cast(Settings, SimpleNamespace(reuse=None)))
+    assert did == ["kept", "up"]

@@ -1,0 +1,139 @@
+"""Ctrl-C and SIGTERM: at once where nothing stands, at the next poll while a stack does, and never not at all."""
+
+from __future__ import annotations
+
+import os
+import signal
+import threading
+import time
+from collections.abc import Iterator
+
+import pytest
+
+from pytest_rmqha.session.clean_stop import CleanStop
+from pytest_rmqha.waiting import await_match, seconds
+from tests.support.waits import GIVE_UP
+
+NUMBERS = (signal.SIGTERM, signal.SIGINT)
+
+
+@pytest.fixture
+def stop() -> Iterator[CleanStop]:
+    """Its grace is over in no test, whatever the machine does meanwhile."""
+    stop = CleanStop(grace=600)
+    stop.install()
+    yield stop
+    stop.restore()
+
+
+@pytest.fixture
+def impatient() -> Iterator[CleanStop]:
+    stop = CleanStop(grace=0.2)
+    stop.install()
+    yield stop
+    stop.restore()
+
+
+def sent(number: int) -> None:
+    os.kill(os.getpid(), number)
+
+
+@pytest.mark.parametrize("number", NUMBERS)
+def test_without_a_stack_it_interrupts_at_once(stop: CleanStop, number: signal.Signals) -> None:
+    with pytest.raises(KeyboardInterrupt, match=number.name):
+        sent(number)
+
+
+@pytest.mark.parametrize("number", NUMBERS)
+def test_while_a_stack_stands_it_waits_for_the_next_poll(stop: CleanStop, number: signal.Signals) -> None:
+    stop.defers = True
+    done: list[str] = []
+
+    def ask() -> bool:
+        sent(number)
+        done.append("what was begun is done")
+        return False
+
+    with pytest.raises(KeyboardInterrupt, match=number.name):
+        await_match(ask, bool, what="it", within=seconds(GIVE_UP), every=0.01)
+    assert done == ["what was begun is done"]
+
+
+def test_without_a_poll_it_interrupts_when_the_grace_is_over(impatient: CleanStop) -> None:
+    impatient.defers = True
+    began = time.monotonic()
+
+    with pytest.raises(KeyboardInterrupt, match="SIGTERM"):
+        sent(signal.SIGTERM)
+        time.sleep(GIVE_UP)
+    assert 0.15 < time.monotonic() - began < GIVE_UP
+
+
+def test_it_interrupts_once_and_the_teardown_may_poll(impatient: CleanStop) -> None:
+    impatient.defers = True
+    with pytest.raises(KeyboardInterrupt):
+        sent(signal.SIGTERM)
+        impatient.check()
+
+    sent(signal.SIGTERM)
+    assert await_match(lambda: True, bool, what="it", within=seconds(1))
+    for timer in [thread for thread in threading.enumerate() if isinstance(thread, threading.Timer)]:
+        if timer.function == impatient._force:
+            timer.join()  # the first one's grace is over, and interrupts nothing more
+
+
+def test_a_second_ctrl_c_breaks_the_teardown_too(stop: CleanStop) -> None:
+    stop.defers = True
+    sent(signal.SIGINT)
+    with pytest.raises(KeyboardInterrupt):
+        sent(signal.SIGINT)
+
+
+def test_what_ignores_ctrl_c_goes_on_ignoring_it() -> None:
+    before = signal.signal(signal.SIGINT, signal.SIG_IGN)
+    stop = CleanStop()
+    try:
+        stop.install()
+        sent(signal.SIGINT)
+    finally:
+        stop.restore()
+        signal.signal(signal.SIGINT, before)
+    assert stop.seen == 0
+
+
+def test_the_handlers_of_before_are_put_back() -> None:
+    before = [signal.getsignal(number) for number in NUMBERS]
+    stop = CleanStop()
+
+    stop.install()
+    stop.restore()
+
+    assert [signal.getsignal(number) for number in NUMBERS] == before
+
+
+def test_a_deadline_interrupts_at_the_next_poll_and_says_which(stop: CleanStop) -> None:
+    stop.defers = True
+    stop.end_after(0.1 / 60)
+    with pytest.raises(KeyboardInterrupt, match=r"the deadline of .* minutes \(--rmq-deadline\) has passed"):
+        await_match(lambda: False, bool, what="it", within=seconds(GIVE_UP), every=0.01)
+    assert "--rmq-deadline" in stop.ended_by
+
+
+def test_a_deadline_that_is_forgotten_strikes_no_more(stop: CleanStop) -> None:
+    stop.end_after(10)
+    assert stop._deadline
+    stop.forget_deadline()
+    stop._deadline.join(GIVE_UP)
+
+    assert not stop._deadline.is_alive()
+    assert (stop.seen, stop.ended_by) == (0, "")
+
+
+def test_a_deadline_does_not_strike_the_teardown_after_a_signal(stop: CleanStop) -> None:
+    stop.end_after(10)
+    with pytest.raises(KeyboardInterrupt, match="SIGINT"):
+        sent(signal.SIGINT)
+    assert stop._deadline
+    stop._deadline.function(*stop._deadline.args)  # it passes now
+
+    assert (stop.seen, stop.ended_by) == (1, "")

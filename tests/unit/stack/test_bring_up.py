@@ -1,0 +1,128 @@
+"""What a bring-up refuses before anything is asked of the stack, and whom its files belong to."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.expectations import Line
+from pytest_rmqha.stack.bring_up import ids_of, refuse_without_statistics, settle_store
+from tests.support.fakes import Hands
+
+
+def test_brokers_that_report_statistics_are_taken() -> None:
+    refuse_without_statistics({"rmq1": {"disable_stats": False}, "rmq2": {}}, "rmqha/broker:3.10")
+
+
+def test_a_broker_without_statistics_is_named_with_its_image_and_the_two_ways_out() -> None:
+    with pytest.raises(UserInputError) as told:
+        refuse_without_statistics(
+            {"rmq1": {"disable_stats": False}, "rmq2": {"disable_stats": True}, "rmq3": {"disable_stats": True}},
+            "rabbitmq:3.13",
+        )
+
+    said = str(told.value)
+    assert said.startswith(
+        "statistics of the management API: got switched off on rmq2, rmq3 (image rabbitmq:3.13); expected brokers"
+    )
+    assert "take the -management variant" in said
+    assert "{disable_metrics_collector, false}" in said
+    assert "\n" not in said
+
+
+@pytest.mark.parametrize(
+    ("passwd", "ids"),
+    [
+        ("root:x:0:0:root:/root:/bin/bash\nrabbitmq:x:999:999::/var/lib/rabbitmq:/bin/sh\n", (999, 999)),
+        ("rabbitmq:x:100:101:Linux User,,,:/var/lib/rabbitmq:/sbin/nologin", (100, 101)),
+        ("rabbitmq2:x:7:7::/:/bin/sh\n\nrabbitmq:x::", (0, 0)),
+        ("", (0, 0)),
+    ],
+)
+def test_the_cookie_belongs_to_the_images_own_user(passwd: str, ids: tuple[int, int]) -> None:
+    assert ids_of("rabbitmq", passwd) == ids
+
+
+class Brokers:
+    """Two brokers and their feature flag khepri_db; the second is told of a change a moment later."""
+
+    def __init__(self, line: Line, state: str) -> None:
+        self.line, self.states, self.told = line, [state, state], list[tuple[str, ...]]()
+        self.nodes = [SimpleNamespace(service=f"rmq{n + 1}", api=SimpleNamespace(get=self._flags(n))) for n in range(2)]
+        self.engine = self
+
+    def _flags(self, number: int) -> Any:
+        def get(path: str) -> list[dict[str, str]]:
+            assert path == "feature-flags"
+            flag = {"name": "khepri_db", "state": self.states[number]}
+            if "enabled" in self.states:
+                self.states[1] = "enabled"
+            return [{"name": "quorum_queue", "state": "enabled"}, flag]
+
+        return get
+
+    def must(self, *command: str) -> str:
+        self.told.append(command)
+        self.states[0] = "enabled"
+        return ""
+
+
+ENABLED = ("rmq1", "rabbitmqctl", "enable_feature_flag", "--experimental", "khepri_db")
+
+
+@pytest.mark.parametrize(
+    ("line", "state", "told"),
+    [
+        (Line("3.13"), "disabled", []),
+        (Line("4.0"), "disabled", []),
+        (Line("4.0", "khepri"), "disabled", [ENABLED]),
+        (Line("4.1", "khepri"), "disabled", [ENABLED]),
+        (Line("4.1", "khepri"), "enabled", []),
+        (Line("4.2"), "enabled", []),
+        (Line("4.2", "mnesia"), "disabled", []),
+        (Line("4.3"), "enabled", []),
+    ],
+    ids=str,
+)
+def test_a_cluster_is_moved_to_khepri_where_it_does_not_begin_on_it(
+    monkeypatch: pytest.MonkeyPatch, line: Line, state: str, told: list[tuple[str, ...]]
+) -> None:
+    Hands().hold(monkeypatch, "stack.bring_up")
+    brokers: Any = Brokers(line, state)
+
+    settle_store(brokers)
+
+    assert brokers.told == told
+    assert set(brokers.states) == {"enabled" if line.store == "khepri" and len(line.stores) > 1 else state}
+
+
+@pytest.mark.parametrize(
+    ("line", "state", "message"),
+    [
+        (
+            Line("4.1"),
+            "enabled",
+            r"got khepri, once they run; expected mnesia, the default of RabbitMQ 4\.1\. .*=khepri",
+        ),
+        (
+            Line("4.2"),
+            "disabled",
+            r"got mnesia, once they run; expected khepri, the default of RabbitMQ 4\.2\. .*=mnesia",
+        ),
+        (Line("4.2", "mnesia"), "enabled", r"expected mnesia, as was asked for with RabbitMQ 4\.2"),
+    ],
+    ids=str,
+)
+def test_a_store_that_files_or_image_have_chosen_is_not_judged_as_the_other(
+    monkeypatch: pytest.MonkeyPatch, line: Line, state: str, message: str
+) -> None:
+    Hands().hold(monkeypatch, "stack.bring_up")
+    brokers: Any = Brokers(line, state)
+
+    with pytest.raises(UserInputError, match=message):
+        settle_store(brokers)
+
+    assert brokers.told == []

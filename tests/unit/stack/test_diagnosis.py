@@ -1,0 +1,296 @@
+"""A mistake on one host: the message names that host, quotes it, and points at its files only."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha.checkers.vip import find_slow_balancer
+from pytest_rmqha.config.diagnosis.differences import compare, find_outlier
+from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
+from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.faults.chaos import Chaos
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.masking.known import clean
+from pytest_rmqha.report.terminal.final_line import SUSPECT
+from pytest_rmqha.results.legacy import split_places
+from pytest_rmqha.session.leasing import lease
+from pytest_rmqha.stack.diagnosis import diagnose
+from pytest_rmqha.stack.exits import ExitMonitor
+from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.waiting import seconds
+from tests.mutation.edits import Added, Mode, OwnCopy, Removed, Replaced, Shared
+from tests.mutation.mutant import base
+from tests.support.fakes import Answer, FakeStack, Hands, World
+from tests.support.read_folders import read
+
+KEEPALIVED = "lb2/keepalived.conf"
+PASSING = ("VRRP_Script(chk_haproxy) succeeded", "(rabbitmq) Entering MASTER STATE")
+FAILING = ("VRRP_Script(chk_haproxy) failed (exited with status 7)", "(rabbitmq) Entering FAULT STATE")
+
+
+def keepalived_log(*lines):
+    return [f"Thu Jan  1 10:00:00 2026: {line}" for line in ("Starting Keepalived v2.2.7 (01/16,2022)", *lines)]
+
+
+def change(host, name, old, new):
+    return OwnCopy(host, name), Replaced(f"{host}/{name}", old, new)
+
+
+@pytest.fixture
+def world():
+    world = World()
+    world.containers.lines = {host: keepalived_log(*PASSING) for host in ("lb1", "lb2")}
+    return world
+
+
+@pytest.fixture
+def configure(tmp_path):
+    def configure(*edits):
+        folder = base("4.3", tmp_path / "config")
+        for edit in edits:
+            edit.apply(folder)
+        return read(folder, line="4.3")[1]
+
+    return configure
+
+
+@pytest.fixture
+def explain(world, configure):
+    """Return the evidence and the places as the sign-off parses them. Without arguments, the steady state supplies them."""
+
+    def logs(host, since):
+        return "".join(f"2026-01-01T10:00:00.123Z {line}\n" for line in world.containers.lines.get(host, ()))
+
+    def explain(edits, measures=None, hosts=()):
+        if measures is None:
+            with pytest.raises(StackNotUp) as raised:
+                FakeStack(world).steady.wait(within=seconds(0), error=StackNotUp, what="steady state")
+            measures, hosts = raised.value.measures, raised.value.hosts
+        files = configure(*edits)
+        stack = SimpleNamespace(
+            config_files=files.members, imported=files.imported, topology=files.topology, services=files.services,
+            line=Line("4.3"), nodes=world.nodes, balancers=world.balancers, engine=SimpleNamespace(logs=logs),
+        )  # fmt: skip
+        message = str(diagnose(stack, measures, hosts, clean))
+        evidence, places = split_places(message)
+        assert not places or places[0].startswith(SUSPECT.search(message)[1])
+        return evidence, places
+
+    return explain
+
+
+def locations(places):
+    return [place.partition(": ")[0] for place in places]
+
+
+def test_a_server_that_one_balancer_marks_down(world, explain):
+    world.pages["lb2"].servers["amqp/rmq2"] = "DOWN"
+    world.containers.lines["lb2"].append("Server amqp/rmq2 is DOWN, reason: Layer4 timeout, check duration: 1001ms.")
+
+    evidence, places = explain(change("lb2", "haproxy.cfg", "40.41:5672", "40.51:5672"))
+
+    assert evidence == "; on lb2, HAProxy reports amqp/rmq2 as DOWN (L4CON: connection failed)"
+    assert locations(places) == ["lb2/haproxy.cfg:42"]
+
+
+def test_a_broker_that_every_balancer_marks_down(world, explain):
+    for page in world.pages.values():
+        page.servers["amqp/rmq2"] = "DOWN"
+    world.containers.lines["rmq2"] = ["[error] <0.9.0> Listener failed"]
+
+    evidence, places = explain([Added("rmq2/rabbitmq-env.conf", "SERVER_START_ARGS=-x\n")])
+
+    assert evidence.startswith("; on rmq2, RabbitMQ logged “Listener failed”")
+    assert "on lb1 and lb2, HAProxy reports amqp/rmq2" in evidence
+    assert places == ("rmq2/rabbitmq-env.conf:1: SERVER_START_ARGS=-x (not on rmq1)",)
+
+
+def test_a_check_that_always_passes(world, explain):
+    world.containers.lines["lb1"] += keepalived_log(*FAILING)  # just rebooted; its HAProxy is still starting
+
+    evidence, places = explain(change("lb2", "check_haproxy.sh", "exec curl", "true curl"), ["take-over"], ["lb2"])
+
+    assert evidence == f"; on lb2, keepalived logged “{' | '.join(PASSING)}”"
+    assert locations(places) == ["lb2/check_haproxy.sh:3"]
+
+
+@pytest.mark.parametrize("named", ["lb1", "lb2"])
+def test_a_check_that_always_fails_is_found_even_if_the_partner_kept_the_vip(world, explain, named):
+    world.containers.lines["lb2"] = keepalived_log(*FAILING)
+
+    evidence, places = explain(change("lb2", "check_haproxy.sh", "8405", "8406"), ["take-over"], [named])
+
+    assert evidence == f"; on lb2, keepalived logged “{' | '.join(FAILING)}”"
+    assert locations(places) == ["lb2/check_haproxy.sh:3"]
+
+
+def test_rules_do_not_point_at_the_healthy_balancer(world, explain):
+    world.containers.lines["lb2"] = keepalived_log(PASSING[1])
+    untracked = Replaced(KEEPALIVED, "    track_script {\n        chk_haproxy\n    }\n", "")
+
+    evidence, places = explain(
+        [untracked, Replaced("lb1/keepalived.conf", "advert_int 1", "advert_int 2")], ["take-over"], ["lb2"]
+    )
+
+    assert "no script result" in evidence
+    assert "track_script" in places[0]
+    assert all(place.startswith("lb2/") for place in places)
+
+
+def test_a_wrong_bind_is_found_when_no_host_is_named(world, explain):
+    ports, says = {"lb1": (5672, 15672), "lb2": (5673, 15672)}, world.containers.says
+    tables = {host: "".join(f"LISTEN 0 4096 0.0.0.0:{port} 0.0.0.0:*\n" for port in ports[host]) for host in ports}
+    world.containers.says = lambda host, command: (
+        Answer(out=tables[host]) if command[0] == "ss" else says(host, command)
+    )
+
+    evidence, places = explain(change("lb2", "haproxy.cfg", "0.0.0.0:5672", "0.0.0.0:5673"), [])
+
+    assert evidence == "; on lb2, nothing listens on 198.18.40.46:5672"
+    assert places == ("lb2/haproxy.cfg:24: bind 0.0.0.0:5673 (lb1 has bind 0.0.0.0:5672)",)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "hosts"),
+    [("40.43", "40.53", {"lb2"}), ("40.46", "40.47", {"lb2"}), ("id 111", "id 112", {"lb1", "lb2"})],
+    ids=["peer", "VIP", "router id"],
+)
+def test_two_holders(world, explain, old, new, hosts):
+    world.holders.append("lb2")
+
+    _, places = explain([Replaced(KEEPALIVED, old, new)])
+
+    assert {place.partition("/")[0] for place in places} == hosts
+
+
+def test_haproxy_that_exited_is_quoted_with_secrets_masked(world, explain):
+    world.pages["lb2"].servers = None
+    world.holders.clear()
+    world.containers.lines["lb2"].append("[ALERT]    (8) : cannot use stats auth admin:hunter2")
+
+    evidence, places = explain(change("lb2", "haproxy.cfg", "maxconn 8000", "maxconn 80000000"))
+
+    assert evidence == "; on lb2, HAProxy logged “cannot use stats auth admin:***”"
+    assert locations(places) == ["lb2/haproxy.cfg:3"]
+
+
+def test_keepalived_that_exited_is_quoted_while_the_brokers_still_boot(world, explain):
+    world.stopped.add(("lb2", "keepalived"))
+    world.pages["lb2"].servers["amqp/rmq1"] = "DOWN"
+    world.containers.lines["lb2"] = keepalived_log("Non-existent interface specified in configuration")
+
+    evidence, places = explain([Replaced(KEEPALIVED, "interface eth0", "interface eth9")], [], ["lb2"])
+
+    assert "Non-existent interface" in evidence
+    assert places == ("lb2/keepalived.conf:22: interface eth9 (lb1 has interface eth0)",)
+
+
+def test_a_broker_that_stays_alone(world, explain):
+    world.loses(world.nodes[2])
+    common = "2026-01-01 10:00:00.1+00:00 [warning] <0.1.0> Few file handles"
+    world.containers.lines |= {"rmq1": [common], "rmq3": [common, "\x1b[38;5;214m [warning] <0.2.0> No peers\x1b[0m"]}
+
+    world.containers.lines["rmq3"].append("[warning] <0.3.0> client unexpectedly closed TCP connection")
+
+    evidence, places = explain(change("rmq3", "rabbitmq.conf", "= classic_config", "= dns"))
+
+    assert evidence == "; on rmq3, RabbitMQ logged “No peers”"
+    assert locations(places) == ["rmq3/rabbitmq.conf:4"]
+
+
+def test_a_failed_recovery_is_diagnosed_for_the_host_that_stayed_down(world):
+    stack, dead = FakeStack(world), world.stopped
+    fault = Fault(
+        "x",
+        lambda: dead.add(("lb2", "keepalived")),
+        list,
+        lambda: bool(dead),
+        bool,
+        gone_within=seconds(0),
+        undone=lambda: True,
+    )
+    stack.diagnose = lambda _, hosts, since: f"; on {hosts}"
+
+    with (
+        pytest.raises(InvariantNotUpheld) as raised,
+        lease(stack, "x", lambda: Chaos(stack.timeline)) as stage,
+        stage.chaos.inject(fault),
+    ):
+        pass
+
+    assert str(raised.value).endswith("; on ('lb2',)")
+
+
+@pytest.mark.parametrize(
+    ("edits", "expected"),
+    [
+        ([], []),
+        ([Replaced(KEEPALIVED, "fall 2\n    rise 2", "rise   2 # moved\n fall 2")], []),
+        ([Replaced(KEEPALIVED, "    nopreempt\n", "")], ['"nopreempt" is missing (present on lb1)']),
+        ([OwnCopy("lb2", "notify.sh"), Replaced("lb2/notify.sh", "echo", "exit\necho")], ["exit (not on lb1)"]),
+        ([OwnCopy("lb2", "notify.sh"), Mode("lb2/notify.sh", 0o644)], ["not executable (executable on lb1)"]),
+        (
+            [
+                Replaced(f"lb{n}/keepalived.conf", "include /etc/keepalived/auth_pass.conf", f"auth_pass p{n}")
+                for n in "12"
+            ],
+            ["auth_pass *** (lb1 has another value)"],
+        ),
+        (
+            [
+                Replaced(KEEPALIVED, "fall 2", "@lb1 fall 2\n@lb2 fall 9"),
+                Shared("lb2", "keepalived.conf"),
+                Removed("lb1/keepalived.conf"),
+            ],
+            ["fall 9 (lb1 has fall 2)"],
+        ),
+    ],
+    ids=["expected", "layout", "missing", "extra", "mode", "secret", "conditions"],
+)
+def test_differences(configure, edits, expected):
+    assert [str(one).partition(": ")[2] for one in compare(configure(*edits).members, "lb2", "lb1")] == expected
+
+
+def test_the_broker_that_differs_from_all_others_is_the_outlier(configure):
+    files = configure(*change("rmq2", "rabbitmq.conf", "heartbeat = 20", "heartbeat = 1"))
+
+    assert locations(map(str, find_outlier(files.members))) == ["rmq2/rabbitmq.conf:19"]
+
+
+@pytest.mark.parametrize(
+    ("released", "acquired", "slow"), [(99, 99, "lb1"), (13, 14, "lb1"), (2, 14, "lb2"), (12, 21, "lb2")]
+)
+def test_the_slow_balancer_of_a_failover(released, acquired, slow):
+    timeline = Timeline()
+    timeline.add("fault.injected", "fault", at=1)
+    timeline.add("vip", "vip", "not held", released, member="lb1")
+    timeline.add("vip", "vip", "held", acquired, member="lb2")
+    timeline.add("fault.healed", "fault", at=20)
+
+    assert find_slow_balancer(timeline.events, "vip", "lb1", "lb2") == slow
+
+
+@pytest.mark.parametrize("program", ["haproxy", "keepalived"])
+def test_bring_up_stops_waiting_for_a_program_that_exited(world, monkeypatch, program):
+    hands = Hands(stride=1)
+    hands.hold(monkeypatch, "steady")
+    began, monitor = hands.now(), ExitMonitor(world.nodes, world.balancers, hands.now)
+    world.holders.clear()
+    world.stopped.add(("lb2", program))
+    world.containers.lines["lb2"].append("[ALERT]    (8) : cannot bind socket")
+
+    with pytest.raises(StackNotUp, match=f"^{program} exited on lb2$") as raised:
+        FakeStack(world).steady.wait(within=seconds(60), error=StackNotUp, what="steady state", check=monitor.check)
+
+    assert raised.value.hosts == ("lb2",)
+    assert hands.now() - began < 10
+
+
+def test_a_program_that_is_restarted_or_not_yet_started_has_not_exited(world):
+    monitor = ExitMonitor(world.nodes, world.balancers, iter(range(0, 99, 3)).__next__)
+    world.stopped.add(("lb1", "haproxy"))
+    for _ in range(6):
+        world.stopped ^= {("lb2", "keepalived")}
+        monitor.check()

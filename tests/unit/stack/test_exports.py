@@ -1,0 +1,83 @@
+"""When definitions are imported, in which order, and what happens to large or rejected ones."""
+
+from __future__ import annotations
+
+import json
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha.adapters.management import NoAnswer
+from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
+from pytest_rmqha.config.loading.origin import boot_definitions
+from pytest_rmqha.errors import NoVerdict, ToolFailed, UserInputError
+from pytest_rmqha.stack.definitions import MAX_QUEUES, batches, import_file
+from pytest_rmqha.stack.from_settings import refuse_files
+from pytest_rmqha.timeline import Timeline
+from tests.support.definitions import bind, export, inventory, policy, queue
+from tests.support.read_folders import read, said
+
+
+def configured(folder, *entries, settings=None):
+    (folder / "definitions.json").write_text(json.dumps(export(*entries), indent=1))
+    if settings is not None:
+        (folder / "rabbitmq.conf").write_text(settings)
+    return read(folder, line="4.3")[1]
+
+
+@pytest.mark.parametrize(
+    ("settings", "at_boot"),
+    [(None, False), ("heartbeat = 20\n", False), ("load_definitions = /etc/rabbitmq/definitions.json\n", True)],
+)
+def test_only_the_users_own_settings_load_definitions_at_boot(tmp_path, settings, at_boot):
+    files = configured(tmp_path, queue("q"), settings=settings)
+
+    assert [bool(boot_definitions(its)) for its in files.brokers.values()] == [at_boot] * 3
+    assert (files.export is None) == at_boot
+    assert [file.origin for file in files.definitions] == [tmp_path / "definitions.json"]
+    assert ("single replica" in said(tmp_path, line="4.3")) == at_boot
+
+
+def test_batches_hold_everything_once_and_shovels_come_after_their_queues():
+    parameters = [("parameters", {"component": name}) for name in ("shovel", "operator_policy")]
+    definitions = export(*(queue(f"q{n}") for n in range(120)), bind("x", "q0"), *parameters)
+
+    progress, bodies = zip(*batches(definitions), strict=True)
+
+    assert "queues 101 to 120 of 120" in progress
+    assert [entry for body in bodies for entry in body.get("queues", ())] == definitions["queues"]
+    assert [body["parameters"][0]["component"] for body in (bodies[0], bodies[-1])] == ["operator_policy", "shovel"]
+
+
+@pytest.mark.parametrize(
+    ("failure", "error", "text"),
+    [(NoAnswer("ReadTimeout"), NoVerdict, "too slow"), (ToolFailed("400 bad ha-mode"), UserInputError, "bad ha-mode")],
+)
+def test_a_slow_import_is_undecided_and_a_rejected_one_is_bad_input(tmp_path, failure, error, text):
+    def ask(*_, **__):
+        raise failure
+
+    with pytest.raises(error, match=text):
+        import_file(SimpleNamespace(ask=ask), configured(tmp_path).export, Timeline())
+
+
+def test_more_queues_than_the_limit_are_refused_without_an_engine(tmp_path):
+    queues = [queue(f"q{n}") for n in range(MAX_QUEUES + 1)]
+    refuse_files(configured(tmp_path, *queues[1:]))
+
+    with pytest.raises(UserInputError, match="got 2001; expected at most 2000"):
+        refuse_files(configured(tmp_path, *queues))
+
+
+def test_only_the_lines_of_the_failing_queue_and_its_own_policy_are_named(tmp_path):
+    policies = policy("own", "^q$", expires=5), policy("others", "^other$", expires=5)
+    entries = queue("other", delivery_limit=0), queue("q", delivery_limit=0), *policies
+    (file,) = configured(tmp_path, *entries).definitions
+
+    places = locate_settings([file], inventory(*entries).queues[1], ["delivery-limit", "expires"])
+
+    limits, timers = ([n for n, line in enumerate(file.lines, 1) if key in line] for key in ("-limit", "expires"))
+    assert [one.partition(":")[2] for one in places] == [
+        f'{limits[1]}: "x-delivery-limit": 0',
+        f'{timers[0]}: "expires": 5',
+    ]

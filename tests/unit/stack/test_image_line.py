@@ -1,0 +1,122 @@
+"""An image that says which RabbitMQ it holds is judged as that line, or refused where another one was stated."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from pytest_rmqha.config.compose.reader import from_compose
+from pytest_rmqha.config.source import shipped
+from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.images import store
+from pytest_rmqha.images.store import refuse_another_line, version_in
+from pytest_rmqha.runs.settings import Settings, resolve
+from pytest_rmqha.stack.from_settings import on_its_line
+from pytest_rmqha.topology import Topology
+
+
+@pytest.fixture
+def held(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
+    """image -> what its RABBITMQ_VERSION says; any other is not on the engine."""
+    found: dict[str, str] = {}
+
+    def told(_client: object, image: str) -> str:
+        if image not in found:
+            raise ToolFailed(f"no image {image}")
+        return found[image]
+
+    monkeypatch.setattr(store, "_engine", lambda _timeout: None)
+    monkeypatch.setattr(store, "_told_version", told)
+    return found
+
+
+@pytest.fixture
+def three() -> Topology:
+    return from_compose(yaml.safe_load(shipped.topology_file("3node").read_text()), "3node")
+
+
+def asked(**given: str) -> Settings:
+    options: dict[str, Any] = given
+    here = Path("/here")
+    return resolve(lambda knob: options.get(knob.name), {}, lambda _: None, here=here, beside_ini=here)
+
+
+@pytest.mark.parametrize(
+    ("version", "line", "store_of_it"),
+    [("3.9.29", "3.9", "mnesia"), ("3.13.7", "3.13", "mnesia"), ("4.1.8", "4.1", "mnesia"), ("4.2.8", "4.2", "khepri")],
+)
+def test_the_line_is_read_off_the_image(
+    held: dict[str, str], three: Topology, version: str, line: str, store_of_it: str
+) -> None:
+    held["team/rabbit:1"] = version
+
+    settings = on_its_line(asked(image="team/rabbit:1"), three)
+
+    assert (settings.line.name, settings.line.store) == (line, store_of_it)
+    assert settings.sources["version"] == "read off team/rabbit:1"
+
+
+def test_an_image_that_says_nothing_is_of_the_line_that_was_asked_for(held: dict[str, str], three: Topology) -> None:
+    held["team/rabbit:1"] = ""
+
+    assert on_its_line(asked(image="team/rabbit:1"), three).version == "3.10"
+    assert on_its_line(asked(image="team/rabbit:1", version="4.1"), three).version == "4.1"
+
+
+def test_what_was_accepted_when_there_were_fewer_lines_is_judged_as_what_it_is(
+    held: dict[str, str], three: Topology
+) -> None:
+    held["rabbitmq:4.2-management"] = "4.2.8"
+
+    settings = on_its_line(asked(image="rabbitmq:4.2-management", version="4.0"), three)
+
+    assert (settings.version, settings.sources["version"]) == ("4.2", "option")
+
+
+@pytest.mark.parametrize("stated", ["3.10", "4.1", "4.3"])
+def test_another_line_than_the_images_is_refused(held: dict[str, str], three: Topology, stated: str) -> None:
+    held["rabbitmq:4.2-management"] = "4.2.8"
+
+    with pytest.raises(
+        UserInputError,
+        match=rf"RabbitMQ line: got {stated}, but rabbitmq:4\.2-management holds 4\.2\.8; .*add --rmq-version=4\.2,",
+    ):
+        on_its_line(asked(image="rabbitmq:4.2-management", version=stated), three)
+
+
+def test_an_image_older_than_every_line_is_refused(held: dict[str, str], three: Topology) -> None:
+    held["rabbitmq:3.7"] = "3.7.28"
+
+    with pytest.raises(UserInputError, match=r"older than every line.*take an image of one of the lines 3\.8, 3\.9"):
+        on_its_line(asked(image="rabbitmq:3.7"), three)
+
+
+def test_the_store_has_to_be_one_of_the_images_line(held: dict[str, str], three: Topology) -> None:
+    held["team/rabbit:1"] = "4.1.8"
+
+    assert str(on_its_line(asked(image="team/rabbit:1", store="khepri"), three).line) == "4.1 (khepri)"
+    held["team/rabbit:1"] = "3.13.7"
+    with pytest.raises(UserInputError, match=r"--rmq-store: got khepri with RabbitMQ 3\.13; expected mnesia, the only"):
+        on_its_line(asked(image="team/rabbit:1", store="khepri"), three)
+
+
+@pytest.mark.parametrize(
+    ("image", "version"),
+    [
+        ("rabbitmq:4.2-management", "4.2"),
+        ("mirror.example.org/library/rabbitmq:3.13.7-alpine", "3.13"),
+        ("team/my-rabbitmq:4.1", ""),
+        ("rabbitmq", ""),
+    ],
+)
+def test_without_the_image_its_official_name_tells(held: dict[str, str], image: str, version: str) -> None:
+    assert held == {}
+    assert version_in(image) == version
+
+
+@pytest.mark.parametrize(("version", "line"), [("3.13.7", "3.13"), ("3.13.7", "3.10"), ("", "3.10"), ("4.2.8", "4.2")])
+def test_a_fitting_image_and_one_that_says_nothing_are_taken(version: str, line: str) -> None:
+    refuse_another_line("rabbitmq:x", version, line)

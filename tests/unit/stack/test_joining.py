@@ -1,0 +1,111 @@
+"""A cluster that is formed by hand at bring-up: who joins whom as what, and when it is left to the brokers' own files."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+import yaml
+
+from pytest_rmqha.config.compose.reader import from_compose
+from pytest_rmqha.config.source import shipped
+from pytest_rmqha.errors import StackNotUp, UserInputError
+from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.stack.joining import join_by_hand, refuse_ram_nodes
+from pytest_rmqha.topology import Topology
+from tests.support.fakes import Answer, World
+
+
+def declared(name: str) -> Topology:
+    return from_compose(yaml.safe_load(shipped.topology_file(name).read_text(encoding="utf-8")), name)
+
+
+def stack(world: World, name: str, *, alone: bool = True) -> Any:
+    """Brokers that have booted: each by itself, or together."""
+
+    def says(service: str, command: tuple[str, ...]) -> Answer:
+        if "cluster_status" not in command:
+            return Answer()
+        running = [world.cluster.node(service).name] if alone else world.names
+        return Answer(out=json.dumps({"running_nodes": running}))
+
+    world.containers.says = says
+    return SimpleNamespace(topology=declared(name), nodes=world.nodes, links=world.links, cluster=world.cluster)
+
+
+@pytest.mark.parametrize(
+    ("name", "types"),
+    [("3node", ["disc"] * 3), ("3node-ram", ["ram", "disc", "ram"]), ("2disc1ram", ["disc", "disc", "ram"])],
+)
+def test_the_shipped_topologies_have_these_nodes(name: str, types: list[str]) -> None:
+    assert [broker.node_type for broker in declared(name).brokers] == types
+
+
+def commands(world: World, monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """What ``rabbitmqctl`` is asked for, in order."""
+    asked: list[str] = []
+    says = world.containers.says
+
+    def noted(service: str, command: tuple[str, ...]) -> Answer:
+        if "cluster_status" not in command:
+            asked.append(f"{service}: {' '.join(command[1:])}")
+        return says(service, command)
+
+    monkeypatch.setattr(world.containers, "says", noted)
+    return asked
+
+
+def test_ram_nodes_join_the_disc_node_one_after_the_other(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = World()
+    made = stack(world, "3node-ram")
+    asked = commands(world, monkeypatch)
+
+    assert join_by_hand(made)
+    assert asked == [
+        *("rmq1: stop_app", "rmq1: join_cluster --ram rabbit@host2", "rmq1: start_app"),
+        *("rmq3: stop_app", "rmq3: join_cluster --ram rabbit@host2", "rmq3: start_app"),
+    ]
+
+
+def test_a_second_disc_node_joins_as_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = World()
+    made = stack(world, "2disc1ram")
+    asked = commands(world, monkeypatch)
+
+    assert join_by_hand(made)
+    assert [said for said in asked if "join" in said] == [
+        "rmq2: join_cluster rabbit@host1",
+        "rmq3: join_cluster --ram rabbit@host1",
+    ]
+
+
+@pytest.mark.parametrize(("name", "alone"), [("3node", True), ("3node-ram", False)])
+def test_disc_nodes_and_a_cluster_that_stands_are_left_alone(name: str, alone: bool) -> None:
+    world = World()
+
+    assert not join_by_hand(stack(world, name, alone=alone))
+    assert not any("join" in said for said in world.containers.done)
+
+
+def test_a_broker_that_can_not_join_keeps_the_stack_from_coming_up() -> None:
+    world = World()
+    made = stack(world, "3node-ram")
+    says = world.containers.says
+    world.containers.says = lambda service, command: (
+        Answer(70, err="inconsistent_cluster") if "join_cluster" in command else says(service, command)
+    )
+
+    with pytest.raises(StackNotUp, match=r"can't be formed by hand: .*join_cluster --ram.*inconsistent_cluster"):
+        join_by_hand(made)
+
+
+def test_a_line_without_ram_nodes_is_refused_with_those_that_have_them() -> None:
+    topology = declared("3node-ram")
+
+    refuse_ram_nodes(topology, Line("3.13"))
+    refuse_ram_nodes(replace(topology, brokers=topology.brokers[1:2]), Line("4.3"))
+    with pytest.raises(UserInputError, match=r"RAM nodes \(rmq1, rmq3\) with RabbitMQ 4\.3.*lines 3\.8 to 4\.1"):
+        refuse_ram_nodes(topology, Line("4.3"))

@@ -1,0 +1,72 @@
+"""What somebody is told of a stack that is left standing: each address is one where that thing listens."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.stack import kept
+from pytest_rmqha.stack.kept import how_to_get_in
+from pytest_rmqha.stack.parts import DIGEST
+from pytest_rmqha.steady import SteadyState
+from pytest_rmqha.topology import USUAL
+from tests.support.fakes import FakeStack, World
+
+
+def test_amqp_management_statistics_shells_and_the_way_out_are_told() -> None:
+    def member(name: str, host: int) -> Any:
+        return SimpleNamespace(service=name, address=f"192.0.2.{host}")
+
+    brokers, balancers = [member("rmq1", 1), member("rmq2", 2)], [member("lb1", 11)]
+    stack = SimpleNamespace(
+        run="r7",
+        worn=False,
+        services=USUAL,
+        line=Line("4.0", "khepri"),
+        front="192.0.2.100",
+        nodes=brokers,
+        balancers=balancers,
+        project=SimpleNamespace(name="rmqha-r7"),
+        topology=SimpleNamespace(members=[*brokers, *balancers]),
+    )
+
+    told = how_to_get_in(cast(Any, stack))
+    assert told == [
+        "AMQP 192.0.2.100:5672, user rmqha-admin, management http://192.0.2.1:15672, http://192.0.2.2:15672",
+        "  its password: docker exec rmqha-r7-rmq1-1 cat /run/rmqha/admin",
+        "haproxy of lb1: http://192.0.2.11:18888/rmqha, user and password: docker exec rmqha-r7-lb1-1 cat /etc/default/haproxy",
+        "shell: docker exec -it rmqha-r7-rmq1-1 bash",
+        "shell: docker exec -it rmqha-r7-rmq2-1 bash",
+        "shell: docker exec -it rmqha-r7-lb1-1 bash",
+        "again on it: pytest … --rmq-reuse=r7 --rmq-version=4.0 --rmq-store=khepri",
+        "remove it: rmqha down r7",
+    ]
+
+    stack.worn = True
+    assert how_to_get_in(cast(Any, stack)) == [
+        *told[:-2],
+        "not to be run on again: a scenario left it not whole",
+        told[-1],
+    ]
+
+
+def test_queues_of_a_killed_run_are_gone_before_the_kept_stack_is_looked_at(monkeypatch: pytest.MonkeyPatch) -> None:
+    stack = FakeStack(World())
+    api = stack.api
+    for vhost in ("rmqha.play", "rmqha.play.next", "orders"):
+        api.put_vhost(vhost)
+    there: list[set[str]] = []
+    monkeypatch.setattr(SteadyState, "problems", lambda _self: there.append(set(api.objects.vhosts)) or [])
+    monkeypatch.setattr(kept, "kept_runs", lambda: ("r7",))
+    for name, answer in {"is_worn": False, "digest": "d", "_start_client": None}.items():
+        monkeypatch.setattr(kept, name, lambda _stack, answer=answer: answer)
+    monkeypatch.setattr(kept.listening, "refuse_unreachable_client", lambda _stack: None)
+    more = {"run": "r7", "nodes": stack.cluster.nodes, "config_files": {}, "come_near": bool, "connect": bool}
+    engine = SimpleNamespace(container=lambda _service: SimpleNamespace(labels={DIGEST: "d"}))
+
+    kept.attach(cast(Any, SimpleNamespace(**vars(stack), **more, engine=engine)))
+
+    assert there == [{"/", "orders"}]

@@ -1,0 +1,164 @@
+"""Who runs and can't be reached: a broken promise of its files where the others can be, wrong use where nobody can."""
+
+from __future__ import annotations
+
+import functools
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.config.loading.endpoints import services_of
+from pytest_rmqha.config.loading.folder import ConfigFile
+from pytest_rmqha.config.source.config_file import MemberFiles
+from pytest_rmqha.errors import StackNotUp, UserInputError
+from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.problems import Measure
+from pytest_rmqha.stack import listening
+from pytest_rmqha.topology import USUAL, Services, Way
+from pytest_rmqha.waiting import await_match
+from tests.support.fakes import Hands
+from tests.support.rewritten import file
+
+LOOPBACK = b"# ours\nlisteners.tcp.local = 127.0.0.1:5672\n"
+
+
+class Brokers:
+    """``open``: the ports on which each one is reached."""
+
+    def __init__(self, patch: pytest.MonkeyPatch, **ports: set[int]) -> None:
+        hands = Hands()
+        patch.setattr(listening, "await_match", functools.partial(await_match, clock=hands.now, sleep=hands.sleep))
+        patch.setattr(listening, "_open", lambda host, port: port in ports[host])
+        self.nodes = [Named(name) for name in ports]
+        self.link_map = ("a link",)
+        self.services, self.line = USUAL, Line("3.10")
+        self.engine = SimpleNamespace(
+            state=lambda _: "running", exec=lambda *_: SimpleNamespace(code=0), logs=lambda _: ""
+        )
+        conf = ConfigFile(
+            "rabbitmq.conf", Path("/theirs/b/rabbitmq.conf"), "/etc/rabbitmq/rabbitmq.conf", LOOPBACK, 0o644
+        )
+        self.config_files: dict[str, list[ConfigFile]] = {name: [conf] if name == "b" else [] for name in ports}
+
+
+class Named:
+    def __init__(self, name: str) -> None:
+        self.service = self.address = name
+
+    def __str__(self) -> str:
+        return self.service
+
+    def state(self) -> str:
+        return "running"
+
+
+def test_one_broker_that_nobody_reaches_is_named_with_its_line(monkeypatch: pytest.MonkeyPatch) -> None:
+    stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={15672}, c={5672, 15672})
+    with pytest.raises(StackNotUp) as told:
+        listening.await_listeners(stack)
+    assert str(told.value).startswith(
+        "broker b runs, and nobody reaches it on 5672; see b/rabbitmq.conf:2: listeners.tcp"
+    )
+
+
+@pytest.mark.parametrize(
+    ("port", "named"), [(5673, "; see b/rabbitmq.conf:2: listeners.tcp.default = 5673 (decides"), (5672, "")]
+)
+def test_a_port_where_the_others_listen_too_is_not_to_blame(
+    port: int, named: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={15672}, c={5672, 15672})
+    text = f"management.tcp.port = 15672\nlisteners.tcp.default = {port}\n".encode()
+    stack.config_files["b"] = [replace(stack.config_files["b"][0], content=text)]
+
+    with pytest.raises(StackNotUp) as told:
+        listening.await_listeners(stack)
+    assert str(told.value).partition("reaches it on 5672")[2].startswith(named)
+    assert "management" not in str(told.value)
+    assert ("; see" in str(told.value)) == bool(named)
+
+
+def test_the_classic_file_is_named_too(monkeypatch: pytest.MonkeyPatch) -> None:
+    stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={15672})
+    text = b'[{rabbit, [{tcp_listeners, [{"127.0.0.1", 5672}]}]}].'
+    place = "/etc/rabbitmq/rabbitmq.config"
+    stack.config_files["b"] = [ConfigFile("rabbitmq.config", Path("/theirs/b/rabbitmq.config"), place, text, 0o644)]
+
+    with pytest.raises(StackNotUp, match=r"see b/rabbitmq\.config:1: \[\{rabbit, \[\{tcp_listeners"):
+        listening.await_listeners(stack)
+
+
+def test_where_no_broker_listens_the_harness_is_used_wrongly(monkeypatch: pytest.MonkeyPatch) -> None:
+    stack: Any = Brokers(monkeypatch, a={5672}, b={5672})
+    with pytest.raises(UserInputError, match="rabbitmq_management"):
+        listening.await_listeners(stack)
+
+
+def test_brokers_that_listen_are_taken(monkeypatch: pytest.MonkeyPatch) -> None:
+    stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={5672, 15672})
+    listening.await_listeners(stack)
+
+
+def test_brokers_are_looked_for_where_their_settings_say(monkeypatch: pytest.MonkeyPatch) -> None:
+    stack: Any = Brokers(monkeypatch, a={5673, 8080}, b={5673, 8080})
+    stack.services = Services(amqp=Way(5673), management=Way(8080, prefix="/mq"))
+    listening.await_listeners(stack)
+
+
+def test_brokers_that_do_not_come_up_are_governed_by_what_forms_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
+    stack: Any = Brokers(monkeypatch, a={5672, 15672}, b=set(), c=set())
+    stack.engine.exec = lambda *_: SimpleNamespace(code=69)  # check_running, of a broker that still boots
+
+    with pytest.raises(StackNotUp, match="every broker listening on 5672 and 15672") as told:
+        listening.await_listeners(stack)
+    assert told.value.measures == (Measure.FORMED,)
+
+
+def boot(error: str) -> str:
+    return f"BOOT FAILED\nError during startup: {{error,{error}}}\nstart-broker: the broker ended with 1 by itself\n"
+
+
+@pytest.mark.parametrize(
+    ("log", "said"),
+    [
+        (boot("no_policy") * 2, "the same error twice while b booted: {error,no_policy}"),
+        (boot("no_policy"), "last seen: 'b not on 5672 and 15672'"),
+        (boot("no_policy") + boot("timeout"), "waited in vain"),
+        (boot("{incompatible_feature_flags,x}") * 2, "waited in vain"),
+        (boot("a") + boot("b") + boot("c"), "b failed to boot 3 times"),
+    ],
+    ids=["twice", "once", "two errors", "a known race", "three errors"],
+)
+def test_nobody_waits_for_a_broker_whose_boot_fails_again_in_the_same_way(monkeypatch, log, said):
+    stack: Any = Brokers(monkeypatch, a={5672, 15672}, b=set())
+    stack.engine.exec, stack.engine.logs = lambda *_: SimpleNamespace(code=69), lambda _: log
+
+    with pytest.raises(StackNotUp) as told:
+        listening.await_listeners(stack)
+    assert said in str(told.value)
+    assert told.value.hosts == ("b",)
+
+
+@pytest.mark.parametrize(
+    ("text", "environment", "named"),
+    [
+        ("#\nNODE_IP_ADDRESS=127.0.0.1", {}, "mine/rabbitmq-env.conf:2: NODE_IP_ADDRESS=127.0.0.1"),
+        ("NODE_PORT=5673", {}, "mine/rabbitmq-env.conf:1: NODE_PORT=5673"),
+        ("", {"RABBITMQ_NODE_IP_ADDRESS": "::1"}, "the compose file's environment: RABBITMQ_NODE_IP_ADDRESS=::1"),
+    ],
+)
+def test_one_broker_that_a_variable_puts_out_of_reach_is_red_with_its_line(
+    text: str, environment: dict[str, str], named: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={15672}, c={5672, 15672})
+    conf = file("rabbitmq-env.conf", text, "/etc/rabbitmq/rabbitmq-env.conf")
+    stack.config_files["b"] = MemberFiles([conf], environment=environment)
+    stack.services = services_of(stack.config_files, {}, None)
+
+    with pytest.raises(StackNotUp) as told:
+        listening.await_listeners(stack)
+
+    assert str(told.value).startswith(f"broker b runs, and nobody reaches it on 5672; see {named} (decides")

@@ -1,0 +1,155 @@
+"""A machine made ready: everything that is missing in one message, images that are missing got, nothing else."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import signal
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.commands import verify
+from pytest_rmqha.config.source import shipped
+from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, WRONG_USE
+from pytest_rmqha.stack import from_settings, machine
+from pytest_rmqha.stack.doctor import Check
+
+
+def check(name: str, found: bool | None, *, stops: bool = True, seen: str = "") -> Check:
+    return Check(name, lambda: (found, seen or f"{name} as it is"), f"mend {name}", stops)
+
+
+def test_all_that_stops_a_run_is_in_one_message() -> None:
+    with pytest.raises(ToolFailed) as raised:
+        machine.refuse_lacking([check("a", False), check("b", True), check("c", False)], print)
+    assert str(raised.value).splitlines()[1:] == [
+        "  a: a as it is. To do: mend a.",
+        "  c: c as it is. To do: mend c.",
+    ]
+
+
+def test_one_cause_is_said_once() -> None:
+    with pytest.raises(ToolFailed) as raised:
+        machine.refuse_lacking([check("a", False, seen="no docker"), check("b", False, seen="no docker")], print)
+    assert str(raised.value).count("no docker") == 1
+
+
+def test_what_is_short_is_tried_and_what_is_not_known_is_looked_at_again() -> None:
+    said: list[str] = []
+    unknown = check("later", None)
+    assert machine.refuse_lacking([check("disk", False, stops=False), unknown], said.append) == [unknown]
+    assert said == ["disk: disk as it is. It is tried all the same. If it fails: mend disk"]
+
+
+@pytest.mark.parametrize(("override", "error"), [(None, ToolFailed), ("mine:1", UserInputError)])
+def test_an_image_that_can_not_be_had_is_wrong_use_only_where_somebody_named_it(
+    monkeypatch: pytest.MonkeyPatch, override: str | None, error: type[Exception]
+) -> None:
+    wanted = [SimpleNamespace(tag="here", override=None), SimpleNamespace(tag="gone", override=override)]
+    asked: list[str] = []
+
+    def ensure(specs: Sequence[Any], **_: object) -> None:
+        asked.extend(spec.tag for spec in specs)
+        raise UserInputError("image", "gone", "one that there is", "correct it")
+
+    monkeypatch.setattr(from_settings, "declared_topology", lambda *_, **__: None)
+    monkeypatch.setattr(from_settings, "on_its_line", lambda settings, _: settings)
+    monkeypatch.setattr(machine, "image_overrides", lambda *_: {})
+    monkeypatch.setattr(machine, "wanted", lambda *_: wanted)
+    monkeypatch.setattr(machine, "missing", lambda specs: [spec for spec in specs if spec.tag == "gone"])
+    monkeypatch.setattr(machine, "ensure", ensure)
+
+    with pytest.raises(error, match="got gone"):
+        machine.get_images(verify.settings_in([]), registry=None, say=print)
+    assert asked == ["gone"]
+
+
+def test_the_image_that_is_upgraded_to_is_got_with_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
+    got: list[str] = []
+    monkeypatch.setattr(from_settings, "declared_topology", lambda *_, **__: None)
+    monkeypatch.setattr(from_settings, "on_its_line", lambda settings, _: replace(settings, upgrade_line="4.2"))
+    monkeypatch.setattr(machine, "image_overrides", lambda *_: {})
+    monkeypatch.setattr(machine, "missing", lambda specs: specs)
+    monkeypatch.setattr(machine, "ensure", lambda specs, **_: got.extend(spec.tag for spec in specs))
+
+    machine.get_images(verify.settings_in(["--rmq-version=4.1", "--rmq-upgrade-to=4.2"]), registry=None, say=print)
+
+    assert [tag for tag in got if "rabbitmq" in tag] == ["rabbitmq:4.1-management", "rabbitmq:4.2-management"]
+
+
+@pytest.mark.parametrize("code", [0, 3])
+def test_the_engine_is_installed_by_the_shipped_script(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, code: int
+) -> None:
+    assert shipped.engine_script().read_text(encoding="utf-8").startswith("#!/usr/bin/env bash")
+    script = tmp_path / "engine.sh"
+    script.write_text(f"touch {tmp_path}/ran; exit {code}")
+    monkeypatch.setattr(shipped, "engine_script", lambda: script)
+    if code:
+        with pytest.raises(ToolFailed, match="no engine could be installed"):
+            machine.install_engine()
+    else:
+        machine.install_engine()
+    assert (tmp_path / "ran").exists()
+
+
+# ``rmqha verify``
+
+
+@pytest.mark.usefixtures("no_settings")
+@pytest.mark.parametrize(
+    ("end", "code"),
+    [
+        (ToolFailed("no engine"), NO_VERDICT),
+        (RuntimeError("nobody thought of it"), NO_VERDICT),
+        (UserInputError("image", "gone", "one that there is", "correct it"), WRONG_USE),
+        (signal.SIGTERM, INTERRUPTED),
+        (signal.SIGINT, INTERRUPTED),
+    ],
+)
+def test_what_ends_it_before_the_run_never_says_unsafe(
+    monkeypatch: pytest.MonkeyPatch, end: Exception | signal.Signals, code: int
+) -> None:
+    def make_ready(*_: object, **__: object) -> None:
+        if isinstance(end, Exception):
+            raise end
+        signal.raise_signal(end)
+
+    monkeypatch.setattr(machine, "make_ready", make_ready)
+    before = signal.getsignal(signal.SIGTERM)
+    assert verify.run(argparse.Namespace(words=[])) == code
+    assert signal.getsignal(signal.SIGTERM) == before
+
+
+@pytest.fixture
+def no_settings(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    for name in [name for name in os.environ if name.startswith(("RMQ_", "PYTEST_ADDOPTS"))]:
+        monkeypatch.delenv(name)
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.mark.usefixtures("no_settings")
+def test_settings_are_read_as_pytest_reads_them(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PYTEST_ADDOPTS", "--rmq-version=4.0 --rmq-seed=1")
+    found = verify.settings_in(["--rmq-version=4.3", "--rmq-version", "3.8", "-k", "x", "--rmq-plan"])
+    assert (found.version, found.seed, found.plan) == ("3.8", 1, True)
+
+
+@pytest.mark.usefixtures("no_settings")
+def test_reports_go_beside_the_run_unless_somebody_says_where(tmp_path: Path) -> None:
+    def reports(*words: str) -> list[str]:
+        line = verify.command_line(words, verify.settings_in(words), reports=True)
+        return [word for word in line if word.startswith(("--junitxml", "--alluredir", "--clean"))]
+
+    assert reports("--rmq-reports=x") == [
+        f"--junitxml={tmp_path}/x/junit.xml",
+        f"--alluredir={tmp_path}/x/allure-results",
+        "--clean-alluredir",
+    ]
+    assert reports("--alluredir=mine") == [f"--junitxml={tmp_path}/reports/junit.xml", "--alluredir=mine"]

@@ -1,0 +1,171 @@
+"""The check of a member's files sees what the member will: variables, mounts, names, and a certificate where none is brought."""
+
+from __future__ import annotations
+
+import io
+import ssl
+import tarfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import docker.errors
+import pytest
+
+from pytest_rmqha.adapters.certificate import made
+from pytest_rmqha.config.compose.container_settings import read_only_of_host
+from pytest_rmqha.config.loading.certificates import lacking
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.stack.member_setup import fill_in
+from pytest_rmqha.stack.preflight import preflight
+from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
+
+pytestmark = pytest.mark.usefixtures("engine_grants_open_files")
+TLS = "listen mq\n  bind :5671 ssl crt /etc/haproxy/tls/mq.pem\n  server a mq1:5672\n"
+VARIABLE = "listen mq\n  bind :5671 ssl crt /tls/${NAME}.pem\n  bind :5673 ssl crt /tls/${OTHER}.pem\n"
+HOSTS = (("ldap", "192.0.2.50"),)
+MOUNTS = (("/srv/tls", "/etc/haproxy/tls"),)
+
+
+def haproxy(text: str = TLS) -> ConfigFile:
+    return ConfigFile("haproxy.cfg", Path("/mine/haproxy.cfg"), "/etc/haproxy/haproxy.cfg", text.encode(), 0o644)
+
+
+class Container:
+    """``has``: paths that its image brings."""
+
+    def __init__(self, has: set[str], **created: Any) -> None:
+        self.has, self.created, self.put = has, created, list[str]()
+
+    def get_archive(self, path: str) -> tuple[Iterator[bytes], None]:
+        if path not in self.has:
+            raise docker.errors.NotFound(path)
+        buffer = io.BytesIO()
+        with tarfile.open(fileobj=buffer, mode="w") as archive:
+            archive.addfile(tarfile.TarInfo(Path(path).name))
+        return iter([buffer.getvalue()]), None
+
+    def put_archive(self, _: str, content: bytes) -> bool:
+        with tarfile.open(fileobj=io.BytesIO(content)) as archive:
+            self.put += [f"/{name}" for name in archive.getnames()]
+        return True
+
+    def start(self) -> None: ...
+    def wait(self, timeout: float) -> None: ...
+    def remove(self, **_: Any) -> None: ...
+    def logs(self) -> bytes:
+        return b""
+
+
+class Docker:
+    """An engine that makes containers and runs nothing."""
+
+    def __init__(self, *has: str) -> None:
+        self.has, self.containers, self.made = {*has}, self, list[Container]()
+
+    def create(self, image: str, **options: Any) -> Container:
+        self.made.append(Container(self.has, image=image, **options))
+        return self.made[-1]
+
+
+def looked_at(engine: Docker, **of_balancer: Any) -> tuple[Container, list[str]]:
+    """The balancer's container, and what was said of a certificate."""
+    topology = Topology(
+        "t",
+        (BrokerSpec("mq1", "mq1.example.org", "192.0.2.1", environment=(("RABBITMQ_NODENAME", "rabbit@one"),)),),
+        (BalancerSpec("lb1", "edge", "192.0.2.11", **of_balancer),),
+        "192.0.2.100",
+        "192.0.2.0/24",
+        "192.0.2.254",
+        "stack",
+    )
+    files = {"mq1": [], "lb1": [haproxy()]}
+    found = preflight(topology, {"broker": "b", "balancer": "l"}, files, {}, "3.10", engine)
+    return engine.made[1], [f.place for f in found if "makes a certificate" in f.text]
+
+
+def test_a_check_has_the_members_variables_mounts_host_name_and_the_names_of_the_others() -> None:
+    container, _ = looked_at(
+        Docker(), environment=(("PORT", "5670"), ("ADDRESS", "x")), mounts=(("/srv/a", "/a"),), hosts=HOSTS
+    )
+
+    environment = container.created["environment"]
+    assert (environment["PORT"], environment["ADDRESS"], container.created["hostname"]) == ("5670", "x", "edge")
+    assert [(m["Source"], m["Target"], m["ReadOnly"]) for m in container.created["mounts"]] == [("/srv/a", "/a", True)]
+    assert environment["RMQHA_HOSTS"].splitlines() == [
+        "192.0.2.1 mq1.example.org mq1 one",
+        "192.0.2.11 edge lb1",
+        "192.0.2.50 ldap",
+    ]
+
+
+def test_a_certificate_that_nobody_brings_is_made_and_said_with_its_line() -> None:
+    container, said = looked_at(Docker())
+    assert (container.put[-1], said) == ("/etc/haproxy/tls/mq.pem", ["/mine/haproxy.cfg:2"])
+
+
+def test_a_certificate_of_the_image_or_of_a_mount_is_left_alone() -> None:
+    for container, said in (looked_at(Docker("/etc/haproxy/tls/mq.pem")), looked_at(Docker(), mounts=MOUNTS)):
+        assert (said, "/etc/haproxy/tls/mq.pem" in container.put) == ([], False)
+
+
+def test_the_run_puts_the_same_certificates() -> None:
+    put: list[Any] = []
+    fill_in(BalancerSpec("lb1", "lb1", "192.0.2.11"), [haproxy()], lambda _: False, put.extend)
+    assert [(file.path, file.content) for file in put] == [("/etc/haproxy/tls/mq.pem", made())]
+
+
+def test_what_is_made_is_a_certificate_with_its_key(tmp_path: Path) -> None:
+    (tmp_path / "made.pem").write_bytes(made())
+    ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(tmp_path / "made.pem")
+
+
+def test_certificates_are_named_by_haproxy_and_by_brokers_as_files_and_folders() -> None:
+    text = "global\n  crt-base /tls\nlisten a\n  bind :1 ssl crt a.pem\n  bind :2 ssl crt /certs/ ca-file @system-ca\n"
+    conf = "ssl_options.certfile = /etc/rabbitmq/mq.pem\nmanagement.ssl.keyfile = /etc/rabbitmq/mq.key\n"
+    broker = ConfigFile("rabbitmq.conf", Path("c"), "/etc/rabbitmq/rabbitmq.conf", conf.encode(), 0o644)
+    brought = ConfigFile("mq.key", Path("k"), "/etc/rabbitmq/mq.key", b"", 0o644)
+
+    assert [one.place for one in lacking([haproxy(text)])] == ["/tls/a.pem", "/certs/rmqha.pem"]
+    assert [one.place for one in lacking([haproxy(VARIABLE)], (), {"NAME": "mq"})] == ["/tls/mq.pem"]
+    assert [(one.place, one.line) for one in lacking([broker, brought])] == [("/etc/rabbitmq/mq.pem", 1)]
+
+
+def test_what_a_member_reads_of_its_host_is_known() -> None:
+    body = {
+        "volumes": [
+            {"type": "bind", "source": "/srv/tls", "target": "/tls", "read_only": True},
+            {"type": "volume", "source": "data", "target": "/data"},
+        ],
+        "secrets": [{"source": "key", "target": "key"}],
+        "configs": [{"source": "ca", "target": "/etc/ca.pem"}],
+    }
+    config = {"services": {"lb1": body}, "secrets": {"key": {"file": "/srv/k"}}, "configs": {"ca": {"file": "/srv/ca"}}}
+    assert {*read_only_of_host(config, "lb1")} == {
+        ("/srv/tls", "/tls"),
+        ("/srv/k", "/run/secrets/key"),
+        ("/srv/ca", "/etc/ca.pem"),
+    }
+
+
+@pytest.fixture(autouse=True)
+def nothing_else_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
+    """These containers say nothing, which is a finding of its own for each check."""
+    monkeypatch.setattr("pytest_rmqha.stack.preflight.across", lambda *_: [])
+
+
+@pytest.mark.parametrize("folder", ["/certs.d/", "/certs.d", "/tls/example.org/"])
+def test_a_folder_with_a_dot_in_its_name_gets_a_certificate_inside(folder: str) -> None:
+    (found,) = lacking([haproxy(f"listen a\n  bind :1 ssl crt {folder}\n")])
+
+    assert found.place == str(Path(folder) / "rmqha.pem")
+
+
+def test_what_a_crt_list_names_and_nobody_brings_is_lacking_with_its_line() -> None:
+    cfg = haproxy("global\n  crt-base /tls\nlisten a\n  bind :1 ssl crt-list /list\n")
+    listed = ConfigFile("list", Path("list"), "/list", b"# ours\na.pem mq.org\nb.pem\n@store/c\n/other/mq\n", 0o644)
+    brought = ConfigFile("b.pem", Path("b.pem"), "/tls/b.pem", b"", 0o644)
+
+    found = [(one.said.place, one.place) for one in lacking([cfg, listed, brought])]
+
+    assert found == [("list:2", "/tls/a.pem"), ("list:5", "/other/mq")]

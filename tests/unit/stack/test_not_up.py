@@ -1,0 +1,250 @@
+"""A configuration that does not come up: one line with what was seen and where to look."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.config.diagnosis.suspects import MEASURES
+from pytest_rmqha.config.source.findings import WARNING, Finding
+from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
+from pytest_rmqha.expectations.problems import Measure, Problem, blaming
+from pytest_rmqha.session.stack_fixture import judged
+from pytest_rmqha.stack import bring_up
+from pytest_rmqha.steady import SteadyState
+from pytest_rmqha.waiting import seconds
+from tests.mutation.blame import THE_LINE, first_named
+from tests.mutation.edits import Edit, Replaced, written
+from tests.mutation.harmless import HARMLESS
+from tests.mutation.mutant import Harmless, base
+from tests.mutation.mutants import BY_ID
+from tests.mutation.public_stacks import PUBLIC_STACKS
+from tests.support.fakes import Hands, World
+from tests.support.read_folders import places
+
+SEEN = "waited in vain for the stack in steady state (60.0 s of 60 s); last seen: ['198.18.40.46 has 2 holders']\nmore"
+CONF, CFG, NOTIFY = "rabbitmq.conf", "haproxy.cfg", "notify.sh"
+LINES = ("3.10", "4.0", "4.3")
+SOUND = [change for change in (*HARMLESS, *PUBLIC_STACKS) if isinstance(change, Harmless)]
+
+
+def findings(*members: str) -> list[Finding]:
+    return [Finding(f"/tmp/x/config/{m}/keepalived.conf", 22, WARNING, "virtual_router_id differs") for m in members]
+
+
+def test_the_first_line_has_what_was_seen_and_the_doubtful_lines() -> None:
+    first, _, rest = str(judged(StackNotUp(SEEN), findings("lb1", "lb2", "lb3"))).partition("\n")
+
+    assert "2 holders" in first and "lb2/keepalived.conf:22: virtual_router_id differs" in first and "lb3" not in first
+    assert rest == SEEN
+
+
+def test_a_file_that_lacks_something_has_no_line_of_it() -> None:
+    finding = Finding("/tmp/x/config/lb1/keepalived.conf", 0, WARNING, "unicast_peer names nobody")
+
+    assert "; see lb1/keepalived.conf: unicast_peer names nobody\n" in str(judged(StackNotUp(SEEN), [finding]))
+
+
+def test_without_a_doubt_nothing_is_pointed_at() -> None:
+    assert "; see" not in str(judged(StackNotUp(SEEN), []))
+
+
+def test_what_governs_the_problem_follows_the_doubts_and_repeats_none() -> None:
+    suspects = ["lb1/keepalived.conf:22: virtual_router_id 7 (must fit)", "lb1/keepalived.conf:2: auth_pass *** (…)"]
+
+    first = str(judged(StackNotUp(SEEN), findings("lb1"), suspects)).partition("\n")[0]
+
+    assert first.endswith(
+        "; see lb1/keepalived.conf:22: virtual_router_id differs, lb1/keepalived.conf:2: auth_pass *** (…)"
+    )
+
+
+def test_a_line_that_the_bring_up_named_itself_is_not_cut_off() -> None:
+    line = "b/rabbitmq.conf:2: listeners.tcp.default = 5673 (decides who is let in, and where)"
+    error = StackNotUp(f"broker b runs, {'and runs, ' * 20}and nobody reaches it on 5672; see {line}")
+
+    assert f"; see {line}\n" in str(judged(error, []))
+
+
+# from what was seen to the line
+
+
+def alarmed(world: World) -> None:
+    for api in world.apis:
+        api.seen["rabbit@host1"]["disk_free_alarm"] = True
+
+
+def short_of_memory(world: World) -> None:
+    world.apis[1].seen["rabbit@host1"]["mem_alarm"] = True
+
+
+def refused(world: World) -> None:
+    world.pages["lb1"].servers = {"amqp_brokers/rmq1": "DOWN", "management_brokers/rmq1": "UP"}
+
+
+def unchecked(world: World) -> None:
+    world.pages["lb1"].servers = {"amqp_brokers/rmq1": "no", "management_brokers/rmq1": "UP"}
+
+
+def held_by_nobody(world: World) -> None:
+    world.holders.clear()
+
+
+def held_twice(world: World) -> None:
+    world.holders[:] = ["lb1", "lb2"]
+
+
+def without_a_page(world: World) -> None:
+    world.pages["lb2"].servers = None
+
+
+def parted(world: World) -> None:
+    world.apis[0].seen["rabbit@host2"]["partitions"] = ["rabbit@host3"]
+
+
+def alone(world: World) -> None:
+    world.apis[0].seen["rabbit@host2"]["running"] = False
+
+
+def seen_in(amiss: Callable[[World], None], patch: pytest.MonkeyPatch) -> StackNotUp:
+    """What the wait for steady state raises in a world where this is amiss."""
+    world = World()
+    amiss(world)
+    Hands(stride=30).hold(patch, "steady")
+    with pytest.raises(StackNotUp) as raised:
+        SteadyState(world.cluster, world.balancers, world.vip, world.links).wait(
+            within=seconds(60), error=StackNotUp, what="the stack in steady state"
+        )
+    return raised.value
+
+
+@pytest.mark.parametrize(
+    ("mutant", "amiss", "line"),
+    [
+        ("R11", alarmed, "disk_free_limit.absolute = 500000GB (more than is free"),
+        ("R22", refused, "proxy_protocol = true (every balancer must send it)"),
+        ("H03", refused, "inter 60s fall 5"),
+        ("H01", unchecked, "server rmq1 198.18.40.40:5672 (nobody looks at it)"),
+        ("K25", held_by_nobody, "notify.sh:6: *) pkill -TERM -x haproxy ;; (stops haproxy"),
+        ("K25", without_a_page, "pkill -TERM -x haproxy"),
+        ("R13", alone, "nodes.1 = rabbit@rqm1 (whom a blank broker looks for)"),
+        ("R01", parted, "cluster_partition_handling = ignore (the parts of a cut cluster stay apart)"),
+        ("R04", parted, "pause_if_all_down.nodes.1 = rabbit@rqm1 (no broker is called so"),
+        ("K05", held_twice, "lb2/keepalived.conf:25: advert_int 3 (must fit"),
+        ("K20", held_twice, "unicast_peer { 198.18.40.45 }"),
+        ("K01", held_twice, "auth_pass *** (must fit on both balancers)"),
+    ],
+)
+def test_a_problem_leads_to_the_line_of_the_mistake(
+    mutant: str, amiss: Callable[[World], None], line: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    error = seen_in(amiss, monkeypatch)
+
+    said = str(judged(error, [], places(BY_ID[mutant].write(tmp_path / "config"), error.measures)))
+
+    assert line in said.partition("\n")[0]
+    assert first_named(BY_ID[mutant], said) == THE_LINE
+
+
+def test_brokers_that_do_not_find_each_other_are_governed_by_their_lists(monkeypatch: pytest.MonkeyPatch) -> None:
+    Hands(stride=30).hold(monkeypatch, "stack.bring_up")
+    views = [SimpleNamespace(name=name, service=name, running_peers=lambda name=name: {name}) for name in ("a", "b")]
+    stack: Any = SimpleNamespace(nodes=views)
+
+    with pytest.raises(StackNotUp, match="every broker seeing every broker") as raised:
+        bring_up.import_topology(stack)
+    assert raised.value.hosts == ("a", "b")
+    assert raised.value.measures == (Measure.FORMED,)
+
+
+@pytest.mark.parametrize("line", LINES)
+def test_the_reference_has_no_suspect_whatever_is_amiss(line: str, tmp_path: Path) -> None:
+    assert places(base(line, tmp_path / "config"), Measure, line) == []
+
+
+@pytest.mark.parametrize("change", SOUND, ids=lambda change: change.id)
+def test_no_harmless_stack_has_one(change: Harmless, tmp_path: Path) -> None:
+    assert places(change.write(tmp_path / "config"), Measure, change.line) == []
+
+
+@pytest.mark.parametrize(
+    ("measure", "edit"),
+    [
+        (Measure.DISK, Replaced(CONF, "disk_free_limit.absolute = 500MB", "disk_free_limit.absolute = 2GiB")),
+        (Measure.MEMORY, Replaced(CONF, "high_watermark.absolute = 1GB", "high_watermark.relative = 0.4")),
+        (Measure.HAPROXY, Replaced(NOTIFY, "echo", "pkill -HUP haproxy; killall -0 haproxy\necho")),
+        (Measure.HAPROXY, Replaced(NOTIFY, "echo", "systemctl stop haproxy-exporter; service haproxy reload\necho")),
+        (
+            Measure.HAPROXY,
+            Replaced("lb1/keepalived.conf", "    notify ", "    notify_stop 'killall haproxy'\n    notify "),
+        ),
+        (Measure.CHECKED, Replaced(CFG, "frontend alive", "backend shop\n    server a 192.0.2.9:80\nfrontend alive")),
+        (Measure.HEALED, Replaced(CONF, "= pause_minority", "= autoheal")),
+    ],
+)
+def test_a_harmless_line_is_not_named(measure: str, edit: Edit, tmp_path: Path) -> None:
+    assert places(written(base("3.10", tmp_path / "sound"), tmp_path / "config", (edit,)), [measure]) == []
+
+
+@pytest.mark.parametrize(
+    ("measure", "edit", "line"),
+    [
+        (Measure.DISK, Replaced(CONF, "disk_free_limit.absolute = 500MB", "disk_free_limit.relative = 9.0"), "= 9.0"),
+        (Measure.MEMORY, Replaced(CONF, "high_watermark.absolute = 1GB", "high_watermark.absolute = 64MiB"), "64MiB"),
+        (
+            Measure.MEMORY,
+            Replaced(CONF, "high_watermark.absolute = 1GB", "high_watermark.relative = 0"),
+            "relative = 0",
+        ),
+        (
+            Measure.HAPROXY,
+            Replaced(NOTIFY, "echo", "[ $3 = MASTER ] || systemctl stop haproxy\necho"),
+            "systemctl stop",
+        ),
+        (Measure.HAPROXY, Replaced(NOTIFY, "echo", "kill $(cat /run/haproxy.pid)\necho"), "kill $(cat"),
+        (
+            Measure.HAPROXY,
+            Replaced(
+                "lb1/keepalived.conf", "    notify ", '    notify_backup "/usr/sbin/service haproxy stop"\n    notify '
+            ),
+            "notify_backup",
+        ),
+        (Measure.CHECKED, Replaced(CFG, "40:15672 check", "40:15672"), "server rmq1 198.18.40.40:15672"),
+        (Measure.UP, Replaced(CFG, "40:15672 check", "40:15673 check"), "40:15673 check (no broker listens there)"),
+        (Measure.UP, Replaced(CFG, "40:5672 check", "40:5672 check port 5673"), "check port 5673 (no broker listens"),
+        (Measure.UP, Replaced(CFG, "connect port 5672", "connect port 5673"), "tcp-check connect port 5673 (no broker"),
+        (
+            Measure.HEALED,
+            Replaced(CONF, "cluster_partition_handling = pause_minority\n", ""),
+            "nothing says cluster_part",
+        ),
+    ],
+)
+def test_a_line_that_does_harm_is_named(measure: str, edit: Edit, line: str, tmp_path: Path) -> None:
+    (place,) = places(written(base("3.10", tmp_path / "sound"), tmp_path / "config", (edit,)), [measure])
+
+    assert line in place
+
+
+def test_each_measure_has_its_rules() -> None:
+    assert {*Measure} <= MEASURES.keys()
+
+
+def test_what_a_block_raises_knows_each_broken_measure_once() -> None:
+    seen = [Problem("a", Measure.DISK), Problem("b"), Problem("c", Measure.DISK), Problem("d", Measure.UP)]
+
+    with pytest.raises(InvariantNotUpheld) as raised, blaming(problem.measure for problem in seen):
+        raise InvariantNotUpheld("not whole")
+    assert raised.value.measures == (Measure.DISK, Measure.UP)
+    assert re.fullmatch(r"rmq1: a", seen[0].of("rmq1")) and seen[0].of("rmq1").measure == Measure.DISK
+
+
+def test_a_doubt_about_something_else_comes_behind_what_governs_the_problem() -> None:
+    said = str(judged(StackNotUp(SEEN), findings("lb1"), ["config/rabbitmq.conf:9: disk_free_limit.absolute = 9TB"]))
+
+    assert "; see config/rabbitmq.conf:9: disk_free_limit.absolute = 9TB, lb1/keepalived.conf:22: " in said

@@ -1,0 +1,44 @@
+"""A vhost that one broker never started, because two imported it at the same moment, is started by the harness, and said."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.errors import StackNotUp
+from pytest_rmqha.stack import bring_up
+from pytest_rmqha.timeline import Timeline
+from tests.support.fakes import Hands
+
+
+class Api:
+    """Two brokers; the vhost ``a/b`` stands still on the second until it is told to start (``obeys``)."""
+
+    def __init__(self, obeys: bool) -> None:
+        self.state, self.obeys, self.told = "stopped", obeys, []
+
+    def get(self, _path: str) -> list[dict[str, Any]]:
+        return [{"name": "a/b", "cluster_state": {"rabbit@one": "running", "rabbit@two": self.state}}]
+
+    def ask(self, method: str, path: str, timeout: float) -> None:
+        self.told.append((method, path))
+        self.state = "running" if self.obeys else "stopped"
+
+
+@pytest.mark.parametrize("obeys", [True, False])
+def test_a_vhost_that_did_not_start_is_started(monkeypatch: pytest.MonkeyPatch, obeys: bool) -> None:
+    hands, api = Hands(), Api(obeys)
+    hands.hold(monkeypatch, "stack.bring_up")
+    stack: Any = SimpleNamespace(nodes=[SimpleNamespace(api=api)], timeline=Timeline())
+
+    if obeys:
+        bring_up._await_vhosts(stack, frozenset({"rabbit@one", "rabbit@two"}))
+        assert hands.at < 112
+    else:
+        with pytest.raises(StackNotUp, match="every vhost running on every broker"):
+            bring_up._await_vhosts(stack, frozenset({"rabbit@one", "rabbit@two"}))
+
+    assert api.told == [("POST", "vhosts/a%2Fb/start/rabbit@two")]
+    assert "a/b did not start by itself" in stack.timeline.events[0].text

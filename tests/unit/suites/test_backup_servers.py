@@ -1,0 +1,87 @@
+"""One active broker and others behind ``backup``: who waits, who is ready, and what of the spread is then asked."""
+
+from __future__ import annotations
+
+import importlib
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from tests.mutation.scenarios import SUITES
+from tests.support.fakes import World
+from tests.support.rewritten import file
+
+A, B, C = "rabbit@host1", "rabbit@host2", "rabbit@host3"
+
+
+@pytest.fixture
+def play(monkeypatch: pytest.MonkeyPatch) -> Any:
+    monkeypatch.syspath_prepend(str(SUITES))
+    return lambda name: importlib.import_module(f"experiments.{name}")
+
+
+def stage(*backups: int, other: tuple[int, ...] | None = None) -> Any:
+    """``backups``: numbers of the brokers that wait on lb1, which has the VIP; ``other``: on lb2."""
+    world = World()
+    files = {}
+    for name, waiting in (("lb1", backups), ("lb2", backups if other is None else other)):
+        servers = "".join(f" server rmq{n} rmq{n}:5672 check{' backup' * (n in waiting)}\n" for n in (1, 2, 3))
+        files[name] = [file("haproxy.cfg", f"listen amqp\n bind :5672\n{servers}")]
+        world.pages[name].servers = {f"amqp/rmq{n}": "UP" for n in (1, 2, 3)}
+    stack = SimpleNamespace(config_files=files)
+    return SimpleNamespace(cluster=world.cluster, balancers=world.balancers, vip=world.vip, stack=stack, world=world)
+
+
+@pytest.mark.parametrize(
+    ("backups", "other", "waiting", "serving"),
+    [
+        ((), None, [], None),
+        ((2, 3), None, ["rmq2", "rmq3"], "rmq1"),
+        ((3,), None, ["rmq3"], None),
+        ((1, 2), (), ["rmq1", "rmq2"], "rmq3"),
+        ((), (1, 2), [], None),
+    ],
+)
+def test_who_waits_is_what_the_holder_of_the_vip_says(
+    play: Any, backups: tuple[int, ...], other: tuple[int, ...] | None, waiting: list[str], serving: str | None
+) -> None:
+    seen = stage(*backups, other=other)
+
+    assert [str(node) for node in play("probes.backup_servers").waiting_brokers(seen)] == waiting
+    assert play("probes.backup_servers").the_one_that_serves(seen) == next(
+        (node for node in seen.cluster.nodes if str(node) == serving), None
+    )
+
+
+def test_one_that_waits_has_to_be_up_on_both_balancers(play: Any) -> None:
+    seen = stage(2, 3)
+    waiting = play("probes.backup_servers").waiting_brokers(seen)
+    assert play("probes.backup_servers").not_ready(seen, waiting) == ()
+
+    seen.world.pages["lb2"].servers["amqp/rmq3"] = "DOWN"
+    assert play("probes.backup_servers").not_ready(seen, waiting) == ("lb2 has rmq3 DOWN",)
+
+
+@pytest.mark.parametrize(
+    ("waiting", "by_broker", "unfair"),
+    [
+        ((), {A: 4, B: 4, C: 4}, []),
+        ((), {A: 12}, [f"{B} got none", f"{C} got none", f"{A} got 100 %"]),
+        ((), {A: 6, B: 6}, [f"{C} got none"]),
+        ((), {A: 9, B: 2, C: 1}, [f"{A} got 75 %"]),
+        ((B, C), {A: 12}, []),
+        ((B, C), {A: 6, B: 6}, [f"{B} is a backup"]),
+        ((B, C), {B: 12}, [f"{A} got none", f"{B} is a backup"]),
+        ((C,), {A: 6, B: 6}, []),
+        ((C,), {A: 12}, [f"{B} got none", f"{A} got 100 %"]),
+    ],
+)
+def test_connections_are_spread_over_those_that_serve(
+    play: Any, waiting: tuple[str, ...], by_broker: dict[str, int], unfair: list[str]
+) -> None:
+    peace = play("baseline.healthy_stack").Peace((), (A, B, C), 12, True, by_broker, (), 1, "out", (), waiting)
+
+    told = peace.not_spread(67)
+    assert len(told) == len(unfair)
+    assert all(one.startswith(begins) for one, begins in zip(told, unfair, strict=True)), told

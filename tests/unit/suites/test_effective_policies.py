@@ -1,0 +1,32 @@
+"""A policy that the API does not tell yet is asked of the broker, and never guessed."""
+
+import base64
+import importlib
+import json
+from types import SimpleNamespace
+
+import pytest
+
+from tests.mutation.scenarios import SUITES
+
+FRESH = {"vhost": "v", "name": "qü", "online": ["rabbit@a"]}
+ROWS = [["v", "qü", "short", {"message-ttl": 5}], ["w", "qü", None, {}]]
+SAID = f'<<"{base64.b64encode(json.dumps(ROWS).encode()).decode()}">>\n'
+
+
+@pytest.mark.parametrize(
+    ("queue", "said", "added"),
+    [
+        (FRESH, SAID, {"policy": "short", "effective_policy_definition": {"message-ttl": 5}}),
+        (FRESH, "{error,undef}", {}),
+        ({**FRESH, "name": "unknown"}, SAID, {}),
+        ({**FRESH, "effective_policy_definition": {}}, SAID, {}),
+        ({"vhost": "v", "name": "qü"}, SAID, {}),
+    ],
+    ids=["fresh", "no answer", "not known there", "told already", "its replicas lag, too"],
+)
+def test_only_a_lagging_policy_is_added(monkeypatch, queue, said, added):
+    monkeypatch.syspath_prepend(str(SUITES))
+    completed = importlib.import_module("experiments.probes.effective_policies").completed
+
+    assert list(completed([queue], SimpleNamespace(evaluate=lambda _: said))) == [{**queue, **added}]

@@ -1,0 +1,252 @@
+"""Plays of one isolated broker and of the whole cluster: on three brokers as ever, on five with everybody in them."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import importlib
+from collections.abc import Callable, Iterator
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import MagicMock
+
+import pytest
+
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.cluster import Cluster
+from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.faults.cluster import killed_whole, stopped_whole
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.network import slowed
+from pytest_rmqha.node import EVALUATED
+from pytest_rmqha.objectives import Objectives
+from pytest_rmqha.replicas import Replicas
+from pytest_rmqha.waiting import seconds
+from tests.mutation.scenarios import SUITES
+from tests.support.fakes import Answer, World
+
+
+@pytest.fixture
+def suite(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
+    monkeypatch.syspath_prepend(str(SUITES))
+    return importlib.import_module
+
+
+def stage_of(world: World, line: str = "3.10") -> Any:
+    """A stage whose load is always served. ``struck``: the titles of what was injected; nothing is done for it."""
+    struck: list[str] = []
+
+    @contextlib.contextmanager
+    def inject(fault: Fault) -> Iterator[None]:
+        struck.append(fault.title)
+        yield
+
+    load = MagicMock()
+    load.running.return_value = contextlib.nullcontext()
+    return SimpleNamespace(
+        cluster=world.cluster,
+        links=world.links,
+        line=Line(line),
+        balancers=(),
+        started=1.0,
+        services=SimpleNamespace(management_at_vip=None),
+        events=[SimpleNamespace(kind=kind, at=1.0, data={}) for kind in ("fault.injected", "fault.healed")],
+        chaos=SimpleNamespace(inject=inject),
+        workload=lambda *_queues, **_options: load,
+        replicated=lambda name, home: name,
+        quorum=lambda name, home: name,
+        struck=struck,
+    )
+
+
+# one broker isolated
+
+
+@pytest.mark.parametrize("size", [3, 5])
+@pytest.mark.parametrize(
+    ("name", "title"),
+    [
+        ("a_broker_is_cut_off_cleanly", "rmq{size} cleanly cut off from its peers"),
+        ("a_broker_is_cut_off_silently", "rmq2 silently cut off from its peers"),
+    ],
+)
+def test_everybody_on_the_other_side_has_to_answer(
+    suite: Any, monkeypatch: pytest.MonkeyPatch, size: int, name: str, title: str
+) -> None:
+    plays, world = suite("experiments.partitions.cuts"), World(size=size)
+    world.containers.says = lambda _service, _command: Answer(out="60")
+    for stubbed, answer in (("await_pause", 3.0), ("pin_a_publisher", None), ("pinned_so_far", (0, 0))):
+        monkeypatch.setattr(plays, stubbed, lambda *_, answer=answer: answer)
+    stage = stage_of(world)
+
+    assert getattr(plays, name)(stage).others_answered
+    assert stage.struck == [title.format(size=size)]
+    another = world.apis[size - 2] if "cleanly" in name else world.apis[-1]
+    another.mute = True
+    assert not getattr(plays, name)(stage).others_answered
+
+
+@pytest.mark.parametrize("size", [3, 5])
+def test_a_partial_partition_is_one_of_two_brokers(suite: Any, monkeypatch: pytest.MonkeyPatch, size: int) -> None:
+    plays, world = suite("experiments.partitions.cuts"), World(size=size)
+    world.containers.says = lambda _service, _command: Answer(out="pause_minority")
+    monkeypatch.setattr(plays, "_all_of_a_pair", lambda _stage: frozenset({"rmq2", "rmq3"}))
+    monkeypatch.setattr(plays, "served_again_after", lambda *_: 0.0)
+    stage = stage_of(world)
+
+    assert plays.the_link_of_a_pair_is_cut(stage).cut == ("rmq2", "rmq3")
+    assert stage.struck == ["link rmq2–rmq3 cleanly cut"]
+
+
+@pytest.mark.parametrize("size", [3, 5])
+@pytest.mark.parametrize(
+    ("name", "victim"), [("the_metadata_leader_is_silently_cut_off", 2), ("a_metadata_follower_is_cleanly_cut_off", 3)]
+)
+def test_of_any_cluster_one_broker_is_left_in_rotation(
+    suite: Any, monkeypatch: pytest.MonkeyPatch, size: int, name: str, victim: int
+) -> None:
+    plays, world = suite("experiments.partitions.isolated_backend"), World(size=size)
+    world.containers.says = lambda _service, _command: Answer(out="{rabbitmq_metadata,rabbit@host2}")
+    for stubbed, answer in (
+        ("pin_a_publisher", None),
+        ("pinned_so_far", (0, 0)),
+        ("someone_on", ("p",)),
+        ("_without_a_confirm", ()),
+    ):
+        monkeypatch.setattr(plays, stubbed, lambda *_, answer=answer, **__: answer)
+    stage = stage_of(world, "4.3")
+
+    assert getattr(plays, name)(stage).victim == f"rmq{victim}"
+    assert len(stage.struck) == 1
+
+
+# the whole cluster
+
+
+@pytest.fixture
+def cold(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tuple[list[str], str]]:
+    """Runs a play of the whole cluster: what was done to its brokers, in order, and the fault's title."""
+    plays = suite("experiments.restart.whole_cluster")
+
+    def run(name: str, world: World, line: str) -> tuple[list[str], str]:
+        done, titles = world.containers.done, []
+
+        def through(_stage: Any, fault: Fault) -> tuple[Any, dict[str, int], dict[str, int], float]:
+            titles.append(fault.title)
+            fault.inject()
+            fault.heal()
+            return MagicMock(), {}, {}, 1.0
+
+        monkeypatch.setattr(plays, "through", through)
+        monkeypatch.setattr(plays, "configured_name", lambda _node: "")
+        for watched in ("started_alone", "watched_alone"):
+            monkeypatch.setattr(plays, watched, lambda node, *_: done.append(f"watch {node}"))
+        getattr(plays, name)(stage_of(world, line))
+        return [what.replace(" rmq", " ") for what in done], titles[0]
+
+    return run
+
+
+def strategy(name: str, asked: list[str]) -> Callable[[str, tuple[str, ...]], Answer]:
+    def says(service: str, _command: tuple[str, ...]) -> Answer:
+        asked.append(service)
+        return Answer(out=name + EVALUATED)
+
+    return says
+
+
+STOPPED = [f"stop {n}" for n in range(1, 6)]
+
+
+@pytest.mark.parametrize(
+    ("size", "line", "handling", "started"),
+    [
+        (3, "3.10", "pause_minority", "start 3, watch 3, start 2, start 1"),
+        (3, "4.3", "pause_minority", "start 3, start 2, start 1"),
+        (4, "3.10", "pause_minority", "start 4, start 3, watch 4, start 2, start 1"),
+        (5, "3.10", "pause_minority", "start 5, start 4, watch 5, start 3, start 2, start 1"),
+        (5, "3.10", "autoheal", "start 5, watch 5, start 4, start 3, start 2, start 1"),
+        (5, "4.3", "pause_minority", "start 5, start 4, start 3, start 2, start 1"),
+    ],
+)
+def test_who_went_last_is_up_before_the_others_are_started(
+    cold: Any, size: int, line: str, handling: str, started: str
+) -> None:
+    world, asked = World(size=size), []
+    world.containers.says = strategy(handling, asked)
+
+    done, title = cold("the_last_stopped_starts_first", world, line)
+
+    assert done == [*STOPPED[:size], *started.split(", ")]
+    assert title == f"whole cluster stopped in the order {'12345'[:size]} started {'54321'[-size:]}"
+    assert bool(asked) == (size > 3), "three brokers are asked nothing more"
+
+
+@pytest.mark.parametrize(("size", "then"), [(3, "3 and 2"), (5, "5, 4, 3 and 2")])
+def test_the_first_stopped_waits_alone_and_the_last_one_comes_next(cold: Any, size: int, then: str) -> None:
+    done, title = cold("the_first_stopped_starts_and_the_last_one_joins_in_time", World(size=size), "3.10")
+
+    assert done == [*STOPPED[:size], "start 1", "watch 1", *(f"start {n}" for n in range(size, 1, -1))]
+    assert title == f"whole cluster stopped in the order {'12345'[:size]}, first 1 started alone, then {then}"
+
+
+def test_each_of_five_brokers_and_the_vip_say_one_name(suite: Any) -> None:
+    def outcome(names: int) -> Outcome:
+        seen = SimpleNamespace(names=("n",) * names, configured_names=(), management_at_the_vip=True, brokers=5)
+        return suite("test_5_membership").one_cluster_name(seen).outcome
+
+    assert (outcome(1 + 5 + 1), outcome(1 + 4)) == (Outcome.HELD, Outcome.BROKEN)
+
+
+# budgets
+
+
+@pytest.mark.parametrize(("size", "back", "slow"), [(2, 180, 15), (3, 180, 15), (5, 300, 40)])
+def test_more_brokers_have_more_time_to_boot_and_more_links_to_be_looked_at(size: int, back: int, slow: int) -> None:
+    world = World(size=size)
+    whole = (killed_whole(world.cluster), stopped_whole(world.cluster, stop=world.nodes, start=world.nodes))
+
+    assert [fault.gone_within for fault in whole] == [seconds(back)] * 2
+    assert slowed(world.cluster, world.links.all, milliseconds=200).within == seconds(slow)
+
+
+def test_a_cold_start_may_take_longer_with_more_brokers_unless_that_is_agreed() -> None:
+    of = functools.partial(Objectives, {("cold_start", "boot"): 90})
+
+    assert [of(brokers=size)("cold_start", "publishing") for size in (1, 3, 4, 5)] == [120, 120, 160, 200]
+    assert of(brokers=5)("cold_start", "delivery") == 205
+    assert of(brokers=5)("cold_start", "boot") == 90
+    assert of(brokers=5)("broker_killed", "publishing") == 15
+
+
+# replicas on some of the brokers
+
+
+@pytest.mark.parametrize(("size", "tries"), [(3, 12), (5, 36)])
+def test_a_mirror_is_looked_for_longer_where_it_can_be_in_more_places(
+    suite: Any, monkeypatch: pytest.MonkeyPatch, size: int, tries: int
+) -> None:
+    home, victim, elsewhere, *_ = World(size=size).nodes
+    declared: list[str] = []
+    stage = stage_of(World(size=size))
+    stage.mirrored = lambda name, **_policy: declared.append(name)
+    pair = frozenset({home.name, elsewhere.name})
+    monkeypatch.setattr(Cluster, "replicas", lambda *_: Replicas(home.name, pair, pair, "running", 0))
+
+    with pytest.raises(NoVerdict, match=f"its mirror on rmq2 in {tries} tries"):
+        suite("experiments.node_failure.leader_killed")._two_replicas_with_its_mirror_on(victim, home, stage)
+    assert len(declared) == tries
+
+
+@pytest.mark.parametrize("size", [3, 5])
+def test_consumers_line_up_at_a_quorum_queue_with_its_usual_three_members(
+    suite: Any, monkeypatch: pytest.MonkeyPatch, size: int
+) -> None:
+    plays, waited = suite("experiments.node_failure.single_active_consumer"), []
+    monkeypatch.setattr(Cluster, "await_synced", lambda _self, queue, copies: waited.append((queue, copies)))
+    monkeypatch.setattr(plays, "await_match", lambda *_, **__: 20)
+    world = World(size=size)
+
+    assert plays.line_up(stage_of(world), MagicMock(), world.nodes[1], world.nodes[0]) == 20
+    assert waited == [(plays.QUEUE, 3)]

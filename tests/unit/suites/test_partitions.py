@@ -1,0 +1,60 @@
+"""What the plays of partitions make of a history: who was served again when, and whose wait is nobody's."""
+
+from __future__ import annotations
+
+import importlib
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.workload.history import Gap, History
+from tests.mutation.scenarios import SUITES
+
+
+@pytest.fixture
+def partitions(monkeypatch: pytest.MonkeyPatch) -> Any:
+    monkeypatch.syspath_prepend(str(SUITES))
+    return importlib.import_module("experiments.partitions.cuts")
+
+
+HEALED = 10.0
+
+
+@pytest.mark.parametrize(
+    ("gap", "after"),
+    [
+        (Gap("p", "publish", 4, 9), 0),
+        (Gap("p", "publish", 4, 13), 3),
+        (Gap("p", "publish", 10.4, 45), 34.6),
+        (Gap("c", "deliver", 8, 16), 6),
+        (Gap("c", "deliver", 12, 20), 8),
+        (Gap("c", "deliver", 49.5, 90), 0),
+    ],
+)
+def test_served_again_is_the_longest_stretch_after_the_heal_whenever_it_began(
+    partitions: Any, gap: Gap, after: float
+) -> None:
+    history = History(streams=(), gaps=(gap,), rates={"publish": ((50.0, 3),)}, window=(0, 50))
+
+    assert partitions.served_again_after(history, HEALED) == pytest.approx(after)
+
+
+def test_nobody_stood_still_after_the_heal(partitions: Any) -> None:
+    assert partitions.served_again_after(History(streams=()), HEALED) == 0
+
+
+def test_the_pinned_publisher_and_its_consumer_are_no_clients_of_the_vip(partitions: Any) -> None:
+    gaps = (Gap("pinned", "publish", 1, 9), Gap("c.pinned", "deliver", 2, 40), Gap("c.ha.load", "deliver", 3, 4))
+    seen = partitions.Isolation(History(streams=(), gaps=gaps), 5.0, True)
+
+    assert seen.through_the_vip.gaps == gaps[2:]
+
+
+@pytest.mark.parametrize(("tick_time", "held", "patience"), [(8, 30, 12), (60, 95, 77), (120, 170, 152)])
+def test_a_silent_cut_is_held_for_as_long_as_the_brokers_need_to_notice_it(
+    partitions: Any, tick_time: float, held: float, patience: float
+) -> None:
+    assert partitions.until_noticed(tick_time).seconds == held
+    assert partitions.patience(tick_time) == patience, "nobody gives up before that"
+    earliest, latest = 0.75 * tick_time, 1.25 * tick_time
+    assert earliest + partitions.until_served(tick_time).seconds >= latest + 25, "the brokers do not notice it together"

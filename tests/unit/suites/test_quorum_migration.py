@@ -1,0 +1,175 @@
+"""A move from a mirrored queue to a quorum queue: each way in which it can go wrong is red, and one that moved nothing is no verdict."""
+
+from __future__ import annotations
+
+import dataclasses
+import importlib
+from collections.abc import Callable
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.client.ledger import Bitmap
+from pytest_rmqha.errors import NoVerdict, ToolFailed
+from pytest_rmqha.replicas import Replicas
+from pytest_rmqha.workload.history import History, Stream
+from tests.mutation.scenarios import SUITES
+from tests.support.fake_containers import Answer
+from tests.support.fakes import World
+
+EVERYBODY = frozenset({"rabbit@host1", "rabbit@host2", "rabbit@host3"})
+REPLICATED = Replicas("rabbit@host1", EVERYBODY, EVERYBODY, "running", 0)
+
+
+@pytest.fixture
+def module(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
+    monkeypatch.syspath_prepend(str(SUITES))
+    return importlib.import_module
+
+
+def history(module: Callable[[str], Any], *, delivered: int = 2000) -> History:
+    """The three streams; ``delivered``: how many of the backlog's messages came out of the new queue."""
+    play = module("experiments.maintenance.quorum_migration")
+
+    def stream(name: str, confirmed: int, arrived: int) -> Stream:
+        return Stream(name, play.OLD, confirmed, confirmed=Bitmap.first(confirmed), delivered=Bitmap.first(arrived))
+
+    own = (stream(f"p.{play.OLD}", 300, 300), stream(f"p.{play.NEW}", 100, 100))
+    return History((stream(play.BACKLOG, 2000, delivered), *own), window=(0.0, 10.0))
+
+
+def moved(module: Callable[[str], Any], **changed: Any) -> Any:
+    switched_on = {"rmq1": True, "rmq2": True, "rmq3": True}
+    seen = module("experiments.maintenance.quorum_migration").Moved(
+        history(module), switched_on, REPLICATED, REPLICATED, 0, (), ("lb1", "lb1"), 0
+    )
+    return dataclasses.replace(seen, **changed)
+
+
+def broken(module: Callable[[str], Any], seen: Any) -> list[str]:
+    return [v.checker for v in module("test_6_migration").moved_whole(seen) if v.outcome is not Outcome.HELD]
+
+
+def test_a_whole_move_is_green(module: Any) -> None:
+    assert broken(module, moved(module)) == []
+
+
+def test_every_way_to_go_wrong_has_a_line_of_its_own(module: Any) -> None:
+    alone = Replicas("rabbit@host1", EVERYBODY, frozenset({"rabbit@host1"}), "running", 0)
+
+    restarted = {"rmq1": True, "rmq2": False, "rmq3": True}
+    assert broken(module, moved(module, switched_on=restarted)) == ["the_shovel_needs_no_restart"]
+    where_it_was_on = module("test_6_migration").moved_whole(moved(module, switched_on={}))
+    assert "the_shovel_needs_no_restart" not in [verdict.checker for verdict in where_it_was_on]
+    assert broken(module, moved(module, left=1)) == ["the_old_queue_is_empty"]
+    assert broken(module, moved(module, remains=("queues/a on rmq1",))) == ["the_old_queue_is_gone"]
+    assert broken(module, moved(module, history=history(module, delivered=1999))) == ["everything_came_through"]
+    assert broken(module, moved(module, after=alone)) == ["the_new_queue_is_replicated"]
+    assert broken(module, moved(module, holders=("lb1", "lb2"))) == ["the_vip_stays"]
+    assert broken(module, moved(module, vip_moves=2)) == ["the_vip_stays"]
+
+
+def test_a_move_of_nothing_proves_nothing(module: Any) -> None:
+    single = Replicas("rabbit@host1", frozenset({"rabbit@host1"}), frozenset({"rabbit@host1"}), "running", 0)
+    for seen in (moved(module, history=History((), window=(0.0, 10.0))), moved(module, before=single)):
+        with pytest.raises(NoVerdict):
+            broken(module, seen)
+
+
+def test_the_queue_itself_is_asked_how_many_messages_it_has(module: Any) -> None:
+    world, asked, answers = World(), list[str](), iter(["12\n", "{error,not_found}"])
+
+    def says(_service: str, command: tuple[str, ...]) -> Answer:
+        if command[0] != "rabbitmqctl":
+            return Answer(127)
+        asked.append(command[-1])
+        return Answer(out=next(answers))
+
+    world.containers.says = says
+    count = module("experiments.maintenance.quorum_migration").messages_in
+
+    assert count(world.cluster, "ab") == 12
+    assert "queue, <<97,98>>" in asked[0]
+    assert "VHOST" not in asked[0]
+    with pytest.raises(ToolFailed, match="not_found"):
+        count(world.cluster, "ab")
+
+
+class Plugins:
+    """Three brokers, by service: whose plug-in runs, and which files stand beside ``enabled_plugins``."""
+
+    def __init__(self, world: World, *running: str) -> None:
+        self.running = set(running)
+        self.asked: list[str] = []
+        world.containers.says = self.says
+
+    def says(self, service: str, command: tuple[str, ...]) -> Answer:
+        if command[:2] == ("rabbitmqctl", "eval"):
+            told = {"os:getpid": '"17"', "get_env": '"/etc/rabbitmq/enabled_plugins"'}
+            runs = str(service in self.running).lower()
+            return Answer(out=next((said for word, said in told.items() if word in command[-1]), runs) + "\n")
+        if command[0] == "rabbitmq-plugins":
+            self.running.add(service)
+        elif "rabbitmq-plugins disable" in command[2]:
+            self.running.discard(service)
+        elif command[0] != "cp":
+            return Answer(127)
+        self.asked.append(f"{service}: {command[0]} {command[-1]}")
+        return Answer()
+
+
+def test_the_plug_in_is_switched_on_where_it_is_off_and_off_again_there(module: Any) -> None:
+    world = World()
+    plugins = Plugins(world, "rmq2")
+    file = "/etc/rabbitmq/enabled_plugins"
+
+    with module("experiments.maintenance.quorum_migration")._plugin(world.cluster) as switched_on:
+        assert switched_on == {"rmq1": True, "rmq3": True}
+        assert plugins.asked == [
+            f"{node}: {said}"
+            for node in ("rmq1", "rmq3")
+            for said in (f"cp {file}.kept", "rabbitmq-plugins rabbitmq_shovel")
+        ]
+    assert plugins.running == {"rmq2"}
+    assert sorted(plugins.asked[4:]) == [f"rmq1: sh {file}", f"rmq3: sh {file}"]
+
+
+def test_a_plug_in_that_can_not_be_switched_on_leaves_no_broker_with_it(module: Any) -> None:
+    world = World()
+    plugins = Plugins(world)
+    says = plugins.says
+    world.containers.says = lambda service, command: (
+        Answer(70, err="no") if (service, command[0]) == ("rmq2", "rabbitmq-plugins") else says(service, command)
+    )
+
+    with (
+        pytest.raises(ToolFailed, match="no"),
+        module("experiments.maintenance.quorum_migration")._plugin(world.cluster),
+    ):
+        pass
+    assert not plugins.running
+
+
+def test_the_old_queue_is_deleted_only_if_it_is_empty_and_its_policy_with_it(module: Any) -> None:
+    there = {"queues/my%2Fshop/orders.mirrored", "policies/my%2Fshop/for-orders.mirrored"}
+    asked: list[str] = []
+
+    def ask(method: str, path: str, **_how: object) -> None:
+        asked.append(f"{method} {path}")
+        there.remove(path.partition("?")[0])
+
+    def get(path: str) -> str:
+        if path in there:
+            return path
+        raise KeyError(path)
+
+    node = SimpleNamespace(api=SimpleNamespace(ask=ask, get=get))
+    cluster = SimpleNamespace(vhost="my/shop", nodes=(node,), any_answering=lambda: node)
+
+    assert module("experiments.maintenance.quorum_migration")._deleted(cluster) == ()
+    assert asked == [
+        "DELETE queues/my%2Fshop/orders.mirrored?if-empty=true",
+        "DELETE policies/my%2Fshop/for-orders.mirrored",
+    ]

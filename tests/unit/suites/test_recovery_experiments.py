@@ -1,0 +1,110 @@
+"""Boots that fail or are broken off: when a broker counts as having given up, and when as being in the middle of its boot."""
+
+from __future__ import annotations
+
+import functools
+import importlib
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.waiting import await_match
+from tests.mutation.scenarios import SUITES
+from tests.support.fakes import Hands, World
+from tests.unit.suites.test_start_alone import CLUSTER, open_to_all
+
+WAITS = "9999 Waiting for Mnesia tables for 5000 ms, 1 retries left"
+FAILED = ("9999 Timeout contacting cluster nodes: [rabbit@host2].", '9999 "rabbitmqctl force_boot". If you do so, any')
+
+
+@pytest.fixture
+def play(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
+    """A play's module by its name; its waits pass on a clock of their own."""
+    hands = Hands()
+    monkeypatch.syspath_prepend(str(SUITES))
+
+    def load(name: str) -> Any:
+        module = importlib.import_module(f"experiments.{name}")
+        monkeypatch.setattr(module, "await_match", functools.partial(await_match, clock=hands.now, sleep=hands.sleep))
+        monkeypatch.setattr(module.clock, "now", hands.now)
+        return module
+
+    return load
+
+
+@pytest.fixture
+def world() -> World:
+    """The first broker boots: the cluster's ports are open, and no other."""
+    world = World()
+    world.containers.says = lambda _service, _command: open_to_all(CLUSTER)
+    return world
+
+
+def test_a_broker_that_waited_and_says_why_its_boot_failed_has_given_up(play: Any, world: World) -> None:
+    world.containers.lines["rmq1"] = [WAITS, WAITS, *FAILED, WAITS]
+
+    seen = play("restart.wrong_order").watched_until_it_gives_up(world.nodes[0], 100.0)
+
+    assert (seen.tries, seen.said, seen.served) == (2, True, frozenset())
+    assert "waited 2 times, said why its boot failed, and served on nothing" in str(seen)
+
+
+def test_a_broker_that_goes_on_waiting_has_not_given_up(play: Any, world: World) -> None:
+    world.containers.lines["rmq1"] = [WAITS]
+
+    seen = play("restart.wrong_order").watched_until_it_gives_up(world.nodes[0], 100.0)
+
+    assert (seen.tries, seen.said) == (1, False)
+    assert seen.lasted == pytest.approx(90, abs=1)
+
+
+def test_a_broker_whose_container_ended_with_it_is_judged_by_its_log(play: Any, world: World) -> None:
+    world.containers.states["rmq1"] = "exited"
+    world.containers.lines["rmq1"] = [WAITS, *FAILED]
+
+    assert play("restart.wrong_order").watched_until_it_gives_up(world.nodes[0], 100.0).said
+
+
+def test_a_boot_is_broken_off_as_soon_as_it_has_come_so_far(play: Any, world: World) -> None:
+    served: list[frozenset[int]] = []
+    module = play("restart.interrupted_boot")
+    world.containers.lines["rmq1"] = [WAITS]
+
+    fault = module._killed_while_it_boots(
+        world.cluster, world.nodes[0], (module._is_reachable, module._loads_tables), served
+    )
+    fault.inject()
+
+    assert served == [frozenset(), frozenset()]
+    assert world.containers.done == ["kill rmq1", "start rmq1", "kill rmq1", "start rmq1", "kill rmq1"]
+
+
+def test_a_boot_that_was_too_fast_is_broken_off_at_the_next_try(play: Any, world: World) -> None:
+    """It serves before its log is read for the first time, and waits for its tables the second time."""
+    module = play("restart.interrupted_boot")
+    world.containers.says = lambda _service, _command: open_to_all(
+        {*CLUSTER, 5672} if world.containers.done.count("start rmq1") == 1 else CLUSTER
+    )
+
+    assert module._killed_in_the_middle(world.nodes[0], module._is_reachable) == frozenset()
+    assert world.containers.done == ["start rmq1", "kill rmq1"] * 2
+
+
+def test_a_broker_that_booted_faster_than_anybody_looked_is_told_by_its_ports(play: Any, world: World) -> None:
+    world.containers.says = lambda _service, _command: open_to_all({*CLUSTER, 5672})
+    module = play("restart.interrupted_boot")
+
+    assert module._await_boot(world.nodes[0], 100.0, module._loads_tables) == {5672}
+
+
+def test_the_tools_for_a_stopped_broker_are_refused_while_it_runs(world: World) -> None:
+    node = world.nodes[0]
+    with pytest.raises(ToolFailed, match="running"):
+        node.offline("rabbitmqctl", "force_boot")
+
+    node.stop()
+    node.offline("rabbitmqctl", "force_boot")
+
+    assert world.containers.done[-1] == "host of rmq1: rabbitmqctl force_boot"

@@ -1,0 +1,100 @@
+"""The same question on every line: what is loaded, what a broker may answer, and how an ordinary publisher fares."""
+
+from __future__ import annotations
+
+import importlib
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.expectations import Line
+from pytest_rmqha.node import partition_strategy
+from pytest_rmqha.workload.history import Connect, Gap, History
+from tests.mutation.scenarios import SUITES
+
+REFUSED = "(404, \"NOT_FOUND - home node 'rabbit@rmq2' of durable queue 'plain' is down or inaccessible\")"
+
+
+@pytest.fixture
+def suite(monkeypatch: pytest.MonkeyPatch) -> Any:
+    monkeypatch.syspath_prepend(str(SUITES))
+    return importlib.import_module
+
+
+def survivors(leads: str) -> Any:
+    return SimpleNamespace(
+        victim="rabbit@rmq1",
+        mirror_promoted=leads,
+        mirrors_in_sync_before=frozenset({"rabbit@rmq2"}),
+        quorum_leader_elected="rabbit@rmq2",
+    )
+
+
+@pytest.mark.parametrize(("version", "done"), [("3.10", "promoted, not elected"), ("4.3", "elected, not promoted")])
+def test_a_verdict_says_how_the_line_keeps_the_promise(suite: Any, version: str, done: str) -> None:
+    took_over, elected = suite("expected").survivors_lead(survivors("rabbit@rmq2"), Line(version))
+
+    assert (took_over.outcome, elected.outcome) == (Outcome.HELD, Outcome.HELD)
+    assert done in took_over.reason
+
+
+@pytest.mark.parametrize("version", ["3.10", "4.3"])
+def test_an_expectation_excuses_nothing(suite: Any, version: str) -> None:
+    took_over, _ = suite("expected").survivors_lead(survivors("rabbit@rmq3"), Line(version))
+    assert took_over.outcome is Outcome.BROKEN
+
+
+@pytest.mark.parametrize(
+    ("answer", "may_be_silent", "out_of_reach"),
+    [
+        (REFUSED, False, True),
+        (REFUSED, True, True),
+        ("queue plain gives no answer at 198.18.40.40 within 5 s", True, True),
+        ("PUT http://198.18.40.40:15672/api/queues/v/plain: ReadTimeout", True, True),
+        ("queue plain gives no answer at 198.18.40.40 within 5 s", False, False),
+        ("accepted", True, False),
+        ("(406, 'PRECONDITION_FAILED - inequivalent arg')", True, False),
+    ],
+)
+def test_only_a_refusal_by_name_or_an_allowed_silence_is_out_of_reach(
+    suite: Any, answer: str, may_be_silent: bool, out_of_reach: bool
+) -> None:
+    assert (
+        suite("experiments.probes.unreplicated_queues").is_out_of_reach(answer, may_be_silent=may_be_silent)
+        is out_of_reach
+    )
+
+
+@pytest.mark.parametrize(
+    ("said", "strategy"),
+    [("pause_minority\n", "pause_minority"), ("{pause_if_all_down,[rabbit@a],ignore}\n", "pause_if_all_down")],
+)
+def test_the_partition_strategy_is_read_as_erlang_writes_it(said: str, strategy: str) -> None:
+    assert partition_strategy(lambda _: said) == strategy
+
+
+def test_an_ordinary_publishers_outage_counts_from_the_fault_and_is_no_part_of_the_careful_load(suite: Any) -> None:
+    play = suite("experiments.clients.default_publisher")
+    history = History(
+        streams=(),
+        gaps=(
+            Gap("ordinary", "publish", 1.0, 9.0),
+            Gap("ordinary", "publish", 98.0, 104.0),
+            Gap("p.load", "publish", 100.0, 140.0),
+        ),
+        connects=(
+            Connect("ordinary", 50.0, 0.1, True),
+            Connect("ordinary", 101.0, 0.1, False),
+            Connect("ordinary", 102.0, 0.1, True),
+        ),
+    )
+    stage = SimpleNamespace(events=[SimpleNamespace(kind="fault.injected", at=100.0)])
+
+    seen = play.seen(stage, history, served_at_last=True)
+
+    assert (seen.outage, seen.connected_again, seen.served_at_last) == (4.0, 1, True)
+    careful = history.without_waits_of(play.NAME)
+    assert [gap.role for gap in careful.gaps] == ["p.load"]
+    assert careful.connects == ()

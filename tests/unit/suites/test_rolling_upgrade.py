@@ -1,0 +1,194 @@
+"""The rolling upgrade: what it does to which broker in which order, and that each way to go wrong is red."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import importlib
+from collections.abc import Callable, Iterator
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import MagicMock
+
+import pytest
+
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.client.ledger import Bitmap
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.steady import SteadyState
+from pytest_rmqha.waiting import seconds
+from pytest_rmqha.workload.history import History, Stream
+from tests.mutation.scenarios import SUITES
+from tests.support.fakes import Answer, Hands, World
+
+
+@pytest.fixture
+def module(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
+    monkeypatch.syspath_prepend(str(SUITES))
+    return importlib.import_module
+
+
+def stage_of(world: World, running: str, wished: str) -> Any:
+    """A stage whose load is always served, and whose brokers are upgraded when they are told to be."""
+
+    @contextlib.contextmanager
+    def inject(fault: Fault) -> Iterator[None]:
+        (service,) = fault.targets
+        node = world.cluster.node(service)
+        fault.inject()
+        world.loses(node)
+        assert fault.in_effect()
+        yield
+        fault.heal()
+        world.finds(node)
+        assert fault.is_gone()
+
+    def upgrade(node: Node) -> None:
+        world.containers.done.append(f"upgrade {node}")
+        world.apis[world.nodes.index(node)].version = f"{wished}.1"
+
+    def queue(name: str, home: Node) -> str:
+        queues.append(name)
+        return name
+
+    for api in world.apis:
+        api.version = f"{running}.7"
+    load, queues = MagicMock(), list[str]()
+    load.running.return_value = contextlib.nullcontext()
+    return SimpleNamespace(
+        cluster=world.cluster,
+        line=Line(running),
+        upgrade_line=Line(wished),
+        started=1.0,
+        timeline=world.timeline,
+        vip=world.vip,
+        stack=SimpleNamespace(steady=SteadyState(world.cluster, (), world.vip, None)),
+        chaos=SimpleNamespace(inject=inject),
+        workload=lambda *_queues, **_options: load,
+        quorum=queue,
+        mirrored=queue,
+        upgrade=upgrade,
+        queues=queues,
+    )
+
+
+@pytest.mark.parametrize(
+    ("running", "wished", "queues"),
+    [
+        ("3.12", "3.13", ["upgrade.quorum", "upgrade.mirrored"]),
+        ("3.13", "4.1", ["upgrade.quorum"]),
+        ("4.2", "4.3", ["upgrade.quorum"]),
+    ],
+)
+def test_flags_come_first_and_last_and_each_broker_in_its_turn(
+    module: Any, running: str, wished: str, queues: list[str]
+) -> None:
+    world = World()
+    stage = stage_of(world, running, wished)
+
+    seen = module("experiments.maintenance.rolling_upgrade").every_broker_is_upgraded_in_turn(stage)
+
+    flags = "rmq1: rabbitmqctl enable_feature_flag all"
+    each = [f"{verb} rmq{n}" for n in (1, 2, 3) for verb in ("stop", "upgrade", "start")]
+    assert world.containers.done == [flags, *each, flags]
+    assert seen.versions == {f"rmq{n}": (f"{running}.7", f"{wished}.1") for n in (1, 2, 3)}
+    assert (stage.queues, seen.wished) == (queues, wished)
+
+
+def test_mirrored_queues_are_refused_before_anything_is_done_to_a_broker(module: Any) -> None:
+    world = World()
+    world.has_queue("ha.orders", vhost="orders", effective_policy_definition={"ha-mode": "all"})
+
+    with pytest.raises(InvariantNotUpheld, match=r"4.1 has no mirrored queues .* of ha.orders in orders: move them"):
+        module("experiments.maintenance.rolling_upgrade").every_broker_is_upgraded_in_turn(
+            stage_of(world, "3.13", "4.1")
+        )
+    assert world.containers.done == []
+
+
+def test_a_broker_on_whom_a_majority_hangs_is_not_stopped(module: Any) -> None:
+    world = World()
+    world.containers.says = lambda _service, command: Answer(70, err="q1") if "await" in command[-1] else Answer()
+    stage = stage_of(world, "4.2", "4.3")
+
+    with pytest.raises(InvariantNotUpheld, match="rmq2 can't be stopped without taking a queue's majority: q1"):
+        module("experiments.maintenance.rolling_upgrade").await_quorum_without(stage, world.nodes[1])
+
+    world.containers.says = lambda *_: Answer(127)
+    module("experiments.maintenance.rolling_upgrade").await_quorum_without(stage, world.nodes[1])
+    assert "has no rabbitmq-upgrade" in world.timeline.events[-1].text
+
+
+def test_nobody_goes_on_while_a_queue_is_behind(module: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    world, hands, play = World(), Hands(stride=25), module("experiments.maintenance.rolling_upgrade")
+    names = world.names
+    queue = world.has_queue("q", type="quorum", leader=names[0], members=names, online=names[:2], state="running")
+    hands.hold(monkeypatch, "steady")
+    monkeypatch.setattr(play, "await_match", importlib.import_module("pytest_rmqha.steady").await_match)
+    stage = stage_of(world, "4.2", "4.3")
+
+    with pytest.raises(InvariantNotUpheld, match="replicas on rabbit@host3 not in sync"):
+        play.await_whole(stage)
+
+    queue["online"] = names
+    world.apis[0].exported = {"users": [{"name": "told otherwise by this version"}]}
+    play.await_whole(stage)
+
+
+def upgraded(module: Any, *, confirmed: int = 500, **changed: Any) -> Any:
+    play = module("experiments.maintenance.rolling_upgrade")
+    stream = Stream(play.PARKED, play.PARKED, 500, confirmed=Bitmap.first(confirmed), delivered=Bitmap.first(confirmed))
+    versions = {"rmq1": ("4.1.3", "4.2.5"), "rmq2": ("4.1.3", "4.2.5")}
+    seen = play.Upgraded(History((stream,), window=(0.0, 10.0)), versions, "4.2", 500, ("lb1", "lb1"), 0)
+    return dataclasses.replace(seen, **changed)
+
+
+def broken(module: Any, seen: Any) -> list[str]:
+    return [v.checker for v in module("test_6_upgrade").upgraded_whole(seen) if v.outcome is not Outcome.HELD]
+
+
+def test_a_whole_upgrade_is_green_and_every_way_to_go_wrong_is_red(module: Any) -> None:
+    old = ("4.1.3", "4.1.3")
+    assert broken(module, upgraded(module)) == []
+    for versions in (
+        {"rmq1": ("4.1.3", "4.2.5"), "rmq2": old},
+        {"rmq1": old, "rmq2": old},
+        {"rmq1": ("4.1.3", "4.2.5"), "rmq2": ("4.1.3", "4.2.4")},
+        {"rmq1": ("3.13.7", "4.1.3")},
+    ):
+        assert broken(module, upgraded(module, versions=versions)) == ["every_broker_runs_the_new_version"]
+    assert broken(module, upgraded(module, parked=0)) == ["the_data_comes_along"]
+    assert broken(module, upgraded(module, holders=("lb1", "lb2"))) == ["the_vip_stays"]
+    assert broken(module, upgraded(module, vip_moves=2)) == ["the_vip_stays"]
+
+
+def test_an_upgrade_without_messages_proves_nothing(module: Any) -> None:
+    with pytest.raises(NoVerdict, match="499 of 500 messages"):
+        broken(module, upgraded(module, confirmed=499))
+
+
+def test_an_upgrade_waits_for_the_policies_that_tell_a_mirrored_queue(module: Any) -> None:
+    fresh = {"vhost": "orders", "name": "ha.q"}
+    answers = [[fresh], [{**fresh, "effective_policy_definition": {"ha-mode": "all"}}]]
+    stage = SimpleNamespace(cluster=told_by(lambda: answers.pop(0)), upgrade_line=SimpleNamespace(name="4.1"))
+
+    with pytest.raises(InvariantNotUpheld, match=r"a single copy of ha\.q in orders: move them"):
+        module("experiments.maintenance.rolling_upgrade").refuse_mirrors(stage)
+
+
+def test_an_upgrade_takes_no_queue_of_unknown_policies_for_one_without_mirrors(
+    module: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module("experiments.workloads.user_queues"), "REPORTED_WITHIN", seconds(0))
+
+    with pytest.raises(NoVerdict, match=r"no broker tells the policies of ha\.q"):
+        module("experiments.maintenance.rolling_upgrade").refuse_mirrors(
+            SimpleNamespace(cluster=told_by(lambda: [{"vhost": "orders", "name": "ha.q"}]))
+        )
+
+
+def told_by(queues: Any) -> Any:
+    return SimpleNamespace(any_answering=lambda: SimpleNamespace(api=SimpleNamespace(queues=queues)))

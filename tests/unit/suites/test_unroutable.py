@@ -1,0 +1,42 @@
+"""What the management answers to who publishes without a binding, or gets from a queue that nobody declared."""
+
+from __future__ import annotations
+
+import importlib
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.errors import ToolFailed
+from tests.mutation.scenarios import SUITES
+
+
+def missing() -> KeyError:
+    error = KeyError("queues/s/my-new-queue/get")
+    error.add_note('{"error":"Object Not Found","reason":"Not Found"}')
+    return error
+
+
+@pytest.mark.parametrize(
+    ("answer", "refused"), [(missing(), True), (ToolFailed("400 404 NOT_FOUND - no queue"), True), ([], False)]
+)
+def test_each_answer_is_told(answer: Any, refused: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    def ask(_method: str, path: str, _body: object, **_how: object) -> Any:
+        if path.startswith("exchanges/"):
+            return {"routed": False}
+        if isinstance(answer, Exception):
+            raise answer
+        return answer
+
+    made: list[str] = []
+    api = SimpleNamespace(ask=ask, put_exchange=lambda _vhost, name: made.append(name))
+    cluster = SimpleNamespace(vhost="s", any_answering=lambda: SimpleNamespace(api=api))
+    monkeypatch.syspath_prepend(str(SUITES))
+    play = importlib.import_module("experiments.clients.unsafe_clients")
+
+    seen = play.publish_and_get(cluster)
+
+    assert made == ["my-new-exchange"]
+    assert seen.published == {"routed": False}
+    assert play.is_not_found(seen.got) is refused

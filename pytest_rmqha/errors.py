@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pytest_rmqha.location import Location
 from pytest_rmqha.masking.known import clean
 
 
@@ -9,11 +10,14 @@ class InvariantNotUpheld(AssertionError):
     """The stack under test is not safe. Nothing else in the package derives from AssertionError.
 
     ``measures``: those of ``expectations.problems.Measure`` that were broken, where lines of the files may be the cause.
-    ``hosts``: the services that were seen to misbehave.
+    ``hosts``: the services that were seen to misbehave. ``locations`` and ``findings`` are the diagnosis, as in ``Verdict``;
+    ``args[0]`` is the message without them.
     """
 
     measures: tuple[str, ...] = ()
     hosts: tuple[str, ...] = ()
+    locations: tuple[Location, ...] = ()
+    findings: tuple[str, ...] = ()
 
     def __str__(self) -> str:
         return clean(super().__str__())
@@ -31,6 +35,8 @@ class StackNotUp(HarnessError):
 
     measures: tuple[str, ...] = ()
     hosts: tuple[str, ...] = ()
+    locations: tuple[Location, ...] = ()
+    findings: tuple[str, ...] = ()
 
 
 class FaultNotInjected(HarnessError):

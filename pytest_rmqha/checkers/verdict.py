@@ -17,6 +17,7 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.location import Location, format_locations
 from pytest_rmqha.workload.history import History
 
 MOST_EVIDENCE = 20
@@ -38,7 +39,9 @@ class Verdict:
     ``evidence`` is cut to 20 lines when the verdict is made, with a last one that says how many are left out.
     ``measure``: the service level that it is about, a name of ``budgets.BUDGETS``; empty for safety, and where ``measured`` is
     not all of it. ``cost``: what a setting costs, as a sentence, whether or not the promise was kept. ``is_accepted`` is set by
-    ``judge`` alone.
+    ``judge`` alone. ``unit`` is that of ``measured`` and ``budget``, such as "s" or "messages". ``is_minimum`` marks a budget that
+    is a lower bound. ``total`` is the population that ``measured`` was counted in. ``locations`` are the suspect lines, and
+    ``findings`` what the misbehaving hosts reported; neither is part of ``reason``.
     """
 
     outcome: Outcome
@@ -50,12 +53,19 @@ class Verdict:
     measure: str = ""
     cost: str = ""
     is_accepted: bool = False
+    unit: str = ""
+    is_minimum: bool = False
+    total: int | None = None
+    locations: tuple[Location, ...] = ()
+    findings: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "evidence", bounded(self.evidence))
 
     def __str__(self) -> str:
-        head = f"{self.word} {self.checker}: {self.reason}"
+        head = "; ".join((f"{self.word} {self.checker}: {self.reason}", *self.findings)) + format_locations(
+            self.locations
+        )
         return "\n".join((head, *(f"    {line}" for line in self.evidence)))
 
     @property

@@ -1,0 +1,37 @@
+"""A place in the user's configuration that can explain a failure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+MAX_SHOWN = 4
+
+
+@dataclass(frozen=True)
+class Location:
+    """A suspect line, or a file that lacks a setting. It is a hint: no outcome depends on it.
+
+    ``text`` quotes the line with secrets masked. If ``line`` is None, it names what is missing instead. ``why`` explains how this
+    causes the failure, ``fix`` is the change to make, and ``rule`` is the id of the diagnosis rule, if one found it.
+    """
+
+    file: str
+    line: int | None = None
+    text: str = ""
+    why: str = ""
+    fix: str = ""
+    rule: str = ""
+
+    @property
+    def position(self) -> str:
+        return self.file if self.line is None else f"{self.file}:{self.line}"
+
+    def __str__(self) -> str:
+        return f"{self.position}: {self.text}" + (f" ({self.why})" if self.why else "")
+
+
+def format_locations(locations: Sequence[Location], most: int = MAX_SHOWN) -> str:
+    """Return the end of a one-line failure message, or an empty string without locations."""
+    more = [f"and {len(locations) - most} more"] if len(locations) > most else []
+    return "; see " + ", ".join((*map(str, locations[:most]), *more)) if locations else ""

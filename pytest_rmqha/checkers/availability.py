@@ -215,7 +215,7 @@ def _within(name: str, budget: Budget, outages: Sequence[Outage], what: str, sin
     outcome = Outcome.BROKEN if over else Outcome.HELD
     evidence = tuple(outage.told(since) for outage in over)
     level = "" if any(outage.is_open for outage in over) else measure
-    return Verdict(outcome, name, what.format(worst=worst), evidence, measured, budget.seconds, level)
+    return Verdict(outcome, name, what.format(worst=worst), evidence, measured, budget.seconds, level, unit="s")
 
 
 def _named(check: Checker, name: str) -> Checker:

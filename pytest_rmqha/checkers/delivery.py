@@ -35,13 +35,13 @@ def nothing_confirmed_is_lost(history: History) -> Verdict:
             evidence.append(f"{stream.name} (queue {stream.queue}): {count} of {of} confirmed: {runs(missing.ones())}")
     if lost:
         reason = f"{lost} of {confirmed} confirmed messages were lost; {_rest(history)}"
-        return Verdict(Outcome.BROKEN, LOSS, reason, tuple(evidence), lost, 0)
+        return Verdict(Outcome.BROKEN, LOSS, reason, tuple(evidence), lost, 0, unit="messages", total=confirmed)
     if unseen := sum(stream.unseen.count() for stream in history.streams):
         reason = f"{unseen} of {confirmed} confirmed messages did not arrive, and {history.why_undecided}"
         remedy = "" if history.is_broken_off else " after the load: out of reach, or filled faster than it was consumed"
         return Verdict(Outcome.UNDECIDED, LOSS, reason + remedy)
     reason = f"0 of {confirmed} confirmed messages were lost; {_rest(history)}{_silent(history)}"
-    return Verdict(Outcome.HELD, LOSS, reason, (), 0, 0)
+    return Verdict(Outcome.HELD, LOSS, reason, (), 0, 0, unit="messages", total=confirmed)
 
 
 def nothing_comes_from_nowhere(history: History) -> Verdict:
@@ -59,10 +59,12 @@ def nothing_comes_from_nowhere(history: History) -> Verdict:
             ),
             *_examples(history.unexpected.count, history.unexpected.examples),
         )
-        return Verdict(Outcome.BROKEN, PHANTOM, reason, evidence, phantoms, 0)
+        return Verdict(Outcome.BROKEN, PHANTOM, reason, evidence, phantoms, 0, unit="messages")
     if not delivered:
         return Verdict(Outcome.UNDECIDED, PHANTOM, "nothing happened: no message was delivered")
-    return Verdict(Outcome.HELD, PHANTOM, f"each of {delivered} delivered messages had been attempted", (), 0, 0)
+    return Verdict(
+        Outcome.HELD, PHANTOM, f"each of {delivered} delivered messages had been attempted", (), 0, 0, unit="messages"
+    )
 
 
 def repeats_say_so(history: History) -> Verdict:
@@ -79,9 +81,9 @@ def repeats_say_so(history: History) -> Verdict:
             if s.unflagged.count
         )
         reason = f"{unflagged} repeated deliveries without the redelivered flag; {repeated} messages came repeatedly"
-        return Verdict(Outcome.BROKEN, REPEAT, reason, evidence, unflagged, 0)
+        return Verdict(Outcome.BROKEN, REPEAT, reason, evidence, unflagged, 0, unit="messages")
     said = f"each of {repeated} repeated messages said so" if repeated else "no message came more than once"
-    return Verdict(Outcome.HELD, REPEAT, f"{said}, of {delivered} delivered", (), 0, 0)
+    return Verdict(Outcome.HELD, REPEAT, f"{said}, of {delivered} delivered", (), 0, 0, unit="messages")
 
 
 def _rest(history: History) -> str:

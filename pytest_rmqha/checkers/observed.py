@@ -25,8 +25,9 @@ def loss_is_seen(stream: Stream, at_least: int) -> Verdict:
     if lost < at_least <= lost + stream.unseen.count():
         reason += f", and {stream.unseen.count()} more may be among what nobody read there"
         return Verdict(Outcome.UNDECIDED, "loss_is_seen", reason, (), None, None)
+    outcome = Outcome.HELD if lost >= at_least else Outcome.BROKEN
     return Verdict(
-        Outcome.HELD if lost >= at_least else Outcome.BROKEN, "loss_is_seen", reason, (), float(lost), float(at_least)
+        outcome, "loss_is_seen", reason, (), lost, at_least, unit="messages", is_minimum=True, total=confirmed
     )
 
 

@@ -20,14 +20,22 @@ def order_is_kept(history: History) -> Verdict:
         return Verdict(Outcome.UNDECIDED, ORDER, f"nothing to put in order: {sum(delivered)} messages delivered")
     wrong = sum(stream.out_of_order.count for stream in history.streams)
     if not wrong:
-        return Verdict(Outcome.HELD, ORDER, f"{sum(delivered)} messages came in the order of their stream", (), 0, 0)
+        return Verdict(
+            Outcome.HELD,
+            ORDER,
+            f"{sum(delivered)} messages came in the order of their stream",
+            (),
+            0,
+            0,
+            unit="messages",
+        )
     evidence = tuple(
         f"{s.name} (queue {s.queue}): {s.out_of_order.count} came late, among them {_examples(s)}"
         for s in history.streams
         if s.out_of_order.count
     )
     reason = f"{wrong} of {sum(delivered)} messages came after a later one of their stream"
-    return Verdict(Outcome.BROKEN, ORDER, reason, evidence, wrong, 0)
+    return Verdict(Outcome.BROKEN, ORDER, reason, evidence, wrong, 0, unit="messages")
 
 
 def _examples(stream: Stream) -> str:

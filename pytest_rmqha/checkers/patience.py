@@ -63,11 +63,20 @@ def idle_client_survives(waits: Sequence[Wait], faults: Sequence[Spell], now: fl
             f"{worst.lasted(now):.1f} s, budget {budget}; heartbeat {worst.heartbeat} s, {worst.why}"
         )
         evidence = tuple(f"{w.name}: lived {w.lasted(now):.1f} s ({w.why})" for w in early)
-        return Verdict(Outcome.BROKEN, SURVIVES, reason, evidence, round(worst.lasted(now), 1), budget.seconds)
+        return Verdict(
+            Outcome.BROKEN,
+            SURVIVES,
+            reason,
+            evidence,
+            round(worst.lasted(now), 1),
+            budget.seconds,
+            unit="s",
+            is_minimum=True,
+        )
     longest = max(wait.lasted(now) for wait in idle)
     outcome = Outcome.HELD if longest >= budget.seconds else Outcome.UNDECIDED
     reason = f"the longest of {len(idle)} idle clients lived {longest:.1f} s, budget {budget}; a fault ended the others"
-    return Verdict(outcome, SURVIVES, reason, (), round(longest, 1), budget.seconds)
+    return Verdict(outcome, SURVIVES, reason, (), round(longest, 1), budget.seconds, unit="s", is_minimum=True)
 
 
 def silent_client_is_noticed(waits: Sequence[Wait], faults: Sequence[Spell], now: float, budget: Budget) -> Verdict:
@@ -87,16 +96,16 @@ def silent_client_is_noticed(waits: Sequence[Wait], faults: Sequence[Spell], now
         level = (
             "noticed" if longest.cut is not None and longest.why != GAVE_UP else ""
         )  # else it would have lasted longer
-        return Verdict(Outcome.BROKEN, NOTICED, reason, (), lasted, budget.seconds, level)
+        return Verdict(Outcome.BROKEN, NOTICED, reason, (), lasted, budget.seconds, level, unit="s")
     noticed = [w for w in silent if w.cut is not None and w.why != GAVE_UP and _in_time(w, budget, faults)]
     if not noticed:
         reason = f"none of {len(silent)} silent clients has been disconnected yet but by a fault"
-        return Verdict(Outcome.UNDECIDED, NOTICED, reason, (), lasted, budget.seconds)
+        return Verdict(Outcome.UNDECIDED, NOTICED, reason, (), lasted, budget.seconds, unit="s")
     slowest = max(wait.lasted(now) for wait in noticed)
     reason = (
         f"a silent client was disconnected after {slowest:.1f} s, budget {budget}; heartbeat {noticed[0].heartbeat} s"
     )
-    return Verdict(Outcome.HELD, NOTICED, reason, (), round(slowest, 1), budget.seconds)
+    return Verdict(Outcome.HELD, NOTICED, reason, (), round(slowest, 1), budget.seconds, unit="s")
 
 
 def _in_time(wait: Wait, budget: Budget, faults: Sequence[Spell]) -> bool:

@@ -49,17 +49,20 @@ def election(
     if after_leader not in voters:
         return Verdict(Outcome.BROKEN, ELECTION, f"{after_leader} leads and is none of the members {_listed(voters)}")
     if within is None:
-        return Verdict(Outcome.HELD, ELECTION, f"{after_leader} was elected after {before_leader}", measured=took)
+        return Verdict(
+            Outcome.HELD, ELECTION, f"{after_leader} was elected after {before_leader}", measured=took, unit="s"
+        )
     if took is None:
         return Verdict(
             Outcome.UNDECIDED,
             ELECTION,
             f"{after_leader} was elected; how long it took was not measured",
             budget=within.seconds,
+            unit="s",
         )
     outcome = Outcome.HELD if took <= within.seconds else Outcome.BROKEN
     reason = f"{after_leader} was elected after {before_leader} in {took:.1f} s, budget {within}"
-    return Verdict(outcome, ELECTION, reason, (), took, within.seconds)
+    return Verdict(outcome, ELECTION, reason, (), took, within.seconds, unit="s")
 
 
 def _no_change(name: str, before: str | None, after: str | None) -> Verdict | None:

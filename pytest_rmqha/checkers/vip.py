@@ -116,7 +116,7 @@ def one_holder_outside_transitions(
     count = sum(interruptions(found) for found in by_address.values())
     beside = f", beside {unheld} for a take-over" if unheld else ""
     reason = f"the longest stretch without exactly one holder{beside}: {longest:.1f} s, budget {allowed}; {count} interruptions"
-    return Verdict(outcome, ONE_HOLDER, reason, tuple(evidence), round(longest, 3), allowed.seconds)
+    return Verdict(outcome, ONE_HOLDER, reason, tuple(evidence), round(longest, 3), allowed.seconds, unit="s")
 
 
 def holder_moved(
@@ -144,10 +144,12 @@ def holder_moved(
     evidence = tuple(stretch.told(found[0].start) for stretch in found)
     if found[-1].sole != after:
         outcome = max(found[-1].outcome, Outcome.BROKEN if found[-1].sole else Outcome.HELD)
-        return Verdict(outcome, MOVED, f"{reason}; it was to end at {after} alone", evidence, count, times)
+        return Verdict(
+            outcome, MOVED, f"{reason}; it was to end at {after} alone", evidence, count, times, unit="interruptions"
+        )
     if times is not None and count != times:
-        return Verdict(Outcome.BROKEN, MOVED, f"{reason}, not {times}", evidence, count, times)
-    return Verdict(Outcome.HELD, MOVED, reason, evidence, count, times)
+        return Verdict(Outcome.BROKEN, MOVED, f"{reason}, not {times}", evidence, count, times, unit="interruptions")
+    return Verdict(Outcome.HELD, MOVED, reason, evidence, count, times, unit="interruptions")
 
 
 def _is_unheld(stretch: Stretch) -> bool:

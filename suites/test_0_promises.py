@@ -28,6 +28,7 @@ from pytest_rmqha.checkers.observed import named, observed
 from pytest_rmqha.checkers.patience import idle_client_survives, silent_client_is_noticed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL, SILENT_CLIENT
 from pytest_rmqha.session.agreement import objectives_of
 from pytest_rmqha.session.stash import AGREEMENT
@@ -67,6 +68,7 @@ def whole(request: pytest.FixtureRequest, rmq_stack: Any, note: Any) -> declared
 
 
 @pytest.mark.rmq_scenario("G10")
+@experiment(seconds=1)
 def test_everything_that_the_files_declare_is_on_every_node(whole, patience, blamed):
     everything_is_whole(whole, blamed)
 
@@ -224,11 +226,13 @@ def test_a_balancers_return_costs_no_outage_of_its_own(observe, blamed):
 
 
 @pytest.mark.rmq_scenario("G1")
+@experiment(seconds=1)
 def test_an_idle_client_survives_ninety_seconds(patience, blamed):
     judge(blame(patience.decided(idle_client_survives, SURVIVED), blamed("idle client")))
 
 
 @pytest.mark.rmq_scenario("G2")
+@experiment(seconds=1)
 def test_a_client_that_falls_silent_is_noticed(patience, budget, blamed):
     judge(
         blame(patience.decided(silent_client_is_noticed, budget.of(SILENT_CLIENT, "noticed")), blamed("silent client"))
@@ -236,6 +240,7 @@ def test_a_client_that_falls_silent_is_noticed(patience, budget, blamed):
 
 
 @pytest.mark.rmq_scenario("G11")
+@experiment(seconds=1)
 def test_everything_that_the_files_declare_is_still_on_every_node_at_the_end(whole, rmq_stack, blamed):
     tried(
         faults_since_it_was_built(rmq_stack.timeline.events),

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from pytest_rmqha import clock
 from pytest_rmqha.errors import InvariantNotUpheld
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.resource import memory_alarm
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
@@ -37,6 +38,7 @@ class Alarm:
     unblocked_after: float
 
 
+@experiment(seconds=11)
 def one_broker_has_a_memory_alarm(stage: Stage) -> Alarm:
     keeper, *_, short_of_memory = stage.cluster.nodes
     workload = stage.workload(stage.replicated("ha.load", home=keeper), stage.quorum("quorum.load", home=keeper))

@@ -20,6 +20,7 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, NoVerdict, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults import node as node_faults
 from pytest_rmqha.faults import vip as vip_faults
 from pytest_rmqha.faults.fault import Fault
@@ -69,22 +70,27 @@ class Frozen:
     holder: str = ""
 
 
+@experiment(seconds=14)
 def keepalived_is_stopped_on_the_holder(stage: Stage) -> Failover:
     return _failover(stage, vip_faults.keepalived_stopped, load_with_quick_heartbeats(stage))
 
 
+@experiment(seconds=8)
 def the_holders_host_is_killed(stage: Stage) -> Failover:
     return _failover(stage, vip_faults.killed, _load(stage))
 
 
+@experiment(seconds=6)
 def haproxy_is_killed_on_the_holder(stage: Stage) -> Failover:
     return _failover(stage, vip_faults.haproxy_killed, _load(stage))
 
 
+@experiment(seconds=19)
 def the_balancers_no_longer_hear_each_other(stage: Stage) -> TwoHolders:
     return two_balancers_hold_the_vip(stage, load_with_quick_heartbeats(stage), vip_faults.vrrp_dropped)
 
 
+@experiment(seconds=10)
 def a_broker_is_frozen(stage: Stage) -> Frozen:
     keeper, *_, victim = stage.cluster.nodes
     if stage.line.metadata_needs_majority:  # its store's leader is missed by more than its clients
@@ -247,10 +253,12 @@ class BlackHole:
     longest_wait: float
 
 
+@experiment(seconds=15)
 def keepalived_alone_is_killed(stage: Stage) -> TwoHolders:
     return two_balancers_hold_the_vip(stage, load_with_quick_heartbeats(stage), keepalived_killed)
 
 
+@experiment(seconds=18)
 def haproxy_freezes_on_the_holder(stage: Stage) -> HaproxyFrozen:
     holder = stage.vip.holder()
     other = stage.vip.other(holder)
@@ -268,6 +276,7 @@ def haproxy_freezes_on_the_holder(stage: Stage) -> HaproxyFrozen:
     return HaproxyFrozen(workload.history, _taken(stage, other) - _struck(stage), moves, everything, window, slow)
 
 
+@experiment(seconds=53)
 def haproxy_freezes_behind_a_check_of_the_process_table(stage: Stage) -> BlackHole:
     holder = stage.vip.holder()
     workload = load_with_quick_heartbeats(stage)

@@ -30,6 +30,7 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.config.loading.origin import SECONDS
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults import node as node_faults
 from pytest_rmqha.faults.vip import haproxy_killed
 from pytest_rmqha.lease import Stage
@@ -86,6 +87,7 @@ class Seen:
     waiting: str = ""
 
 
+@experiment(seconds=25)
 def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> Seen:
     keeper, victim, *_ = stage.cluster.nodes
     workload = stage.workload(stage.replicated("ha.load", home=keeper), stage.quorum("quorum.load", home=keeper))

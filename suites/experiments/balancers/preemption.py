@@ -10,6 +10,7 @@ from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.vip import interruptions, stretches
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.vip import keepalived_stopped, killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.timeline import Event
@@ -38,10 +39,12 @@ class Return:
     window: tuple[float, float]
 
 
+@experiment(seconds=14)
 def the_failed_master_returns_and_waits_its_turn(stage: Stage) -> Return:
     return _return(stage, takes_over=False)
 
 
+@experiment(seconds=60, variant_seconds={"preempt-delay": 73})
 def the_failed_master_returns_and_takes_over(stage: Stage) -> Return:
     return _return(stage, takes_over=True)
 

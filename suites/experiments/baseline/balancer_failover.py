@@ -23,6 +23,7 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
 from pytest_rmqha.config.keepalived.parser import read
 from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, NoVerdict, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults import vip as vip_faults
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.lease import Stage
@@ -67,6 +68,7 @@ class Turns:
     unseen: str
 
 
+@experiment(seconds=29)
 def each_balancer_has_its_turn(stage: Stage) -> Turns:
     vip = stage.vip
     watched = _due_within(stage)

@@ -15,6 +15,7 @@ from pytest_rmqha.config.haproxy.binds import Listens, listens
 from pytest_rmqha.config.haproxy.parser import words_of
 from pytest_rmqha.config.source.config_file import haproxy_texts
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.waiting import await_match, seconds
@@ -97,6 +98,7 @@ class Peace:
         return tuple(found)
 
 
+@experiment(seconds=6)
 def nobody_does_any_harm(stage: Stage) -> Peace:
     workload = stage.workload()
     workload.prepare()

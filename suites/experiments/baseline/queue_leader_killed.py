@@ -18,6 +18,7 @@ from pytest_rmqha import clock
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_list
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, HarnessError, NoVerdict, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.queues.plan import ABSENCE, Inventory, Plan, Target, make_plan
@@ -73,6 +74,7 @@ class Killed:
     notes: tuple[Note, ...]
 
 
+@experiment(seconds=28)
 def the_home_of_queues_like_theirs_is_killed(stage: Stage) -> Killed:
     with user_queues(stage) as found:
         plan = make_plan(read_inventory(stage, found.queues), stage.lossy_queues)

@@ -15,6 +15,7 @@ from experiments.workloads.placement import someone_on
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent, NoVerdict, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.outside import Containers
@@ -50,6 +51,7 @@ class WaysBack:
     delivered_again_after: float
 
 
+@experiment(seconds=25)
 def the_clients_broker_is_killed(stage: Stage) -> WaysBack:
     keeper, victim, third, *_ = stage.cluster.nodes
     cluster, containers = stage.cluster, keeper.containers

@@ -11,6 +11,7 @@ from experiments.balancers.failover import taken_over
 from experiments.workloads.short_heartbeats import HEARTBEAT, load_with_quick_heartbeats
 from pytest_rmqha import clock
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.vip import keepalived_stopped
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import Budget, await_match, seconds
@@ -41,6 +42,7 @@ class LeftBehind:
     gone_after: float
 
 
+@experiment(seconds=43)
 def the_vip_leaves_consumers_behind(stage: Stage) -> LeftBehind:
     holder = stage.vip.holder()
     workload = load_with_quick_heartbeats(stage)

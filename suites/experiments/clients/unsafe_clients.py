@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import frozen, killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
@@ -82,6 +83,7 @@ class Habits:
     nowhere: Nowhere
 
 
+@experiment(seconds=22)
 def unsafe_clients_share_a_broker_that_dies(stage: Stage) -> Habits:
     keeper, victim, *_ = stage.cluster.nodes
     nowhere = publish_and_get(stage.cluster)

@@ -16,6 +16,7 @@ from pytest_rmqha import clock
 from pytest_rmqha.checkers.vip import interruptions, stretches
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.waiting import await_match, seconds
@@ -51,6 +52,7 @@ class Moved:
     vip_moves: int
 
 
+@experiment(seconds=90)
 def a_mirrored_queue_is_moved_to_a_quorum_queue(stage: Stage) -> Moved:
     cluster = stage.cluster
     home, other, *_ = cluster.nodes

@@ -14,6 +14,7 @@ from pytest_rmqha import clock
 from pytest_rmqha.checkers.vip import interruptions, stretches
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.upgrade import upgraded
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.steady import OURS
@@ -40,6 +41,7 @@ class Upgraded:
     vip_moves: int
 
 
+@experiment(seconds=180)
 def every_broker_is_upgraded_in_turn(stage: Stage) -> Upgraded:
     cluster, wished = stage.cluster, stage.upgrade_line
     home, other, *_ = cluster.nodes

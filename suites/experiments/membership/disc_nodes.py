@@ -20,6 +20,7 @@ from experiments.restart.wrong_order import GivenUp, start_where_nobody_does, wa
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.cluster import start_in_order, stopped_whole
 from pytest_rmqha.faults.membership import grow_replicas, join_by_hand, left_by_reset
 from pytest_rmqha.faults.node import app_stopped, killed
@@ -44,6 +45,7 @@ class WithoutIt:
     exports: dict[str, Names]
 
 
+@experiment(seconds=35)
 def a_disc_node_is_killed(stage: Stage) -> WithoutIt:
     cluster = stage.cluster
     victim, keeper = of_type(cluster, DISC)[0], of_type(cluster, RAM)[0]
@@ -82,6 +84,7 @@ class Forgotten:
     left: dict[str, int | None]
 
 
+@experiment(seconds=90)
 def everybody_goes_down_after_a_disc_node(stage: Stage) -> Forgotten:
     cluster = stage.cluster
     told, (first_disc, *discs), rams = types(cluster), of_type(cluster, DISC), of_type(cluster, RAM)
@@ -133,6 +136,7 @@ class LastDisc:
     members: dict[str, frozenset[str]]
 
 
+@experiment(seconds=60)
 def the_last_disc_node_is_asked_to_go_and_a_ram_node_joins_through_another(stage: Stage) -> LastDisc:
     cluster = stage.cluster
     disc, (through, joins) = of_type(cluster, DISC)[0], of_type(cluster, RAM)[:2]

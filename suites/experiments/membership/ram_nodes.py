@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from experiments.probes.stored_state import remaining
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import stopped
 from pytest_rmqha.faults.node_type import type_changed
 from pytest_rmqha.lease import Stage
@@ -52,6 +53,7 @@ class RamHome:
     left: int
 
 
+@experiment(seconds=35)
 def the_ram_node_of_a_queue_restarts(stage: Stage) -> RamHome:
     cluster = stage.cluster
     rams = of_type(cluster, RAM)
@@ -99,6 +101,7 @@ class Changed:
     left: dict[str, int | None]
 
 
+@experiment(seconds=60)
 def a_ram_node_becomes_a_disc_node_and_back(stage: Stage) -> Changed:
     cluster = stage.cluster
     node, keeper = of_type(cluster, RAM)[0], of_type(cluster, DISC)[0]

@@ -11,6 +11,7 @@ from experiments.probes.logs import lines_since
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.membership import COOKIE
 from pytest_rmqha.faults.node import app_stopped
@@ -54,6 +55,7 @@ class Refused:
     misspelt: tuple[int, str]
 
 
+@experiment(seconds=85)
 def a_broker_starts_with_a_cookie_file_that_others_may_read(stage: Stage) -> Refused:
     keeper, third, *_, victim = stage.cluster.nodes
     workload = stage.workload(stage.replicated("ha.load", home=keeper), stage.quorum("quorum.load", home=keeper))

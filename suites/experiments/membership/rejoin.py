@@ -15,6 +15,7 @@ from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.membership import another_cookie, grow_replicas, join_by_hand, left_by_reset, running_by_itself
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
@@ -81,6 +82,7 @@ class KeptOut:
         return self.looks > 0 and ((self.waits_for or 0.0) >= SAID_LONG_ENOUGH or self.lasted >= KEPT_OUT)
 
 
+@experiment(seconds=31)
 def a_broker_leaves_by_reset_and_is_joined_again_by_hand(stage: Stage) -> Rejoined:
     cluster = stage.cluster
     keeper, third, leaver = cluster.nodes
@@ -115,6 +117,7 @@ def a_broker_leaves_by_reset_and_is_joined_again_by_hand(stage: Stage) -> Rejoin
     )
 
 
+@experiment(seconds=35)
 def a_broker_comes_back_with_another_cookie(stage: Stage) -> Refused:
     keeper, *others, stranger = stage.cluster.nodes
     workload = _load_led_by(keeper, stage)
@@ -246,6 +249,7 @@ class Reset:
     left_after: dict[str, int | None]
 
 
+@experiment(seconds=45)
 def a_broker_is_reset(stage: Stage) -> Reset:
     cluster = stage.cluster
     keeper, _, leaver = cluster.nodes

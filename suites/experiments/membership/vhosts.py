@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.lease import LOAD_USER, Stage
 from pytest_rmqha.outside import BrokerApi
@@ -41,6 +42,7 @@ class Neighbours:
     disturbed: tuple[str, ...]
 
 
+@experiment(seconds=4)
 def the_vhost_next_door_is_struck(stage: Stage) -> Neighbours:
     home = stage.cluster.nodes[0]
     api, other = home.api, f"{stage.cluster.vhost}.next"

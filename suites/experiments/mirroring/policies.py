@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from experiments.probes.unreplicated_queues import answer_to
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.waiting import await_match, seconds
@@ -93,6 +94,7 @@ class Seen:
     everybody: frozenset[str]
 
 
+@experiment(seconds=16)
 def mirroring_policies_are_set_changed_and_removed(stage: Stage) -> Seen:
     home, second, third, *_ = stage.cluster.nodes
     cluster = stage.cluster

@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import stopped
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
@@ -43,6 +44,7 @@ class Seen:
     history_of_synced: History
 
 
+@experiment(seconds=29)
 def two_restarts_with_and_without_a_sync_between(stage: Stage) -> Seen:
     _, first, second, *_ = stage.cluster.nodes  # the first one is spared, as in experiments.partitions.cuts
     cluster = stage.cluster
@@ -109,6 +111,7 @@ class SynchronisedRestarts:
     streams: tuple[Stream, ...]
 
 
+@experiment(seconds=38)
 def two_restarts_of_a_queue_that_synchronises_by_itself(stage: Stage) -> SynchronisedRestarts:
     first, second, third, *_ = stage.cluster.nodes
     cluster = stage.cluster

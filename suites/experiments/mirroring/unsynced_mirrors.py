@@ -15,6 +15,7 @@ from experiments.probes.unreplicated_queues import ACCEPTED
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import narrowed
 from pytest_rmqha.faults.node import killed, stopped
@@ -57,14 +58,17 @@ class Unsynced:
     stream: Stream
 
 
+@experiment(seconds=45)
 def the_master_is_killed(stage: Stage) -> dict[str, Unsynced]:
     return _struck(stage, OF_A_DEATH, killed)
 
 
+@experiment(seconds=55)
 def the_master_is_stopped(stage: Stage) -> dict[str, Unsynced]:
     return _struck(stage, OF_A_STOP, stopped)
 
 
+@experiment(seconds=75)
 def the_master_is_killed_while_it_synchronises(stage: Stage) -> dict[str, Unsynced]:
     return _struck(stage, OF_A_DEATH, killed, is_synchronising=True)
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import frozen, killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
@@ -29,6 +30,7 @@ class AutoAcked:
     taken: int
 
 
+@experiment(seconds=45)
 def the_leader_is_killed_under_automatic_acknowledgement(stage: Stage) -> AutoAcked:
     cluster = stage.cluster
     _, victim, *_ = cluster.nodes
@@ -71,6 +73,7 @@ class Told:
     served_again: bool
 
 
+@experiment(seconds=40)
 def the_master_of_two_consumers_is_killed(stage: Stage) -> Told:
     keeper, victim, _ = stage.cluster.nodes
     queue = stage.replicated("ha.load", home=victim)

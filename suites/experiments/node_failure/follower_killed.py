@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.replicas import Replicas
@@ -62,6 +63,7 @@ class Seen:
     passages: tuple[Passage, ...]
 
 
+@experiment(seconds=20)
 def a_followers_node_is_killed(stage: Stage) -> Seen:
     home, other, *_, victim = stage.cluster.nodes
     cluster = stage.cluster

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from experiments.probes import unreplicated_queues as unmirrored
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import stopped
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import seconds
@@ -17,6 +18,7 @@ class Seen:
     unmirrored: unmirrored.Unmirrored
 
 
+@experiment(seconds=18)
 def the_home_of_queues_without_copies_is_stopped(stage: Stage) -> Seen:
     keeper, *_, home = stage.cluster.nodes
     workload = stage.workload(stage.quorum("quorum.load", home=keeper))

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import frozen
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
@@ -34,6 +35,7 @@ class Seen:
     marked_down: tuple[str, ...]
 
 
+@experiment(seconds=6)
 def the_leaders_node_is_frozen_for_half_the_tick_time(stage: Stage) -> Seen:
     _, victim, *_ = stage.cluster.nodes
     queues = (stage.replicated("ha.load", home=victim), stage.quorum("quorum.load", home=victim))

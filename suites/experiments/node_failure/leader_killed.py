@@ -18,6 +18,7 @@ from experiments.workloads.placement import someone_on
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, NoVerdict, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.replicas import Replicas
@@ -59,6 +60,7 @@ class Seen:
     ordinary: Ordinary
 
 
+@experiment(seconds=34)
 def the_leaders_node_is_killed(stage: Stage) -> Seen:
     keeper, victim, *_ = stage.cluster.nodes
     cluster = stage.cluster

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from experiments.probes import unreplicated_queues as unmirrored
 from experiments.workloads import unacknowledged_batch
 from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import app_stopped, host_killed, stopped
 from pytest_rmqha.lease import Stage
@@ -29,10 +30,12 @@ class Seen:
     quorum_leader_elected: str
 
 
+@experiment(seconds=18)
 def the_leaders_node_is_stopped(stage: Stage) -> Seen:
     return _strike(stage, stopped)
 
 
+@experiment(seconds=19)
 def the_leaders_host_is_gone(stage: Stage) -> Seen:
     """Nobody refuses those who dial the dead node: peers, balancers and clients wait for an answer."""
     return _strike(stage, host_killed)
@@ -66,6 +69,7 @@ class AppStopped:
     unmirrored: unmirrored.Unmirrored
 
 
+@experiment(seconds=13)
 def the_leaders_app_is_stopped(stage: Stage) -> AppStopped:
     keeper, *_, victim = stage.cluster.nodes
     cluster = stage.cluster

@@ -21,6 +21,7 @@ from experiments.workloads import unacknowledged_batch
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
@@ -116,6 +117,7 @@ class Seen:
     next_in_line: next_in_line.TakenOver
 
 
+@experiment(seconds=28)
 def the_leaders_node_is_killed_under_unsettled_messages(stage: Stage) -> Seen:
     keeper, victim, *_ = stage.cluster.nodes
     cluster = stage.cluster

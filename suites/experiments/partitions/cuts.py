@@ -12,6 +12,7 @@ from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.expectations import PartitionOutcome, expect_partial_partition
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.network import isolated, pair_cut
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.node import partition_strategy
@@ -62,6 +63,7 @@ class PartialPartition:
     served_again_after: float
 
 
+@experiment(seconds=14)
 def a_broker_is_cut_off_cleanly(stage: Stage) -> Isolation:
     *others, victim = stage.cluster.nodes  # the first one is spared: the idle clients of G1 need 90 s in peace
     workload = _load_led_by(victim, stage)
@@ -73,6 +75,7 @@ def a_broker_is_cut_off_cleanly(stage: Stage) -> Isolation:
     return Isolation(workload.history, paused_after, answered)
 
 
+@experiment(seconds=24)
 def a_broker_is_cut_off_silently(stage: Stage) -> Isolation:
     """The load waits for its confirms until the cut is noticed, 1.25 tick times after it: no channel is opened on the isolated broker.
 
@@ -99,12 +102,14 @@ def a_broker_is_cut_off_silently(stage: Stage) -> Isolation:
     return Isolation(workload.history, paused_after, answered, attempted, confirmed, tick_time)
 
 
+@experiment(seconds=15)
 def the_link_of_a_pair_is_cut(stage: Stage) -> PartialPartition:
     """Load a quorum queue only: on RabbitMQ 3.x this cut loses messages of mirrored queues by chance, whatever the files say."""
     stage.judges_classic_queues = not stage.line.has_mirrors  # the same race can stop an idle, empty mirrored queue
     return _cut_a_pair(stage, stage.workload(stage.quorum("quorum.load", home=stage.cluster.nodes[0])))
 
 
+@experiment(seconds=15)
 def the_link_between_two_mirrors_is_cut(stage: Stage) -> PartialPartition:
     return _cut_a_pair(stage, _load_led_by(stage.cluster.nodes[0], stage))
 

@@ -18,6 +18,7 @@ from experiments.probes.logs import lines_since
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, HarnessError
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import isolated, one_way_cut, slowed
 from pytest_rmqha.lease import Stage
@@ -26,6 +27,7 @@ from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
 
+@experiment(seconds=45)
 def a_brokers_connections_to_its_peers_end(stage: Stage) -> History:
     keeper, victim, *_ = stage.cluster.nodes
     workload = stage.workload(stage.replicated("ha.load", home=victim), stage.quorum("quorum.load", home=keeper))
@@ -77,6 +79,7 @@ class OneWay:
     served_again_after: float
 
 
+@experiment(seconds=25)
 def what_one_broker_says_to_another_is_swallowed(stage: Stage) -> OneWay:
     speaker, listener, third, *_ = stage.cluster.nodes
     workload = stage.workload(stage.replicated("ha.load", home=third), stage.quorum("quorum.load", home=third))
@@ -136,6 +139,7 @@ class Slow:
     elections: int
 
 
+@experiment(seconds=23)
 def every_link_gets_200_ms_of_latency(stage: Stage) -> Slow:
     home, *_ = stage.cluster.nodes
     queues = (stage.replicated("ha.load", home=home), stage.quorum("quorum.load", home=home))

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from experiments.partitions.cuts import await_pause, patience, pin_a_publisher, until_noticed, until_served
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Node
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.network import isolated
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
@@ -35,6 +36,7 @@ class Channels:
     paused_after: float
 
 
+@experiment(seconds=29)
 def new_channels_are_opened_on_a_leader_that_is_cut_off_and_does_not_know(stage: Stage) -> Channels:
     keeper, victim, *_ = stage.cluster.nodes
     queues = {

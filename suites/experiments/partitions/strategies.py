@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from experiments.partitions.cuts import pin_a_publisher, pinned_so_far, refusing
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import isolated
 from pytest_rmqha.faults.node import killed
@@ -33,6 +34,7 @@ class Split:
     still_split: dict[str, frozenset[str]]
 
 
+@experiment(seconds=90)
 def both_sides_go_on(stage: Stage) -> Split:
     cluster = stage.cluster
     keeper, cut_off, _ = cluster.nodes
@@ -81,12 +83,14 @@ class Healed:
     pinned: Stream
 
 
+@experiment(seconds=90)
 def the_broker_cut_off_loses(stage: Stage) -> Healed:
     keeper, cut_off, _ = stage.cluster.nodes
     fault = isolated(stage.cluster, stage.links, cut_off)
     return both_sides_confirm(stage, fault, loser=cut_off, winner=keeper)
 
 
+@experiment(seconds=90)
 def the_broker_cut_off_wins(stage: Stage) -> Healed:
     keeper, cut_off, _ = stage.cluster.nodes
     fault = isolated(stage.cluster, stage.links, cut_off)
@@ -138,6 +142,7 @@ class Paused:
     refusing: frozenset[str]
 
 
+@experiment(seconds=80)
 def the_only_listed_broker_is_killed(stage: Stage) -> Paused:
     cluster = stage.cluster
     *others, listed = cluster.nodes

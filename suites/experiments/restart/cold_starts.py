@@ -15,6 +15,7 @@ from experiments.restart.start_alone import Lonely, watched_alone
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.cluster import killed_whole, start_in_order, stopped_at_once
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.lease import Stage
@@ -55,6 +56,7 @@ class OneAlone:
     whole_after: float
 
 
+@experiment(seconds=27)
 def everything_stops_and_starts_at_once(stage: Stage) -> ColdStart:
     cluster = stage.cluster
     first, takes_fleeting = cluster.nodes[0], stage.line.allows_transient_queues
@@ -84,6 +86,7 @@ def everything_stops_and_starts_at_once(stage: Stage) -> ColdStart:
     return ColdStart(workload.history, whole, durable, states, arrived, before, after, takes_fleeting)
 
 
+@experiment(seconds=27)
 def everything_is_killed_and_one_starts_alone(stage: Stage) -> OneAlone:
     first, *others = stage.cluster.nodes
     workload = _load(stage, others[0])

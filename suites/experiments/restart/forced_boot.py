@@ -16,6 +16,7 @@ from experiments.restart.start_alone import Alone, started_alone
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.cluster import killed_whole, start_in_order, stopped_whole
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.membership import grow_replicas
@@ -39,6 +40,7 @@ class Forced:
     left: dict[str, int | None]
 
 
+@experiment(seconds=75)
 def the_first_stopped_is_forced_to_boot(stage: Stage) -> Forced:
     a, b, c = stage.cluster.nodes
     cluster = stage.cluster
@@ -100,6 +102,7 @@ class LostForGood:
     left_after: dict[str, int | None]
 
 
+@experiment(seconds=90)
 def the_last_broker_that_was_up_is_lost_for_good(stage: Stage) -> LostForGood:
     cluster = stage.cluster
     a, b, lost = cluster.nodes

@@ -13,6 +13,7 @@ from experiments.restart.start_alone import DISTRIBUTION, WAITING, listens_on, s
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
@@ -39,6 +40,7 @@ class Interrupted:
     whole_after: float
 
 
+@experiment(seconds=55)
 def a_broker_is_killed_twice_while_it_boots(stage: Stage) -> Interrupted:
     keeper, victim, *_ = stage.cluster.nodes
     workload = stage.workload(stage.replicated("ha.load", home=keeper), stage.quorum("quorum.load", home=keeper))

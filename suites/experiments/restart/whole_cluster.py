@@ -19,6 +19,7 @@ from experiments.restart.start_alone import Alone, Lonely, started_alone, watche
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.cluster import killed_whole, start_in_order, stopped_whole
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.lease import Stage
@@ -55,6 +56,7 @@ class Seen:
     brokers: int = 3
 
 
+@experiment(seconds=41)
 def the_last_stopped_starts_first(stage: Stage) -> Seen:
     """The documented order: the broker that was stopped last is up before the others are started.
 
@@ -128,6 +130,7 @@ def _renamed(cluster: Cluster, name: str) -> Iterator[None]:
     call_it(original)
 
 
+@experiment(seconds=44)
 def the_first_stopped_starts_and_the_last_one_joins_in_time(stage: Stage) -> Seen:
     first, *others = stage.cluster.nodes
     lonely: list[Lonely] = []
@@ -149,6 +152,7 @@ def the_first_stopped_starts_and_the_last_one_joins_in_time(stage: Stage) -> See
     return Seen(workload.history, left, owed, whole, lonely=lonely[0])
 
 
+@experiment(seconds=21)
 def everything_is_killed_at_once(stage: Stage) -> Seen:
     workload, owed, left, whole = through(stage, killed_whole(stage.cluster), transient=TRANSIENT, sudden=True)
     return Seen(workload.history, left, owed, whole, transient_before=TRANSIENT)

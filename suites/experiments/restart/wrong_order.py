@@ -17,6 +17,7 @@ from experiments.restart.whole_cluster import through
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.cluster import start_in_order, stopped_whole
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
@@ -71,6 +72,7 @@ class OneByOne:
     whole_after: float
 
 
+@experiment(seconds=120)
 def the_first_stopped_starts_alone_and_gives_up(stage: Stage) -> OneGaveUp:
     a, b, c = stage.cluster.nodes
     seen: list[GivenUp] = []
@@ -91,6 +93,7 @@ def the_first_stopped_starts_alone_and_gives_up(stage: Stage) -> OneGaveUp:
     return OneGaveUp(workload.history, seen[0], left, owed)
 
 
+@experiment(seconds=145)
 def each_start_is_waited_for_in_the_order_of_the_stop(stage: Stage) -> OneByOne:
     a, b, c = stage.cluster.nodes
     waits: list[Lonely] = []

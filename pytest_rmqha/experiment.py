@@ -1,0 +1,42 @@
+"""The ``@experiment`` decorator, which declares what the plugin needs to know about an experiment before it runs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+_Function = TypeVar("_Function", bound=Callable[..., object])
+_ATTRIBUTE = "rmq_experiment"
+
+
+@dataclass(frozen=True)
+class Declaration:
+    """The arguments of ``@experiment``."""
+
+    seconds: float | None = None
+    variant_seconds: Mapping[str, float] = field(default_factory=dict)
+
+    def get_seconds(self, variant: str | None) -> float | None:
+        return self.variant_seconds.get(variant or "", self.seconds)
+
+
+def experiment(
+    *, seconds: float | None = None, variant_seconds: Mapping[str, float] | None = None
+) -> Callable[[_Function], _Function]:
+    """Declare the typical duration of an experiment, or of a test that uses none. The decorator is optional.
+
+    ``seconds`` covers the experiment and all its tests; ``variant_seconds`` overrides it for the named variants. The
+    duration is used to plan, order and shard a run. It is not a time limit.
+    """
+
+    def declare(function: _Function) -> _Function:
+        setattr(function, _ATTRIBUTE, Declaration(seconds, variant_seconds or {}))
+        return function
+
+    return declare
+
+
+def get_declaration(function: object) -> Declaration:
+    """Return what ``@experiment`` declared for a function, or an empty declaration."""
+    return getattr(function, _ATTRIBUTE, Declaration())

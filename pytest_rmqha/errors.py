@@ -1,70 +1,74 @@
-"""Whose fault it is: ``InvariantNotUpheld`` speaks about the stack under test, every ``HarnessError`` about us."""
+"""Exceptions. ``InvariantNotUpheld`` is a failure of the stack under test; a ``HarnessError`` is a failure of the harness."""
 
 from __future__ import annotations
 
-from pytest_rmqha.location import Location
+from typing import Any
+
+from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.masking.known import clean
 
 
-class InvariantNotUpheld(AssertionError):
-    """The stack under test is not safe. Nothing else in the package derives from AssertionError.
+class DiagnosedError(Exception):
+    """An error whose ``str()`` masks secrets and shows the diagnosis. ``args[0]`` is the message without the diagnosis.
 
-    ``measures``: those of ``expectations.problems.Measure`` that were broken, where lines of the files may be the cause.
-    ``hosts``: the services that were seen to misbehave. ``locations`` and ``findings`` are the diagnosis, as in ``Verdict``;
-    ``args[0]`` is the message without them.
+    ``measures`` are the ``Symptom`` values that were observed, and ``hosts`` the services that misbehaved. ``locations`` and
+    ``findings`` are as in ``Verdict``. If ``judge`` raised the error, ``verdicts`` has its verdicts, worst first.
     """
 
     measures: tuple[str, ...] = ()
     hosts: tuple[str, ...] = ()
     locations: tuple[Location, ...] = ()
     findings: tuple[str, ...] = ()
+    verdicts: tuple[Any, ...] = ()
 
     def __str__(self) -> str:
-        return clean(super().__str__())
+        first, newline, rest = super().__str__().partition("\n")
+        if self.verdicts:  # each further verdict has a diagnosis of its own
+            rest = "\n".join(map(str, self.verdicts)).partition("\n")[2]
+        return clean(f"{first}{Diagnosis(self.locations, self.findings)}{newline}{rest}")
 
 
-class HarnessError(Exception):
-    """We could not do our work: no statement about the stack under test."""
+class InvariantNotUpheld(DiagnosedError, AssertionError):
+    """The stack under test is not safe. Nothing else in the package derives from AssertionError."""
 
-    def __str__(self) -> str:
-        return clean(super().__str__())
+
+class HarnessError(DiagnosedError):
+    """The harness could not do its work. This says nothing about the stack under test."""
 
 
 class StackNotUp(HarnessError):
-    """The stack did not come up, or not back to steady state, before anything was done to it. Attributes: as above."""
-
-    measures: tuple[str, ...] = ()
-    hosts: tuple[str, ...] = ()
-    locations: tuple[Location, ...] = ()
-    findings: tuple[str, ...] = ()
+    """The stack did not come up, or did not return to steady state, before any fault was injected."""
 
 
 class FaultNotInjected(HarnessError):
-    """A fault was asked for and never seen in effect: what follows would prove nothing."""
+    """A fault was never observed to take effect, so the scenario would prove nothing."""
 
 
 class NotHealed(HarnessError):
-    """A fault is still there after its heal: the stack is no place for the next scenario."""
+    """A fault is still in effect after it was healed, so the next scenario cannot use the stack."""
 
 
 class ToolFailed(HarnessError):
-    """A tool or an interface that we need refused, failed or did not answer in time."""
+    """A required tool or API refused a request, failed or did not answer in time."""
 
 
 class NobodyListens(ToolFailed):
-    """The port refuses connections: the program behind it is not there."""
+    """The port refuses connections, because the program behind it is not running."""
 
 
 class BudgetSpent(HarnessError):
-    """What we waited for did not happen in time, and it was ours to bring about."""
+    """A condition that the harness is responsible for was not met in time."""
 
 
 class NoVerdict(HarnessError):
-    """There is no evidence either way. UNDECIDED is red, but it is not the stack's failure."""
+    """There is no evidence either way. The scenario is undecided, which is not a pass."""
 
 
 class UserInputError(Exception):
-    """Somebody gave us a value we can't use; ``str()`` is the whole message, to be shown without a traceback."""
+    """The user supplied an unusable value. ``str()`` is the complete message, to be shown without a traceback."""
+
+    locations: tuple[Location, ...] = ()
+    """The lines that were rejected, if the value is a configuration."""
 
     def __init__(self, what: str, got: object, allowed: str, remedy: str) -> None:
         super().__init__(what, got, allowed, remedy)

@@ -1,9 +1,11 @@
-"""A place in the user's configuration that can explain a failure."""
+"""The diagnosis of a failure: suspect lines in the user's configuration, and what the hosts reported."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+
+from pytest_rmqha.masking.known import clean
 
 MAX_SHOWN = 4
 
@@ -23,12 +25,28 @@ class Location:
     fix: str = ""
     rule: str = ""
 
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "text", clean(self.text))
+        object.__setattr__(self, "why", clean(self.why))
+
     @property
     def position(self) -> str:
         return self.file if self.line is None else f"{self.file}:{self.line}"
 
     def __str__(self) -> str:
         return f"{self.position}: {self.text}" + (f" ({self.why})" if self.why else "")
+
+
+@dataclass(frozen=True)
+class Diagnosis:
+    """``str()`` is the end of a one-line failure message. ``cleared`` has the paths of files that only healthy hosts use."""
+
+    locations: tuple[Location, ...] = ()
+    findings: tuple[str, ...] = ()
+    cleared: frozenset[str] = frozenset()
+
+    def __str__(self) -> str:
+        return "".join(f"; {finding}" for finding in self.findings) + format_locations(self.locations)
 
 
 def format_locations(locations: Sequence[Location], most: int = MAX_SHOWN) -> str:

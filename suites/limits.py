@@ -1,11 +1,11 @@
-"""What a promise measured, against its budget; a red one ends with the lines of the judged files that can have caused it."""
+"""Builds verdicts from observations and time limits, and attaches a diagnosis to those that fail."""
 
 from __future__ import annotations
 
-import dataclasses
 import functools
 import math
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Any, Protocol
 
 import pytest
@@ -13,75 +13,75 @@ import pytest
 from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
 from pytest_rmqha.config.diagnosis.differences import find_outlier
-from pytest_rmqha.config.diagnosis.suspects import MEASURES, see, suspects
+from pytest_rmqha.config.diagnosis.suspects import MEASURES
+from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.objectives import told_cost
 from pytest_rmqha.waiting import Budget
 from pytest_rmqha.workload.history import History
 
 
 class Blamed(Protocol):
-    def __call__(self, measure: str, /, host: str | Iterable[str] | None = None) -> str: ...
+    def __call__(self, symptom: Symptom, /, host: str | Iterable[str] | None = None) -> Diagnosis | None: ...
 
 
 @pytest.fixture
 def blamed(rmq_stack: Any) -> Blamed:
-    """``blamed(measure)``: the lines of the judged files that govern it, to follow the value in a red line.
+    """Provide ``blamed(symptom)``, which finds the suspect lines. A test module imports it with ``blamed = limits.blamed``.
 
-    ``host`` is the service that misbehaved, or several. The text then quotes that host's log or check result, shows where its files
-    differ from its partner's, and leaves the partner's files out. A file of scenarios takes it with ``blamed = limits.blamed``.
+    ``host`` is the service that misbehaved, or several. The diagnosis then quotes that host's log or check result, shows where its
+    files differ from its partner's, and leaves the partner's files out.
     """
-    members = list(rmq_stack.config_files.values())
-    if rmq_stack.imported is not None:
-        members.append([rmq_stack.imported])
 
-    def explain(measure: str, host: str | Iterable[str] | None = None) -> str:
+    def diagnose(symptom: Symptom, host: str | Iterable[str] | None = None) -> Diagnosis:
         if host:
-            return str(rmq_stack.diagnose([measure], [host] if isinstance(host, str) else host))
-        lines = suspects(measure, members, line=rmq_stack.line)
-        if not lines and any(rule.file in ("rabbitmq.conf", "definitions.json") for rule in MEASURES[measure]):
-            return see([str(difference) for difference in find_outlier(rmq_stack.config_files)])
-        return lines
+            return rmq_stack.diagnose([symptom], [host] if isinstance(host, str) else host)
+        locations = rmq_stack.suspects([symptom])
+        if not locations and any(rule.file in ("rabbitmq.conf", "definitions.json") for rule in MEASURES[symptom]):
+            locations = [difference.location for difference in find_outlier(rmq_stack.config_files)]
+        return Diagnosis(tuple(locations))
 
-    return explain
-
-
-def kept(name: str, holds: object, said: str, lines: str = "") -> Verdict:
-    """HELD, or BROKEN with ``lines``; ``said`` names what was seen and what had to be, in either case."""
-    return observed(name, bool(holds), said if holds else said + lines)
+    return diagnose
 
 
-def within(name: str, value: float, budget: Budget | float, what: str, lines: str = "") -> Verdict:
-    """``value`` seconds, infinite for never, below the budget. ``what`` is what took them: "the VIP moved"."""
-    limit, measure = (budget.seconds, budget.measure) if isinstance(budget, Budget) else (budget, "")
-    took = f"after {value:.1f} s" if math.isfinite(value) else "not at all"
-    verdict = kept(name, value < limit, f"{what} {took}, budget {limit:g} s", lines)
-    return dataclasses.replace(verdict, measured=round(value, 3), budget=limit, measure=measure)
+def kept(name: str, holds: object, reason: str, diagnosis: Diagnosis | None = None) -> Verdict:
+    """Return HELD, or BROKEN with the diagnosis. ``reason`` states what was found and what was expected, in either case."""
+    return blame(observed(name, bool(holds), reason), diagnosis)
+
+
+def within(name: str, value: float, budget: Budget | float, what: str, diagnosis: Diagnosis | None = None) -> Verdict:
+    """Check that ``value`` seconds (infinite for never) are below the budget. ``what`` is a clause such as "the VIP moved"."""
+    limit, metric = (budget.seconds, budget.measure) if isinstance(budget, Budget) else (budget, "")
+    found = f"{what} after {value:.1f} s" if math.isfinite(value) else f"timed out waiting until {what}"
+    verdict = kept(name, value < limit, f"{found}, budget {limit:g} s", diagnosis)
+    return replace(verdict, measured=round(value, 3), budget=limit, measure=metric, unit="s")
 
 
 def timed(verdict: Verdict, limit: Budget) -> Verdict:
     """Mark a verdict as one on a time limit, which an overloaded machine cannot judge."""
-    return dataclasses.replace(verdict, budget=limit.seconds)
+    return replace(verdict, budget=limit.seconds, unit="s")
 
 
-def blame(verdict: Verdict, lines: str) -> Verdict:
-    """A checker's own verdict, with ``lines`` if it is broken: what could not be told has no culprit."""
-    return dataclasses.replace(verdict, reason=verdict.reason + lines) if verdict.outcome is Outcome.BROKEN else verdict
+def blame(verdict: Verdict, diagnosis: Diagnosis | None) -> Verdict:
+    """Attach the diagnosis if the verdict is BROKEN."""
+    if diagnosis is None or verdict.outcome is not Outcome.BROKEN:
+        return verdict
+    return replace(verdict, locations=diagnosis.locations, findings=diagnosis.findings)
 
 
-def traced(checker: Checker, blamed: Blamed, measure: str) -> Checker:
-    """The same checker; what it finds broken ends with the lines that govern ``measure``."""
-
-    lines = blamed(measure)
+def traced(checker: Checker, blamed: Blamed, symptom: Symptom) -> Checker:
+    """Wrap a checker so that its BROKEN verdicts carry the suspect lines for ``symptom``."""
+    diagnosis = blamed(symptom)
 
     @functools.wraps(checker)
     def check(history: History) -> Verdict:
-        return blame(checker(history), lines)
+        return blame(checker(history), diagnosis)
 
     return check
 
 
 def costing(checker: Checker, tick_time: float) -> Checker:
-    """The same checker of publishers' waits in a silent cut; where the tick time is long, it says what that costs."""
+    """Wrap a checker of publishing stalls in a silent partition so that it reports the cost of a long tick time."""
 
     @functools.wraps(checker)
     def check(history: History) -> Verdict:
@@ -92,10 +92,9 @@ def costing(checker: Checker, tick_time: float) -> Checker:
 
 
 def at_a_cost(verdict: Verdict, cost: str) -> Verdict:
-    """What a setting costs is said whether the promise is kept or not; empty: nothing."""
-    return dataclasses.replace(verdict, reason=f"{verdict.reason}; {cost}", cost=cost) if cost else verdict
+    """Add the cost of a setting, if there is one, whatever the outcome."""
+    return replace(verdict, reason=f"{verdict.reason}; {cost}", cost=cost) if cost else verdict
 
 
-def nobody(_measure: str, host: str | Iterable[str] | None = None) -> str:
-    """A ``blamed`` that knows of no lines."""
-    return ""
+def no_diagnosis(_symptom: Symptom, host: str | Iterable[str] | None = None) -> None:
+    """Replace ``blamed`` where no diagnosis is wanted."""

@@ -1,9 +1,9 @@
-"""The universal oracle: what every scenario with a load is held to, whatever its fault."""
+"""The universal oracle: the checks that apply to every scenario with a workload, whatever its fault."""
 
 from __future__ import annotations
 
 import pytest
-from limits import Blamed, costing, nobody, traced
+from limits import Blamed, costing, no_diagnosis, traced
 
 from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.checkers.availability import (
@@ -15,13 +15,14 @@ from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_c
 from pytest_rmqha.checkers.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import Checker
 from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.waiting import Budget
 from pytest_rmqha.workload.history import Stream
 
 BOOTED_AGAIN = pytest.mark.rmq_allows_log(
     r"(the broker ended with 1 by itself|Crash dump is being written).*"
     r"\(boot failed: (incompatible_feature_flags|mnesia_check), time 1\)",
-    reason="a broker that boots at the same moment as its peers can fail so, once; the unit starts it again",
+    reason="a broker that boots at the same moment as its peers can fail once in this way; its service manager restarts it",
 )
 
 UNIVERSAL: tuple[Checker, ...] = (nothing_confirmed_is_lost, nothing_comes_from_nowhere, repeats_say_so, order_is_kept)
@@ -30,17 +31,16 @@ UNIVERSAL: tuple[Checker, ...] = (nothing_confirmed_is_lost, nothing_comes_from_
 def universal(
     budget: Budgets,
     situation: str,
-    blamed: Blamed = nobody,
+    blamed: Blamed = no_diagnosis,
     *,
     prober: bool = True,
     stall: Budget | None = None,
     tick_time: float = 0.0,
 ) -> tuple[Checker, ...]:
-    """The universal oracle and the longest stretches without a confirm, a delivery and a connection in that situation.
+    """Return the safety checkers, and limits on the longest gaps between confirms, deliveries and connections.
 
-    ``blamed`` names the lines of the judged files that govern a loss or a stall. ``prober``: whether the load had one.
-    ``stall``: how long publishers may wait, where a scenario itself adds to it. ``tick_time``: the brokers', where it decided how
-    long that was.
+    ``prober`` says whether the workload had a prober. ``stall`` overrides the publishers' budget where the scenario itself prolongs
+    the outage. ``tick_time`` is the brokers' ``net_ticktime``, where it determined the length of the outage.
     """
     stall = stall or budget.of(situation, "publishing")
     delivery = budget.following(situation, "delivery", stall)
@@ -48,24 +48,24 @@ def universal(
     publishing = costing(publishing_stalls_for_at_most(stall), tick_time)
     stalls = (publishing, delivery_stalls_for_at_most(delivery))
     connects = (quiet_clients_are_served_within(connecting),) if prober else ()
-    return (*keeping(blamed), *(traced(checker, blamed, "stall") for checker in (*stalls, *connects)))
+    return (*keeping(blamed), *(traced(checker, blamed, Symptom.STALL) for checker in (*stalls, *connects)))
 
 
-def keeping(blamed: Blamed = nobody) -> tuple[Checker, ...]:
-    """The universal oracle of a load that may stand still."""
-    return (traced(nothing_confirmed_is_lost, blamed, "loss"), *UNIVERSAL[1:])
+def keeping(blamed: Blamed = no_diagnosis) -> tuple[Checker, ...]:
+    """Return only the safety checkers, for a workload that is allowed to stall."""
+    return (traced(nothing_confirmed_is_lost, blamed, Symptom.LOSS), *UNIVERSAL[1:])
 
 
 def lost_of(stream: Stream) -> int:
-    """Confirmed messages that are gone. No verdict where they may be in a queue that was not read to the end."""
+    """Count the lost confirmed messages. Raise NoVerdict if they may be in a queue that was not drained."""
     if unseen := stream.unseen.count():
         raise NoVerdict(
-            f"{unseen} confirmed messages of {stream.name} did not arrive, and {stream.queue} could not be read to the end"
+            f"{unseen} confirmed messages of {stream.name} did not arrive, and {stream.queue} could not be drained"
         )
     return stream.lost.count()
 
 
 def tried(condition: object, why: str) -> None:
-    """What had to be there for the scenario to prove anything; without it there is no verdict, neither green nor red."""
+    """Raise NoVerdict unless a precondition of the scenario holds."""
     if not condition:
-        raise NoVerdict(f"nothing was tried: {why}")
+        raise NoVerdict(f"precondition not met: {why}")

@@ -14,13 +14,15 @@ from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.checkers.notes import format_count, format_list
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
-from pytest_rmqha.config.diagnosis.suspects import see
+from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.queues.plan import ABSENCE, LONG_TIMER, Target, limits_in_reach
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.waiting import with_grace
 from pytest_rmqha.workload.history import History, Stream
 
 IF_INTENDED = "If that is intended, list the queue under lossy_queues in the agreement"
+RELAX_LIMIT = "Raise or remove the limit, or dead-letter to a durable queue."
 SHOWN = 3
 
 
@@ -47,13 +49,13 @@ class QueueChecks:
             text = (
                 f"{format_count(len(seen.led_after), 'queue')} had a new leader after {slowest:.1f} s, budget {limit}"
             )
-        lines = self.replication_lines(seen.leaderless)
-        return timed(kept("each_queue_outlives_its_home", not seen.leaderless, text, lines), limit)
+        diagnosis = self.replication_lines(seen.leaderless)
+        return timed(kept("each_queue_outlives_its_home", not seen.leaderless, text, diagnosis), limit)
 
-    def synchronised(self, seen: Round, lines: str) -> Verdict:
+    def synchronised(self, seen: Round, diagnosis: Diagnosis | None) -> Verdict:
         late = format_list([f"{queue} {state}" for queue, state in seen.behind.items()], SHOWN, "; ")
         text = f"{late or 'every replica was synchronised within'} {SYNCED_WITHIN} after {seen.victim} returned"
-        return timed(kept("in_sync_after_the_return", not late, text, lines), SYNCED_WITHIN)
+        return timed(kept("in_sync_after_the_return", not late, text, diagnosis), SYNCED_WITHIN)
 
     def live_messages(self, seen: Round) -> Verdict:
         streams = [(one, one.live) for one in seen.messages if one.live]
@@ -78,22 +80,24 @@ class QueueChecks:
             else f"messages of {one.queue} expire after {one.retention(absence):g} s, and no dead-letter queue keeps them"
             for one in brief
         ]
-        text = f"{format_list(found, SHOWN, '; ')}. {IF_INTENDED}" if found else "no longer timer fires before"
+        text = (
+            f"{format_list(found, SHOWN, '; ')}. {IF_INTENDED}" if found else "no message or queue expires in that time"
+        )
         text = f"consumers may be away for {absence:g} s ({situation.replace('_', ' ')}): {text}"
         return kept(
-            "confirmed_messages_wait_for_the_longest_outage", not brief, text, see(self._limits(brief, absence))
+            "confirmed_messages_wait_for_the_longest_outage", not brief, text, Diagnosis(self._limits(brief, absence))
         )
 
-    def replication_lines(self, queues: Sequence[Queue]) -> str:
+    def replication_lines(self, queues: Sequence[Queue]) -> Diagnosis | None:
         if not queues:
-            return ""
+            return None
         is_unmirrored = queues[0].type == "classic" and "ha-mode" not in queues[0].effective_policy
         declarations = [
-            f"{line} (the broker runs it as a {queue.type} queue)"
+            location
             for queue in queues[:SHOWN]
-            for line in self._locate(queue, ["name"])
+            for location in self._locate(queue, ["name"], f"the broker runs it as a {queue.type} queue")
         ]
-        return see([*self.stack.suspects(["policy" if is_unmirrored else "replicas"]), *declarations])
+        return Diagnosis((*self.stack.suspects([Symptom.POLICY if is_unmirrored else Symptom.REPLICAS]), *declarations))
 
     def _loss(self, history: History, streams: Sequence[tuple[Messages, Stream]], when: str) -> Verdict:
         verdict = nothing_confirmed_is_lost(history)
@@ -109,20 +113,21 @@ class QueueChecks:
         confirmed = sum(stream.confirmed.count() for stream in history.streams)
         reason = f"{verdict.measured} of {confirmed} confirmed messages were lost {when}"
         reason += f": {format_list(where)}" if where else ""
-        if lines := self._limits([one.target for one, _ in losing], LONG_TIMER):
-            return replace(verdict, reason=f"{reason}. {IF_INTENDED}{see(lines)}")
+        if locations := self._limits([one.target for one, _ in losing], LONG_TIMER):
+            return replace(verdict, reason=f"{reason}. {IF_INTENDED}", locations=locations)
         declarations = [line for one, _ in losing[:SHOWN] for line in self._locate(one.target.queue, ["name"])]
-        return replace(verdict, reason=reason + see([*self.stack.suspects(["loss", "dropped"]), *declarations]))
+        locations = (*self.stack.suspects([Symptom.LOSS, Symptom.DROPPED]), *declarations)
+        return replace(verdict, reason=reason, locations=locations)
 
-    def _limits(self, targets: Sequence[Target], absence: float) -> list[str]:
-        lines = []
+    def _limits(self, targets: Sequence[Target], absence: float) -> tuple[Location, ...]:
+        found = []
         for target in targets[:SHOWN]:
             for queue in (target.queue, *target.dead_letter_queues):
-                lines += self._locate(queue, limits_in_reach(queue, absence))
+                found += self._locate(queue, limits_in_reach(queue, absence), fix=RELAX_LIMIT)
             if not target.dead_letter_queues:
-                unrouted = f'leads to no durable queue for a message published with the key "{target.route.key}"'
-                lines += [f"{line} ({unrouted})" for line in self._locate(target.queue, ["dead-letter-exchange"])]
-        return [*dict.fromkeys(lines)]
+                why = f'leads to no durable queue for a message published with the key "{target.route.key}"'
+                found += self._locate(target.queue, ["dead-letter-exchange"], why, "Bind a durable queue to it.")
+        return tuple(dict.fromkeys(found))
 
-    def _locate(self, queue: Queue, keys: Sequence[str]) -> list[str]:
-        return locate_settings(self.stack.configuration.definitions, queue, keys)
+    def _locate(self, queue: Queue, keys: Sequence[str], why: str = "", fix: str = "") -> list[Location]:
+        return locate_settings(self.stack.configuration.definitions, queue, keys, why, fix)

@@ -28,6 +28,7 @@ from pytest_rmqha.checkers.observed import named, observed
 from pytest_rmqha.checkers.patience import idle_client_survives, silent_client_is_noticed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL, SILENT_CLIENT
 from pytest_rmqha.session.agreement import objectives_of
@@ -91,10 +92,11 @@ def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(obse
     is_served = seen.served == CONNECTIONS
     said = f"{seen.served} of {CONNECTIONS} connections were opened, all are needed"
     judge(
-        observed(
+        kept(
             "connections_through_the_vip",
             is_served,
-            said + ("" if is_served else blamed("connections served", seen.holders)),
+            said,
+            None if is_served else blamed(Symptom.CONNECTIONS_SERVED, seen.holders),
         )
     )
     if seen.waiting:  # backups: whether they take over is asked by G5, which kills the one that serves
@@ -104,7 +106,7 @@ def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(obse
                 "the_others_stand_ready",
                 not seen.not_ready,
                 "; ".join((ready, *seen.not_ready)),
-                blamed("marked down"),
+                blamed(Symptom.MARKED_DOWN),
             )
         )
     unfair = seen.not_spread(BUSIEST_SHARE)
@@ -113,7 +115,12 @@ def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(obse
         "; ".join((*unfair, dealt)) if unfair else f"{dealt}, each of {seen.brokers - len(seen.waiting)} brokers serves"
     )
     judge(
-        kept("connections_are_spread", not unfair, said, blamed("connections spread", seen.holders) if unfair else "")
+        kept(
+            "connections_are_spread",
+            not unfair,
+            said,
+            blamed(Symptom.CONNECTIONS_SPREAD, seen.holders) if unfair else None,
+        )
     )
 
 
@@ -124,10 +131,15 @@ def test_no_default_login_and_no_open_page_through_the_vip(observe, blamed):
     tried(seen.knocked, "no door gave an answer")
     tried(seen.guest_by_amqp != "unknown", "the broker did not say whether guest may log in by AMQP")
     open_doors = seen.open_doors
-    said = (
-        "; ".join(open_doors) + blamed("open doors") if open_doors else f"{seen.knocked} doors answered, none is open"
+    said = "; ".join(open_doors) if open_doors else f"{seen.knocked} doors answered, none is open"
+    judge(
+        kept(
+            "no_open_doors",
+            not open_doors,
+            f"{len(open_doors)} open doors, budget 0: {said}",
+            blamed(Symptom.OPEN_ENDPOINTS) if open_doors else None,
+        )
     )
-    judge(observed("no_open_doors", not open_doors, f"{len(open_doors)} open doors, budget 0: {said}"))
     tried(not seen.unread, f"nobody knocked where no port can be told: {'; '.join(seen.unread)}")
 
 
@@ -137,7 +149,7 @@ def test_each_durable_queue_outlives_its_home_node(observe, budget, blamed, queu
 
     note(*seen.notes)
     for kill in seen.rounds:
-        judge(queues.leaders(kill), queues.synchronised(kill, blamed("synchronisation")), queues.live_messages(kill))
+        judge(queues.leaders(kill), queues.synchronised(kill, blamed(Symptom.SYNCHRONISED)), queues.live_messages(kill))
         verify(kill.history, *all_but_loss(budget, blamed))
     require_every_kind(seen)
 
@@ -159,10 +171,10 @@ def test_the_remaining_brokers_carry_everybody(observe, budget, blamed, queues):
         crowd = f"{kill.crowd} of {CROWD} new clients were served while {kill.victim} was dead, all are needed"
         served = f"publishers were {'' if kill.served_again else 'not '}served within {with_grace(SERVED_WITHIN)}"
         # No balancer can serve the publishers of a queue without a leader.
-        cause = queues.replication_lines(kill.leaderless) if kill.leaderless else blamed("sessions")
+        cause = queues.replication_lines(kill.leaderless) if kill.leaderless else blamed(Symptom.SESSIONS)
         judge(
             timed(
-                kept("the_others_carry_new_clients", kill.crowd == CROWD, crowd, blamed("connections served")),
+                kept("the_others_carry_new_clients", kill.crowd == CROWD, crowd, blamed(Symptom.CONNECTIONS_SERVED)),
                 CROWD_WITHIN,
             ),
             timed(
@@ -192,19 +204,20 @@ def test_each_balancer_carries_the_load_when_it_is_its_turn(observe, budget, bla
     for turn in seen.turns:
         took = math.inf if turn.taken_after is None else turn.taken_after
         who, limit = f"{turn.heir} took the VIP ({turn.how} on {turn.struck})", budget.of(BALANCER_FAILOVER, "failover")
-        lines = blamed("take-over", turn.slow_host) if took >= limit.seconds else ""
+        lines = blamed(Symptom.TAKE_OVER, turn.slow_host) if took >= limit.seconds else None
         judge(within("the_vip_is_taken_over", took, limit, who, lines))
         for address, after in turn.others.items():
             who = f"{turn.heir} took {address} ({turn.how} on {turn.struck})"
             took = math.inf if after is None else after
-            lines = blamed("take-over", turn.heir) if took >= limit.seconds else ""
+            lines = blamed(Symptom.TAKE_OVER, turn.heir) if took >= limit.seconds else None
             judge(within("each_vip_is_taken_over", took, limit, who, lines))
         said = f"clients of {turn.heir} were {'' if turn.served else 'not '}served within {with_grace(seconds(10))} of its turn"
         judge(
-            observed(
+            kept(
                 "its_clients_are_served",
                 turn.served,
-                said + ("" if turn.served else blamed("connections served", turn.heir)),
+                said,
+                None if turn.served else blamed(Symptom.CONNECTIONS_SERVED, turn.heir),
             )
         )
     verify(seen.history, *universal(budget, BALANCER_FAILOVER, blamed))
@@ -219,8 +232,11 @@ def test_a_balancers_return_costs_no_outage_of_its_own(observe, blamed):
     cost = f"{count} interruption{'s' if count != 1 else ''}, budget 0"
     said = f"the return of {seen.turns[0].struck} cost {cost}; it was watched for {seen.watched:g} s"
     judge(
-        observed(
-            "the_return_interrupts_nobody", not count, said + (blamed("return", seen.turns[0].struck) if count else "")
+        kept(
+            "the_return_interrupts_nobody",
+            not count,
+            said,
+            blamed(Symptom.RETURN, seen.turns[0].struck) if count else None,
         )
     )
 
@@ -228,14 +244,17 @@ def test_a_balancers_return_costs_no_outage_of_its_own(observe, blamed):
 @pytest.mark.rmq_scenario("G1")
 @experiment(seconds=1)
 def test_an_idle_client_survives_ninety_seconds(patience, blamed):
-    judge(blame(patience.decided(idle_client_survives, SURVIVED), blamed("idle client")))
+    judge(blame(patience.decided(idle_client_survives, SURVIVED), blamed(Symptom.IDLE_CLIENT)))
 
 
 @pytest.mark.rmq_scenario("G2")
 @experiment(seconds=1)
 def test_a_client_that_falls_silent_is_noticed(patience, budget, blamed):
     judge(
-        blame(patience.decided(silent_client_is_noticed, budget.of(SILENT_CLIENT, "noticed")), blamed("silent client"))
+        blame(
+            patience.decided(silent_client_is_noticed, budget.of(SILENT_CLIENT, "noticed")),
+            blamed(Symptom.SILENT_CLIENT),
+        )
     )
 
 
@@ -269,7 +288,7 @@ def everything_is_whole(seen, blamed):
     )
     if seen.declared:
         found = gone if missing else f"all {seen.declared} of them, on each node"
-        judge(kept("declared_things_are_there", not missing, found, blamed("declared things")))
+        judge(kept("declared_things_are_there", not missing, found, blamed(Symptom.DECLARED_THINGS)))
     if seen.declares_users:
         found = f"{format_count(len(seen.able), 'user')} of the configuration with permissions in a vhost, 1 is needed"
-        judge(kept("somebody_can_log_in", seen.able, found, blamed("logins")))
+        judge(kept("somebody_can_log_in", seen.able, found, blamed(Symptom.LOGINS)))

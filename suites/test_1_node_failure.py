@@ -41,6 +41,7 @@ from oracle import tried, universal
 
 from pytest_rmqha.checkers.observed import loss_is_seen, named, observed
 from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BROKER_FREEZE, BROKER_KILL, told_hold
 
 pytestmark = pytest.mark.rmq_requires("majority", "vip")
@@ -89,7 +90,7 @@ def test_clients_of_a_killed_node_reconnect_and_a_queue_led_elsewhere_is_untouch
     )
     judge(
         kept("a_queue_led_elsewhere_is_untouched", before == after, f"its leader was {before}, then {after}"),
-        kept("clients_of_the_killed_node_reconnect", not away, said, blamed("sessions")),
+        kept("clients_of_the_killed_node_reconnect", not away, said, blamed(Symptom.SESSIONS)),
     )
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))
 

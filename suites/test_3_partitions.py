@@ -37,6 +37,7 @@ from pytest_rmqha.checkers.availability import new_connections_are_served_within
 from pytest_rmqha.checkers.observed import loss_is_seen, named, observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.expectations import PartitionOutcome, expect_partial_partition
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BROKER_KILL, CLEAN_PARTITION, ISOLATED_BROKER, SILENT_PARTITION
 
 pytestmark = [pytest.mark.rmq_requires("majority", "vip", "links")]
@@ -47,7 +48,7 @@ SLOWED = 0.35  # seconds: a confirm waits for a peer, there and back at 200 ms e
 
 
 def pauses_while_the_others_serve(seen, in_time, blamed):
-    lines = blamed("partition")
+    lines = blamed(Symptom.PARTITION)
     answered = f"the brokers on the other side {'answered' if seen.others_answered else 'did not answer, all have to'}"
     judge(
         within("an_isolated_broker_pauses", seen.paused_after, in_time, "the isolated broker paused", lines),
@@ -95,7 +96,7 @@ def what_a_minority_confirms_survives(seen, blamed):
         not lost,
         f"{seen.confirmed_while_cut} of {seen.attempted_while_cut} messages were confirmed by the isolated leader; {lost} of all its "
         "confirmed messages are lost, budget 0",
-        blamed("partition"),
+        blamed(Symptom.PARTITION),
     )
 
 
@@ -142,14 +143,16 @@ def test_a_channel_that_is_opened_on_an_isolated_mirrored_leader_gets_confirms_t
 
 @pytest.mark.rmq_scenario("P7")
 def test_after_a_partial_partition_everybody_is_served_again(observe, budget, blamed, line):
-    judge_partial_partition(observe(the_link_of_a_pair_is_cut), budget, blamed, line, blamed("partition"))
+    judge_partial_partition(observe(the_link_of_a_pair_is_cut), budget, blamed, line, blamed(Symptom.PARTITION))
 
 
 @pytest.mark.rmq_scenario("P7")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirrors")
 def test_a_mirrored_queue_loses_no_confirmed_message_in_a_partial_partition(observe, budget, blamed, line):
-    judge_partial_partition(observe(the_link_between_two_mirrors_is_cut), budget, blamed, line, blamed("partition"))
+    judge_partial_partition(
+        observe(the_link_between_two_mirrors_is_cut), budget, blamed, line, blamed(Symptom.PARTITION)
+    )
 
 
 def judge_partial_partition(seen, budget, blamed, line, lines):
@@ -175,7 +178,7 @@ def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(o
     tried(0 < seen.confirm_before < SLOWED, f"the median confirm took {seen.confirm_before:.3f} s before the latency")
     tried(seen.confirm_during > SLOWED, f"the median confirm took {seen.confirm_during:.3f} s with the latency")
     tried(seen.looks >= 6, f"{seen.looks} views were answered, {seen.unanswered} were not")
-    lines, moved = blamed("partition"), (seen.leaders_before["ha.load"], seen.leaders_after["ha.load"])
+    lines, moved = blamed(Symptom.PARTITION), (seen.leaders_before["ha.load"], seen.leaders_after["ha.load"])
     missed = f"{len(seen.missed)} times somebody was missed, budget 0: {seen.missed[:5]}"
     elections = f"{seen.elections} Raft terms passed in {seen.held_for:.0f} s, budget 1"
     judge(
@@ -196,7 +199,7 @@ def test_when_one_broker_hears_another_no_more_the_third_stays_and_everybody_is_
     for link, toxics in seen.swallowed.items():
         tried(toxics and len(set(toxics)) == 1, f"{link} was to swallow one direction and has {toxics}")
     tried(len(set(seen.swallowed.values())) == 2, f"both links swallow the same stream: {seen.swallowed}")
-    lines, said = blamed("partition"), f"paused: {named(seen.paused, 'nobody')}, {seen.third} was not cut off"
+    lines, said = blamed(Symptom.PARTITION), f"paused: {named(seen.paused, 'nobody')}, {seen.third} was not cut off"
     if line.has_partition_strategies:
         in_time = budget.of(SILENT_PARTITION, "noticed")
         judge(within("a_one_way_cut_is_noticed", seen.noticed_after, in_time, "the cut was noticed", lines))
@@ -214,7 +217,7 @@ HANG = (
 
 
 def nobody_waits_on_an_isolated_broker(seen, budget, blamed):
-    lines = blamed("isolated broker")
+    lines = blamed(Symptom.ISOLATED_BROKER)
     who = f"{seen.victim}{', which led the metadata store,' if seen.led_the_metadata else ''}"
     tried(seen.held, f"no client was connected to {seen.victim} when it was cut off")
     served = NEWCOMERS - len(seen.waiting)

@@ -26,6 +26,7 @@ from oracle import BOOTED_AGAIN, keeping, tried, universal
 
 from pytest_rmqha.checkers.observed import named, observed
 from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BROKER_KILL, COLD_START, REJOIN
 
 blamed = limits.blamed
@@ -60,11 +61,11 @@ def test_brokers_started_in_the_order_of_the_stop_serve_nobody_before_the_last_o
 
     said = "; ".join(f"{place}: {wait}" for place, wait in zip(("first", "second"), seen.waits, strict=True))
     waited = all(wait.waited for wait in seen.waits) and not seen.served_together
-    judge(kept("each_waits_for_the_last_one", waited, said, blamed("cold start")))
+    judge(kept("each_waits_for_the_last_one", waited, said, blamed(Symptom.FORMED)))
     boot = budget.of(COLD_START, "boot")
-    judge(within("whole_again", seen.whole_after, boot, "the cluster was whole", blamed("cold start")))
+    judge(within("whole_again", seen.whole_after, boot, "the cluster was whole", blamed(Symptom.FORMED)))
     left = f"messages left by queue: {named(seen.left)}; exactly {named(seen.owed)} had to be"
-    judge(kept("persistent_messages_are_left", seen.left == seen.owed, left, blamed("cold start")))
+    judge(kept("persistent_messages_are_left", seen.left == seen.owed, left, blamed(Symptom.FORMED)))
     stall = withheld(budget.of(COLD_START, "publishing"), *seen.waits)
     verify(seen.history, *universal(budget, COLD_START, blamed, stall=stall))
 

@@ -22,6 +22,7 @@ from oracle import BOOTED_AGAIN, tried, universal
 
 from pytest_rmqha.checkers.observed import named, observed
 from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import COLD_START
 
 blamed = limits.blamed
@@ -32,7 +33,7 @@ pytestmark = pytest.mark.rmq_requires("majority", "vip", "quorum", "all_disc")
 def what_is_left(seen, blamed):
     said = f"messages left by queue: {named(seen.left)}; exactly {named(seen.owed)} had to be"
     whole = bool(seen.left) and seen.left == seen.owed
-    return kept("persistent_messages_are_left", whole, said, blamed("cold start"))
+    return kept("persistent_messages_are_left", whole, said, blamed(Symptom.FORMED))
 
 
 @BOOTED_AGAIN
@@ -42,8 +43,8 @@ def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(obser
 
     boot = budget.of(COLD_START, "boot")
     if (alone := seen.alone) is not None:
-        judge(kept("the_last_stopped_starts_alone", alone.as_documented, str(alone), blamed("cold start")))
-    judge(within("whole_again", seen.whole_after, boot, "the cluster was whole", blamed("cold start")))
+        judge(kept("the_last_stopped_starts_alone", alone.as_documented, str(alone), blamed(Symptom.FORMED)))
+    judge(within("whole_again", seen.whole_after, boot, "the cluster was whole", blamed(Symptom.FORMED)))
     judge(what_is_left(seen, blamed))
     verify(seen.history, *universal(budget, COLD_START, blamed))
 
@@ -56,9 +57,9 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(observe, bud
     said = (
         f"the first-stopped node was {'' if seen.lonely.waited else 'not '}seen waiting for the others: {seen.lonely}"
     )
-    judge(kept("the_first_stopped_waits", seen.lonely.waited, said, blamed("cold start")))
+    judge(kept("the_first_stopped_waits", seen.lonely.waited, said, blamed(Symptom.FORMED)))
     boot = budget.of(COLD_START, "boot")
-    judge(within("whole_again", seen.whole_after, boot, "the cluster was whole", blamed("cold start")))
+    judge(within("whole_again", seen.whole_after, boot, "the cluster was whole", blamed(Symptom.FORMED)))
     judge(what_is_left(seen, blamed))
     stall = withheld(budget.of(COLD_START, "publishing"), seen.lonely)
     verify(seen.history, *universal(budget, COLD_START, blamed, stall=stall))
@@ -70,7 +71,7 @@ def test_killing_every_broker_at_once_keeps_what_was_confirmed_and_persistent(ob
     seen = observe(everything_is_killed_at_once)
 
     boot = budget.of(COLD_START, "boot")
-    judge(within("whole_again", seen.whole_after, boot, "the cluster was whole", blamed("cold start")))
+    judge(within("whole_again", seen.whole_after, boot, "the cluster was whole", blamed(Symptom.FORMED)))
     tried(seen.transient_before, "no transient message was there")
     judge(what_is_left(seen, blamed))
     verify(seen.history, *universal(budget, COLD_START, blamed))
@@ -85,14 +86,14 @@ def test_a_cluster_stopped_and_started_all_at_once_boots_with_every_queue_runnin
     confirmed, delivered = seen.arrived["persistent.durable"]
     tried(confirmed == COLD_PERSISTENT, f"{confirmed} of {COLD_PERSISTENT} messages were confirmed before the stop")
     boot = budget.of(COLD_START, "boot")
-    judge(within("whole_again", seen.whole_after, boot, "the cluster was whole", blamed("cold start")))
+    judge(within("whole_again", seen.whole_after, boot, "the cluster was whole", blamed(Symptom.FORMED)))
     running = {name for name, state in seen.states.items() if state == "running"}
     told = {name: state or "tells none" for name, state in seen.states.items() if state != "running"}
     said = f"not running: {named(seen.durable - running)}, budget 0; states that were told: {named(told)}"
     came_back = f"{delivered} of {COLD_PERSISTENT} persistent messages came back, all are needed"
     judge(
-        kept("every_durable_queue_runs", running >= seen.durable, said, blamed("cold start")),
-        kept("persistent_messages_are_left", delivered == COLD_PERSISTENT, came_back, blamed("cold start")),
+        kept("every_durable_queue_runs", running >= seen.durable, said, blamed(Symptom.FORMED)),
+        kept("persistent_messages_are_left", delivered == COLD_PERSISTENT, came_back, blamed(Symptom.FORMED)),
     )
     verify(seen.history, *universal(budget, COLD_START, blamed))
 
@@ -140,6 +141,6 @@ def test_after_a_power_cut_and_a_lonely_start_the_others_complete_the_cluster_wi
     seen = observe(everything_is_killed_and_one_starts_alone)
 
     boot = budget.of(COLD_START, "boot")
-    judge(within("whole_again", seen.whole_after, boot, "the cluster was whole", blamed("cold start")))
+    judge(within("whole_again", seen.whole_after, boot, "the cluster was whole", blamed(Symptom.FORMED)))
     stall = withheld(budget.of(COLD_START, "publishing"), seen.lonely)
     verify(seen.history, *universal(budget, COLD_START, blamed, stall=stall))

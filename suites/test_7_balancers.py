@@ -28,6 +28,7 @@ from pytest_rmqha.checkers.availability import new_connections_are_served_within
 from pytest_rmqha.checkers.observed import named, observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.checkers.vip import one_holder_outside_transitions
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BALANCER_HANDOVER, BROKER_FREEZE, BROKER_KILL
 from pytest_rmqha.waiting import seconds, with_grace
 
@@ -50,18 +51,18 @@ def the_vip_moved_once_and_nobody_lost_anything(seen, budget, blamed, moves_with
     moves = f"the VIP moved {seen.interruptions} times, budget 1"
     # How long nobody holds it is a service level; our own reference has to be through with everything in one transition.
     unheld = None if budget.objectives.is_reference else with_grace(limit)
-    take_over = blamed("take-over", host=seen.slow_host if seen.moved_after >= limit.seconds else None)
+    take_over = blamed(Symptom.TAKE_OVER, host=seen.slow_host if seen.moved_after >= limit.seconds else None)
     judge(
         kept(
             "the_vip_moves_once",
             seen.interruptions == 1,
             moves,
-            blamed("return", host=struck_hosts(seen)) if seen.interruptions > 1 else take_over,
+            blamed(Symptom.RETURN, host=struck_hosts(seen)) if seen.interruptions > 1 else take_over,
         ),
         within("the_vip_is_taken_over", seen.moved_after, limit, "the VIP moved", take_over),
         blame(
             one_holder_outside_transitions(seen.events, TRANSITION, window=seen.window, unheld=unheld),
-            take_over if seen.moved_after >= limit.seconds else blamed("one holder"),
+            take_over if seen.moved_after >= limit.seconds else blamed(Symptom.ONE_HOLDER),
         ),
     )
     served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
@@ -90,22 +91,25 @@ def one_holder_again_and_its_clients_find_it(seen, budget, blamed):
     one = one_holder_outside_transitions(seen.events, TRANSITION, window=seen.recovery)
     says = f"the client's ARP cache names {'' if seen.neighbour_is_holder else 'no '}holder of the VIP: {named(seen.after)}"
     judge(
-        blame(one, blamed("one holder")),
+        blame(one, blamed(Symptom.ONE_HOLDER)),
         kept(
-            "one_holder_is_left", len(seen.after) == 1, f"held by {named(seen.after)}, budget 1", blamed("one holder")
+            "one_holder_is_left",
+            len(seen.after) == 1,
+            f"held by {named(seen.after)}, budget 1",
+            blamed(Symptom.ONE_HOLDER),
         ),
         kept(
             "clients_know_the_holder",
             seen.neighbour_is_holder,
             says,
-            blamed("one holder", host=None if seen.neighbour_is_holder else seen.after),
+            blamed(Symptom.ONE_HOLDER, host=None if seen.neighbour_is_holder else seen.after),
         ),
         within(
             "clients_are_served_again",
             seen.served_again_after,
             budget.of(BALANCER_FAILOVER, "recovery"),
             "after the split the last publisher was served again",
-            blamed("one holder"),
+            blamed(Symptom.ONE_HOLDER),
         ),
     )
     verify(
@@ -143,7 +147,7 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(observe,
             last,
             budget.of(BROKER_KILL, "noticed"),
             f"the killed broker DOWN in every backend of every balancer ({told_in_seconds(seen.backend_down_after)})",
-            blamed("marked down", host=late_hosts(seen.backend_down_after, budget.of(BROKER_KILL, "noticed"))),
+            blamed(Symptom.MARKED_DOWN, host=late_hosts(seen.backend_down_after, budget.of(BROKER_KILL, "noticed"))),
         ),
         kept(
             "no_other_is_marked_down",
@@ -151,12 +155,12 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(observe,
             "no broker that lived was marked DOWN"
             if seen.others_stayed_up
             else "a living broker was marked DOWN, budget 0",
-            blamed("marked down"),
+            blamed(Symptom.MARKED_DOWN),
         ),
     )
     tried(seen.clients_elsewhere, "every client was on the killed broker")
     cut = f"cut off although connected elsewhere, budget 0: {named(seen.broken_elsewhere)}"
-    judge(kept("only_its_own_sessions_break", not seen.broken_elsewhere, cut, blamed("sessions")))
+    judge(kept("only_its_own_sessions_break", not seen.broken_elsewhere, cut, blamed(Symptom.SESSIONS)))
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))
 
 
@@ -177,19 +181,19 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(observe, budget, bl
             budget.of(BROKER_FREEZE, "noticed"),
             f"AMQP of {seen.victim} DOWN on every balancer ({told_in_seconds(seen.down_after)}; its other ports: "
             f"{named(seen.elsewhere)})",
-            blamed("marked down", host=late_hosts(seen.down_after, budget.of(BROKER_FREEZE, "noticed"))),
+            blamed(Symptom.MARKED_DOWN, host=late_hosts(seen.down_after, budget.of(BROKER_FREEZE, "noticed"))),
         ),
         kept(
             "its_clients_move",
             not stayed,
             f"{clients}: {stayed}",
-            blamed("sessions", host=seen.holder if stayed else None),
+            blamed(Symptom.SESSIONS, host=seen.holder if stayed else None),
         ),
         kept(
             "no_other_is_marked_down",
             not seen.drained,
             f"AMQP servers of living brokers that were marked DOWN meanwhile, budget 0: {named(seen.drained)}",
-            blamed("marked down", host={server.partition("/")[0] for server in seen.drained}),
+            blamed(Symptom.MARKED_DOWN, host={server.partition("/")[0] for server in seen.drained}),
         ),
     )
     verify(

@@ -22,6 +22,7 @@ from oracle import tried, universal
 from pytest_rmqha import clock
 from pytest_rmqha.checkers.observed import named, observed
 from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL
 from pytest_rmqha.waiting import seconds
 
@@ -43,7 +44,7 @@ def test_new_connections_spread_over_all_brokers_before_a_broker_dies_and_after_
     wrong = f"{', '.join(few)} got fewer than {FAIR} before" if few else unevenly(back, seen.lasting, seen.victims_node)
     shares = f"before {before}, after its return {back}; the older ones then {seen.lasting}"
     said = f"of {DEALT} new connections each time: {shares}" + (f": {wrong}" if wrong else "")
-    judge(kept("connections_spread", not wrong, said, blamed("connections spread")))
+    judge(kept("connections_spread", not wrong, said, blamed(Symptom.CONNECTIONS_SPREAD)))
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))
 
 
@@ -56,7 +57,7 @@ def test_the_management_api_behind_the_vip_lets_one_log_in_before_during_and_aft
     seen = observe(a_broker_and_then_haproxy_die_while_everybody_looks_on)
 
     logins = {when: look.login for when, look in seen.looks.items()}
-    lines = blamed("connections served")
+    lines = blamed(Symptom.CONNECTIONS_SERVED)
     judge(
         *the_management_follows_the_vip(logins, seen.cluster_names, lines),
         within(
@@ -111,7 +112,7 @@ def test_each_statistics_page_says_of_each_broker_what_it_does(observe, budget, 
     pages = sum(len(look.pages) for look in seen.looks.values())
     said = f"{pages} pages at {len(seen.looks)} moments, {len(wrong)} were not as the brokers were, budget 0: {wrong}"
     hosts = {host for look in seen.looks.values() for host, page in look.pages.items() if page != told(look.serving)}
-    judge(kept("pages_tell_the_truth", not wrong, said, blamed("marked down", host=hosts)))
+    judge(kept("pages_tell_the_truth", not wrong, said, blamed(Symptom.MARKED_DOWN, host=hosts)))
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))
 
 

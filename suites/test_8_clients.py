@@ -20,6 +20,7 @@ from oracle import keeping, tried, universal
 
 from pytest_rmqha.checkers.observed import loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL
 
 blamed = limits.blamed
@@ -66,7 +67,7 @@ def test_an_ordinary_publisher_is_served_again_after_its_queues_leader_was_kille
 
     limit = budget.of(BROKER_KILL, "publishing")
     judge(
-        within("an_ordinary_publisher_goes_on", ordinary.outage, limit, ITS_NEXT_CONFIRM, blamed("sessions")),
+        within("an_ordinary_publisher_goes_on", ordinary.outage, limit, ITS_NEXT_CONFIRM, blamed(Symptom.SESSIONS)),
         told(kept("an_ordinary_publisher_is_served_in_the_end", ordinary.served_at_last, outage_of(ordinary))),
     )
 

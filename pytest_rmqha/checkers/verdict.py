@@ -1,10 +1,7 @@
-"""Three answers, never two: HELD, UNDECIDED, BROKEN. The worst wins, and no evidence is UNDECIDED.
+"""Verdicts: a check is HELD, UNDECIDED or BROKEN. The worst outcome wins, and a check without evidence is UNDECIDED.
 
-A broken service level can be *accepted* by whoever runs the stack (``accepting``): it stays BROKEN and does not end the
-test, so that everything after it is asserted as well. Safety has no measure, and nobody is asked about it.
-
-``verify`` judges a history, ``judge`` takes verdicts that were reached otherwise (promotion, VIP). Both pass every
-verdict to each callable in ``recorded`` before they raise, so that one can tell which scenarios asserted anything.
+The user can accept a broken service level (see ``accepting``). It stays BROKEN but does not end the test, so later checks
+still run. A safety check cannot be accepted.
 """
 
 from __future__ import annotations
@@ -17,7 +14,7 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
-from pytest_rmqha.location import Location, format_locations
+from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.workload.history import History
 
 MOST_EVIDENCE = 20
@@ -25,7 +22,7 @@ RUNS_SHOWN = 10
 
 
 class Outcome(IntEnum):
-    """Ordered by how bad it is: ``max`` of several is the outcome of all."""
+    """Outcomes are ordered by severity, so ``max`` combines them."""
 
     HELD = 0
     UNDECIDED = 1
@@ -34,14 +31,13 @@ class Outcome(IntEnum):
 
 @dataclass(frozen=True)
 class Verdict:
-    """``reason`` is one sentence that stands alone. ``measured`` and ``budget`` are in the unit that the reason names.
+    """The result of one check. ``reason`` is a self-contained sentence; ``evidence`` is truncated to 20 lines.
 
-    ``evidence`` is cut to 20 lines when the verdict is made, with a last one that says how many are left out.
-    ``measure``: the service level that it is about, a name of ``budgets.BUDGETS``; empty for safety, and where ``measured`` is
-    not all of it. ``cost``: what a setting costs, as a sentence, whether or not the promise was kept. ``is_accepted`` is set by
-    ``judge`` alone. ``unit`` is that of ``measured`` and ``budget``, such as "s" or "messages". ``is_minimum`` marks a budget that
-    is a lower bound. ``total`` is the population that ``measured`` was counted in. ``locations`` are the suspect lines, and
-    ``findings`` what the misbehaving hosts reported; neither is part of ``reason``.
+    ``measured`` and ``budget`` are in ``unit``, such as "s" or "messages". ``is_minimum`` marks a budget that is a lower bound,
+    and ``total`` is the population that ``measured`` was counted in. ``measure`` names the service level in ``budgets.BUDGETS``;
+    it is empty for safety checks and where ``measured`` covers only part of it. ``cost`` states what a setting costs, whatever
+    the outcome. Only ``judge`` sets ``is_accepted``. ``locations`` are the suspect lines, and ``findings`` what the misbehaving
+    hosts reported; neither is part of ``reason``.
     """
 
     outcome: Outcome
@@ -63,9 +59,7 @@ class Verdict:
         object.__setattr__(self, "evidence", bounded(self.evidence))
 
     def __str__(self) -> str:
-        head = "; ".join((f"{self.word} {self.checker}: {self.reason}", *self.findings)) + format_locations(
-            self.locations
-        )
+        head = f"{self.word} {self.checker}: {self.reason}{Diagnosis(self.locations, self.findings)}"
         return "\n".join((head, *(f"    {line}" for line in self.evidence)))
 
     @property
@@ -75,25 +69,26 @@ class Verdict:
 
 Checker = Callable[[History], Verdict]
 recorded: list[Callable[[Verdict], object]] = []
+"""Hooks that receive every verdict before ``judge`` raises."""
 
 
 @dataclass(frozen=True)
 class Answer:
-    """Whether a broken service level is accepted, and a sentence on by whom or why not; empty if nobody spoke of it."""
+    """Whether a broken service level is accepted, and by whom or why not (empty if the agreement does not mention it)."""
 
     is_accepted: bool = False
     said: str = ""
 
 
 accepting: list[Callable[[Verdict], Answer]] = []
-"""Each is asked of every broken service level whose value is known."""
+"""Hooks that are asked about every broken service level with a known value."""
 revising: list[Callable[[Verdict], Verdict]] = []
-"""Each may replace a verdict before it is judged, for what only the session knows."""
+"""Hooks that may replace a verdict before it is judged, using facts that only the session has."""
 
 
 @contextlib.contextmanager
 def recording() -> Iterator[list[Verdict]]:
-    """Every verdict that is reached in the block, in order. Recordings may be nested; each gets all."""
+    """Collect every verdict reached in the block, in order. Nested recordings each receive all verdicts."""
     verdicts: list[Verdict] = []
 
     def hook(verdict: Verdict) -> None:
@@ -107,18 +102,19 @@ def recording() -> Iterator[list[Verdict]]:
 
 
 def verify(history: History, *checkers: Checker) -> tuple[Verdict, ...]:
-    """Run every checker on the history, then ``judge``. One that crashes or answers no Verdict is UNDECIDED."""
+    """Run every checker on the history, then ``judge``. A checker that raises or returns no Verdict is UNDECIDED."""
     return judge(*(_run(checker, history) for checker in checkers))
 
 
 def judge(*verdicts: Verdict) -> tuple[Verdict, ...]:
-    """Record the verdicts; return them if all HELD or are accepted, raise InvariantNotUpheld if one is BROKEN, else NoVerdict.
+    """Record the verdicts, and return them if each is HELD or accepted.
 
-    The message lists all of them, the worst first. No verdict at all is NoVerdict: nothing was asserted.
+    Raise InvariantNotUpheld if one is BROKEN, and NoVerdict if one is UNDECIDED or none was given. The error lists and carries
+    all verdicts, worst first, and has the diagnosis of the first.
     """
     if not verdicts:
-        raise NoVerdict("nothing was asserted: no checker was given, so there is nothing to judge")
-    verdicts = tuple(_answered(verdict) for verdict in verdicts)
+        raise NoVerdict("nothing was asserted: no checker was given")
+    verdicts = tuple(_apply_agreement(verdict) for verdict in verdicts)
     for revise in tuple(revising):
         verdicts = tuple(verdict if verdict.is_accepted else revise(verdict) for verdict in verdicts)
     for verdict in verdicts:
@@ -127,21 +123,22 @@ def judge(*verdicts: Verdict) -> tuple[Verdict, ...]:
     worst = max((verdict.outcome for verdict in verdicts if not verdict.is_accepted), default=Outcome.HELD)
     if worst is Outcome.HELD:
         return verdicts
-    by_weight = sorted(verdicts, key=lambda verdict: (verdict.is_accepted, -verdict.outcome))
-    message = "\n".join(str(verdict) for verdict in by_weight)
-    raise InvariantNotUpheld(message) if worst is Outcome.BROKEN else NoVerdict(message)
+    ordered = tuple(sorted(verdicts, key=lambda verdict: (verdict.is_accepted, -verdict.outcome)))
+    message = "\n".join(str(replace(verdict, locations=(), findings=())) for verdict in ordered)
+    error = InvariantNotUpheld(message) if worst is Outcome.BROKEN else NoVerdict(message)
+    error.verdicts, error.locations, error.findings = ordered, ordered[0].locations, ordered[0].findings
+    raise error
 
 
-def _answered(verdict: Verdict) -> Verdict:
-    """With what is agreed of it. A test can't accept for itself, and nobody can accept what has no measure or no end."""
+def _apply_agreement(verdict: Verdict) -> Verdict:
+    """Ask the ``accepting`` hooks. A test cannot accept its own verdict, and only a finite service level can be accepted."""
     verdict = replace(verdict, is_accepted=False)
     has_value = verdict.measured is not None and math.isfinite(verdict.measured)
     if verdict.outcome is not Outcome.BROKEN or not verdict.measure or not has_value:
         return verdict
     answers = [ask(verdict) for ask in tuple(accepting)]
-    said = "".join(f"; {answer.said}" for answer in answers if answer.said)
-    seen, see, places = verdict.reason.partition("; see ")  # the suspect lines stay at the end, as in every verdict
-    return replace(verdict, reason=seen + said + see + places, is_accepted=any(one.is_accepted for one in answers))
+    reason = "; ".join((verdict.reason, *(answer.said for answer in answers if answer.said)))
+    return replace(verdict, reason=reason, is_accepted=any(one.is_accepted for one in answers))
 
 
 def name_of(checker: object) -> str:
@@ -157,13 +154,13 @@ def _run(checker: Checker, history: History) -> Verdict:
         return Verdict(Outcome.UNDECIDED, name_of(checker), reason, trace)
     if isinstance(answer, Verdict):
         return answer
-    hint = "; was it to be called first, with its budget?" if callable(answer) else ""
-    reason = f"the checker answered {type(answer).__name__}, no Verdict{hint}"
+    hint = "; call it with its budget first" if callable(answer) else ""
+    reason = f"the checker returned {type(answer).__name__} instead of a Verdict{hint}"
     return Verdict(Outcome.UNDECIDED, name_of(checker), reason)
 
 
 def bounded(lines: Iterable[str], most: int = MOST_EVIDENCE) -> tuple[str, ...]:
-    """At most ``most`` lines and one that counts the rest. Lines that are bounded already stay as they are."""
+    """Return at most ``most`` lines, and one more that counts the rest. Bounding twice changes nothing."""
     kept = tuple(lines)
     if len(kept) <= most or (len(kept) == most + 1 and kept[-1].startswith("and ")):
         return kept
@@ -171,18 +168,18 @@ def bounded(lines: Iterable[str], most: int = MOST_EVIDENCE) -> tuple[str, ...]:
 
 
 def runs(numbers: Iterable[int], shown: int = RUNS_SHOWN) -> str:
-    """Ascending numbers as ``3–5, 9``, at most ``shown`` stretches; the others are counted, never kept (five million can be)."""
-    told: list[str] = []
+    """Format ascending numbers as ``3–5, 9``. Ranges beyond ``shown`` are only counted, as there can be millions."""
+    ranges: list[str] = []
     count, first, last = 0, 0, -2
     for number in numbers:
         if number == last + 1:
             last = number
             continue
         if 0 < count <= shown:
-            told.append(str(first) if first == last else f"{first}–{last}")
+            ranges.append(str(first) if first == last else f"{first}–{last}")
         count, first, last = count + 1, number, number
     if 0 < count <= shown:
-        told.append(str(first) if first == last else f"{first}–{last}")
+        ranges.append(str(first) if first == last else f"{first}–{last}")
     if count > shown:
-        told.append(f"and {count - shown} more")
-    return ", ".join(told)
+        ranges.append(f"and {count - shown} more")
+    return ", ".join(ranges)

@@ -1,4 +1,4 @@
-"""What is amiss with a stack: a sentence, and the measure whose lines in the configuration files can be the cause."""
+"""Problems of an unhealthy stack, and the symptoms that lead from a failure to lines of the configuration."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from enum import StrEnum
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
 
 
-class Measure(StrEnum):
-    """Of a whole stack. ``config.measures`` has the rules of each."""
+class Symptom(StrEnum):
+    """What went wrong. ``config.diagnosis.rules`` has the rules that find the suspect lines for each symptom."""
 
     FORMED = "cold start"
     HEALED = "healed partition"
@@ -19,28 +19,47 @@ class Measure(StrEnum):
     REPLICAS = "replicas"
     SYNCHRONISED = "synchronisation"
     HELD_ONCE = "VIP held once"
-    HAPROXY = "haproxy runs"  # where it does not, nobody holds the VIP
+    HAPROXY = "haproxy runs"
     UP = "servers up"
     CHECKED = "servers checked"
+    LISTENING = "listening"
+    IDLE_CLIENT = "idle client"
+    SILENT_CLIENT = "silent client"
+    CONNECTIONS_SERVED = "connections served"
+    CONNECTIONS_SPREAD = "connections spread"
+    MARKED_DOWN = "marked down"
+    SESSIONS = "sessions"
+    PARTITION = "partition"
+    ISOLATED_BROKER = "isolated broker"
+    STALL = "stall"
+    OPEN_ENDPOINTS = "open doors"
+    LOGINS = "logins"
+    TAKE_OVER = "take-over"
+    ONE_HOLDER = "one holder"
+    RETURN = "return"
+    LOSS = "loss"
+    POLICY = "policy"
+    DROPPED = "dropped"
+    DECLARED_THINGS = "declared things"
+
+
+Measure = Symptom
 
 
 class Problem(str):
-    """A sentence on what is not whole. ``measure``: empty where no line of a file governs it.
-
-    ``hosts``: the services that misbehave.
-    """
+    """A description of what is unhealthy, with its symptom (empty if no rule applies) and the services that misbehave."""
 
     __slots__ = ("hosts", "measure")
     hosts: tuple[str, ...]
-    measure: Measure | str
+    measure: Symptom | str
 
-    def __new__(cls, text: str, measure: Measure | str = "", hosts: Iterable[str] = ()) -> Problem:
+    def __new__(cls, text: str, measure: Symptom | str = "", hosts: Iterable[str] = ()) -> Problem:
         problem = super().__new__(cls, text)
         problem.measure, problem.hosts = measure, tuple(hosts)
         return problem
 
     def of(self, member: str) -> Problem:
-        """The same, said by a member. That member is the host unless the problem names another."""
+        """Return the problem as reported by ``member``, which is also its host unless it names another."""
         return Problem(f"{member}: {self}", self.measure, self.hosts or [member])
 
 
@@ -53,7 +72,7 @@ def hosts_of(problems: Iterable[Problem]) -> list[str]:
 
 @contextmanager
 def blaming(measures: Iterable[str], hosts: Iterable[str] = ()) -> Iterator[None]:
-    """Attach the broken measures and the misbehaving hosts to a failure in the block. Both are read only then."""
+    """Attach the symptoms and the misbehaving hosts to a failure in the block. Both are read only on failure."""
     try:
         yield
     except (StackNotUp, InvariantNotUpheld) as error:

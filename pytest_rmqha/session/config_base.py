@@ -1,4 +1,4 @@
-"""``--rmq-config-base``: what the judged files change in those that are deployed now, and how much a play has to do with it."""
+"""``--rmq-config-base``: compares the tested files with the deployed ones, and ranks experiments by relevance to the change."""
 
 from __future__ import annotations
 
@@ -21,57 +21,56 @@ from pytest_rmqha.stack import from_settings
 
 FACT = "config_changes"
 CHANGES: pytest.StashKey[list[FileChange]] = pytest.StashKey()
-MOST = 200
+MAX_LINES = 200
 QUEUES, BROKERS = frozenset({0, 2}), frozenset({1, 3, 4, 5})
-"""Chapters that ask after what definitions declare, and after the brokers themselves."""
+"""The chapters that test the definitions, and those that test the brokers."""
 
 
 def noted_changes(config: pytest.Config) -> list[FileChange]:
-    """Read once the judged files are known, and noted for the document. UsageError where the option can't be used."""
+    """Find the changes and record them for the report. Raise UsageError if the option cannot be used."""
     settings, files = config.stash[SETTINGS], config.stash[CONFIGURATION]
     if settings.config_base is None:
         return []
     try:
-        found = _changes(settings, files)
+        found = _find_changes(settings, files)
     except UserInputError as error:
         raise pytest.UsageError(str(error)) from None
     config.stash[CHANGES] = found
-    config.stash[RUN].facts[FACT] = [asdict(_shortened(change)) for change in found]
+    config.stash[RUN].facts[FACT] = [asdict(_truncate(change)) for change in found]
     return found
 
 
-def _shortened(change: FileChange) -> FileChange:
-    """For the document: an export of definitions may have changed in thousands of lines."""
-    more = len(change.lines) - MOST
-    return replace(change, lines=change.lines[:MOST], note=f"and {more} more lines") if more > 0 else change
+def _truncate(change: FileChange) -> FileChange:
+    """Truncate a change for the report: a definitions export can differ in thousands of lines."""
+    more = len(change.lines) - MAX_LINES
+    return replace(change, lines=change.lines[:MAX_LINES], note=f"and {more} more lines") if more > 0 else change
 
 
-def _changes(settings: Settings, files: Configuration) -> list[FileChange]:
+def _find_changes(settings: Settings, files: Configuration) -> list[FileChange]:
     if settings.config is None:
         raise UserInputError(
             "--rmq-config-base",
-            "it without --rmq-config",
-            "both: what is deployed now, and what is to be judged",
-            "name the folder with your change by --rmq-config",
+            "no --rmq-config",
+            "both the deployed configuration and the one to test",
+            "pass the folder with your change as --rmq-config",
         )
     base = from_settings.unchecked_configuration(replace(settings, config=settings.config_base), files.topology)
     return deployed_changes(base, files, clean)
 
 
 class Relevance:
-    """Called with a play: 0 if a changed line governs what one of its tests measures, 1 if a file of its chapter's kind has
-    changed, else 2."""
+    """Ranks an experiment: 0 if a changed line affects a symptom that it tests, 1 if a file for its chapter changed, else 2."""
 
     def __init__(self, found: Sequence[FileChange], files: Configuration) -> None:
-        self._measures = {
-            measure for change in found for line in change.lines for measure in governed(change.name, line[1:])
+        self._symptoms = {
+            symptom for change in found for line in change.lines for symptom in governed(change.name, line[1:])
         }
         self._chapters = {chapter for change in found for chapter in _chapters(change, files.balancers)}
 
-    def __call__(self, play: Play) -> int:
-        if any(self._measures & words_of(item) for item in play.items):
+    def __call__(self, experiment: Play) -> int:
+        if any(self._symptoms & words_of(item) for item in experiment.items):
             return 0
-        turns = {scenario.turn for item in play.items for scenario in item.stash[MARKS].scenarios}
+        turns = {scenario.turn for item in experiment.items for scenario in item.stash[MARKS].scenarios}
         return 1 if self._chapters & turns else 2
 
 
@@ -82,11 +81,11 @@ def _chapters(change: FileChange, balancers: Mapping[str, object]) -> frozenset[
 
 
 def lines(config: pytest.Config) -> list[str]:
-    """For the header: the files that differ, and what follows from it."""
+    """Return the header line that lists the changed files."""
     if CHANGES not in config.stash:
         return []
     found, base = config.stash[CHANGES], config.stash[SETTINGS].config_base
     if not found:
         return [f"nothing has changed in {base}"]
     files = "; ".join(f"{change.name} of {', '.join(change.members)}" for change in found)
-    return [f"changed in {base}: {files}. What that touches runs first"]
+    return [f"changed in {base}: {files}. The affected scenarios run first"]

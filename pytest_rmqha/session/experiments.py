@@ -17,6 +17,7 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.session.markers import MARKS
 
 OURS = "pytest_rmqha"
@@ -92,8 +93,9 @@ def asked_by(item: pytest.Item) -> list[FunctionType]:
 def words_of(item: pytest.Item) -> frozenset[str]:
     """Every text that stands in a test's own code, such as the measures whose lines it names."""
     function = _function(item)
-    codes = _codes(function.__code__) if function is not None else ()
-    return frozenset(constant for code in codes for constant in code.co_consts if isinstance(constant, str))
+    codes = list(_codes(function.__code__)) if function is not None else []
+    symptoms = [symptom for symptom in Symptom if any(symptom.name in code.co_names for code in codes)]
+    return frozenset((*symptoms, *(text for code in codes for text in code.co_consts if isinstance(text, str))))
 
 
 def faults_of(function: FunctionType) -> list[FunctionType]:

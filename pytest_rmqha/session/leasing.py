@@ -1,6 +1,6 @@
-"""A scenario leases the session's one cluster: steady state in, a vhost of its own, heal and steady state out.
+"""Leases the session's cluster to one scenario: steady state, a vhost of its own, then healing and steady state again.
 
-The way out belongs to the scenario's *call*: a stack that does not come back whole is that scenario's red verdict.
+Releasing the stack is part of the test's call phase, so a stack that does not recover fails that scenario.
 """
 
 from __future__ import annotations
@@ -12,9 +12,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.checkers.logs import ENDED, AllowedLog, blamed_on_the_version
-from pytest_rmqha.config.diagnosis.suspects import SEE, see
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict, StackNotUp
-from pytest_rmqha.expectations.problems import Measure
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import LOAD_USER, LeasedStack, Stage
 from pytest_rmqha.steady import OURS
@@ -28,10 +27,10 @@ ENDS_THE_SESSION = (KeyboardInterrupt, SystemExit)
 def lease(
     stack: LeasedStack, name: str, chaos: Callable[[], Chaos], allowed_logs: Sequence[AllowedLog] = ()
 ) -> Iterator[Stage]:
-    """The stack for one scenario. Raises InvariantNotUpheld when it isn't whole again within 60 s after the scenario.
+    """Lease the stack to one scenario. Raise InvariantNotUpheld if it is not healthy within 60 s afterwards.
 
-    An interrupt ends the session: there is evidence, faults are healed and the vhost goes (the stack may be kept), but
-    nobody waits to see it whole, and it counts as worn. A second one breaks that off.
+    On an interrupt, evidence is saved, faults are healed and the vhost is deleted, as the stack may be kept. Recovery is not
+    awaited, so the stack is marked as dirty. A second interrupt aborts this clean-up.
     """
     stack.leases += 1
     vhost = OURS + re.sub(r"[^A-Za-z0-9]+", "-", name)[:60]
@@ -60,20 +59,19 @@ def lease(
             if isinstance(error, ENDS_THE_SESSION):
                 _abandon(stack, stage, vhost)
             else:
-                _leave(stack, stage, vhost)
-        except Exception as left:
-            if isinstance(left, InvariantNotUpheld) and _is_ours(error):
-                raise left from error  # the worst wins: what the stack did not keep outweighs what we could not do
-            error.add_note(f"And the stack was not whole afterwards: {type(left).__name__}: {left}")
+                _release(stack, stage, vhost)
+        except Exception as failure:
+            is_harness_error = isinstance(error, Exception) and not isinstance(error, AssertionError)
+            if isinstance(failure, InvariantNotUpheld) and is_harness_error:
+                raise failure from error  # a failure of the stack outweighs an error of the harness
+            error.add_note(f"The stack was also unhealthy afterwards: {type(failure).__name__}: {failure}")
         raise
     with contextlib.suppress(Exception):
         stack.dump(name, "")
     try:
-        _leave(stack, stage, vhost)
+        _release(stack, stage, vhost)
         if missed := stage.chaos.missed:
-            raise NoVerdict(
-                f"what follows from a fault was judged, and this one was never in effect: {'; '.join(missed)}"
-            )
+            raise NoVerdict(f"the checks prove nothing, because a fault never took effect: {'; '.join(missed)}")
     except (InvariantNotUpheld, HarnessError) as error:
         with contextlib.suppress(Exception):
             stack.dump(name, "".join(traceback.format_exception(error)))
@@ -81,9 +79,8 @@ def lease(
 
 
 def add_diagnosis(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld, stage: Stage | None = None) -> None:
-    """Append a diagnosis to the error's first line, unless that names places already."""
-    first, newline, rest = str(error).partition("\n")
-    if SEE in first:
+    """Add a diagnosis to the error, unless it already has suspect lines."""
+    if error.locations:
         return
     try:
         if stage and stage.chaos.stayed_down and not error.hosts:
@@ -91,14 +88,9 @@ def add_diagnosis(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld, st
             error.hosts = tuple(stack.steady.find_hosts(problems))
             error.measures = error.measures or tuple(dict.fromkeys(p.measure for p in problems if p.measure))
         diagnosis = stack.diagnose(error.measures, error.hosts, stage.started if stage else 0.0)
-        error.args = (f"{first}{diagnosis}{newline}{rest}",)
+        error.locations, error.findings = diagnosis.locations, error.findings + diagnosis.findings
     except Exception as failure:  # the verdict stands, and the stack still has to be healed
         error.add_note(f"The diagnosis failed: {type(failure).__name__}: {failure}")
-
-
-def _is_ours(error: BaseException) -> bool:
-    """Neither something that was asserted nor what ends a test or the session."""
-    return isinstance(error, Exception) and not isinstance(error, AssertionError)
 
 
 def _make_vhost(stack: LeasedStack, vhost: str) -> None:
@@ -113,16 +105,16 @@ def _make_vhost(stack: LeasedStack, vhost: str) -> None:
         raise
 
 
-def _leave(stack: LeasedStack, stage: Stage, vhost: str) -> None:
-    """Heal, be whole, and take the vhost away whatever came of it: one red scenario must not redden the next."""
+def _release(stack: LeasedStack, stage: Stage, vhost: str) -> None:
+    """Heal and audit the stack, and always delete the vhost, so that one failed scenario does not fail the next."""
     stack.worn = True
     try:
         stage.chaos.heal_all()
-        _look_at_everything(stack, stage)
+        _audit(stack, stage)
     except BaseException:
         try:
             _delete(stack, vhost)
-        except Exception:  # its queues and policies would be the next scenario's
+        except Exception:  # the next scenario would inherit its queues and policies
             stack.worn = True
         raise
     try:
@@ -133,24 +125,24 @@ def _leave(stack: LeasedStack, stage: Stage, vhost: str) -> None:
     stack.timeline.add("scenario.end", stage.name)
 
 
-def _look_at_everything(stack: LeasedStack, stage: Stage) -> None:
-    """No look hides another: what the stack did not keep is raised first, and everything else is a note on it."""
-    failures = _failures(lambda: _reset(stack), lambda: _await_steady(stack, stage))
+def _audit(stack: LeasedStack, stage: Stage) -> None:
+    """Run every audit. Raise the first failure of the stack, or else the first error, with the others as notes."""
+    failures = _collect_failures(lambda: _reset(stack), lambda: _await_steady(stack, stage))
     stack.worn = bool(failures) or stage.is_used_up
-    failures += _failures(lambda: _refuse_blind(stack), lambda: _audit_logs(stack, stage))
+    failures += _collect_failures(lambda: _check_watchers(stack), lambda: _audit_logs(stack, stage))
     if failures:
         worst = next((error for error in failures if isinstance(error, InvariantNotUpheld)), failures[0])
         for error in failures:
             if error is not worst:
-                worst.add_note(f"And: {type(error).__name__}: {error}")
+                worst.add_note(f"Also: {type(error).__name__}: {error}")
         raise worst
 
 
-def _failures(*looks: Callable[[], None]) -> list[Exception]:
+def _collect_failures(*audits: Callable[[], None]) -> list[Exception]:
     found = []
-    for look in looks:
+    for audit in audits:
         try:
-            look()
+            audit()
         except Exception as error:
             found.append(error)
     return found
@@ -161,45 +153,45 @@ def _reset(stack: LeasedStack) -> None:
         stack.wire.ask("reset", within=30)
 
 
-def _refuse_blind(stack: LeasedStack) -> None:
+def _check_watchers(stack: LeasedStack) -> None:
     if blind := stack.blind_watches():
-        raise HarnessError(f"nobody watched {', '.join(blind)}: what the timeline says of them is worth nothing")
+        raise HarnessError(f"the watcher of {', '.join(blind)} stopped, so the timeline is incomplete")
 
 
 def _audit_logs(stack: LeasedStack, stage: Stage) -> None:
     if bad := stack.unexpected_logs(stage.started, stage.allowed_logs):
-        places = stack.suspects([Measure.FORMED]) if any(map(ENDED.search, bad)) else []
-        raise InvariantNotUpheld(
-            f"a member said what no fault of this scenario explains (rmq_allows_log excuses what it causes): {'; '.join(bad)}"
-            + see(places)
+        error = InvariantNotUpheld(
+            f"unexpected log messages (if the scenario causes them, allow them with rmq_allows_log): {'; '.join(bad)}"
         )
+        error.locations = tuple(stack.suspects([Symptom.FORMED])) if any(map(ENDED.search, bad)) else ()
+        raise error
 
 
 def _delete(stack: LeasedStack, vhost: str) -> None:
-    """A vhost with its queues takes a while, and a broker that just came back may be slow to answer: asked three times."""
-    for left in (2, 1, 0):
+    """Delete the vhost, in up to three attempts: a broker that has just restarted may be slow to answer."""
+    for retries in (2, 1, 0):
         try:
             with stack.timeline.waiting("the scenario's queues deleted"):
                 _delete_once(stack, vhost)
         except HarnessError:
-            if not left:
+            if not retries:
                 raise
         else:
             return
 
 
 def _delete_once(stack: LeasedStack, vhost: str) -> None:
-    """A scenario that needs a second vhost calls it ``VHOST.something``: it goes with the first."""
+    """Delete the vhost, and any further vhosts of the scenario, which are named ``VHOST.something``."""
     stack.cluster.delete_vhosts(f"{vhost}.")
     stack.cluster.any_answering().api.delete_vhost(vhost)
 
 
 def _await_steady(stack: LeasedStack, stage: Stage) -> None:
-    """A known defect that a broker's log proves is said first: it is where to look, and excuses nothing."""
+    """Wait for steady state. A known RabbitMQ bug in a broker's log is named in the failure, but does not excuse it."""
     steady = replace(stack.steady, broken_off=stage.cluster.vhost) if stage.is_broken_off else stack.steady
     if not stage.judges_classic_queues:
         steady = replace(steady, with_classic_queues=False)
-    # It has had its time, and the scenario is red already: one look says what is amiss.
+    # The scenario has already waited and failed, so one poll is enough to describe the problem.
     within = seconds(0) if stage.is_broken_off and stage.chaos.stayed_down else STEADY_AFTER
     try:
         with stack.timeline.waiting("steady state afterwards"):
@@ -211,7 +203,7 @@ def _await_steady(stack: LeasedStack, stage: Stage) -> None:
             )
     except InvariantNotUpheld as error:
         known: tuple[str, ...] = ()
-        with contextlib.suppress(HarnessError):  # a log that can't be read takes nothing from the verdict
+        with contextlib.suppress(HarnessError):  # an unreadable log does not change the verdict
             known = stack.diagnoses(stage.started)
         if known:
             raise InvariantNotUpheld(blamed_on_the_version(known, error)) from error
@@ -226,7 +218,7 @@ def _await_steady(stack: LeasedStack, stage: Stage) -> None:
 
 
 def _abandon(stack: LeasedStack, stage: Stage, vhost: str) -> None:
-    """Heal, and take the vhost away: what else ``_leave`` does is for a scenario that follows, or for a verdict."""
+    """Heal and delete the vhost without an audit, as no verdict or scenario follows."""
     stack.worn = True
     try:
         stage.chaos.heal_all()

@@ -1,4 +1,4 @@
-"""Tells a machine that is too slow for large definitions from a configuration that is too slow.
+"""Distinguishes a machine that is too slow for large definitions from a configuration that is too slow.
 
 All brokers share this machine's cores. With many queues, a time limit that is missed while the CPUs are saturated says nothing
 about the user's servers, so it is undecided. A lost message fails regardless.
@@ -13,12 +13,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.config.diagnosis.suspects import SEE
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.lease import Stage
 
 MANY_QUEUES = 100
-"""Up to this number, two cores keep every time limit."""
+"""Up to this number, two cores meet every time limit."""
 SATURATED = 0.85
 
 
@@ -51,7 +50,7 @@ def read_cpu_times() -> tuple[int, int]:
 
 @contextlib.contextmanager
 def watch_for_overload(lease: contextlib.AbstractContextManager[Stage], queues: int) -> Iterator[Stage]:
-    """Record an overload on the stage. An experiment that then broke off is undecided, unless it had lost messages."""
+    """Record an overload on the stage. An experiment that then aborted is undecided, unless it had lost messages."""
     monitor, stage = CpuMonitor(queues), None
     try:
         with lease as stage:
@@ -59,7 +58,7 @@ def watch_for_overload(lease: contextlib.AbstractContextManager[Stage], queues: 
     except InvariantNotUpheld as error:
         has_lost = stage is not None and any(s.lost.count() for history in stage.histories for s in history.streams)
         if not has_lost and (overload := monitor.describe_overload()):
-            raise NoVerdict(explain_overload(overload, error)) from error
+            raise NoVerdict(explain_overload(overload, error.args[0])) from error
         raise
     stage.overload = monitor.describe_overload()
 
@@ -68,8 +67,9 @@ def excuse_time_limit(verdict: Verdict, overload: str) -> Verdict:
     """Make a missed time limit undecided. Checks of safety have no budget, or a budget of zero."""
     if not overload or verdict.outcome is not Outcome.BROKEN or not verdict.budget:
         return verdict
-    return replace(verdict, outcome=Outcome.UNDECIDED, reason=explain_overload(overload, verdict.reason), measured=None)
+    reason = explain_overload(overload, verdict.reason)
+    return replace(verdict, outcome=Outcome.UNDECIDED, reason=reason, measured=None, locations=())
 
 
-def explain_overload(overload: str, symptom: object) -> str:
-    return f"{overload}. Observed: {str(symptom).partition(SEE)[0]}"
+def explain_overload(overload: str, observed: str) -> str:
+    return f"{overload}. Observed: {observed}"

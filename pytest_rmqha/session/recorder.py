@@ -13,9 +13,10 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
-from pytest_rmqha.config.diagnosis.suspects import SEE
 from pytest_rmqha.errors import HarnessError, NoVerdict
+from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.masking.known import clean
+from pytest_rmqha.results.legacy import SEE
 from pytest_rmqha.runs import manifest
 from pytest_rmqha.runs.manifest import write_running
 from pytest_rmqha.runs.records import (
@@ -73,7 +74,9 @@ def line_of(verdict: Verdict) -> str:
         if verdict.measured is not None and verdict.budget
         else ""
     )
-    return f"{verdict.word} {verdict.checker}: {verdict.reason}{measured}"
+    return (
+        f"{verdict.word} {verdict.checker}: {verdict.reason}{Diagnosis(verdict.locations, verdict.findings)}{measured}"
+    )
 
 
 @contextmanager

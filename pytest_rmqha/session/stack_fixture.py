@@ -1,19 +1,18 @@
-"""The session's one stack: brought up for the first scenario that asks for it, and taken down or kept at the end."""
+"""The session's stack: started for the first scenario that needs it, and removed or kept at the end."""
 
 from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 
 import pytest
 
 from pytest_rmqha.adapters import allure
-from pytest_rmqha.config.diagnosis.suspects import SEE, see
 from pytest_rmqha.config.lint.consistency import across
-from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding, refused_in
 from pytest_rmqha.errors import BudgetSpent, HarnessError, InvariantNotUpheld, NoVerdict, StackNotUp, UserInputError
+from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.runs.manifest import REFUSED
 from pytest_rmqha.runs.records import NOT_UP, Run
 from pytest_rmqha.runs.settings import Settings
@@ -28,17 +27,15 @@ from pytest_rmqha.stack.from_settings import checked, configuration, facts_of, f
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.timeline import Journal
 from pytest_rmqha.topology import Topology
-from pytest_rmqha.waiting import shortened
 
-MOST = 2
-
+MAX_LINT_FINDINGS = 2
 STACK: pytest.StashKey[Stack] = pytest.StashKey()
-"""Of the session, once the stack is in steady state."""
+"""Set once the stack has reached steady state."""
 
 
 @pytest.fixture(scope="session")
 def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topology: Topology) -> Iterator[Stack]:
-    """The real stack in steady state; taken down at the end of the session, whatever ended it."""
+    """Provide the running stack in steady state. It is removed at the end of the session, however that ends."""
     run = request.config.stash[RUN]
     try:
         files = request.config.stash.get(CONFIGURATION, None) or configuration(rmq_settings, rmq_topology)
@@ -75,12 +72,10 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         # A program that exits ends bring-up at once, however busy the machine is.
         timed_out = isinstance(error, StackNotUp) and isinstance(error.__context__, BudgetSpent)
         if timed_out and (overload := cpu.describe_overload()):
-            raise NoVerdict(explain_overload(overload, error)) from error
+            raise NoVerdict(explain_overload(overload, error.args[0])) from error
         if isinstance(error, StackNotUp) and not rmq_settings.is_reference:
-            found = doubts(stack.topology, stack.config_files, rmq_settings.version, stack.imported)
-            diagnosis = stack.diagnose(error.measures, error.hosts)
-            found = [finding for finding in found if finding.file not in diagnosis.cleared]
-            raise judged(error, found, diagnosis.places, diagnosis.evidence) from error
+            findings = _lint(stack, rmq_settings.version)
+            raise blame_configuration(error, findings, stack.diagnose(error.measures, error.hosts)) from error
         if isinstance(error, StackNotUp):
             add_diagnosis(stack, error)
         raise
@@ -96,15 +91,15 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         leave_or_keep(stack, rmq_settings, run, is_up=is_up, failed=failed)
         if interrupts is not None:
             interrupts.defers = False
-            interrupts.check()  # what came while the stack was taken down: now it is
+            interrupts.check()  # raises an interrupt that was deferred during teardown
 
 
 def leave_or_keep(stack: Stack, settings: Settings, run: Run, *, is_up: bool, failed: bool) -> None:
-    """A reused stack stays, also one that was refused; a stack of ours that was never up is not kept: nobody could get in."""
+    """Remove or keep the stack. A reused stack always stays; a new one that never came up is unusable, and is removed."""
     if settings.reuse and not is_up:
         stack.disconnect()
     elif is_up and (settings.reuse or settings.keep == "always" or (settings.keep == "on-failure" and failed)):
-        # One that is too broken for it is kept as it is: attach looks at its files.
+        # If the original files cannot be restored, the stack is kept as it is: attaching checks its files.
         with contextlib.suppress(HarnessError):
             variants.enter(stack, None)
         run.facts["kept"] = kept.keep(stack)
@@ -112,41 +107,43 @@ def leave_or_keep(stack: Stack, settings: Settings, run: Run, *, is_up: bool, fa
         stack.down()
 
 
-def judged(
-    error: StackNotUp, findings: Sequence[Finding], suspects: Sequence[str] = (), evidence: Sequence[str] = ()
-) -> InvariantNotUpheld:
-    """What was seen, then the lines to look at; the whole error stands below.
+def blame_configuration(error: StackNotUp, findings: Sequence[Finding], diagnosis: Diagnosis) -> InvariantNotUpheld:
+    """Turn a failed bring-up into a failure of the user's configuration.
 
-    First those that govern what was seen, in the words of the preflight where it had doubts about them. Its other doubts come
-    last: they may be about anything.
+    The suspect lines come first, as lint findings where there are any for them. Other lint findings come last, because they may
+    be unrelated.
     """
-    first, _, named = str(error).partition("\n")[0].partition(SEE)
-    seen = "; ".join((shortened(first.removeprefix("waited in vain for "), 190), *evidence))
-    suspects = [one for one in suspects if f"{one.partition(': ')[0]}: " not in named]
-    sure = [finding for finding in findings if any(_is_at(finding, one) for one in suspects)][:MOST]
-    others = sorted((finding for finding in findings if finding not in sure), key=lambda one: one.severity == UNCHECKED)
-    places = [*map(_told, sure), *([named] if named else [])]
-    places += [one for one in suspects if not any(_is_at(finding, one) for finding in sure)]
-    places += map(_told, others[: MOST - len(sure)])
-    return InvariantNotUpheld(f"{NOT_UP}: {seen}{see(places)}\n{error}")
+    findings = [finding for finding in findings if finding.file not in diagnosis.cleared]
+    named = {location.position for location in error.locations}
+    suspects = [location for location in diagnosis.locations if location.position not in named]
+    related = [finding for finding in findings if any(_is_at(finding, one) for one in suspects)][:MAX_LINT_FINDINGS]
+    others = sorted((one for one in findings if one not in related), key=lambda one: one.severity == UNCHECKED)
+    failure = InvariantNotUpheld(f"{NOT_UP}: {error.args[0]}")
+    failure.findings = diagnosis.findings
+    failure.locations = (
+        *(_locate(finding, suspects) for finding in related),
+        *error.locations,
+        *(one for one in suspects if not any(_is_at(finding, one) for finding in related)),
+        *(_locate(finding, ()) for finding in others[: MAX_LINT_FINDINGS - len(related)]),
+    )
+    return failure
 
 
-def _told(finding: Finding) -> str:
-    return f"{finding.place.rpartition('/config/')[2]}: {finding.text}"
+def _locate(finding: Finding, suspects: Sequence[Location]) -> Location:
+    fix, rule = next(((one.fix, one.rule) for one in suspects if _is_at(finding, one)), ("", ""))
+    return Location(finding.file.rpartition("/config/")[2], finding.line or None, finding.text, fix=fix, rule=rule)
 
 
-def _is_at(finding: Finding, suspect: str) -> bool:
-    """``suspect``: ``FOLDER/FILE:LINE: TEXT``."""
-    return f"/{finding.place}".endswith(f"/{suspect.partition(': ')[0]}")
+def _is_at(finding: Finding, location: Location) -> bool:
+    return f"/{finding.file}".endswith(f"/{location.file}") and finding.line == (location.line or 0)
 
 
-def doubts(
-    topology: Topology, files: Mapping[str, list[ConfigFile]], version: str, imported: ConfigFile | None
-) -> list[Finding]:
-    """What the preflight says of these files (member -> its own) without asking a program."""
+def _lint(stack: Stack, version: str) -> list[Finding]:
+    """Return the preflight findings that need no running program."""
+    topology, files = stack.topology, stack.config_files
     brokers = {broker.service: files[broker.service] for broker in topology.brokers}
     balancers = {balancer.service: files[balancer.service] for balancer in topology.balancers}
     addresses = {b.service: b.address for b in topology.balancers}
     hosts = {b.service: b.hostname for b in topology.balancers}
     by_hand = topology.is_joined_by_hand
-    return across(brokers, balancers, addresses, version, hosts, imported=imported, by_hand=by_hand)
+    return across(brokers, balancers, addresses, version, hosts, imported=stack.imported, by_hand=by_hand)

@@ -7,12 +7,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
 
 from pytest_rmqha import clock
 from pytest_rmqha.config.diagnosis.differences import Difference, compare, find_outlier
-from pytest_rmqha.config.diagnosis.suspects import MEASURES, SEE, found_for, see
+from pytest_rmqha.config.diagnosis.suspects import MEASURES, find_suspects
 from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.stack.symptoms import BalancerState, Quote, quote_broker, quote_haproxy, quote_keepalived
 
@@ -20,47 +21,35 @@ MAX_QUOTE = 220
 _ADDRESS = re.compile(r"\b(?!127\.|0\.)\d+(?:\.\d+){3}\b")
 
 
-@dataclass(frozen=True)
-class Diagnosis:
-    """``str()`` is the end of a failure message. ``cleared`` has the paths of files that only healthy hosts use."""
-
-    evidence: tuple[str, ...] = ()
-    places: tuple[str, ...] = ()
-    cleared: frozenset[str] = frozenset()
-
-    def __str__(self) -> str:
-        return "".join(f"; {text}" for text in self.evidence) + see(self.places)
-
-
 def diagnose(
-    stack: Parts, measures: Iterable[str], hosts: Iterable[str], mask: Callable[[str], str], since: float = 0.0
+    stack: Parts, symptoms: Iterable[str], hosts: Iterable[str], mask: Callable[[str], str], since: float = 0.0
 ) -> Diagnosis:
-    """Diagnose the broken ``measures``. ``hosts`` are the services that were seen to misbehave, if any are known.
+    """Diagnose the ``symptoms``. ``hosts`` are the services that were seen to misbehave, if any are known.
 
     Brokers' logs are read from ``since`` (monotonic seconds) on.
     """
-    case = _Case(stack, tuple(measures), set(hosts), since)
+    case = _Case(stack, tuple(symptoms), set(hosts), since)
     hosts_by_text: dict[str, list[str]] = {}
     for host in case.suspects:
         if text := ", ".join(_format_quote(mask(label), mask(line)) for label, line in case.quote(host)):
             hosts_by_text.setdefault(text, []).append(host)
-    evidence = tuple(f"on {' and '.join(names)}, {text}" for text, names in hosts_by_text.items())
+    findings = tuple(f"on {' and '.join(names)}, {text}" for text, names in hosts_by_text.items())
     paths = [(host, str(file.origin)) for host, files in stack.config_files.items() for file in files]
     cleared = {path for _, path in paths} - {path for host, path in paths if host not in case.healthy}
-    return Diagnosis(evidence[:3], case.find_places(), frozenset(cleared))
+    return Diagnosis(case.find_locations(), findings[:3], frozenset(cleared))
 
 
 def _format_quote(label: str, line: str) -> str:
-    line = " ".join(line.split()).replace(SEE, ", see ")
+    line = " ".join(line.split())
     return f"{label} “{line[:MAX_QUOTE]}{'…' if len(line) > MAX_QUOTE else ''}”" if line else label
 
 
 class _Case:
     """The hosts of one failure. A host counts as healthy only if another host with its role is suspected."""
 
-    def __init__(self, stack: Parts, measures: Sequence[str], named: set[str], since: float) -> None:
-        self.stack, self.measures, self.since = stack, measures, since
-        self.programs = {_program_of(rule.file) for measure in measures for rule in MEASURES[measure]}
+    def __init__(self, stack: Parts, symptoms: Sequence[str], named: set[str], since: float) -> None:
+        self.stack, self.symptoms, self.since = stack, symptoms, since
+        self.programs = {_program_of(rule.file) for symptom in symptoms for rule in MEASURES[symptom]}
         self.brokers = [node.service for node in stack.nodes]
         self.balancers = {b.service: BalancerState.read(b, self._read_log(b.service, 0)) for b in stack.balancers}
         self.suspects = [host for host in self.brokers if host in named] + self._choose_balancers(named)
@@ -69,12 +58,12 @@ class _Case:
     def _choose_balancers(self, named: set[str]) -> list[str]:
         """Prefer a balancer that is visibly broken: it can make its partner look wrong, for example keep the VIP there."""
         hosts = [host for host in self.balancers if host in named]
-        if not hosts and (named or self.measures):
+        if not hosts and (named or self.symptoms):
             return []
         broken = [host for host, state in self.balancers.items() if state.check_never_passed or self._closed_port(host)]
         if len(hosts) == 1:
             failing = [host for host in broken if self.balancers[host].check_never_passed]
-            return failing if len(failing) == 1 and "take-over" in self.measures else hosts
+            return failing if len(failing) == 1 and Symptom.TAKE_OVER in self.symptoms else hosts
         if self.programs - {"keepalived"}:
             return hosts
         return broken or [host for host in hosts if self._has_unknown_address(host)] or hosts
@@ -88,10 +77,10 @@ class _Case:
         """Whether keepalived's files differ from the partner's by an address that the topology does not have."""
         known = {self.stack.topology.vip, *(member.address for member in self.stack.topology.members)}
         return any(
-            set(_ADDRESS.findall(difference.text)) - known
+            set(_ADDRESS.findall(difference.location.text)) - known
             for peer in self._peers(host)
             for difference in compare(self.stack.config_files, host, peer)
-            if _program_of(difference.file.target) == "keepalived" and not difference.is_missing
+            if _program_of(difference.target) == "keepalived" and not difference.is_missing
         )
 
     def _peers(self, host: str) -> list[str]:
@@ -122,24 +111,24 @@ class _Case:
             quotes += quote_keepalived(own, healthy)
         yield from quotes
 
-    def find_places(self) -> tuple[str, ...]:
-        """Return the places to look at. What sets a suspect apart from its partner comes first."""
+    def find_locations(self) -> tuple[Location, ...]:
+        """Return the suspect lines. What sets a suspect apart from its partner comes first."""
         files, imported, line = self.stack.config_files, self.stack.imported, self.stack.line
         healthy = [own for host, own in files.items() if host in self.healthy]
         others = [own for host, own in files.items() if host not in self.healthy] + ([[imported]] if imported else [])
-        by_rule = found_for(self.measures, others, line, beside=healthy)
-        shared = {place.partition(": ")[2] for place in found_for(self.measures, healthy, line, beside=others)}
-        taken = {place.partition(": ")[0] for place in by_rule}
-        differences = [one for one in self._compare(by_rule) if str(one).partition(": ")[0] not in taken]
+        by_rule = find_suspects(self.symptoms, others, line, beside=healthy)
+        shared = {(one.text, one.why) for one in find_suspects(self.symptoms, healthy, line, beside=others)}
+        taken = {one.position for one in by_rule}
+        differences = [one for one in self._compare(by_rule) if one.location.position not in taken]
         ordered = (
-            *(place for place in by_rule if place.partition(": ")[2] not in shared),
-            *(one for one in differences if _program_of(one.file.target) in self.programs),
+            *(one for one in by_rule if (one.text, one.why) not in shared),
+            *(one.location for one in differences if _program_of(one.target) in self.programs),
             *by_rule,
-            *differences,
+            *(one.location for one in differences),
         )
-        return tuple(dict.fromkeys(map(str, ordered)))
+        return tuple(dict.fromkeys(ordered))
 
-    def _compare(self, by_rule: Sequence[str]) -> Iterator[Difference]:
+    def _compare(self, by_rule: Sequence[Location]) -> Iterator[Difference]:
         files = self.stack.config_files
         for host in self.suspects:
             if partner := self._partner(host):

@@ -1,4 +1,4 @@
-"""Detects programs that have exited for good, so that bring-up does not wait for them."""
+"""Detects programs that have exited permanently, so that bring-up does not wait for them."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import StackNotUp, ToolFailed
-from pytest_rmqha.expectations.problems import Measure, Problem, blaming, hosts_of
+from pytest_rmqha.expectations.problems import Problem, Symptom, blaming, hosts_of
 from pytest_rmqha.node import Node
 from pytest_rmqha.waiting import seconds
 
@@ -45,7 +45,7 @@ class ExitMonitor:
     def _find_absent(self) -> Iterator[Problem]:
         for node in self._nodes:
             if node.state() == "exited":
-                yield Problem(f"RabbitMQ exited on {node}", Measure.FORMED, [node.service])
+                yield Problem(f"RabbitMQ exited on {node}", Symptom.FORMED, [node.service])
         for balancer in self._balancers:
             host = balancer.service
             if balancer.state() == "exited":
@@ -53,5 +53,5 @@ class ExitMonitor:
                 continue
             for program, started in STARTED.items():
                 if not balancer.runs(program) and started.search(balancer.containers.logs(host)):
-                    measure = Measure.HAPROXY if program == "haproxy" else ""
-                    yield Problem(f"{program} exited on {host}", measure, [host])
+                    symptom = Symptom.HAPROXY if program == "haproxy" else ""
+                    yield Problem(f"{program} exited on {host}", symptom, [host])

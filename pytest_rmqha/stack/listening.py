@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from pytest_rmqha.adapters.route import refuse_unreachable
 from pytest_rmqha.checkers.logs import failed_boots
-from pytest_rmqha.config.diagnosis.suspects import suspects
+from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.errors import BudgetSpent, StackNotUp, UserInputError
 from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.node import Node
@@ -56,7 +56,7 @@ def await_listeners(stack: Parts, check: Callable[[], None] = lambda: None) -> N
         if all(_is_running(stack, node.service) for node in stack.nodes):
             if len(closed) < len(stack.nodes):
                 with blaming((), hosts):
-                    raise StackNotUp(_out_of_reach(stack, closed)) from None
+                    raise _out_of_reach(stack, closed) from None
             raise UserInputError(
                 "ports of the brokers",
                 f"every broker runs, and not every one listens on {ports}",
@@ -78,15 +78,19 @@ def _refuse_failing_boots(stack: Parts, nodes: Iterable[Node]) -> None:
                 raise StackNotUp(f"{node} failed to boot {len(failed)} times: {failed[-1]}")
 
 
-def _out_of_reach(stack: Parts, closed: Mapping[Node, Sequence[int]]) -> str:
+def _out_of_reach(stack: Parts, closed: Mapping[Node, Sequence[int]]) -> StackNotUp:
     """Who runs and can't be reached while others can: what its own files say is to blame."""
     reached = [stack.config_files[node.service] for node in stack.nodes if node not in closed]
     told = [
         f"broker {node} runs, and nobody reaches it on {' and '.join(map(str, ports))}"
-        + suspects("listening", [stack.config_files[node.service]], line=stack.line, beside=reached)
         for node, ports in closed.items()
     ]
-    return "; ".join(told)
+    error = StackNotUp("; ".join(told))
+    for node in closed:
+        error.locations += (
+            *find_suspects([Measure.LISTENING], [stack.config_files[node.service]], stack.line, reached),
+        )
+    return error
 
 
 def _is_running(stack: Parts, service: str) -> bool:

@@ -9,14 +9,15 @@ from dataclasses import dataclass
 
 from pytest_rmqha.adapters import leftovers
 from pytest_rmqha.checkers.logs import AllowedLog
-from pytest_rmqha.config.diagnosis.suspects import found_for
+from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.config.loading.passwords import passwords_of
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs import saved_config
 from pytest_rmqha.stack import bring_up, evidence, joining, listening, replacing, restart_loop
-from pytest_rmqha.stack.diagnosis import Diagnosis, diagnose
+from pytest_rmqha.stack.diagnosis import diagnose
 from pytest_rmqha.stack.exits import ExitMonitor
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.waiting import seconds
@@ -45,10 +46,10 @@ class Stack(Parts):
     def blind_watches(self) -> tuple[str, ...]:
         return self.watchers.replace_blind()
 
-    def suspects(self, measures: Iterable[str]) -> list[str]:
+    def suspects(self, measures: Iterable[str]) -> list[Location]:
         """The places in the judged files that can have broken these measures (``expectations.problems.Measure``)."""
         members = [*self.config_files.values(), *([[self.imported]] if self.imported is not None else [])]
-        return found_for(measures, members, line=self.line)
+        return find_suspects(measures, members, line=self.line)
 
     def diagnose(self, measures: Iterable[str], hosts: Iterable[str] = (), since: float = 0.0) -> Diagnosis:
         """Collect the evidence and the suspect lines for broken measures. ``hosts``: the services that misbehaved."""
@@ -56,7 +57,7 @@ class Stack(Parts):
         try:
             return diagnose(self, measures, hosts, _mask(self), since)
         except Exception as error:  # a failed diagnosis must not change the verdict
-            return Diagnosis((f"the diagnosis failed ({type(error).__name__})",), tuple(self.suspects(measures)))
+            return Diagnosis(tuple(self.suspects(measures)), (f"the diagnosis failed ({type(error).__name__})",))
 
     def unexpected_logs(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]:
         return self.logs.unexplained(since, allowed)

@@ -1,4 +1,4 @@
-"""What a host reports at run time, and which part of it is worth quoting in a failure message."""
+"""Reads what a host reports at run time, and selects the part to quote in a failure message."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ class BalancerState:
 
     @property
     def check_never_passed(self) -> bool:
-        """Whether a tracked script has never passed in this container. A sound one may fail just after each start."""
+        """Whether a tracked script has never passed in this container. A correct one may fail just after each start."""
         results = _SCRIPT_RESULT.findall(self.log)
         return any((script, "succeeded") not in results for script, _ in results)
 

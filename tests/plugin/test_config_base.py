@@ -64,7 +64,7 @@ def test_what_the_change_touches_runs_first(
 ) -> None:
     result = session(MEASURED, *change(name, text), "--rmq-plan")
     assert planned(result) == order
-    result.stdout.fnmatch_lines([f"changed in */deployed: {Path(name).name} of *. What that touches runs first"])
+    result.stdout.fnmatch_lines([f"changed in */deployed: {Path(name).name} of *. The affected scenarios run first"])
 
 
 def test_the_ends_of_a_run_stay_where_they_are(session: Session, change: Change) -> None:
@@ -122,4 +122,4 @@ def test_a_folder_that_is_not_there_is_refused(session: Session, change: Change)
 def test_what_is_deployed_alone_says_nothing(session: Session, change: Change) -> None:
     result = session(MEASURED, change("haproxy.cfg", "defaults\n")[1])
     assert result.ret == pytest.ExitCode.USAGE_ERROR
-    result.stderr.fnmatch_lines(["ERROR: --rmq-config-base: got it without --rmq-config; expected both*"])
+    result.stderr.fnmatch_lines(["ERROR: --rmq-config-base: got no --rmq-config; expected both*"])

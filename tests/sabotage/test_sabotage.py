@@ -26,9 +26,9 @@ PLANTED = {
     "test_a_scenario_that_asserts_nothing": ("NoVerdict", r"asserts nothing"),
     "test_a_broker_that_dies_by_itself_and_is_back": (
         "InvariantNotUpheld",
-        r"what no fault of this scenario explains.*rmq3's log.*the broker ended with 137 by itself",
+        r"unexpected log messages.*rmq3's log.*the broker ended with 137 by itself",
     ),
-    "test_a_watcher_that_died": ("HarnessError", r"nobody watched lb1"),
+    "test_a_watcher_that_died": ("HarnessError", r"the watcher of lb1 stopped"),
     "test_a_client_that_dies": ("ToolFailed", r"the load client is gone"),
 }
 TWINS = ("test_the_ordinary_load", "test_the_ordinary_kill", "test_the_ordinary_cut", "test_the_ordinary_vip")

@@ -16,6 +16,7 @@ from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.links import Detour, Link, Links
+from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.outside import ClientWire
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Timeline
@@ -281,7 +282,7 @@ class FakeStack:
         self.logged: dict[str, tuple[str, str]] = {}
         self.upgrade_line: Line | None = None
         self.upgraded: list[str] = []
-        self.files: dict[str, str] = {}
+        self.files: dict[str, Location] = {}
         """Measure -> the place that governs it."""
 
     def api_at(self, address: str) -> FakeApi:
@@ -296,12 +297,12 @@ class FakeStack:
     def upgrade(self, service: str) -> None:
         self.upgraded.append(service)
 
-    def suspects(self, measures: Iterable[str]) -> list[str]:
+    def suspects(self, measures: Iterable[str]) -> list[Location]:
         return [self.files[measure] for measure in measures if measure in self.files]
 
-    def diagnose(self, measures: Iterable[str], hosts: Iterable[str] = (), since: float = 0.0) -> str:
+    def diagnose(self, measures: Iterable[str], hosts: Iterable[str] = (), since: float = 0.0) -> Diagnosis:
         self.diagnosed_hosts = tuple(hosts)
-        return "".join(f"; see {place}" for place in self.suspects(measures))
+        return Diagnosis(tuple(self.suspects(measures)))
 
     def blind_watches(self) -> tuple[str, ...]:
         return self.blind

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
-from pytest_rmqha.config.diagnosis.suspects import found_for, suspects
+from pytest_rmqha.config.diagnosis.suspects import find_suspects, suspects
 from pytest_rmqha.config.lint.consistency import across
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.location import Location
 from pytest_rmqha.runs.settings import resolve
 from pytest_rmqha.stack.from_settings import configuration, declared_topology
 from pytest_rmqha.topology import Topology
@@ -39,8 +40,8 @@ def blamed(folder: Path, measure: str) -> str:
     return suspects(measure, files.members.values(), ALL)
 
 
-def places(folder: Path, measures: Iterable[str], line: str = "3.10") -> list[str]:
+def places(folder: Path, measures: Iterable[str], line: str = "3.10") -> list[Location]:
     """What a stack that is not whole would name: of all these measures, as ``Stack.suspects``."""
     _, files = read(folder, line=line)
     imported = [[files.imported]] if files.imported is not None else []
-    return found_for(measures, [*files.members.values(), *imported], line=Line(line))
+    return find_suspects(measures, [*files.members.values(), *imported], line=Line(line))

@@ -1,4 +1,4 @@
-"""Compares the files of two hosts that have the same role, leaving out what is expected to differ. Pure."""
+"""Compares the files of two hosts that have the same role, leaving out what is expected to differ."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from difflib import SequenceMatcher, get_close_matches
 
-from pytest_rmqha.config.diagnosis.suspects import format_place
+from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.keepalived.parser import read
 from pytest_rmqha.config.loading.passwords import passwords_of
 from pytest_rmqha.config.source.config_file import ConfigFile, member_of
+from pytest_rmqha.location import Location
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.masking.values import Values
 
@@ -23,16 +24,11 @@ _EXPECTED = re.compile(r"(router_id|priority|state) \S+|[{}]")
 
 @dataclass(frozen=True)
 class Difference:
-    """One place in a host's file. ``text`` is what the host has there, ``note`` what its partner has. Secrets are masked."""
+    """``location.why`` says what the partner has instead. ``target`` is the file's path on the host."""
 
-    file: ConfigFile
-    line: int
-    text: str
-    note: str
+    location: Location
+    target: str
     is_missing: bool = False
-
-    def __str__(self) -> str:
-        return f"{format_place(self.file, self.line)}: {self.text} ({self.note})"
 
 
 def compare(members: Members, host: str, partner: str) -> list[Difference]:
@@ -65,13 +61,16 @@ class _Comparison:
         for target, file in own.items():
             twin = other.get(target)
             if twin and file.is_script and twin.mode & ~file.mode & 0o100:
-                yield Difference(file, 1, "not executable", f"executable on {self.partner}")
+                yield Difference(
+                    locate(file, 1, "not executable", f"executable on {self.partner}", "Make the script executable."),
+                    target,
+                )
             if twin != file or "/keepalived/" in target:  # a shared keepalived.conf can have @host conditions
                 yield from self._compare_lines(file, _read(file, self.own), _read(twin, self.other) if twin else [])
         for target in sorted(other.keys() - own.keys()):
             mains = (f for f in own.values() if f.name in ("rabbitmq.conf", "haproxy.cfg", "keepalived.conf"))
             if main := next((f for f in mains if target.startswith(f.target.removesuffix(f.name))), None):
-                yield Difference(main, 1, f"{target} is missing", f"present on {self.partner}", is_missing=True)
+                yield self._report_missing(main, 1, target)
 
     def _compare_lines(
         self, file: ConfigFile, own: Sequence[tuple[int, str]], other: Sequence[tuple[int, str]]
@@ -94,10 +93,15 @@ class _Comparison:
                 _take(missing, closest)
                 quoted = self._quote(closest)
                 note = f"{self.partner} has {'another value' if quoted == self._quote(text) else quoted}"
-            yield Difference(file, number, self._quote(text), note)
+            fix = f"Make this line match {self.partner}, unless the difference is intended."
+            yield Difference(locate(file, number, self._quote(text), note, fix), file.target)
         for number in dict.fromkeys(number for number, _ in missing):
             quoted = self._quote(*(text for at, text in missing if at == number))
-            yield Difference(file, number, f'"{quoted}" is missing', f"present on {self.partner}", is_missing=True)
+            yield self._report_missing(file, number, f'"{quoted}"')
+
+    def _report_missing(self, file: ConfigFile, number: int, what: str) -> Difference:
+        why, fix = f"present on {self.partner}", f"Copy it from {self.partner}."
+        return Difference(locate(file, number, f"{what} is missing", why, fix), file.target, is_missing=True)
 
     def _mirror(self, text: str) -> str:
         """Return the line as the partner would write it, with the names and addresses of the two hosts swapped."""

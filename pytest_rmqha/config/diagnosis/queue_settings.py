@@ -5,23 +5,29 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Sequence
 
+from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.rabbitmq.definitions import Entry, definitions_of, line_of, reaches
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.masking.words import veiled
+from pytest_rmqha.location import Location
 from pytest_rmqha.queues.queue import Queue
 
 
-def locate_settings(files: Sequence[ConfigFile], queue: Queue, keys: Sequence[str]) -> list[str]:
-    """Return ``FILE:LINE: TEXT`` for each key: a field of the queue such as ``name``, or a policy key without ``x-``."""
+def locate_settings(
+    files: Sequence[ConfigFile], queue: Queue, keys: Sequence[str], why: str = "", fix: str = ""
+) -> list[Location]:
+    """Return the location of each key: a field of the queue such as ``name``, or a policy key without ``x-``."""
     sources = [(file, *source) for file in files for source in _sources(file, queue)]
     return [
-        f"{'/'.join(file.origin.parts[-2:])}:{line_of(file, section, entry, spelling)}: "
-        + veiled(json.dumps({spelling: settings[spelling]}, ensure_ascii=False)[1:-1])
+        locate(file, line_of(file, section, entry, spelling), _quote(spelling, settings), why, fix)
         for key in keys
         for file, section, entry, settings in sources
         for spelling in (key, f"x-{key}")
         if spelling in settings
     ]
+
+
+def _quote(key: str, settings: Entry) -> str:
+    return json.dumps({key: settings[key]}, ensure_ascii=False)[1:-1]
 
 
 def policies_in(file: ConfigFile) -> Iterator[tuple[str, Entry, Entry]]:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
 
@@ -24,10 +24,9 @@ from pytest_rmqha.config.rabbitmq.definitions import definitions_of, line_of
 from pytest_rmqha.config.source.comments import without_comment
 from pytest_rmqha.config.source.config_file import TARGETS, ConfigFile, haproxy_texts, member_of
 from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.location import MAX_SHOWN, Location, format_locations
 from pytest_rmqha.masking.words import veiled
 
-SEE = "; see "
-MOST = 4
 _VALUE = r'(?:\s*:\s*(?:"[^"]*"|[\w.-]+))?'
 _OF_ADDRESSES = re.compile(r"(?:unicast_peer|virtual_ipaddress)\b")
 AS_WRITTEN = ("rabbitmq.conf", "haproxy.cfg")
@@ -36,35 +35,33 @@ LONGEST = 160  # of a line of Erlang terms or a block of addresses that is quote
 
 
 def suspects(
-    measure: str, members: Iterable[Files], most: int = MOST, line: Line | None = None, beside: Iterable[Files] = ()
+    measure: str,
+    members: Iterable[Files],
+    most: int = MAX_SHOWN,
+    line: Line | None = None,
+    beside: Iterable[Files] = (),
 ) -> str:
     """``; see FILE:LINE: TEXT (why) …``, or nothing where no line is suspect. ``members``: the files of each.
 
     ``line``: the RabbitMQ line of the brokers, where it is known; what does nothing there is no suspect. A password in a line
     of a file is ``***``. ``beside``: the files of members that are in order, for comparison. KeyError for a measure that has no rules: a spelling mistake of ours.
     """
-    return see(found_for([measure], members, line=line, beside=beside), most)
+    return format_locations(find_suspects([measure], members, line=line, beside=beside), most)
 
 
-def see(places: Sequence[str], most: int = MOST) -> str:
-    """The end of a red line, or nothing where there is no place to look at."""
-    more = [f"and {len(places) - most} more"] if len(places) > most else []
-    return SEE + ", ".join((*places[:most], *more)) if places else ""
-
-
-def found_for(
+def find_suspects(
     measures: Iterable[str], members: Iterable[Files], line: Line | None = None, beside: Iterable[Files] = ()
-) -> list[str]:
+) -> list[Location]:
     """``FILE:LINE: TEXT (why)`` of every suspect, each place once, those of the first measure first. The rest as ``suspects``."""
     known = list(members)
     stack = WholeStack([*known, *beside])
     in_force = [r for measure in measures for r in MEASURES[measure] if line is None or r.means_something_to(line)]
     rules = [rule.of_ports(stack.amqp) for rule in in_force]
     contexts = [Context(stack, files) for files in known]
-    reasons: dict[str, str] = {}
-    for text, why in (one for rule in rules for context in contexts for one in _told(rule, context)):
-        reasons.setdefault(text, why)
-    return [text + why for text, why in reasons.items()]
+    found: dict[tuple[str, str], Location] = {}
+    for location in (one for rule in rules for context in contexts for one in _told(rule, context)):
+        found.setdefault((location.position, location.text), location)
+    return list(found.values())
 
 
 def _lines_of(rule: Rule, context: Context) -> Mapping[ConfigFile, Lines]:
@@ -160,13 +157,13 @@ def _cancelled(context: Context) -> Lines:
     return [(line.number, line.text) for line in stated]
 
 
-def format_place(file: ConfigFile, line: int = 0) -> str:
-    """Return ``FOLDER/FILE:LINE``, as failure messages name a place."""
-    its, number = file.place(line)
-    return "/".join(its.origin.parts[-2:]) + (f":{number}" if number else "")
+def locate(file: ConfigFile, line: int, text: str, why: str = "", fix: str = "", rule: str = "") -> Location:
+    """Return the location of a line, or of the file if ``line`` is 0. The file is named ``FOLDER/FILE``."""
+    source, number = file.place(line)
+    return Location("/".join(source.origin.parts[-2:]), number or None, text, why, fix, rule)
 
 
-def _told(rule: Rule, context: Context) -> Iterator[tuple[str, str]]:
+def _told(rule: Rule, context: Context) -> Iterator[Location]:
     """What the rule finds in one member's files, and why it is suspect."""
     lines = _lines_of(rule, context)
     everything = [line for of_file in lines.values() for line in of_file]
@@ -176,16 +173,15 @@ def _told(rule: Rule, context: Context) -> Iterator[tuple[str, str]]:
         return
     if rule.without and _states(rule.without, in_force):
         return
-    why = f" ({rule.why})" if rule.why else ""
     is_stated = bool(rule.unless) and _states(rule.unless, everything)
     is_missed = not (rule.harms and rule.usual) or rule.harms(rule.usual, context)
     if rule.unless and not is_stated and is_missed and rule.shows in ("", rule.unless):
-        yield f"{format_place(next(iter(lines)))}: nothing says {_key(rule.unless)}", "" if rule.shows else why
+        yield locate(next(iter(lines)), 0, f"nothing says {_key(rule.unless)}", "" if rule.shows else rule.why)
     if rule.shows and not (is_stated and rule.unless != rule.shows):
         for file, of_file in lines.items():
             for number, line in of_file:
                 found = _excerpts(rule, file, number, line, context)
-                yield from ((f"{format_place(file, number)}: {text}", why) for text in found)
+                yield from (locate(file, number, text, rule.why) for text in found)
 
 
 def _excerpts(rule: Rule, file: ConfigFile, number: int, line: str, context: Context) -> Iterator[str]:

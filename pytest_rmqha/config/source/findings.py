@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.location import Location
 from pytest_rmqha.masking.known import clean
 
 ERROR, WARNING, UNCHECKED = "error", "warning", "not checked"
@@ -54,7 +55,7 @@ def lines(findings: Sequence[Finding], most: int = MOST) -> list[str]:
 def refuse(findings: Sequence[Finding]) -> None:
     """UserInputError with all findings, if a program refuses its configuration."""
     if wrong := errors(findings):
-        raise UserInputError(
+        error = UserInputError(
             "configuration",
             f"{len(wrong)} {'error' if len(wrong) == 1 else 'errors'} before anything was started:\n  "
             + "\n  ".join(lines(findings, most=200))
@@ -62,6 +63,8 @@ def refuse(findings: Sequence[Finding]) -> None:
             "files that their own programs accept",
             "correct them; 'rmqha config check' repeats this alone",
         )
+        error.locations = tuple(Location(one.file, one.line or None, one.text) for one in dict.fromkeys(wrong))
+        raise error
 
 
 def refused_in(error: UserInputError) -> list[str]:

@@ -20,6 +20,7 @@ from pytest_rmqha.checkers.verdict import (
     verify,
 )
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict, UserInputError
+from pytest_rmqha.location import Location
 from pytest_rmqha.workload.history import History
 
 EMPTY = History(())
@@ -72,7 +73,7 @@ def test_a_checker_factory_that_was_not_called_is_named() -> None:
     def stalls_for_at_most(budget: object) -> Checker:
         return says(Outcome.HELD)
 
-    with pytest.raises(NoVerdict, match="answered function, no Verdict; was it to be called first"):
+    with pytest.raises(NoVerdict, match="returned function instead of a Verdict; call it with its budget"):
         verify(EMPTY, stalls_for_at_most)  # type: ignore[arg-type]
 
 
@@ -127,10 +128,29 @@ def test_the_glossary_knows_its_words_in_any_case() -> None:
 def test_what_is_agreed_stands_before_the_suspect_lines(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pytest_rmqha.checkers.verdict.accepting", [lambda _: Answer(True, "accepted by Ann")])
 
-    slow = Verdict(Outcome.BROKEN, "stalls", "68 s; see haproxy.cfg:3: check", (), 68.0, 25.0, "publishing")
+    slow = Verdict(
+        Outcome.BROKEN, "stalls", "68 s", (), 68.0, 25.0, "publishing", locations=(Location("haproxy.cfg", 3, "check"),)
+    )
     (verdict,) = judge(slow)
 
     assert str(verdict) == "ACCEPTED stalls: 68 s; accepted by Ann; see haproxy.cfg:3: check"
+
+
+def test_the_error_carries_its_verdicts_and_shows_the_diagnosis_of_each() -> None:
+    held = Verdict(Outcome.HELD, "a", "fine")
+    first = Verdict(
+        Outcome.BROKEN, "b", "lost", ("m1",), locations=(Location("my stack/a.conf", 1, "x"),), findings=("y",)
+    )
+    second = Verdict(Outcome.BROKEN, "c", "late", locations=(Location("b.conf", 2, "auth_pass hunter22"),))
+
+    with pytest.raises(InvariantNotUpheld) as raised:
+        judge(held, first, second)
+
+    error = raised.value
+    assert (error.verdicts, error.locations, error.findings) == ((first, second, held), first.locations, ("y",))
+    assert error.args[0] == "BROKEN b: lost\n    m1\nBROKEN c: late\nHELD a: fine"
+    assert str(error) == f"{first}\n{second}\n{held}"
+    assert second.locations[0].text == "auth_pass ***"
 
 
 def test_nobody_is_asked_about_safety_or_a_value_without_end(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -15,6 +15,7 @@ from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import Stage
+from pytest_rmqha.location import Location
 from pytest_rmqha.session.leasing import lease
 from pytest_rmqha.waiting import seconds
 from tests.support.fakes import FakeClient, FakeStack, Hands, World
@@ -167,10 +168,10 @@ def test_without_a_client_nothing_is_reset(world: World) -> None:
 def test_a_watcher_that_is_dead_is_ours_and_dumped(world: World, stack: FakeStack) -> None:
     stack.blind = ("lb1", "vip")
 
-    with pytest.raises(HarnessError, match="nobody watched lb1, vip"), leased(stack):
+    with pytest.raises(HarnessError, match="the watcher of lb1, vip stopped"), leased(stack):
         pass
 
-    assert "nobody watched" in stack.dumps[-1]
+    assert "the watcher of" in stack.dumps[-1]
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
 
 
@@ -230,7 +231,7 @@ def test_a_fault_that_an_interrupt_leaves_is_noted_on_it(world: World, stack: Fa
         raise KeyboardInterrupt
 
     (note,) = caught.value.__notes__
-    assert note.startswith("And the stack was not whole afterwards: NotHealed: waited in vain for “cut” gone")
+    assert note.startswith("The stack was also unhealthy afterwards: NotHealed: waited in vain for “cut” gone")
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
 
 
@@ -282,7 +283,7 @@ def test_neither_a_dump_nor_a_way_out_that_fails_hides_the_error(world: World, s
 
     (note,) = caught.value.__notes__
     assert note.startswith(
-        "And the stack was not whole afterwards: InvariantNotUpheld: the stack did not become healthy"
+        "The stack was also unhealthy afterwards: InvariantNotUpheld: the stack did not become healthy"
     )
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
 
@@ -473,7 +474,10 @@ def fails(world: World, monkeypatch: pytest.MonkeyPatch, times: int) -> None:
 def test_a_stack_that_does_not_come_back_names_the_lines_that_can_have_caused_it(
     world: World, stack: FakeStack
 ) -> None:
-    stack.files = {Measure.HAPROXY: "notify.sh:6: pkill haproxy (stops it)", Measure.DISK: "rabbitmq.conf:30: x"}
+    stack.files = {
+        Measure.HAPROXY: Location("notify.sh", 6, "pkill haproxy", "stops it"),
+        Measure.DISK: Location("rabbitmq.conf", 30, "x"),
+    }
 
     with pytest.raises(InvariantNotUpheld) as caught, leased(stack):
         world.holders.clear()
@@ -496,14 +500,14 @@ def test_a_client_that_is_gone_hides_no_log_that_nothing_explains(stack: FakeSta
         client.fails["reset"] = ToolFailed("the load client is gone")
 
     assert stack.worn
-    assert caught.value.__notes__ == ["And: ToolFailed: the load client is gone"]
+    assert caught.value.__notes__ == ["Also: ToolFailed: the load client is gone"]
 
 
 def test_a_scenario_that_passes_over_a_fault_that_never_came_proves_nothing(world: World, stack: FakeStack) -> None:
     deaf = replace(a_cut(world), inject=lambda: None)
 
     with (
-        pytest.raises(NoVerdict, match="this one was never in effect: cut"),
+        pytest.raises(NoVerdict, match="a fault never took effect: cut"),
         leased(stack) as stage,
         contextlib.suppress(HarnessError),
         stage.chaos.inject(deaf),
@@ -516,7 +520,7 @@ def test_a_scenario_that_passes_over_a_fault_that_never_came_proves_nothing(worl
 def test_a_scenario_that_the_stack_breaks_off_names_the_lines_that_decide_whether_it_comes_back(
     stack: FakeStack,
 ) -> None:
-    stack.files = {Measure.HEALED: "rabbitmq.conf:2: cluster_partition_handling = ignore (stays apart)"}
+    stack.files = {Measure.HEALED: Location("rabbitmq.conf", 2, "cluster_partition_handling = ignore", "stays apart")}
 
     with (
         pytest.raises(InvariantNotUpheld, match=r"not back; see rabbitmq\.conf:2: cluster_partition_handling = ignore"),

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.suspects import see
+from pytest_rmqha.location import format_locations
 from tests.mutation import judging
 from tests.mutation.blame import ELSEWHERE, ITS_FILE, NOTHING, THE_LINE, first_named
 from tests.mutation.expiry import fingerprint, is_current
@@ -117,6 +117,6 @@ def test_a_result_expires_with_whatever_its_tests_use_and_nothing_else(tmp_path,
     ],
 )
 def test_the_measure_that_a_mistake_breaks_leads_to_its_line_first(mutant, measure, tmp_path):
-    said = see(places(BY_ID[mutant].write(tmp_path / "config"), [measure]))
+    said = format_locations(places(BY_ID[mutant].write(tmp_path / "config"), [measure]))
 
     assert first_named(BY_ID[mutant], said) == THE_LINE, said

@@ -10,6 +10,7 @@ import pytest
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.location import Location
 from pytest_rmqha.session import overload
 from pytest_rmqha.workload.history import History, Stream
 
@@ -26,9 +27,11 @@ from pytest_rmqha.workload.history import History, Stream
 def test_a_timeout_is_blamed_on_the_machine_only_if_many_queues_saturated_it(monkeypatch, queues, busy, lost, error):
     monkeypatch.setattr(overload, "read_cpu_times", iter([(0, 0), (busy, 100)]).__next__)
     stage = SimpleNamespace(histories=[History((Stream("p", "q", lost, confirmed=Bitmap.first(lost)),))])
+    failure = InvariantNotUpheld("not healthy within 60 s")
+    failure.locations = (Location("rabbitmq.conf", 3, "x"),)
 
     with pytest.raises(error) as raised, overload.watch_for_overload(nullcontext(stage), queues):
-        raise InvariantNotUpheld("not healthy within 60 s; see rabbitmq.conf:3: x")
+        raise failure
 
     assert ("too slow" in str(raised.value)) == ("rabbitmq.conf" not in str(raised.value)) == (error is NoVerdict)
 

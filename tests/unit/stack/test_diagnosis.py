@@ -12,6 +12,7 @@ from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.report.terminal.final_line import SUSPECT
 from pytest_rmqha.results.legacy import split_places
@@ -211,7 +212,7 @@ def test_a_failed_recovery_is_diagnosed_for_the_host_that_stayed_down(world):
         gone_within=seconds(0),
         undone=lambda: True,
     )
-    stack.diagnose = lambda _, hosts, since: f"; on {hosts}"
+    stack.diagnose = lambda _, hosts, since: Diagnosis(findings=(f"on {hosts}",))
 
     with (
         pytest.raises(InvariantNotUpheld) as raised,
@@ -250,13 +251,15 @@ def test_a_failed_recovery_is_diagnosed_for_the_host_that_stayed_down(world):
     ids=["expected", "layout", "missing", "extra", "mode", "secret", "conditions"],
 )
 def test_differences(configure, edits, expected):
-    assert [str(one).partition(": ")[2] for one in compare(configure(*edits).members, "lb2", "lb1")] == expected
+    assert [
+        str(one.location).partition(": ")[2] for one in compare(configure(*edits).members, "lb2", "lb1")
+    ] == expected
 
 
 def test_the_broker_that_differs_from_all_others_is_the_outlier(configure):
     files = configure(*change("rmq2", "rabbitmq.conf", "heartbeat = 20", "heartbeat = 1"))
 
-    assert locations(map(str, find_outlier(files.members))) == ["rmq2/rabbitmq.conf:19"]
+    assert [one.location.position for one in find_outlier(files.members)] == ["rmq2/rabbitmq.conf:19"]
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -14,7 +14,8 @@ from pytest_rmqha.config.diagnosis.suspects import MEASURES
 from pytest_rmqha.config.source.findings import WARNING, Finding
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
 from pytest_rmqha.expectations.problems import Measure, Problem, blaming
-from pytest_rmqha.session.stack_fixture import judged
+from pytest_rmqha.location import Diagnosis, Location
+from pytest_rmqha.session.stack_fixture import blame_configuration
 from pytest_rmqha.stack import bring_up
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.waiting import seconds
@@ -30,7 +31,26 @@ from tests.support.read_folders import places
 SEEN = "waited in vain for the stack in steady state (60.0 s of 60 s); last seen: ['198.18.40.46 has 2 holders']\nmore"
 CONF, CFG, NOTIFY = "rabbitmq.conf", "haproxy.cfg", "notify.sh"
 LINES = ("3.10", "4.0", "4.3")
+UNHEALTHY = [
+    Measure[name]
+    for name in (
+        "FORMED",
+        "HEALED",
+        "MEMORY",
+        "DISK",
+        "REPLICAS",
+        "SYNCHRONISED",
+        "HELD_ONCE",
+        "HAPROXY",
+        "UP",
+        "CHECKED",
+    )
+]
 SOUND = [change for change in (*HARMLESS, *PUBLIC_STACKS) if isinstance(change, Harmless)]
+
+
+def judged(error: StackNotUp, found: list[Finding], suspects: Sequence[Location] = ()) -> InvariantNotUpheld:
+    return blame_configuration(error, found, Diagnosis(tuple(suspects)))
 
 
 def findings(*members: str) -> list[Finding]:
@@ -41,7 +61,7 @@ def test_the_first_line_has_what_was_seen_and_the_doubtful_lines() -> None:
     first, _, rest = str(judged(StackNotUp(SEEN), findings("lb1", "lb2", "lb3"))).partition("\n")
 
     assert "2 holders" in first and "lb2/keepalived.conf:22: virtual_router_id differs" in first and "lb3" not in first
-    assert rest == SEEN
+    assert rest == "more"
 
 
 def test_a_file_that_lacks_something_has_no_line_of_it() -> None:
@@ -55,7 +75,10 @@ def test_without_a_doubt_nothing_is_pointed_at() -> None:
 
 
 def test_what_governs_the_problem_follows_the_doubts_and_repeats_none() -> None:
-    suspects = ["lb1/keepalived.conf:22: virtual_router_id 7 (must fit)", "lb1/keepalived.conf:2: auth_pass *** (…)"]
+    suspects = [
+        Location("lb1/keepalived.conf", 22, "virtual_router_id 7", "must fit"),
+        Location("lb1/keepalived.conf", 2, "auth_pass ***", "…"),
+    ]
 
     first = str(judged(StackNotUp(SEEN), findings("lb1"), suspects)).partition("\n")[0]
 
@@ -65,10 +88,14 @@ def test_what_governs_the_problem_follows_the_doubts_and_repeats_none() -> None:
 
 
 def test_a_line_that_the_bring_up_named_itself_is_not_cut_off() -> None:
-    line = "b/rabbitmq.conf:2: listeners.tcp.default = 5673 (decides who is let in, and where)"
-    error = StackNotUp(f"broker b runs, {'and runs, ' * 20}and nobody reaches it on 5672; see {line}")
+    line = Location("b/rabbitmq.conf", 2, "listeners.tcp.default = 5673", "clients cannot connect")
+    error = StackNotUp(f"broker b runs, {'and runs, ' * 20}and nobody reaches it on 5672")
+    error.locations = (line,)
 
-    assert f"; see {line}\n" in str(judged(error, []))
+    failure = judged(error, [])
+
+    assert failure.locations == (line,) and "; see" not in failure.args[0]
+    assert str(failure).endswith(f"on 5672; see {line}")
 
 
 # from what was seen to the line
@@ -164,12 +191,12 @@ def test_brokers_that_do_not_find_each_other_are_governed_by_their_lists(monkeyp
 
 @pytest.mark.parametrize("line", LINES)
 def test_the_reference_has_no_suspect_whatever_is_amiss(line: str, tmp_path: Path) -> None:
-    assert places(base(line, tmp_path / "config"), Measure, line) == []
+    assert places(base(line, tmp_path / "config"), UNHEALTHY, line) == []
 
 
 @pytest.mark.parametrize("change", SOUND, ids=lambda change: change.id)
 def test_no_harmless_stack_has_one(change: Harmless, tmp_path: Path) -> None:
-    assert places(change.write(tmp_path / "config"), Measure, change.line) == []
+    assert places(change.write(tmp_path / "config"), UNHEALTHY, change.line) == []
 
 
 @pytest.mark.parametrize(
@@ -228,7 +255,7 @@ def test_a_harmless_line_is_not_named(measure: str, edit: Edit, tmp_path: Path) 
 def test_a_line_that_does_harm_is_named(measure: str, edit: Edit, line: str, tmp_path: Path) -> None:
     (place,) = places(written(base("3.10", tmp_path / "sound"), tmp_path / "config", (edit,)), [measure])
 
-    assert line in place
+    assert line in str(place)
 
 
 def test_each_measure_has_its_rules() -> None:
@@ -245,6 +272,10 @@ def test_what_a_block_raises_knows_each_broken_measure_once() -> None:
 
 
 def test_a_doubt_about_something_else_comes_behind_what_governs_the_problem() -> None:
-    said = str(judged(StackNotUp(SEEN), findings("lb1"), ["config/rabbitmq.conf:9: disk_free_limit.absolute = 9TB"]))
+    said = str(
+        judged(
+            StackNotUp(SEEN), findings("lb1"), [Location("config/rabbitmq.conf", 9, "disk_free_limit.absolute = 9TB")]
+        )
+    )
 
     assert "; see config/rabbitmq.conf:9: disk_free_limit.absolute = 9TB, lb1/keepalived.conf:22: " in said

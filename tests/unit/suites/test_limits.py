@@ -13,10 +13,12 @@ import pytest
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.location import Diagnosis, Location
+from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.waiting import seconds
 from tests.mutation.scenarios import SUITES
 
-LINES = "; see haproxy.cfg:3: check"
+LINES = Diagnosis((Location("haproxy.cfg", 3, "check"),), ("on lb1, nothing listens",))
 
 
 @pytest.fixture
@@ -29,8 +31,8 @@ def limits(monkeypatch: pytest.MonkeyPatch) -> Any:
     ("value", "outcome", "said"),
     [
         (3.44, Outcome.HELD, "the VIP moved after 3.4 s, budget 10 s"),
-        (10.0, Outcome.BROKEN, f"the VIP moved after 10.0 s, budget 10 s{LINES}"),
-        (math.inf, Outcome.BROKEN, f"the VIP moved not at all, budget 10 s{LINES}"),
+        (10.0, Outcome.BROKEN, "the VIP moved after 10.0 s, budget 10 s"),
+        (math.inf, Outcome.BROKEN, "timed out waiting until the VIP moved, budget 10 s"),
     ],
 )
 def test_a_red_line_names_measure_value_budget_and_place(
@@ -40,22 +42,29 @@ def test_a_red_line_names_measure_value_budget_and_place(
         verdict = limits.within("taken_over", value, budget, "the VIP moved", LINES)
 
         assert (verdict.outcome, verdict.checker, verdict.reason) == (outcome, "taken_over", said)
-        assert (verdict.measured, verdict.budget) == (value, 10.0)
+        assert (verdict.measured, verdict.budget, verdict.unit) == (value, 10.0, "s")
+        assert verdict.locations == (LINES.locations if outcome is Outcome.BROKEN else ())
 
 
 def test_suspects_follow_only_what_is_red(limits: Any) -> None:
-    assert limits.kept("a", True, "as it has to be", LINES).reason == "as it has to be"
-    assert limits.kept("a", False, "3 of 4", LINES).reason == f"3 of 4{LINES}"
-    for outcome, reason in ((Outcome.HELD, "x"), (Outcome.UNDECIDED, "x"), (Outcome.BROKEN, f"x{LINES}")):
-        assert limits.blame(Verdict(outcome, "a", "x"), LINES).reason == reason
+    assert str(limits.kept("a", True, "as it has to be", LINES)) == "HELD a: as it has to be"
+    assert (
+        str(limits.kept("a", False, "3 of 4", LINES))
+        == "BROKEN a: 3 of 4; on lb1, nothing listens; see haproxy.cfg:3: check"
+    )
+    for outcome in Outcome:
+        verdict = limits.blame(Verdict(outcome, "a", "x"), LINES)
+        assert verdict.reason == "x"
+        assert Diagnosis(verdict.locations, verdict.findings) == (LINES if outcome is Outcome.BROKEN else Diagnosis())
 
 
 @pytest.mark.parametrize(("line", "is_blamed"), [("3.13", True), ("4.3", False)])
 def test_only_what_the_line_under_test_has_is_blamed(limits: Any, line: str, is_blamed: bool) -> None:
     conf = ConfigFile("rabbitmq.conf", Path("rabbitmq.conf"), "", b"net_ticktime = 8\n", 0o644)
     stack = SimpleNamespace(config_files={"rmq1": [conf]}, imported=None, line=Line(line))
+    stack.suspects = lambda symptoms: Stack.suspects(stack, symptoms)
 
-    assert ("cluster_partition_handling" in limits.blamed.__wrapped__(stack)("partition")) is is_blamed
+    assert ("cluster_partition_handling" in str(limits.blamed.__wrapped__(stack)("partition"))) is is_blamed
 
 
 def test_a_named_host_is_diagnosed(limits: Any) -> None:

@@ -11,6 +11,7 @@ from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.objectives import BROKER_KILL, COLD_START, FAULT_ELSEWHERE, Objectives, told_cost
 from pytest_rmqha.workload.history import Gap, History, Sample, Stream
 from tests.mutation.scenarios import SUITES
@@ -70,12 +71,13 @@ def test_a_loss_and_a_stall_end_with_the_lines_that_govern_them_and_nothing_else
     history = History((load,), gaps=gaps, unexpected=Sample(1, ("q: m7",)), window=(0.0, 10.0))
     stated = Budgets({"publishing": 2.0, "delivery": 2.0})
 
-    reasons = {c.__name__: c(history).reason for c in oracle.universal(stated, BROKER_KILL, lambda m: f"; see {m}")}
+    checkers = oracle.universal(stated, BROKER_KILL, lambda symptom: Diagnosis((Location("a.conf", 1, symptom),)))
+    reasons = {c.__name__: str(c(history)).partition("\n")[0] for c in checkers}
 
-    assert reasons["nothing_confirmed_is_lost"].endswith("; see loss")
-    assert reasons["publishing_stalls_for_at_most(2 s)"].endswith("; see stall")
-    assert reasons["delivery_stalls_for_at_most(2 s)"].endswith("; see stall")
-    assert reasons["quiet_clients_are_served_within(15 s)"] == "nothing happened: no prober was there"
+    assert reasons["nothing_confirmed_is_lost"].endswith("; see a.conf:1: loss")
+    assert reasons["publishing_stalls_for_at_most(2 s)"].endswith("; see a.conf:1: stall")
+    assert reasons["delivery_stalls_for_at_most(2 s)"].endswith("; see a.conf:1: stall")
+    assert reasons["quiet_clients_are_served_within(15 s)"].endswith("nothing happened: no prober was there")
     assert reasons["nothing_comes_from_nowhere"] and sum("; see" in reason for reason in reasons.values()) == 3
     assert named(oracle.keeping()) == named(oracle.UNIVERSAL)
 
@@ -104,5 +106,5 @@ def test_what_may_still_be_in_a_queue_is_neither_lost_nor_kept(oracle: Any) -> N
     (unread,) = History((missing,)).with_more_in({"slow"}).streams
 
     assert oracle.lost_of(missing) == 2
-    with pytest.raises(NoVerdict, match="2 confirmed messages of pinned did not arrive, and slow could not be read"):
+    with pytest.raises(NoVerdict, match="2 confirmed messages of pinned did not arrive, and slow could not be drained"):
         oracle.lost_of(unread)

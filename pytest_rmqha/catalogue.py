@@ -1,11 +1,8 @@
-"""Every scenario id there is: its chapter, what is done to the stack, and whether it is a promise or a demonstration.
+"""The catalogue of scenarios, with one record for each shipped scenario.
 
-A *promise* holds on every stack and colours its verdict. A *demonstration* sets an unsafe thing itself and must see
-what it costs; it runs on the reference stack only. Some promises turn into a demonstration under a condition (B6 with
-one node started alone, P3 with channels opened in the cut, P16 with an L4 check, V5 and V12 with a weak check, V8 with a master that preempts, V15 with a
-short time-out): the test that shows it says ``rmq_scenario("V12", kind="demonstration")``. The recovery after a
-demonstration is a promise wherever the stack itself decides it: V3 and V6 have a test of each kind on one play
-(``rmq_scenario("V6", kind="promise")``).
+A *promise* must hold on any stack and counts towards the result of the run. A *demonstration* applies an unsafe
+setting and must observe its cost; it runs on the reference stack only. One id can have tests of both kinds: a test
+overrides the kind of the record with ``rmq_scenario("V5", kind="demonstration")``.
 """
 
 from __future__ import annotations
@@ -18,13 +15,20 @@ from dataclasses import dataclass
 from pytest_rmqha.errors import UserInputError
 
 PROMISE, DEMONSTRATION = KINDS = ("promise", "demonstration")
+PROFILES = ("gate", "nightly", "weekly")
+BALANCERS, AT_THE_END = 7, 10  # values of Scenario.runs_with
 
 
 @dataclass(frozen=True)
 class Scenario:
-    """One row of the catalogue; ``chapter`` is a key of ``CHAPTERS``, or 10 and up for somebody's own.
+    """A scenario id and its description.
 
-    ``runs_with``: the chapter beside which it runs, where that is not its own.
+    ``chapter``: a key of ``CHAPTERS``, or 10 and above for user-defined scenarios.
+    ``title``, ``title_zh``: what is promised or demonstrated, in English and Chinese.
+    ``runs_with``: the chapter with which the scenario runs, if not its own.
+    ``profile``: the smallest profile in which a shipped test checks it as a promise, or None if there is no such test.
+    A run of that profile without the scenario is INCOMPLETE. Tests are selected by their ``rmq_profile`` marker.
+    ``situation``: the fault in at most 45 characters, worded so that it can follow "with".
     """
 
     id: str
@@ -32,9 +36,13 @@ class Scenario:
     title: str
     kind: str = PROMISE
     runs_with: int | None = None
+    profile: str | None = None
+    situation: str = ""
+    title_zh: str = ""
 
     @property
     def turn(self) -> int:
+        """The chapter that determines its position in the run."""
         return self.chapter if self.runs_with is None else self.runs_with
 
 
@@ -50,263 +58,373 @@ CHAPTERS: Mapping[int, str] = {
     8: "Clients",
     9: "Resources and mixed load",
 }
+CHAPTERS_ZH: Mapping[int, str] = {
+    0: "任何配置都必须兑现的承诺",
+    1: "节点故障",
+    2: "镜像同步与提升",
+    3: "网络分区",
+    4: "整个集群的停止与启动顺序",
+    5: "成员、元数据与节点类型",
+    6: "计划内维护",
+    7: "负载均衡器与 VIP",
+    8: "客户端",
+    9: "资源与混合负载",
+}
 
-DEMONSTRATIONS = frozenset(
-    [
-        "N8",
-        "N13",
-        "N15",
-        "S1",
-        "S4",
-        "S5",
-        "S6",
-        "S7",
-        "S8",
-        "S9",
-        "S13",
-        "P1",
-        "P4",
-        "P5",
-        "P6",
-        "B2",
-        "B8",
-        "B11",
-        "B12",
-        "C1",
-        "C2",
-        "C6",
-        "C10",
-        "R2",
-        "V3",
-        "V6",
-        "V7",
-        "K5",
-        "K11",
-    ]
+# fmt: off
+SHIPPED = (
+    Scenario("G1", 0, "an idle client stays connected for 90 s",
+             runs_with=AT_THE_END, profile="gate", situation="client idle for 90 s",
+             title_zh="空闲客户端 90 秒内不断线"),
+    Scenario("G2", 0, "an unresponsive client is detected in time",
+             runs_with=AT_THE_END, profile="gate", situation="client unresponsive",
+             title_zh="失联的客户端被及时发现"),
+    Scenario("G3", 0, "each durable queue has enough replicas, all synchronised",
+             profile="gate", situation="no fault",
+             title_zh="每个持久队列都有应有的副本，且全部同步"),
+    Scenario("G4", 0, "each durable queue survives the loss of its home node",
+             profile="gate", situation="queue's home node killed",
+             title_zh="每个持久队列在其所在节点故障后仍然可用"),
+    Scenario("G5", 0, "the remaining brokers can serve all clients when one is down",
+             profile="gate", situation="one broker down",
+             title_zh="少一个节点时，其余节点能承担全部客户端"),
+    Scenario("G6", 0, "connections to the VIP are served and spread across the brokers",
+             profile="gate", situation="no fault",
+             title_zh="经 VIP 的连接都得到服务，并分布到各节点"),
+    Scenario("G7", 0, "each balancer can carry the load when it holds the VIP",
+             runs_with=BALANCERS, profile="gate", situation="VIP moved to each balancer in turn",
+             title_zh="每个负载均衡器轮到时都能承担负载"),
+    Scenario("G8", 0, "a returning balancer causes no further outage",
+             runs_with=BALANCERS, profile="gate", situation="balancer returning",
+             title_zh="负载均衡器恢复时自身不造成中断"),
+    Scenario("G9", 0, "the VIP exposes no default login and no open management or statistics page",
+             profile="gate", situation="no fault",
+             title_zh="经 VIP 没有默认账号，也没有开放的管理或统计页面"),
+    Scenario("G10", 0, "every node has the declared members, users, policies and definitions",
+             profile="gate", situation="no fault (start of the run)",
+             title_zh="成员、用户、策略和定义完整无缺"),
+    Scenario("G11", 0, "the declared definitions survive all faults of the run",
+             runs_with=AT_THE_END, profile="gate", situation="all faults healed (end of the run)",
+             title_zh="文件中声明的内容在全部故障之后依然存在"),
+    Scenario("G12", 0, "confirmed messages are kept for as long as a failover may take",
+             profile="gate", situation="consumers absent during a failover",
+             title_zh="已确认的消息在故障切换可能持续的时间内一直等待消费者"),
+
+    Scenario("N1", 1, "a synchronised replica takes over from a killed queue leader",
+             profile="gate", situation="queue leader killed",
+             title_zh="主副本被强制终止后，已同步的副本接管队列"),
+    Scenario("N2", 1, "a stopped queue leader hands over without message loss",
+             profile="gate", situation="queue leader stopped",
+             title_zh="主副本正常停止时移交队列，不丢消息"),
+    Scenario("N3", 1, "killing a mirror or follower does not move the queue leader",
+             profile="nightly", situation="mirror or follower killed",
+             title_zh="终止镜像或跟随副本不会改变主副本"),
+    Scenario("N4", 1, "a message confirmed just before the leader is killed survives",
+             profile="nightly", situation="queue leader killed just after a confirm",
+             title_zh="主副本被终止前刚确认的消息不会丢失"),
+    Scenario("N5", 1, "clients of a killed broker reconnect, and queues led elsewhere are unaffected",
+             profile="gate", situation="clients' broker killed",
+             title_zh="节点被终止后其客户端重连，主副本在别处的队列不受影响"),
+    Scenario("N6", 1, "a consumer with x-cancel-on-ha-failover is cancelled and can resubscribe",
+             profile="weekly", situation="leader killed, x-cancel-on-ha-failover set",
+             title_zh="使用 x-cancel-on-ha-failover 的消费者被取消后可重新订阅"),
+    Scenario("N7", 1, "unacknowledged messages are redelivered after the leader is killed",
+             profile="nightly", situation="leader killed, messages unacknowledged",
+             title_zh="主副本被终止后，未确认的消息重新投递"),
+    Scenario("N8", 1, "automatic acknowledgement loses in-flight messages when the leader is killed",
+             kind=DEMONSTRATION, situation="leader killed, consumer using auto-ack",
+             title_zh="主副本被终止时，自动确认会丢失在途消息"),
+    Scenario("N10", 1, "a freeze of half the tick time stalls publishers but causes no partition",
+             profile="nightly", situation="queue leader frozen briefly",
+             title_zh="冻结半个心跳时限只会暂停发布，不会造成分区"),
+    Scenario("N14", 1, "stop_app hands the queues over while the node stays reachable",
+             profile="nightly", situation="queue leader stopped by stop_app",
+             title_zh="stop_app 移交队列，节点仍可访问"),
+    Scenario("N15", 1, "an unreplicated queue is down with its node and keeps only durable, persistent data",
+             kind=DEMONSTRATION, situation="unreplicated queue's node down",
+             title_zh="无副本的队列随所在节点不可用，只保留持久队列中的持久消息"),
+    Scenario("N16", 1, "a queue is usable through a node other than its home node",
+             profile="nightly", situation="no fault (clients on another node)",
+             title_zh="通过非所在节点也能使用队列"),
+    Scenario("N17", 1, "a queue leader is replaced when its host becomes unreachable",
+             profile="nightly", situation="queue leader's host down",
+             title_zh="主副本所在主机失联后，主副本被替换"),
+    Scenario("N18", 1, "the next consumer takes over when the single active consumer's broker is killed",
+             profile="nightly", situation="single active consumer's broker killed",
+             title_zh="唯一活动消费者所连节点被终止后，下一个消费者接管"),
+
+    Scenario("S1", 2, "restarts without synchronisation lose messages if unsynchronised mirrors may be promoted",
+             kind=DEMONSTRATION, situation="rolling restart, mirrors unsynchronised",
+             title_zh="允许提升未同步镜像时，不同步就依次重启会丢失消息"),
+    Scenario("S2", 2, "restarts keep all messages if the queue is synchronised manually in between",
+             profile="gate", situation="rolling restart, manual synchronisation",
+             title_zh="依次重启之间手动同步，消息全部保留"),
+    Scenario("S3", 2, "restarts keep all messages with ha-sync-mode: automatic",
+             profile="nightly", situation="rolling restart, automatic synchronisation",
+             title_zh="ha-sync-mode 为 automatic 时，依次重启后消息全部保留"),
+    Scenario("S4", 2, "ha-promote-on-failure: always promotes an empty mirror and loses all messages",
+             kind=DEMONSTRATION, situation="leader killed, empty mirror promoted",
+             title_zh="ha-promote-on-failure 为 always 时提升空镜像，消息全部丢失"),
+    Scenario("S5", 2, "ha-promote-on-failure: when-synced leaves the queue down if no mirror is synchronised",
+             kind=DEMONSTRATION, situation="leader killed, no mirror promotable",
+             title_zh="ha-promote-on-failure 为 when-synced 且无已同步镜像时，队列不可用"),
+    Scenario("S6", 2, "by default, stopping the leader leaves the queue down if no mirror is synchronised",
+             kind=DEMONSTRATION, situation="leader stopped, no mirror synchronised",
+             title_zh="默认设置下，无已同步镜像时停止主副本，队列不可用"),
+    Scenario("S7", 2, "ha-promote-on-shutdown: always promotes an empty mirror when the leader stops",
+             kind=DEMONSTRATION, situation="leader stopped, empty mirror promoted",
+             title_zh="ha-promote-on-shutdown 为 always 时，主副本停止后提升空镜像"),
+    Scenario("S8", 2, "ha-promote-on-failure: when-synced overrides ha-promote-on-shutdown: always",
+             kind=DEMONSTRATION, situation="leader stopped, no mirror promotable",
+             title_zh="ha-promote-on-failure 的 when-synced 优先于 ha-promote-on-shutdown 的 always"),
+    Scenario("S9", 2, "killing the leader during synchronisation leaves an empty mirror",
+             kind=DEMONSTRATION, situation="leader killed during synchronisation",
+             title_zh="同步途中终止主副本，只留下空镜像"),
+    Scenario("S10", 2, "a queue with ha-mode: exactly 2 gets a new, unsynchronised mirror when its mirror is killed",
+             profile="gate", situation="only mirror of a queue killed",
+             title_zh="ha-mode 为 exactly 2 的队列在镜像被终止后获得未同步的新镜像"),
+    Scenario("S11", 2, "a stopped mirror takes over with all messages after forget_cluster_node --offline",
+             profile="weekly", situation="leader lost while its mirrors are stopped",
+             title_zh="执行 forget_cluster_node --offline 后，已停止的镜像带着全部消息接管"),
+    Scenario("S12", 2, "replicas follow a mirroring policy that is set, changed and removed under load",
+             profile="nightly", situation="mirroring policy changed under load",
+             title_zh="带负载设置、修改、删除镜像策略时，副本随之变化"),
+    Scenario("S13", 2, "a policy whose pattern does not match a queue leaves it unmirrored",
+             kind=DEMONSTRATION, situation="policy pattern not matching the queue",
+             title_zh="策略的匹配模式与队列不符时，队列没有镜像"),
+    Scenario("S14", 2, "acknowledged and purged messages do not reappear after a failover",
+             profile="nightly", situation="leader killed after acks and a purge",
+             title_zh="已确认或已清空的消息在故障切换后不会重现"),
+
+    Scenario("P1", 3, "with ignore, the cluster stays split until one side restarts and loses its data",
+             kind=DEMONSTRATION, situation="one broker isolated (ignore)",
+             title_zh="策略为 ignore 时集群保持分裂，直到一侧重启并丢失其数据"),
+    Scenario("P2", 3, "an isolated broker pauses and its clients continue on other brokers",
+             profile="gate", situation="one broker isolated",
+             title_zh="被隔离的节点暂停，其客户端转到其他节点"),
+    Scenario("P3", 3, "messages confirmed by an isolated broker survive, except on new channels to mirrored queues",
+             profile="gate", situation="broker isolated, clients still publishing",
+             title_zh="被隔离节点确认的消息不会丢失（镜像队列上新开的信道除外）"),
+    Scenario("P4", 3, "autoheal discards messages that the losing side confirmed",
+             kind=DEMONSTRATION, situation="one broker isolated (autoheal)",
+             title_zh="autoheal 丢弃落败一侧已确认的消息"),
+    Scenario("P5", 3, "autoheal lets a single broker win if it has the most clients",
+             kind=DEMONSTRATION, situation="busiest broker isolated (autoheal)",
+             title_zh="autoheal 让客户端最多的单个节点获胜"),
+    Scenario("P6", 3, "pause_if_all_down pauses healthy brokers when the only listed node is killed",
+             kind=DEMONSTRATION, situation="only pause_if_all_down node killed",
+             title_zh="pause_if_all_down 所列的唯一节点被终止后，正常节点也暂停"),
+    Scenario("P7", 3, "clients are served again after a partial partition, without message loss",
+             profile="gate", situation="link between two brokers cut",
+             title_zh="部分分区之后客户端恢复服务，不丢消息"),
+    Scenario("P14", 3, "the cluster tolerates 200 ms of latency and recovers from a one-way partition",
+             profile="nightly", situation="broker links slow or one-way",
+             title_zh="集群能承受 200 毫秒延迟，并能从单向分区中恢复"),
+    Scenario("P16", 3, "clients are served while a broker behind the balancer is isolated",
+             profile="gate", situation="broker isolated behind the balancer",
+             title_zh="负载均衡器后面的节点被隔离时，客户端仍得到服务"),
+    Scenario("P17", 3, "the cluster recovers by itself after a broker's inter-node connections are closed",
+             profile="weekly", situation="inter-node connections closed",
+             title_zh="节点间连接被同时关闭后，集群自行恢复"),
+
+    Scenario("B1", 4, "a cluster started in reverse stop order keeps all data",
+             profile="gate", situation="cluster restarted in reverse order",
+             title_zh="按停止的相反顺序启动集群，数据全部保留"),
+    Scenario("B2", 4, "the first broker stopped cannot boot alone, and logs the reason",
+             kind=DEMONSTRATION, situation="first-stopped broker started alone",
+             title_zh="最先停止的节点无法单独启动，并记录原因"),
+    Scenario("B3", 4, "the first broker stopped waits for the last one, then all rejoin",
+             profile="gate", situation="cluster restarted, last broker late",
+             title_zh="最先停止的节点等待最后停止的节点，随后全部加入"),
+    Scenario("B4", 4, "brokers started in stop order serve no clients until the last one is up",
+             profile="weekly", situation="cluster restarted in stop order",
+             title_zh="按停止顺序启动时，最后一个节点启动前不提供服务"),
+    Scenario("B5", 4, "a cluster stopped and started all at once boots with every queue running",
+             profile="nightly", situation="cluster restarted all at once",
+             title_zh="集群同时停止再同时启动后，所有队列正常运行"),
+    Scenario("B6", 4, "after a power cut, a lone broker waits for the others and no message is lost",
+             profile="nightly", situation="all brokers killed, one started alone",
+             title_zh="断电后单独启动的节点等待其他节点，不丢消息"),
+    Scenario("B7", 4, "confirmed persistent messages survive killing all brokers at once",
+             profile="gate", situation="all brokers killed",
+             title_zh="同时终止全部节点后，已确认的持久消息不会丢失"),
+    Scenario("B8", 4, "force_boot discards everything that happened after that broker stopped",
+             kind=DEMONSTRATION, situation="first-stopped broker forced to boot",
+             title_zh="force_boot 丢弃该节点停止之后的全部变更"),
+    Scenario("B9", 4, "the cluster boots after forgetting a lost broker, and a blank node replaces it",
+             profile="weekly", situation="last running broker lost permanently",
+             title_zh="移除永久丢失的节点后集群能启动，并由空白节点替代"),
+    Scenario("B10", 4, "a broker killed while booting joins the cluster on its next start",
+             profile="weekly", situation="broker killed while booting",
+             title_zh="启动途中被终止的节点再次启动后能加入集群"),
+    Scenario("B11", 4, "a RAM node cannot boot first, and logs the reason",
+             kind=DEMONSTRATION, situation="RAM node started first",
+             title_zh="内存节点无法最先启动，并记录原因"),
+    Scenario("B12", 4, "a restart keeps only durable objects, persistent messages and quorum queue contents",
+             kind=DEMONSTRATION, situation="cluster restarted, some data transient",
+             title_zh="重启后只保留持久对象、持久消息和仲裁队列的全部内容"),
+    Scenario("B13", 4, "a single broker keeps only durable objects and persistent messages across a restart",
+             profile="gate", situation="single broker restarted",
+             title_zh="单节点重启后只保留持久对象和持久消息"),
+
+    Scenario("C2", 5, "RAM nodes keep serving without the only disc node, but new declarations are not persisted",
+             kind=DEMONSTRATION, profile="weekly", situation="only disc node killed",
+             title_zh="唯一的磁盘节点故障后内存节点继续服务，但新的声明不会持久化"),
+    Scenario("C3", 5, "with one of two disc nodes down, the cluster serves clients and persists declarations",
+             profile="weekly", situation="one of two disc nodes killed",
+             title_zh="两个磁盘节点之一故障后，集群继续服务并持久化声明"),
+    Scenario("C4", 5, "a broker can leave the cluster by reset and rejoin under load",
+             profile="nightly", situation="broker reset and rejoined",
+             title_zh="节点可以带负载通过 reset 离开集群并重新加入"),
+    Scenario("C7", 5, "a broker with a different Erlang cookie is rejected, and its peers log the reason",
+             profile="nightly", situation="broker restarted with another cookie",
+             title_zh="Erlang cookie 不一致的节点被拒绝，其他节点记录原因"),
+    Scenario("C8", 5, "changing a node's type keeps replicated data and loses data held only on that node",
+             profile="weekly", situation="node type changed between RAM and disc",
+             title_zh="切换节点类型时保留有副本的数据，丢失仅在该节点上的数据"),
+    Scenario("C9", 5, "definitions declared while a node is down reach every node",
+             profile="gate", situation="definitions declared while a node is down",
+             title_zh="节点故障期间声明的定义最终出现在每个节点上"),
+    Scenario("C10", 5, "resetting a broker loses the data held only on that broker",
+             kind=DEMONSTRATION, situation="broker reset",
+             title_zh="重置节点会丢失仅在该节点上的数据"),
+    Scenario("C11", 5, "faults in one virtual host do not affect clients of another",
+             profile="nightly", situation="faults in another virtual host",
+             title_zh="一个虚拟主机的故障不影响另一个虚拟主机的客户端"),
+    Scenario("C12", 5, "RAM nodes serve clients and keep persistent messages across a restart",
+             profile="weekly", situation="queue's RAM node restarted",
+             title_zh="内存节点能服务客户端，重启后保留持久消息"),
+    Scenario("C13", 5, "the last disc node cannot leave, and a RAM node can join through another RAM node",
+             profile="weekly", situation="last disc node asked to leave",
+             title_zh="最后一个磁盘节点不能离开，内存节点可通过另一个内存节点加入"),
+    Scenario("C14", 5, "the cluster name is the same on every node and through the VIP after a restart",
+             profile="gate", situation="cluster renamed and restarted",
+             title_zh="重启后，集群名称在每个节点和经 VIP 都一致"),
+    Scenario("C15", 5, "a wrong cookie, cookie file mode or host name is rejected with a reason",
+             profile="weekly", situation="wrong cookie, file mode or host name",
+             title_zh="错误的 cookie、cookie 文件权限或主机名被拒绝，并给出原因"),
+
+    Scenario("R8", 6, "a shovel migrates a mirrored queue to a quorum queue under load without message loss",
+             profile="weekly", situation="queue migrated to a quorum queue",
+             title_zh="带负载用 shovel 将镜像队列迁移到仲裁队列，不丢消息"),
+    Scenario("R9", 6, "a rolling upgrade under load upgrades every broker without message loss",
+             profile="gate", situation="brokers upgraded one by one",
+             title_zh="带负载滚动升级全部节点，不丢消息"),
+
+    Scenario("V1", 7, "the VIP fails over when keepalived is stopped",
+             profile="gate", situation="keepalived stopped on the VIP holder",
+             title_zh="keepalived 正常停止后 VIP 切换"),
+    Scenario("V2", 7, "the VIP fails over exactly once when its host is killed",
+             profile="gate", situation="VIP holder's host killed",
+             title_zh="持有 VIP 的主机被终止后，VIP 只切换一次"),
+    Scenario("V3", 7, "killing keepalived leaves the VIP on two hosts until keepalived restarts",
+             kind=DEMONSTRATION, profile="nightly", situation="keepalived killed on the VIP holder",
+             title_zh="强制终止 keepalived 后两台主机同时持有 VIP，直到它重新启动"),
+    Scenario("V4", 7, "the VIP fails over when HAProxy is killed",
+             profile="gate", situation="HAProxy killed on the VIP holder",
+             title_zh="HAProxy 被终止后 VIP 切换"),
+    Scenario("V5", 7, "the VIP leaves a frozen HAProxy, provided that the check requires a response",
+             profile="nightly", situation="HAProxy frozen on the VIP holder",
+             title_zh="只要健康检查要求应答，HAProxy 冻结后 VIP 就会切换"),
+    Scenario("V6", 7, "both balancers hold the VIP while VRRP is blocked, and only one afterwards",
+             kind=DEMONSTRATION, profile="gate", situation="VRRP blocked between the balancers",
+             title_zh="VRRP 中断期间两个负载均衡器都持有 VIP，恢复后只剩一个"),
+    Scenario("V8", 7, "a returning balancer interrupts clients again only if it preempts",
+             profile="nightly", situation="failed balancer returning",
+             title_zh="恢复的负载均衡器只有在抢占时才会再次中断客户端"),
+    Scenario("V11", 7, "HAProxy marks a killed broker down, and only that broker's sessions end",
+             profile="gate", situation="broker killed behind the balancers",
+             title_zh="HAProxy 将被终止的节点标记为不可用，只有该节点的会话中断"),
+    Scenario("V12", 7, "HAProxy marks a frozen broker down, and its clients move to other brokers",
+             profile="gate", situation="broker frozen behind the balancers",
+             title_zh="HAProxy 将冻结的节点标记为不可用，其客户端转到其他节点"),
+    Scenario("V18", 7, "new connections are spread across all brokers before and after a broker failure",
+             profile="nightly", situation="broker killed and restarted",
+             title_zh="节点故障前和恢复后，新连接都分布到各节点"),
+    Scenario("V19", 7, "the management API accepts logins through the VIP across failovers",
+             profile="nightly", situation="VIP moved, management API in use",
+             title_zh="故障切换前后都能经 VIP 登录管理 API"),
+    Scenario("V20", 7, "HAProxy's statistics page shows the actual state of each broker",
+             profile="nightly", situation="broker killed, statistics page watched",
+             title_zh="HAProxy 统计页面反映每个节点的真实状态"),
+    Scenario("V21", 7, "the keepalived notify script records every transition in order",
+             profile="nightly", situation="VIP moved, notify script watched",
+             title_zh="keepalived 通知脚本按顺序记录每次切换"),
+    Scenario("V23", 7, "HAProxy logs every broker state change and every client session",
+             profile="nightly", situation="broker killed, HAProxy log watched",
+             title_zh="HAProxy 日志记录每次后端切换和每个客户端会话"),
+
+    Scenario("K1", 8, "a publish interrupted before its confirm has an unknown outcome until it is republished",
+             profile="gate", situation="connection lost before a confirm",
+             title_zh="确认前连接中断的发布结果未知，重新发布后才确定"),
+    Scenario("K4", 8, "a consumer resubscribes after losing its broker or the VIP, leaving no stale consumer",
+             profile="nightly", situation="consumer's connection lost",
+             title_zh="失去节点或 VIP 的消费者重新订阅，不留下残余消费者"),
+    Scenario("K9", 8, "clients reconnect in time using a node list, a short-lived DNS name or the VIP",
+             profile="nightly", situation="clients' broker killed",
+             title_zh="客户端通过节点列表、短 TTL 的 DNS 或 VIP 都能及时重连"),
+    Scenario("K11", 8, "unsafe client settings lose messages where a careful client loses none",
+             kind=DEMONSTRATION, profile="nightly", situation="broker of unsafe clients killed",
+             title_zh="不安全的客户端设置会丢消息，谨慎的客户端不会"),
+    Scenario("K12", 8, "a publisher with default settings recovers from a killed leader (on 3.x it may stall)",
+             profile="gate", situation="leader killed, publisher using defaults",
+             title_zh="使用默认设置的发布者在主副本被终止后恢复（3.x 上可能停滞）"),
+
+    Scenario("L1", 9, "a memory alarm on one broker blocks all publishers but no consumers",
+             profile="nightly", situation="memory alarm on one broker",
+             title_zh="一个节点的内存告警阻塞所有发布者，但不阻塞消费者"),
+)
+# fmt: on
+
+# Ids without a shipped test. Markers, agreements and stored runs may use them; reports then show the test's name.
+_RESERVED = (
+    (1, PROMISE, "N9 N11 N12"),
+    (1, DEMONSTRATION, "N13"),
+    (3, PROMISE, "P8 P9 P10 P12 P13 P15"),
+    (5, DEMONSTRATION, "C1 C6"),
+    (5, PROMISE, "C5 C16"),
+    (6, PROMISE, "R1 R3 R4 R5 R6 R7"),
+    (6, DEMONSTRATION, "R2"),
+    (7, DEMONSTRATION, "V7"),
+    (7, PROMISE, "V9 V10 V13 V14 V15 V16 V17 V22 V24 V25 V26 V27"),
+    (8, PROMISE, "K2 K3 K7 K8 K10"),
+    (8, DEMONSTRATION, "K5"),
+    (9, PROMISE, "L2 L5 L6 L8 L9 L10"),
 )
 
-BALANCERS, AT_THE_END = 7, 10
-RUNS_WITH: Mapping[str, int] = {
-    **dict.fromkeys(("G1", "G2", "G11"), AT_THE_END),
-    **dict.fromkeys(("G7", "G8"), BALANCERS),
+CATALOGUE: Mapping[str, Scenario] = {
+    **{name: Scenario(name, chapter, "", kind) for chapter, kind, names in _RESERVED for name in names.split()},
+    **{scenario.id: scenario for scenario in SHIPPED},
 }
-"""The balancers' promises run with the balancers; those about the whole run when every fault of it is over."""
-
-PROMISED: Mapping[str, str] = {
-    "gate": "G1 G2 G3 G4 G5 G6 G7 G8 G9 G10 G11 G12 N1 N2 N5 S2 S10 P2 P3 P7 P16 B1 B3 B7 B13 C9 C14 V1 V2 V4 V6 V11 V12 K1 K12 R9",
-    "nightly": "N3 N4 N7 N10 N14 N16 N17 N18 S3 S12 S14 P14 B5 B6 C4 C7 C11 V3 V5 V8 V18 V19 V20 V21 V23 K4 K9 K11 L1",
-    "weekly": "N6 S11 P17 B4 B9 B10 C2 C3 C8 C12 C13 C15 R8",
-}
-"""Ids that the shipped suites answer as a promise, by the smallest profile that has them. A run that has collected fewer
-was not asked everything; what does not apply to its stack is among what it left out."""
-
-_TABLE: Mapping[int, str] = {
-    0: """
-        G1  an idle client survives 90 s
-        G2  a client that falls silent is noticed in time
-        G3  each durable queue has its replicas, all in sync
-        G4  each durable queue outlives its home node
-        G5  N-1 brokers carry everybody
-        G6  connections through the VIP are served and spread over the brokers
-        G7  each balancer carries the load when it is its turn
-        G8  a balancer's return costs no outage of its own
-        G9  no default login, no open management or statistics page through the VIP
-        G10 members, users, policies and definitions are whole
-        G11 what the files declare outlives every fault of the run
-        G12 what was confirmed waits for its consumers as long as a fail-over may take
-    """,
-    1: """
-        N1  SIGKILL the leader's node, mirrors synced
-        N2  SIGTERM the leader's node, synced
-        N3  SIGKILL a mirror/follower
-        N4  SIGKILL the leader right after one confirm
-        N5  SIGKILL the client's node, leader elsewhere
-        N6  kill the leader, consumer with x-cancel-on-ha-failover
-        N7  kill the leader under a prefetched, unacked batch
-        N8  auto-ack consumer, kill the leader
-        N9  bounce the leader five times, chasing it
-        N10 SIGSTOP the leader's node for half the tick time, then CONT
-        N11 SIGSTOP beyond the tick time, then CONT
-        N12 kill the queue's own process / the Raft WAL process
-        N13 SIGKILL two of three nodes
-        N14 graceful stop_app instead of a kill; node stays reachable
-        N15 unmirrored mode: home node {killed, stopped, stop_app} x queue {durable, not} x {persistent, transient}
-        N16 publish and consume through a node that is not the queue's home
-        N17 the leader's host is gone: nobody refuses those who dial it
-        N18 kill the node of a queue's single active consumer, leader elsewhere
-    """,
-    2: """
-        S1  ha-sync-mode: manual, promotion on shutdown always; fill; restart A, then B without syncing
-        S2  sync mode manual, restarts one after the other, explicit sync_queue between
-        S3  sync mode automatic, the same restarts
-        S4  SIGKILL the master, only unsynced mirrors, on-failure always
-        S5  SIGKILL the master, only unsynced mirrors, on-failure when-synced
-        S6  graceful stop of the master, unsynced mirrors, defaults
-        S7  graceful stop of the master, unsynced mirrors, on-shutdown always
-        S8  graceful stop, unsynced: on-shutdown always + on-failure when-synced
-        S9  kill the master in the middle of a sync
-        S10 ha-mode: exactly 2: kill the mirror
-        S11 master lost for good while mirrors were stopped: forget_cluster_node --offline first
-        S12 ha-mode all / exactly / nodes: set, change, remove the policy before and after the queue exists, loaded
-        S13 policy whose pattern does not match the queue
-        S14 consume and ack half, purge another queue, then kill the master
-    """,
-    3: """
-        P1  isolate one node, ignore
-        P2  isolate one, pause_minority
-        P3  confirm honesty: publish into the minority while it is cut
-        P4  isolate one, autoheal
-        P5  autoheal with the clients pinned to the minority
-        P6  pause_if_all_down [C], C alone lost
-        P7  cut A-B only (partial partition)
-        P8  blip shorter than the tick time, clean close
-        P9  second cut while recovering from the first
-        P10 chained: C off, A off, heal C, heal B
-        P12 queue leader isolated for 2 x the detector time
-        P13 publisher on the isolated node, then heal
-        P14 one-way cut; 200 ms latency; narrow bandwidth; a slicing, jittering link
-        P15 flapping link: ten cuts in thirty seconds
-        P16 isolated node behind the balancer: does the balancer stop feeding it?
-        P17 blink: all connections of one broker to its peers closed at once, links open
-    """,
-    4: """
-        B1  stop A,B,C; start C,B,A (last down, first up)
-        B2  whole cluster stopped: start the first-stopped alone
-        B3  whole cluster stopped: first-stopped, the last one inside the wait
-        B4  whole cluster stopped: started in stop order, each start waited for
-        B5  whole cluster stopped: all started at once, any order
-        B6  SIGKILL all at the same moment (power cut), start one alone
-        B7  SIGKILL all, start all
-        B8  stop all, force_boot the first-stopped
-        B9  the last-down node destroyed, forget_cluster_node --offline, boot a survivor
-        B10 interrupted boot: kill a node while it is starting, start again
-        B11 RAM node starts first (3.x)
-        B12 what a restart keeps of durable and other queues, exchanges, bindings, persistent and other messages
-        B13 single mode: stop, kill, stop_app, restart
-    """,
-    5: """
-        C1  declare queue / exchange / binding / user / vhost / policy on a minority
-        C2  kill the only disc node of a 1 disc + 2 RAM cluster
-        C3  two disc nodes, kill one
-        C4  join, leave (reset), rejoin a node under load
-        C5  forget a dead node; add a fresh one; grow quorum queues
-        C6  data directory wiped, node restarts
-        C7  different Erlang cookie
-        C8  change_cluster_node_type ram <-> disc (3.x)
-        C9  definitions digest on every node after each fault
-        C10 rabbitmqctl reset of a standalone node
-        C11 vhost isolation: a load in one vhost, faults and permissions in another
-        C12 3.x: durable queue homed on a RAM node, RAM node restarts; clients served by the RAM nodes only
-        C13 join through a RAM peer, as RAM node, through the second node; convert or reset the last disc node
-        C14 set_cluster_name, visible on every node, after restart and through the VIP
-        C15 cookie file of the wrong mode or owner; the CLI with another cookie; a wrong name in /etc/hosts
-        C16 a node of another version tries to join (every pair of the lines)
-    """,
-    6: """
-        R1  rolling restart, waiting for sync / quorum each time
-        R2  rolling restart without waiting
-        R3  rolling SIGKILL
-        R4  drain -> restart -> revive
-        R5  check_if_node_is_mirror_sync_critical / ..._quorum_critical
-        R6  rebalance under load
-        R7  rolling configuration reload of haproxy, keepalived and broker
-        R8  a shovel moves a mirrored queue's messages to a quorum queue, under load
-        R9  rolling upgrade to another RabbitMQ version, under load
-    """,
-    7: """
-        V1  SIGTERM keepalived on the master
-        V2  kill the whole balancer container
-        V3  SIGKILL keepalived alone
-        V4  kill haproxy on the master
-        V5  SIGSTOP haproxy
-        V6  drop VRRP both ways
-        V7  drop VRRP one way
-        V8  failed master returns: preempt, nopreempt, preempt_delay
-        V9  reload or boot both at once
-        V10 haproxy reload under load
-        V11 SIGKILL a broker
-        V12 SIGSTOP a broker
-        V13 broker paused by pause_minority
-        V14 silent drop balancer -> broker
-        V15 idle consumer longer than timeout client, heartbeat off / 10 s
-        V16 all backends down, then up
-        V17 both balancers down, then one up
-        V18 connections spread over the brokers, before and after a node's return
-        V19 management UI and API through the VIP (15672) follow the VIP
-        V20 haproxy statistics page tells the truth
-        V21 keepalived notify script writes each transition
-        V23 haproxy's log has each backend transition and each client's session
-        V24 two VRRP instances and VIPs crossed over the two balancers; kill one balancer
-        V25 the tracked interface of the master goes down; FAULT state
-        V26 a foreign VRRP group with the same router id on the same network
-        V27 balancer "host" rebooted (both programs start as after boot)
-        V22 every balancer fault again with the other balancer holding the VIP
-    """,
-    8: """
-        K1  cut before the confirm arrives
-        K2  connection reset in mid-publish; limit_data
-        K3  ack lost on the wire
-        K4  reconnect re-registers the consumer
-        K5  more than 20 crashes on the same message
-        K7  at-least-once dead-lettering under a partition
-        K8  single active consumer fail-over
-        K9  three ways to connect: a list of nodes, DNS with a short TTL, the VIP
-        K10 reject-publish full queue + leader kill
-        K11 unsafe habits: no confirms, auto-ack, transient messages, no reconnect, fixed exclusive names, heartbeat 0
-        K12 a publisher with its library's defaults, whose queue's leader is killed
-    """,
-    9: """
-        L1  memory alarm on one node
-        L2  disk alarm, then leader kill
-        L5  200 queues x 100 messages through N1 and B5
-        L9  one queue's rate and network bytes between nodes: single, normal, mirrored, quorum
-        L10 100 000 messages of backlog through N1, S9 and B5
-        L6  connection storm (1 000 clients) after a VIP move
-        L8  random seeded campaign of compound faults, 10 minutes and more
-    """,
-}
-
-
-def _read() -> Mapping[str, Scenario]:
-    found: dict[str, Scenario] = {}
-    for chapter, text in _TABLE.items():
-        for line in text.strip().splitlines():
-            name, title = line.split(maxsplit=1)
-            kind = DEMONSTRATION if name in DEMONSTRATIONS else PROMISE
-            found[name] = Scenario(name, chapter, title.strip(), kind, RUNS_WITH.get(name))
-    return found
-
-
-CATALOGUE: Mapping[str, Scenario] = _read()
 
 
 def promised(profile: str) -> tuple[str, ...]:
-    """Ids of the promises that a whole run of a profile is asked; a larger profile has those of the smaller ones, too."""
-    names = list(PROMISED)
-    return tuple(name for part in names[: names.index(profile) + 1] for name in PROMISED[part].split())
+    """Return the ids of the promises that a complete run of the profile checks, including those of smaller profiles."""
+    included = PROFILES[: PROFILES.index(profile) + 1]
+    return tuple(scenario.id for name in included for scenario in SHIPPED if scenario.profile == name)
 
 
 def find(name: str, more: Mapping[str, Scenario] | None = None) -> Scenario:
-    """The scenario of that id, from the catalogue or ``more`` (what a conftest adds); UserInputError if none."""
+    """Return the scenario with this id from ``more`` (user-defined) or the catalogue, or raise UserInputError."""
     known = {**CATALOGUE, **(more or {})}
     if name in known:
         return known[name]
-    near = difflib.get_close_matches(str(name).upper(), known, n=3, cutoff=0.5)
+    similar = difflib.get_close_matches(str(name).upper(), known, n=3, cutoff=0.5)
     raise UserInputError(
         "marker rmq_scenario: id",
         repr(name),
         "an id of the catalogue, G1 to L10",
-        f"write {' or '.join(near)}" if near else "add your own ids with the hook pytest_rmqha_scenarios",
+        f"write {' or '.join(similar)}" if similar else "add your own ids with the hook pytest_rmqha_scenarios",
     )
 
 
 def order(name: str) -> tuple[str, int]:
-    """Sorts N2 before N10."""
+    """Return a sort key that puts N2 before N10."""
     match = re.fullmatch(r"(\D*)(\d*)", name)
     return (match[1], int(match[2] or 0)) if match else (name, 0)
 
 
 def place(name: str) -> tuple[int, tuple[str, int]]:
-    """Sorts ids as the catalogue has them, chapter by chapter; somebody's own come last."""
+    """Return a sort key that orders ids by chapter and number, with user-defined ids last."""
     known = CATALOGUE.get(name)
     return (known.chapter if known else max(CHAPTERS) + 1), order(name)

@@ -10,14 +10,13 @@ from pytest_rmqha import catalogue
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.expectations.scenarios import sentence
 from pytest_rmqha.runs.records import NOT_UP, PASSED, ScenarioRecord, worst
-from pytest_rmqha.runs.situations import SITUATIONS
 
-STARTED = "the stack was started"
+STARTED = "stack not started"
 
 
 @dataclass(frozen=True)
 class Played:
-    """``situation``: a clause in plain words; empty for somebody's own scenario, whose test then names it."""
+    """``situation``: the fault in a few words; empty for somebody's own scenario, whose test then names it."""
 
     records: tuple[ScenarioRecord, ...]
     situation: str
@@ -29,7 +28,7 @@ class Played:
     @property
     def when(self) -> str:
         """To end a sentence with."""
-        return f"when {self.situation}" if self.situation else f"in {self.records[0].nodeid}"
+        return f"with {self.situation}" if self.situation else f"in {self.records[0].nodeid}"
 
     @property
     def shows(self) -> bool:
@@ -94,8 +93,8 @@ def _situation(group: Sequence[ScenarioRecord], asked: Counter[str]) -> str:
     """Of the id that is this play's own: one that several plays answer (N15) says least of each."""
     if _never_stood(group[0]):
         return STARTED
-    known = [name for name in ids_of(group) if name in SITUATIONS]
-    return SITUATIONS[min(known, key=lambda name: (asked[name], place(name)))] if known else ""
+    known = [scenario for scenario in catalogue.SHIPPED if scenario.id in ids_of(group)]
+    return min(known, key=lambda one: (asked[one.id], place(one.id))).situation if known else ""
 
 
 def _never_stood(record: ScenarioRecord) -> bool:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from pytest_rmqha.catalogue import PROFILES as PROFILES
 from pytest_rmqha.expectations.line import LINES, REFERENCE, STORES
 from pytest_rmqha.runs import parsers as values
 from pytest_rmqha.runs.parsers import read_run, read_shard
 
-PROFILES = ("gate", "nightly", "weekly")
 WHEN = ("never", "on-failure", "always")
 LANGUAGES = ("en", "zh")
 

@@ -18,6 +18,8 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.experiment import get_declaration
+from pytest_rmqha.runs.estimates import Estimate, estimate_without_history
 from pytest_rmqha.session.markers import MARKS
 
 OURS = "pytest_rmqha"
@@ -33,6 +35,7 @@ class Play:
 
     name: str
     items: tuple[pytest.Item, ...]
+    estimate: Estimate
     faults: tuple[tuple[str, str], ...] = ()
 
     @property
@@ -42,11 +45,6 @@ class Play:
     @property
     def nodeids(self) -> tuple[str, ...]:
         return tuple(item.nodeid for item in self.items)
-
-    @property
-    def profile(self) -> str:
-        """The profile of its first test: what it costs when nobody has measured it."""
-        return self.items[0].stash[MARKS].profile
 
 
 def plays_of(items: Sequence[pytest.Item]) -> list[Play]:
@@ -77,7 +75,10 @@ def _play(items: list[pytest.Item], asked: tuple[Asked, ...]) -> Play:
     if plays:
         first, variant = plays[0]
         name = f"{first.__name__} [{variant}]" if variant else first.__name__
-    return Play(name, tuple(items), tuple((fault.__name__, _in_short(fault)) for fault in faults))
+    marks = items[0].stash[MARKS]
+    declared = get_declaration(sources[0]).get_seconds(marks.variant) if sources else None
+    estimate = estimate_without_history(declared, marks.profile)
+    return Play(name, tuple(items), estimate, tuple((fault.__name__, _in_short(fault)) for fault in faults))
 
 
 def asked_by(item: pytest.Item) -> list[FunctionType]:

@@ -75,7 +75,7 @@ def end(config: pytest.Config) -> None:
 def steps_of(items: Sequence[pytest.Item], estimates: Estimates) -> list[Step]:
     """In the order in which they run."""
     costs = {
-        nodeid: (play.nodeids[0], estimates.of(play.name, play.nodeids, play.profile).seconds)
+        nodeid: (play.nodeids[0], estimates.of(play.nodeids, play.estimate).seconds)
         for play in plays_of(items)
         for nodeid in play.nodeids
     }

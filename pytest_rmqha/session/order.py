@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.catalogue import AT_THE_END, BALANCERS
-from pytest_rmqha.runs import estimates
 from pytest_rmqha.session.config_base import Relevance, noted_changes
 from pytest_rmqha.session.experiments import Play, plays_of
 from pytest_rmqha.session.markers import MARKS
@@ -49,7 +48,7 @@ def short_ones_first(items: Sequence[pytest.Item], rank: Rank) -> list[pytest.It
             return BEGIN, first
         if marks.variant or marks.fresh_cluster or all(one.runs_with == AT_THE_END for one in scenarios):
             return END, first
-        seconds = estimates.shipped(play.name, play.profile).seconds
+        seconds = play.estimate.seconds
         if seconds > SHORT:
             return BETWEEN, rank(play), True, first
         is_balancers = min(one.turn for one in scenarios) == BALANCERS

@@ -1,54 +1,61 @@
-"""``--rmq-plan``: what would run, in order. Each play once, with the ids that it answers, its fault and its minutes."""
+"""The output of ``--rmq-plan``: each experiment in running order, with its faults, scenarios and duration."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-import pytest
-
-from pytest_rmqha.expectations.scenarios import on_line, sentence
+from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.expectations.scenarios import on_line
 from pytest_rmqha.runs.estimates import Estimate, Estimates, minutes
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.experiments import Play
 from pytest_rmqha.session.markers import MARKS
 
 
-def plan_lines(plays: Sequence[Play], settings: Settings, estimates: Estimates) -> list[str]:
-    """The whole plan but for what is left out."""
-    costs = [estimates.of(play.name, play.nodeids, play.profile) for play in plays]
+def plan_lines(experiments: Sequence[Play], settings: Settings, estimates: Estimates) -> list[str]:
+    """Format the plan, without the deselected tests."""
+    if not experiments:
+        return []
+    durations = [estimates.of(experiment.nodeids, experiment.estimate) for experiment in experiments]
+    tests_per_id = Counter(name for one in experiments for item in one.items for name in item.stash[MARKS].ids)
     lines: list[str] = []
-    for number, (play, cost) in enumerate(zip(plays, costs, strict=True), 1):
-        lines += _of_play(number, play, cost, settings)
-    return [*lines, *total_lines(plays, costs, estimates.bring_up())] if plays else []
+    for number, (experiment, duration) in enumerate(zip(experiments, durations, strict=True), 1):
+        lines += _format_heading(number, experiment, duration)
+        lines += _format_scenarios(experiment, settings, tests_per_id)
+    return [*lines, _format_total(experiments, durations, estimates.bring_up())]
 
 
-def _of_play(number: int, play: Play, cost: Estimate, settings: Settings) -> Iterator[str]:
-    notes = [*dict.fromkeys(item.stash[MARKS].kind for item in play.items)]
-    notes += dict.fromkeys(f"variant {v}" for item in play.items if (v := item.stash[MARKS].variant))
-    notes += ["fresh cluster"] * any(item.stash[MARKS].fresh_cluster for item in play.items)
-    yield f"{number:>3} {' '.join(play.ids)}  {'; '.join(notes)}; {minutes(cost.seconds)} ({cost.source})  {play.name}"
-    for name, does in play.faults:
-        yield f"    fault: {name.replace('_', ' ').strip()}" + (f": {does}" if does else "")
-    if not play.faults:
-        yield "    fault: none is named in its code"
-    for item in play.items:
-        yield from _of_test(item, settings)
+def _format_heading(number: int, experiment: Play, duration: Estimate) -> Iterator[str]:
+    marks = [item.stash[MARKS] for item in experiment.items]
+    notes = [*dict.fromkeys(one.kind for one in marks)]
+    notes += dict.fromkeys(f"variant {one.variant}" for one in marks if one.variant)
+    notes += ["fresh cluster"] * any(one.fresh_cluster for one in marks)
+    notes.append(f"{minutes(duration.seconds)} ({duration.source})")
+    yield f"{number:>3} {' '.join(experiment.ids)}  {'; '.join(notes)}  {experiment.name}"
+    for name, description in experiment.faults:
+        yield f"    fault: {name.replace('_', ' ').strip()}" + (f": {description}" if description else "")
+    if not experiment.faults:
+        yield "    fault: none found in the code"
 
 
-def _of_test(item: pytest.Item, settings: Settings) -> Iterator[str]:
-    for scenario in item.stash[MARKS].scenarios:
-        yield f"    {scenario.id:<4} {scenario.title}"
-        if settings.is_reference:
-            for line in on_line(scenario.id, settings.line):
-                yield f"         on {settings.version}, {line}"
-    yield f"         to be seen: {sentence(item.nodeid)}"
+def _format_scenarios(experiment: Play, settings: Settings, tests_per_id: Counter[str]) -> Iterator[str]:
+    for item in experiment.items:
+        for scenario in item.stash[MARKS].scenarios:
+            yield f"    {scenario.id:<4} {scenario.title or item.name}"
+            if scenario.title and tests_per_id[scenario.id] > 1:
+                yield f"         test: {item.name}"
+            if settings.is_reference:
+                for expectation in on_line(scenario.id, settings.line):
+                    yield f"         on {settings.version}, {expectation}"
 
 
-def total_lines(plays: Sequence[Play], costs: Sequence[Estimate], bring_up: Estimate) -> list[str]:
-    """The minutes of everything, and what that number rests on."""
-    tests = sum(len(play.items) for play in plays)
-    total = minutes(sum(cost.seconds for cost in costs) + bring_up.seconds)
-    rests = ", ".join(f"{many} {source}" for source, many in Counter(cost.source for cost in costs).most_common())
-    up = f"bring-up {minutes(bring_up.seconds)} ({bring_up.source})"
-    return [f"in all about {total}: {tests} tests in {len(plays)} plays, {up}; plays by source: {rests}"]
+def _format_total(experiments: Sequence[Play], durations: Sequence[Estimate], start_up: Estimate) -> str:
+    tests = format_count(sum(len(experiment.items) for experiment in experiments), "test")
+    total = minutes(sum(duration.seconds for duration in durations) + start_up.seconds)
+    sources = Counter(duration.source for duration in durations).most_common()
+    return (
+        f"estimated total {total}: {tests} in {format_count(len(experiments), 'experiment')}, "
+        f"start-up {minutes(start_up.seconds)} ({start_up.source}); "
+        f"durations: {', '.join(f'{count} {source}' for source, count in sources)}"
+    )

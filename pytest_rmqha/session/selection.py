@@ -14,7 +14,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import REFERENCE
-from pytest_rmqha.runs import estimates, shards
+from pytest_rmqha.runs import shards
 from pytest_rmqha.runs.parsers import Shard
 from pytest_rmqha.runs.records import NOT_CHOSEN, LeftOut, left_to_profile
 from pytest_rmqha.runs.settings import PROFILES, Settings
@@ -172,7 +172,7 @@ def _elsewhere(items: Sequence[pytest.Item], shard: Shard) -> Callable[[pytest.I
             f"at most {len(plays)} shards",
             f"{len(plays)} plays run, and the tests of a play stay together: take fewer shards",
         )
-    costs = {play.nodeids[0]: estimates.shipped(play.name, play.profile).seconds for play in plays}
+    costs = {play.nodeids[0]: play.estimate.seconds for play in plays}
     parts = shards.dealt(costs, shard.count)
     part_of = {nodeid: parts[play.nodeids[0]] for play in plays for nodeid in play.nodeids}
     place = {item.nodeid: number for number, item in enumerate(items)}

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.rmq_scenario("N1", kind="promise")
 STARTED: dict[str, dict[str, str]] = {}
 
 
-def strategy(stage: Stage) -> set[str]:
+def _strategy(stage: Stage) -> set[str]:
     """What each running broker has for ``cluster_partition_handling``, asked of itself."""
     ask = "{ok, S} = application:get_env(rabbit, cluster_partition_handling), S."
     return {n.containers.must(n.service, "rabbitmqctl", "eval", ask).strip() for n in stage.cluster.nodes}
@@ -33,7 +33,7 @@ def boots(stack: Stack) -> dict[str, str]:
 def test_1_the_plain_reference_pauses_a_minority(rmq_stage: Stage, rmq_stack: Stack) -> None:
     STARTED["plain"], STARTED["containers"] = boots(rmq_stack), containers(rmq_stack)
 
-    seen = strategy(rmq_stage)
+    seen = _strategy(rmq_stage)
     judge(observed("the strategy is the reference's", seen == {"pause_minority"}, str(seen)))
 
 
@@ -44,7 +44,7 @@ def test_2_a_variant_is_what_the_brokers_run_on_and_nobody_else_is_restarted(
     STARTED["variant"] = boots(rmq_stack)
     restarted = {m for m, at in STARTED["variant"].items() if at != STARTED["plain"][m]}
 
-    seen = strategy(rmq_stage)
+    seen = _strategy(rmq_stage)
     same = containers(rmq_stack) == STARTED["containers"]
 
     judge(
@@ -66,7 +66,7 @@ def test_4_a_fresh_cluster_is_made_of_new_containers_and_of_the_plain_reference(
 ) -> None:
     now = containers(rmq_stack)
 
-    old, seen = set(now.values()) & set(STARTED["containers"].values()), strategy(rmq_stage)
+    old, seen = set(now.values()) & set(STARTED["containers"].values()), _strategy(rmq_stage)
 
     judge(
         observed("every container is new", not old, f"{len(old)} of {len(now)} are old"),

@@ -85,7 +85,7 @@ def bash(script: str, place: Path, **environment: str) -> subprocess.CompletedPr
 def is_planned(said: str) -> bool:
     """With the change to what is deployed."""
     change = r"changed in \S+/deployed/config: rabbitmq.conf of rmq1, rmq2, rmq3\. The affected scenarios"
-    return bool(re.search(change, said) and re.search(r"in all about .* tests in \d+ plays", said))
+    return bool(re.search(change, said) and re.search(r"estimated total .* tests in \d+ experiments", said))
 
 
 @pytest.mark.parametrize(

@@ -9,13 +9,19 @@ import pytest
 from tests.plugin.conftest import Session
 
 SCENARIOS = """
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import killed
 
 
+@experiment(seconds=18)
 def the_leaders_node_is_stopped(stage): stage.chaos.inject(killed(stage.cluster, stage.cluster.nodes[0]))
+@experiment(seconds=41)
 def the_last_stopped_starts_first(stage): stage.chaos.inject(killed(stage.cluster, stage.cluster.nodes[0]))
+@experiment(seconds=6)
 def haproxy_is_killed_on_the_holder(stage): stage.chaos.inject(killed(stage.cluster, stage.cluster.nodes[0]))
+@experiment(seconds=14)
 def keepalived_is_stopped_on_the_holder(stage): stage.chaos.inject(killed(stage.cluster, stage.cluster.nodes[0]))
+@experiment(seconds=6)
 def nobody_does_any_harm(stage): stage.cluster.nodes
 
 

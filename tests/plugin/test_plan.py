@@ -33,19 +33,23 @@ def test_each_play_once_with_its_fault_ids_and_minutes(session: Session, pyteste
 
     result.stdout.fnmatch_lines(
         [
-            "  1 N1 K1  promise; 0.7 min (the profile's usual)  the_node_is_killed",
+            "  1 N1 K1  promise; 0.7 min (default)  the_node_is_killed",
             "    fault: killed: SIGKILL*Gone when every node sees it running again*",
-            "    N1   SIGKILL the leader's node, mirrors synced",
+            "    N1   a synchronised replica takes over from a killed queue leader",
             "         on 4.3, quorum: elected (*",
-            "         to be seen: killing promotes a mirror",
             "    K1   *",
-            "         to be seen: what a client believes",
-            "  2 V1  promise; 0.7 min (the profile's usual)  test_scenarios.py::test_alone",
-            "in all about 1.9 min: 3 tests in 2 plays, bring-up 0.5 min (the shipped table); plays by source: 2 the profile's usual",
+            "  2 V1  promise; 0.7 min (default)  test_scenarios.py::test_alone",
+            "estimated total 1.9 min: 3 tests in 2 experiments, start-up 0.5 min (default); durations: 2 default",
         ]
     )
     result.stdout.no_fnmatch_line("*mirrored: *")
     assert not (pytester.path / "reports").exists()
+
+
+def test_tests_of_one_id_are_told_apart_by_name(session: Session) -> None:
+    result = session(SCENARIOS.replace('"K1"', '"N1"'), "--rmq-plan")
+    result.stdout.fnmatch_lines(["* test: test_killing_promotes_a_mirror", "* test: test_what_a_client_believes"])
+    result.stdout.no_fnmatch_line("* test: test_alone")
 
 
 def test_what_was_measured_here_is_better(session: Session, pytester: pytest.Pytester) -> None:
@@ -60,7 +64,7 @@ def test_what_was_measured_here_is_better(session: Session, pytester: pytest.Pyt
     result.stdout.fnmatch_lines(
         [
             "  1 N1 K1  promise; 2.0 min (measured in run-1)  the_node_is_killed",
-            "in all about 3.2 min: *bring-up 0.5 min (measured in run-1); plays by source: 1 measured in run-1, 1 the*",
+            "estimated total 3.2 min: *start-up 0.5 min (measured in run-1); durations: 1 measured in run-1, 1 default",
         ]
     )
 
@@ -70,7 +74,7 @@ def test_of_somebodys_own_stack_nothing_is_foretold_that_is_read_from_it(
 ) -> None:
     pytester.mkdir("theirs").joinpath("haproxy.cfg").write_text("global\n")
     result = session(SCENARIOS, "--rmq-plan", "--rmq-config=theirs")
-    result.stdout.fnmatch_lines(["*to be seen: killing promotes a mirror"])
+    result.stdout.fnmatch_lines(["    N1   a synchronised replica takes over from a killed queue leader"])
     result.stdout.no_fnmatch_line("*on 3.10, *")
 
 

@@ -55,7 +55,7 @@ def test_somebodys_own_configuration_meets_promises_only(session: Session, pytes
         [
             "left out, a demonstration sets an unsafe thing itself: it runs on *: N8 C2 (2 tests)",
             "left out, variant preempt changes the reference configuration*: P2",
-            "many faults struck at random: passed (L8)",
+            "*: passed (L8)",
         ]
     )
 
@@ -172,6 +172,12 @@ def test_the_plan_runs_nothing_and_needs_no_docker(
     result = session(SCENARIOS, look, "--rmq-topology=3node", "--rmq-version=4.3")
 
     assert result.ret == pytest.ExitCode.OK
-    result.stdout.fnmatch_lines(["*RabbitMQ HA plan*", "*1 N1*promise*test_promise", "*SIGKILL the leader's node*"])
+    result.stdout.fnmatch_lines(
+        [
+            "*RabbitMQ HA plan*",
+            "*1 N1*promise*test_promise",
+            "*a synchronised replica takes over from a killed queue leader*",
+        ]
+    )
     result.stdout.fnmatch_lines(["left out, line 4.3 has no mirrored queues*"])
     assert not (pytester.path / "reports").exists()

@@ -73,7 +73,7 @@ def test_a_measured_run_does_not_move_the_cuts(session: Session, pytester: pytes
     after = session(SCENARIOS, *plan)
 
     before.stdout.fnmatch_lines(
-        ["*in 1 plays*", "left out, belongs to shard 2/3: *", "left out, belongs to shard 3/3: *"]
+        ["*in 1 experiment,*", "left out, belongs to shard 2/3: *", "left out, belongs to shard 3/3: *"]
     )
     assert [line for line in before.outlines if "left out" in line] == [x for x in after.outlines if "left out" in x]
 

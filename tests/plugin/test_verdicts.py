@@ -128,7 +128,7 @@ def test_the_summary_adds_up_what_was_measured(session: Session, pytester: pytes
     assert result.ret == pytest.ExitCode.OK
     result.stdout.fnmatch_lines(
         [
-            "the leader's node was killed: nothing lost, 4.2 s without service* (N1)",
+            "queue leader killed: nothing lost, 4.2 s without service* (N1)",
             "*: 500 messages lost on purpose (demonstration S1)",
             "promises: worst outage 4.2 s in *test_promise[[]4.25]; messages: 0 lost, 4 duplicated, 2 unknown",
             "demonstrations: worst outage not measured; messages: 500 lost, 0 duplicated, 0 unknown",

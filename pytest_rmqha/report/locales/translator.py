@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from pytest_rmqha import catalogue
-from pytest_rmqha.report.locales import texts_en, texts_zh, titles_zh
+from pytest_rmqha.report.locales import texts_en, texts_zh
 
 
 @dataclass(frozen=True)
@@ -44,5 +44,12 @@ LANGUAGES: Mapping[str, Words] = {
         catalogue.CHAPTERS,
         {name: scenario.title for name, scenario in catalogue.CATALOGUE.items()},
     ),
-    "zh": Words("zh-Hans", texts_zh.TEXTS, texts_zh.CHECKS, texts_zh.PHASES, titles_zh.CHAPTERS, titles_zh.TITLES),
+    "zh": Words(
+        "zh-Hans",
+        texts_zh.TEXTS,
+        texts_zh.CHECKS,
+        texts_zh.PHASES,
+        catalogue.CHAPTERS_ZH,
+        {name: scenario.title_zh for name, scenario in catalogue.CATALOGUE.items()},
+    ),
 }

@@ -89,8 +89,8 @@ def test_names_and_parameters_stay(module: str) -> None:
 def test_node_ids_and_their_scenario_ids_stay() -> None:
     """Resumed and merged runs, and users' selections, match tests by node id."""
     code = (
-        "from scripts.scenarios import collected\n"
-        "for nodeid, marks in collected(): print(','.join(marks.ids), marks.kind, nodeid)"
+        "from scripts.scenarios import MARKS, collect_tests\n"
+        "for test in collect_tests(): print(','.join(test.stash[MARKS].ids), test.stash[MARKS].kind, test.nodeid)"
     )
     root = Path(cli.__file__).parents[1]
     found = subprocess.run([sys.executable, "-c", code], cwd=root, capture_output=True, text=True, check=True).stdout

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha import catalogue
 from scripts import scenarios
 
 pytestmark = pytest.mark.xdist_group("scenarios")  # the page is made once
@@ -32,8 +33,12 @@ def test_the_page_is_up_to_date(made: str) -> None:
     assert now == made, "docs/scenarios.md is not what the tests in suites/ say: run python -m scripts.scenarios"
 
 
+def test_every_record_of_the_catalogue_has_a_test(made: str) -> None:
+    assert [scenario.id for scenario in catalogue.SHIPPED if f'<a id="{scenario.id}">' not in made] == []
+
+
 def test_a_scenario_has_its_kind_profile_topology_and_lines(made: str) -> None:
-    known = '| <a id="G4"></a>G4 | each durable queue outlives its home node | promise | gate | 2disc1ram, 3node, 3node-ram | 3.8 to 4.3 |'
+    known = '| <a id="G4"></a>G4 | each durable queue survives the loss of its home node | promise | gate | 2disc1ram, 3node, 3node-ram | 3.8 to 4.3 |'
     assert known in made.splitlines()
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.catalogue import CATALOGUE, DEMONSTRATION, PROMISE, promised
+from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE, promised
 from pytest_rmqha.checkers.logs import blamed_on_the_version
 from pytest_rmqha.report.terminal.final_line import last_sentence
 from pytest_rmqha.runs.records import (
@@ -23,7 +23,6 @@ from pytest_rmqha.runs.records import (
     ScenarioRecord,
     left_to_profile,
 )
-from pytest_rmqha.runs.situations import SITUATIONS
 from pytest_rmqha.session.terminal_summary import summary
 from tests.support.manifests import manifest
 
@@ -66,15 +65,11 @@ def section(*records: ScenarioRecord) -> list[str]:
     return summary(records, [], [], Run("r", Path("reports/r"), 0.0, "pytest suites/"), run_of(*records))
 
 
-def test_every_scenario_of_the_catalogue_has_plain_words() -> None:
-    assert SITUATIONS.keys() == CATALOGUE.keys()
-
-
 def test_a_green_run_is_safe_and_says_what_the_worst_was() -> None:
     shares = record("S2", outage=90.0, lost=500, play="restarts")
     assert said(KILL, COLD, SHOWN, shares) == (
         "SAFE: every promise was kept. No confirmed message was lost; the longest outage was 38 s, "
-        "when the whole cluster was stopped and started again."
+        "with cluster restarted in reverse order."
     )
 
 
@@ -85,15 +80,15 @@ def test_what_nobody_measured_is_not_said() -> None:
 def test_a_loss_names_its_situation_and_the_line_to_look_at() -> None:
     losing = record("N1", FAILED, says=f"3 were never delivered{SEE} (measured 3, budget 1)", lost=3, play="kill")
     assert said(losing, COLD) == (
-        "NOT SAFE: 3 confirmed messages were lost when the leader's node was killed. The longest outage was 38 s, "
-        'when the whole cluster was stopped and started again. Look at reference/definitions.json:12 ("ha-sync-mode": "manual").'
+        "NOT SAFE: 3 confirmed messages were lost with queue leader killed. The longest outage was 38 s, "
+        'with cluster restarted in reverse order. Look at reference/definitions.json:12 ("ha-sync-mode": "manual").'
     )
 
 
 def test_another_broken_promise_says_what_was_seen() -> None:
     slow = record("V2", FAILED, says="refused for 34 s; see my files/k.conf:9: advert_int 5", outage=34.0, play="host")
     assert said(KILL, slow) == (
-        "NOT SAFE: a promise was broken when the balancer that holds the VIP was killed: refused for 34 s. "
+        "NOT SAFE: a promise was broken with VIP holder's host killed: refused for 34 s. "
         "The longest outage was 34 s, at that time. Look at my files/k.conf:9 (advert_int 5)."
     )
 
@@ -102,7 +97,7 @@ def test_a_known_defect_of_the_version_is_not_looked_for_in_the_files() -> None:
     text = f"InvariantNotUpheld: {blamed_on_the_version(['its boot hangs'], f'rmq1 is away{SEE}')}"
     assert said(record("B5", FAILED, error=text)) == (
         "NOT SAFE: a defect of this RabbitMQ version, not of the files: its boot hangs. "
-        "It showed when the whole cluster was stopped and started all at once."
+        "It showed with cluster restarted all at once."
     )
 
 
@@ -111,7 +106,7 @@ def test_a_stack_that_never_stood_is_told_once() -> None:
     reds = [record(name, FAILED, error=text) for name in ("G1", "N1", "V1")]
     lines = section(*reds)
     assert lines[:3] == [
-        "the stack was started",
+        "stack not started",
         "    G1 N1 V1: FAILED",
         f"       {text}  (t.py::test_G1_promise and 2 more)",
     ]
@@ -153,7 +148,7 @@ def test_what_was_not_asked_is_named_and_the_run_is_not_safe(
 
     first, last = said(record("N1", FAILED, says="x"), left_out=left_out, again=again).splitlines()
     assert first == f"INCOMPLETE, too: {holes}."
-    assert last.startswith("NOT SAFE: a promise was broken when the leader's node was killed: x.")
+    assert last.startswith("NOT SAFE: a promise was broken with queue leader killed: x.")
 
 
 def test_what_the_stack_cannot_have_and_the_profile_does_not_ask_is_no_gap() -> None:
@@ -213,8 +208,8 @@ def test_one_play_is_one_line_with_all_its_ids() -> None:
     two = [record("N15", outage=38.0, play="cold"), record("N15", outage=4.25, play="kill")]
     lines = section(KILL, COLD, *two)
     assert lines[:2] == [
-        "the leader's node was killed: nothing lost, 4.2 s without service (N1 N15)",
-        "the whole cluster was stopped and started again: nothing lost, 38.0 s without service (N15 B1)",
+        "queue leader killed: nothing lost, 4.2 s without service (N1 N15)",
+        "cluster restarted in reverse order: nothing lost, 38.0 s without service (N15 B1)",
     ], "an id that several plays answer names neither"
 
 
@@ -224,7 +219,7 @@ def test_a_red_play_comes_last_and_tells_each_outcome() -> None:
     lines = section(red, COLD, KILL, SHOWN, shares)
     assert lines[1].endswith(": 500 messages lost on purpose, 90.0 s without service (S2; demonstration S1)")
     assert lines[2:6] == [
-        "the whole cluster was stopped and started again: nothing lost, 38.0 s without service",
+        "cluster restarted in reverse order: nothing lost, 38.0 s without service",
         "    C14: FAILED",
         "       InvariantNotUpheld: gone  (t.py::test_C14_promise)",
         "    B1: passed",

@@ -57,7 +57,7 @@ def test_an_undecided_message_is_never_told_as_nothing_lost() -> None:
     worse = record("n1", "promise", play="kill", outage=1.5, lost=3, undecided=12, why_undecided=why)
 
     (line,) = play_lines([unread])
-    assert line == f"the leader's node was killed: 12 messages undecided ({why}), 1.5 s without service (N1)"
+    assert line == f"queue leader killed: 12 messages undecided ({why}), 1.5 s without service (N1)"
     (line,) = play_lines([worse])
     assert f": 3 messages lost, which no promise forbids, 12 messages undecided ({why}), 1.5 s" in line
     first, *_ = play_lines([replace(worse, outcome=FAILED)])

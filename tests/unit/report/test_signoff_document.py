@@ -92,9 +92,9 @@ def test_the_first_page_says_what_holds_for_what(tmp_path: Path) -> None:
 
 def test_a_promise_stands_beside_its_measure_and_limit(tmp_path: Path) -> None:
     text = made(tmp_path, older()).text
-    row = text[text.index("N1 SIGKILL the leader's node, mirrors synced") :]
+    row = text[text.index("N1 a synchronised replica takes over from a killed queue leader") :]
     assert row.startswith(
-        "N1 SIGKILL the leader's node, mirrors synced N1 kept publishers stood still 6.3 s, limit 15 s "
+        "N1 a synchronised replica takes over from a killed queue leader N1 kept publishers stood still 6.3 s, limit 15 s "
         "confirmed messages lost 0 of 98, limit 0"
     )
 
@@ -113,7 +113,7 @@ def test_a_red_promise_has_its_story(tmp_path: Path) -> None:
     text = made(tmp_path, older("old", measured(outcome="failed", verdicts=[said]))).text
 
     story = text[text.index("What went wrong") : text.index("Promises and what was measured")]
-    assert "NOT KEPT N1 SIGKILL" in story
+    assert "NOT KEPT N1 a synchronised" in story
     assert (
         "What was done 00:10:03 UTC: rmq3 killed, for 6.0 s 00:10:20 UTC: lb1 killed What happened lb1 took the VIP not at all, budget 10 s"
         in story
@@ -132,7 +132,7 @@ def test_demonstrations_stand_apart(tmp_path: Path) -> None:
     assert "What went wrong" not in text
     assert (
         text.index("They never count against the stack.")
-        < text.index("S1 ha-sync-mode")
+        < text.index("S1 restarts without")
         < text.index("damage not seen")
     )
 
@@ -140,7 +140,10 @@ def test_demonstrations_stand_apart(tmp_path: Path) -> None:
 def test_what_was_not_tested_says_why(tmp_path: Path) -> None:
     more = [left_out("a", "3node has 3 brokers, it takes exactly 1", ("B13",)), left_out("b", "belongs to shard 2/3")]
     text = made(tmp_path, older(left_out=[*older()["left_out"], *more], not_reached=["x.py::test_it_holds"])).text
-    assert "The run ended before it holds Only in the profile “nightly” N3 SIGKILL a mirror/follower" in text
+    assert (
+        "The run ended before it holds Only in the profile “nightly” N3 killing a mirror or follower does not move the queue leader"
+        in text
+    )
     assert "3node has 3 brokers, it takes exactly 1 B13 single mode" in text
     assert "In part 2/3 of the run N2" in text
 
@@ -186,7 +189,7 @@ def test_accepted_deviations_have_their_place(tmp_path: Path) -> None:
     deviation = Deviation(red["nodeid"], "moved in March", "A. Rossi", "2025-03-31")
     text = made(tmp_path, older("old", red), deviations=[deviation]).text
     assert "Passed with conditions" in text
-    assert "N1 SIGKILL the leader's node, mirrors synced moved in March A. Rossi 2025-03-31" in text
+    assert "N1 a synchronised replica takes over from a killed queue leader moved in March A. Rossi 2025-03-31" in text
 
 
 @pytest.mark.parametrize("lang", ["en", "zh"])

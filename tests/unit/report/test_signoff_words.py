@@ -12,7 +12,7 @@ from pytest_rmqha import catalogue
 from pytest_rmqha.report.charts.outage_chart import COLOURS, GROUPS
 from pytest_rmqha.report.html.appendix import REASONS, reason_in
 from pytest_rmqha.report.html.markup import text
-from pytest_rmqha.report.locales import texts_en, texts_zh, titles_zh
+from pytest_rmqha.report.locales import texts_en, texts_zh
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.results.metrics.phases import NAMES, NEVER
 from pytest_rmqha.results.overall import OPEN, STATES
@@ -42,11 +42,8 @@ def test_a_sentence_names_the_same_values_in_both_languages() -> None:
 
 
 def test_every_title_has_chinese_words() -> None:
-    lacking = titles_zh.TITLES.keys() ^ catalogue.CATALOGUE.keys()
-    assert lacking == set(), "signoff/titles_zh.py has a line for each scenario of the catalogue"
-    assert titles_zh.CHAPTERS.keys() == catalogue.CHAPTERS.keys()
-    bare = [name for name, title in titles_zh.TITLES.items() if not CHINESE.search(title)]
-    assert bare == ["R5"], "R5 is named by two commands alone"
+    assert catalogue.CHAPTERS_ZH.keys() == catalogue.CHAPTERS.keys()
+    assert [scenario.id for scenario in catalogue.SHIPPED if not CHINESE.search(scenario.title_zh)] == []
 
 
 def test_the_setting_offers_the_languages_that_there_are() -> None:

@@ -171,7 +171,7 @@ def test_an_interrupted_run_has_no_answer_to_what_it_did_not_reach(
     assert said[said.index("promises and demonstrations:") + 1 : -2] == [
         "  not judged, was kept: V1 V2",
         "      the run ended before",
-        "  demonstration not judged, was damage seen: S4 SIGKILL the master, only unsynced mirrors, on-failure always",
+        "  demonstration not judged, was damage seen: S4 ha-promote-on-failure: always promotes an empty mirror and loses all messages",
         "      the run ended before",
         "",
     ], "and nothing of files that nobody knows"

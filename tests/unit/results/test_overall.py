@@ -127,7 +127,7 @@ def test_the_catalogue_knows_which_promises_the_suites_answer() -> None:
                 profile = marks["rmq_profile"].args[0] if "rmq_profile" in marks else ast.Constant("gate")
                 found[ast.literal_eval(profile)] |= _promised(marks["rmq_scenario"])
 
-    said = "catalogue.PROMISED is not what the markers of the suites say: correct it there"
+    said = "a profile in catalogue.SHIPPED differs from the markers in suites/"
     assert set(catalogue.promised("gate")) == found["gate"], said
     assert set(catalogue.promised("nightly")) == found["gate"] | found["nightly"], said
     assert set(catalogue.promised("weekly")) == set().union(*found.values()), said

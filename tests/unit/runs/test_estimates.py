@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import ast
-from pathlib import Path
-
-from pytest_rmqha.runs.estimates import BRING_UP, BY_PROFILE, MEASURED, RECKONED, Estimate, Estimates, minutes, shipped
+from pytest_rmqha.experiment import experiment, get_declaration
+from pytest_rmqha.runs.estimates import BRING_UP, BY_PROFILE, Estimate, Estimates, estimate_without_history, minutes
 from pytest_rmqha.runs.settings import PROFILES
 from tests.support.manifests import manifest, scenario
 
-PLAYS = Path(__file__).resolve().parents[3] / "suites" / "experiments"
 
-
-def of(*manifests: dict[str, object], name: str = "a_play", nodeids: tuple[str, ...] = ("a", "b")) -> Estimate:
-    return Estimates(manifests, topology="3node", version="3.10").of(name, nodeids, "gate")
+def of(*manifests: dict[str, object], declared: float | None = None, nodeids: tuple[str, ...] = ("a", "b")) -> Estimate:
+    return Estimates(manifests, topology="3node", version="3.10").of(
+        nodeids, estimate_without_history(declared, "gate")
+    )
 
 
 def test_a_play_costs_what_its_tests_took_together_without_the_bring_up() -> None:
@@ -32,32 +30,26 @@ def test_the_newest_run_that_has_it_says() -> None:
 def test_a_red_play_and_another_stack_say_nothing() -> None:
     red = manifest("red", scenario("a", "failed", seconds=300))
     other = manifest("other", scenario("a", seconds=300), settings={"version": "4.3"})
-    assert of(red, other) == Estimate(BY_PROFILE["gate"], "the profile's usual")
-    assert of(red, other, name="a_broker_is_frozen") == Estimate(MEASURED["a_broker_is_frozen"], "the shipped table")
+    assert of(red, other) == Estimate(BY_PROFILE["gate"], "default")
+    assert of(red, other, declared=10) == Estimate(10, "declared")
 
 
 def test_bring_up_is_measured_or_from_the_table() -> None:
-    assert Estimates([], topology="3node", version="3.10").bring_up() == Estimate(BRING_UP, "the shipped table")
+    assert Estimates([], topology="3node", version="3.10").bring_up() == Estimate(BRING_UP, "default")
     runs = [manifest("up", bring_up_seconds=31.0)]
     assert Estimates(runs, topology="3node", version="3.10").bring_up() == Estimate(31, "measured in up")
 
 
-def test_the_table_has_plays_that_there_are() -> None:
-    there = {
-        node.name
-        for file in (*PLAYS.rglob("*.py"), *PLAYS.parent.glob("test_*.py"))
-        for node in ast.parse(file.read_text()).body
-        if isinstance(node, ast.FunctionDef)
-    }
-    assert not {name.partition(" [")[0] for name in (*MEASURED, *RECKONED)} - there
-    assert not MEASURED.keys() & RECKONED.keys()
-    assert set(BY_PROFILE) == set(PROFILES)
-    assert shipped("suites/test_0_promises.py::test_an_idle_client_survives_ninety_seconds", "gate").seconds == 1
-    assert shipped("unknown", "nightly").seconds == BY_PROFILE["nightly"]
+def test_every_profile_has_a_default() -> None:
+    assert {name: estimate_without_history(None, name).seconds for name in PROFILES} == BY_PROFILE
 
 
-def test_a_play_that_no_run_has_measured_says_that_it_is_reckoned() -> None:
-    assert shipped("a_broker_is_reset", "nightly") == Estimate(RECKONED["a_broker_is_reset"], "reckoned from its waits")
+def test_the_decorator_declares_a_duration_on_the_same_function() -> None:
+    def restart(stage: object) -> None: ...
+
+    assert get_declaration(restart).get_seconds(None) is None
+    assert experiment(seconds=60, variant_seconds={"slow": 73})(restart) is restart
+    assert [get_declaration(restart).get_seconds(variant) for variant in (None, "other", "slow")] == [60, 60, 73]
 
 
 def test_minutes_are_said_alike() -> None:

@@ -299,10 +299,10 @@ def test_the_command_writes_and_tells_the_whole(tmp_path: Path, capsys: pytest.C
 
     assert code == 1
     said = capsys.readouterr().out
-    assert "the leader's node was killed: nothing lost, 1.5 s without service (N1)" in said
+    assert "queue leader killed: nothing lost, 1.5 s without service (N1)" in said
     assert "N2: FAILED" in said
     assert "merged: 2 runs, RED\n" in said
-    assert said.splitlines()[-1].startswith("NOT SAFE: a promise was broken when the leader's node was stopped")
+    assert said.splitlines()[-1].startswith("NOT SAFE: a promise was broken with queue leader stopped")
     assert json.loads((into / "manifest.json").read_text())["merged"] == ["run-1", "run-2"]
     assert "manifest.json" in (into / "SHA256SUMS").read_text()
     with pytest.raises(UserInputError, match="a new or empty folder"):

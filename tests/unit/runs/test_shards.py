@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.runs.estimates import MEASURED
 from pytest_rmqha.runs.parsers import BadValue, Shard, read_shard
 from pytest_rmqha.runs.shards import asked_in, dealt, digest, is_elsewhere, missing, why_elsewhere
+
+DURATIONS = {f"experiment_{number}": 1.0 + number * 17 % 73 for number in range(50)}
 
 
 def test_a_shard_is_read_and_printed() -> None:
@@ -25,17 +26,17 @@ def test_what_is_no_shard_is_refused(text: str) -> None:
 
 @pytest.mark.parametrize("count", [1, 2, 3, 4, 7])
 def test_every_play_is_in_one_part_and_the_parts_are_about_equal(count: int) -> None:
-    parts = dealt(MEASURED, count)
-    loads = [sum(MEASURED[name] for name, part in parts.items() if part == n) for n in range(1, count + 1)]
+    parts = dealt(DURATIONS, count)
+    loads = [sum(DURATIONS[name] for name, part in parts.items() if part == n) for n in range(1, count + 1)]
 
-    assert parts.keys() == MEASURED.keys()
-    assert max(loads) - min(loads) <= max(MEASURED.values())
-    assert max(loads) <= 4 / 3 * max(sum(MEASURED.values()) / count, *MEASURED.values())
+    assert parts.keys() == DURATIONS.keys()
+    assert max(loads) - min(loads) <= max(DURATIONS.values())
+    assert max(loads) <= 4 / 3 * max(sum(DURATIONS.values()) / count, *DURATIONS.values())
 
 
 def test_the_parts_do_not_depend_on_the_order() -> None:
-    backwards = dict(reversed(list(MEASURED.items())))
-    assert dealt(backwards, 3) == dealt(MEASURED, 3)
+    backwards = dict(reversed(list(DURATIONS.items())))
+    assert dealt(backwards, 3) == dealt(DURATIONS, 3)
 
 
 def test_equal_costs_are_dealt_by_name() -> None:

@@ -74,9 +74,14 @@ def test_each_marker_says_how_it_is_written(name: str) -> None:
 
 
 def test_the_catalogue_is_whole() -> None:
-    assert len(catalogue.CATALOGUE) == 143
-    assert catalogue.CATALOGUE.keys() >= catalogue.DEMONSTRATIONS
+    assert len({scenario.id for scenario in catalogue.SHIPPED}) == len(catalogue.SHIPPED)
+    assert [one.id for one in catalogue.SHIPPED if not (one.title and 0 < len(one.situation) <= 45)] == []
     assert {scenario.chapter for scenario in catalogue.CATALOGUE.values()} == set(catalogue.CHAPTERS)
+
+
+def test_a_reserved_id_keeps_its_chapter_and_kind() -> None:
+    found = [catalogue.find(name) for name in ("N9", "N13", "L10")]
+    assert [(one.chapter, one.kind) for one in found] == [(1, "promise"), (1, "demonstration"), (9, "promise")]
 
 
 def three(*node_types: str) -> Topology:

@@ -144,7 +144,7 @@ def test_what_was_not_tested_says_why(tmp_path: Path) -> None:
         "The run ended before it holds Only in the profile “nightly” N3 killing a mirror or follower does not move the queue leader"
         in text
     )
-    assert "3node has 3 brokers, it takes exactly 1 B13 single mode" in text
+    assert "3node has 3 brokers, it takes exactly 1 B13 a single broker" in text
     assert "In part 2/3 of the run N2" in text
 
 

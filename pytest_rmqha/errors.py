@@ -13,6 +13,7 @@ class DiagnosedError(Exception):
 
     ``measures`` are the ``Symptom`` values that were observed, and ``hosts`` the services that misbehaved. ``locations`` and
     ``findings`` are as in ``Verdict``. If ``judge`` raised the error, ``verdicts`` has its verdicts, worst first.
+    ``known_defects`` are the RabbitMQ bugs that the logs prove. ``stack_not_up`` marks a stack that was unhealthy before any fault.
     """
 
     measures: tuple[str, ...] = ()
@@ -20,6 +21,8 @@ class DiagnosedError(Exception):
     locations: tuple[Location, ...] = ()
     findings: tuple[str, ...] = ()
     verdicts: tuple[Any, ...] = ()
+    known_defects: tuple[str, ...] = ()
+    stack_not_up = False
 
     def __str__(self) -> str:
         first, newline, rest = super().__str__().partition("\n")
@@ -38,6 +41,8 @@ class HarnessError(DiagnosedError):
 
 class StackNotUp(HarnessError):
     """The stack did not come up, or did not return to steady state, before any fault was injected."""
+
+    stack_not_up = True
 
 
 class FaultNotInjected(HarnessError):

@@ -20,7 +20,7 @@ from pytest_rmqha.images.spec import PACKAGED
 from pytest_rmqha.results.compare.comparison import RunFolder
 from pytest_rmqha.results.compare.matrix import line_name, matrix
 from pytest_rmqha.runs.folder import MANIFEST
-from pytest_rmqha.runs.manifest import manifest_of
+from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.settings import PROFILES
 from scripts.soak import LONGEST, ROOT, Interrupted, interrupts, run_for
 from scripts.soak_record import last_words
@@ -98,7 +98,7 @@ def main(given: Sequence[str] | None = None) -> int:
         ended = series(lines, asked.reports.resolve(), [f"--rmq-profile={asked.profile}", *more])
         folders = [one.folder for one in ended.values() if one.folder]
         missing = {name: one.said or "it left no manifest" for name, one in ended.items() if not one.folder}
-        found = matrix([RunFolder(manifest_of(folder, asked_by="matrix"), folder) for folder in folders], missing)
+        found = matrix([RunFolder(read_manifest(folder, asked_by="matrix"), folder) for folder in folders], missing)
         code = show(found, asked.reports / "matrix.html")
         return 1 if any(one.said for one in ended.values()) else code
     except UserInputError as error:

@@ -9,8 +9,8 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
+from pytest_rmqha.results.model import SUCCESSFUL, worst
 from pytest_rmqha.runs import manifest as runs_manifest
-from pytest_rmqha.runs.records import GREEN, worst
 from pytest_rmqha.session.terminal_summary import outcome_per_id
 
 LONGEST_ERROR = 300
@@ -45,14 +45,14 @@ class SoakRun:
     def told(self) -> str:
         """One line for the terminal."""
         ended = "cut short" if self.cut_short else "RED" if self.is_red else "green"
-        red = [name for name, outcome in self.outcomes.items() if outcome not in GREEN]
+        red = [name for name, outcome in self.outcomes.items() if outcome not in SUCCESSFUL]
         shown = f": {' '.join(red)}" if red else f": {self.error}" if self.is_red else ""
         return f"run {self.number} {ended} after {self.seconds:.0f} s, seed {self.seed}{shown}"
 
 
 def outcomes_of(manifest: Mapping[str, Any]) -> tuple[dict[str, str], dict[str, str]]:
     """(id -> outcome, id -> first line of its error) of a run's manifest."""
-    answers = outcome_per_id(runs_manifest.records_of(manifest))
+    answers = outcome_per_id(runs_manifest.parse_manifest(manifest).scenarios)
     outcomes = {name: worst(record.outcome for record in records) for name, records in answers.items()}
     errors = {name: next((r.error for r in records if r.error), "") for name, records in answers.items()}
     return outcomes, {name: error[:LONGEST_ERROR] for name, error in errors.items() if error}
@@ -91,7 +91,7 @@ def summary(found: Sequence[SoakRun]) -> list[str]:
     reds: dict[str, list[SoakRun]] = {}
     for run in whole:
         for name, outcome in run.outcomes.items():
-            if outcome not in GREEN:
+            if outcome not in SUCCESSFUL:
                 reds.setdefault(name, []).append(run)
     for name, where in sorted(reds.items(), key=lambda entry: -len(entry[1])):
         outcomes = ", ".join(dict.fromkeys(run.outcomes[name] for run in where))
@@ -102,6 +102,6 @@ def summary(found: Sequence[SoakRun]) -> list[str]:
     lines += [
         f"run {run.number} red without a red scenario: exit status {run.exit_status}, {run.error or 'nothing told'}"
         for run in red
-        if all(outcome in GREEN for outcome in run.outcomes.values())
+        if all(outcome in SUCCESSFUL for outcome in run.outcomes.values())
     ]
     return lines

@@ -1,10 +1,11 @@
-"""``rmqha report``: what is made of runs that are over: merged, signed, compared, put beside one another."""
+"""``rmqha report``: merge, render and compare finished runs."""
 
 from __future__ import annotations
 
 import argparse
 from pathlib import Path
 
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.commands import pipeline
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.report.html import matrix_page, page
@@ -14,59 +15,50 @@ from pytest_rmqha.report.terminal.final_line import last_sentence
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
 from pytest_rmqha.results.compare.matrix import Matrix, matrix
 from pytest_rmqha.results.exit_code import SAFE, code_of
-from pytest_rmqha.results.metrics.outages import with_outages
 from pytest_rmqha.runs import manifest
 from pytest_rmqha.runs.folder import MANIFEST, folder_of
-from pytest_rmqha.runs.manifest import DOCUMENT, left_out_of, manifest_of, records_of
+from pytest_rmqha.runs.manifest import DOCUMENT, read_manifest
 from pytest_rmqha.runs.merge import ASKED_BY, merge
 from pytest_rmqha.runs.records import Run
 from pytest_rmqha.runs.settings import LANGUAGES
 from pytest_rmqha.session.terminal_summary import details
 
 COMPARE, MATRIX = "rmqha report compare", "rmqha report matrix"
+RUN_HELP = "a run's name in the reports folder, or its folder"
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    parser = subparsers.add_parser("report", help="reports made of runs that are over")
-    acts = parser.add_subparsers(required=True, metavar="ACT")
-    merging = acts.add_parser(
-        "merge", help="one manifest of several runs; exit code 1 if the whole is unsafe, 3 if it has no verdict"
+    parser = subparsers.add_parser("report", help="merge, render and compare finished runs")
+    commands = parser.add_subparsers(required=True, metavar="COMMAND")
+    merging = commands.add_parser(
+        "merge", help="merge several runs into one; exit code 1 if NOT SAFE, 3 if there is no verdict"
     )
-    merging.add_argument("runs", nargs="+", metavar="RUN", help="a run's name in the reports folder, or its folder")
+    merging.add_argument("runs", nargs="+", metavar="RUN", help=RUN_HELP)
     merging.add_argument("--into", required=True, metavar="DIR", type=Path, help="a new or empty folder for the result")
-    merging.add_argument("--reports", default="reports", metavar="DIR", type=Path, help="where runs named by name are")
-    merging.set_defaults(run=run)
-    making = acts.add_parser("verdict", help="the sign-off document of each run, made again from its folder")
-    making.add_argument("runs", nargs="+", metavar="RUN", help="a run's name in the reports folder, or its folder")
-    making.add_argument(
-        "--lang", choices=LANGUAGES, help="language of the document; else the one that the run was given"
-    )
-    making.add_argument(
-        "--into", metavar="DIR", type=Path, help=f"folder for RUN.html, instead of {DOCUMENT} in RUN's own"
-    )
-    making.add_argument("--reports", default="reports", metavar="DIR", type=Path, help="where runs named by name are")
-    making.set_defaults(run=verdict)
-    comparing = acts.add_parser(
-        "compare", help="what changed between two runs; exit code 1 if a promise was kept before and is broken now"
-    )
-    comparing.add_argument(
-        "before", metavar="BEFORE", help="the earlier run: its name in the reports folder, or its folder"
-    )
+    rendering = commands.add_parser("verdict", help="render the sign-off document of each run again")
+    rendering.add_argument("runs", nargs="+", metavar="RUN", help=RUN_HELP)
+    rendering.add_argument("--lang", choices=LANGUAGES, help="language of the document (default: the run's)")
+    rendering.add_argument("--into", metavar="DIR", type=Path, help=f"write DIR/RUN.html instead of RUN/{DOCUMENT}")
+    comparing = commands.add_parser("compare", help="compare two runs; exit code 1 if a promise that passed now fails")
+    comparing.add_argument("before", metavar="BEFORE", help=f"the earlier run: {RUN_HELP}")
     comparing.add_argument("now", metavar="NOW", help="the later run")
-    comparing.add_argument(
-        "--reports", default="reports", metavar="DIR", type=Path, help="where runs named by name are"
+    table = commands.add_parser(
+        "matrix", help="tabulate results by RabbitMQ release series; exit code 1 unless all runs passed"
     )
-    comparing.set_defaults(run=compared)
-    beside = acts.add_parser(
-        "matrix", help="promises by RabbitMQ lines, as a page and in the terminal; exit code 1 if a run was red"
+    table.add_argument("runs", nargs="+", metavar="RUN", help="one run of each series, or all of its shards")
+    table.add_argument(
+        "--into", metavar="FILE", type=Path, help="the page (default: matrix.html in the reports folder)"
     )
-    beside.add_argument("runs", nargs="+", metavar="RUN", help="a run of each line, or all shards of one")
-    beside.add_argument(
-        "--into", metavar="FILE", type=Path, help="the page, instead of matrix.html in the reports folder"
-    )
-    beside.add_argument("--reports", default="reports", metavar="DIR", type=Path, help="where runs named by name are")
-    beside.set_defaults(run=by_lines)
-    pipeline.add(acts)
+    for command, action in ((merging, run), (rendering, verdict), (comparing, run_compare), (table, run_matrix)):
+        command.add_argument("--reports", default="reports", metavar="DIR", type=Path, help=pipeline.REPORTS_HELP)
+        command.set_defaults(run=action)
+    commands.add_parser("schema", help="print the JSON schema of manifest.json").set_defaults(run=print_schema)
+    pipeline.add(commands)
+
+
+def print_schema(_: argparse.Namespace) -> int:
+    print(manifest.format_schema())
+    return 0
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -75,29 +67,26 @@ def run(arguments: argparse.Namespace) -> int:
     if into.is_file() or (into / MANIFEST).exists():
         raise UserInputError(f"{ASKED_BY} --into", str(into), "a new or empty folder", "name another one")
     folders = [folder_of(name, arguments.reports) for name in arguments.runs]
-    whole = merge(
-        [with_outages(manifest_of(folder, asked_by=ASKED_BY), folder) for folder in folders], into.resolve().name
-    )
-    manifest.write(into, whole)
-    page.write(whole, into)
-    done = Run(whole["run"], into, 0.0, whole["again"])
-    for line in details(records_of(whole), left_out_of(whole), [], done):
+    merged = merge([read_manifest(folder, asked_by=ASKED_BY) for folder in folders], into.resolve().name)
+    manifest.write(into, merged.as_dict())
+    page.write(merged, into)
+    for line in details(merged.scenarios, merged.left_out, [], Run(merged.run, into, 0.0, merged.again)):
         print(line)
-    for sentence in whole["lacking"]:
-        print(f"LACKING: {sentence}")
+    for gap in merged.gaps:
+        print(f"missing: {gap.text}")
     print(f"to sign: {into / DOCUMENT}")
-    print(f"merged: {len(whole['merged'])} runs, {'green' if whole['exit_status'] == 0 else 'RED'}")
-    for line in last_sentence(whole):
+    print(f"merged: {format_count(len(merged.merged), 'run')}")
+    for line in last_sentence(merged):
         print(line)
-    return SAFE if whole["exit_status"] == 0 else code_of(whole)
+    return SAFE if merged.exit_status == 0 else code_of(merged)
 
 
 def verdict(arguments: argparse.Namespace) -> int:
-    """A line a document. The exit code says whether they could be written, not what they say."""
+    """Write the documents. The exit code reports whether they were written, not the results of the runs."""
     into: Path | None = arguments.into
     for name in arguments.runs:
         folder = folder_of(name, arguments.reports)
-        found = manifest_of(folder, asked_by="rmqha report verdict")
+        found = read_manifest(folder, asked_by="rmqha report verdict")
         file = into / f"{folder.resolve().name}.html" if into else folder / DOCUMENT
         try:
             file.parent.mkdir(parents=True, exist_ok=True)
@@ -109,37 +98,37 @@ def verdict(arguments: argparse.Namespace) -> int:
                 "a place that can be written to",
                 f"name one with --into: {error.strerror}",
             ) from None
-        print(f"{made.standing.state}: {file}")
+        print(f"{made.overall.state}: {file}")
     return 0
 
 
-def compared(arguments: argparse.Namespace) -> int:
+def run_compare(arguments: argparse.Namespace) -> int:
     folders = [folder_of(name, arguments.reports) for name in (arguments.before, arguments.now)]
     if folders[0].resolve() == folders[1].resolve():
         raise UserInputError(
             COMPARE, f"{arguments.now} twice", "two runs", "name the earlier one first, then the later"
         )
-    before, now = (RunFolder(manifest_of(folder, asked_by=COMPARE), folder) for folder in folders)
+    before, now = (RunFolder(read_manifest(folder, asked_by=COMPARE), folder) for folder in folders)
     found = compare(before, now)
     print("\n".join(format_comparison(found)))
     return 1 if found.broken else 0
 
 
-def by_lines(arguments: argparse.Namespace) -> int:
+def run_matrix(arguments: argparse.Namespace) -> int:
     folders = [folder_of(name, arguments.reports) for name in arguments.runs]
     again = [
         folder for number, folder in enumerate(folders) if folder.resolve() in {f.resolve() for f in folders[:number]}
     ]
     if again:
         raise UserInputError(MATRIX, f"{again[0]} twice", "each run once", "name each run once")
-    found = matrix([RunFolder(manifest_of(folder, asked_by=MATRIX), folder) for folder in folders])
+    found = matrix([RunFolder(read_manifest(folder, asked_by=MATRIX), folder) for folder in folders])
     return show(found, arguments.into or arguments.reports / "matrix.html")
 
 
 def show(found: Matrix, page_file: Path) -> int:
-    """Writes the page, prints the table and returns the exit code."""
+    """Write the page, print the table and return the exit code."""
     matrix_page.write(found, page_file)
     print("\n".join(comparison.format_matrix(found)))
     print(f"page: {page_file}")
-    print(f"matrix: {'RED: ' + ', '.join(found.red) if found.red else 'green'}")
+    print(f"matrix: {'not passed: ' + ', '.join(found.red) if found.red else 'all passed'}")
     return 1 if found.red else 0

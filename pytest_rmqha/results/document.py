@@ -1,23 +1,21 @@
-"""Everything that the sign-off document says, as data: a manifest with what lies beside it."""
+"""The content of the sign-off document: a manifest, its overall result and the state of the evidence."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pytest_rmqha import catalogue
 from pytest_rmqha.report.locales.translator import Words
-from pytest_rmqha.results.evidence import Evidence, evidence_in
-from pytest_rmqha.results.metrics.outages import Stood, outages_of
-from pytest_rmqha.results.overall import BROKEN, INCOMPLETE, Open, Standing, standing
-from pytest_rmqha.runs.manifest import Manifest, left_out_of, records_of
-from pytest_rmqha.runs.records import ACCEPTED, FAILED, PASSED, LeftOut, ScenarioRecord
+from pytest_rmqha.results.evidence import Evidence, read_evidence
+from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, Manifest, ScenarioRecord
+from pytest_rmqha.results.overall import BROKEN, INCOMPLETE, OpenItem, OverallResult, overall_result
 
 
 @dataclass(frozen=True)
 class Deviation:
-    """The red of one test that somebody has accepted. The document takes them as they are given."""
+    """An accepted failure of one test."""
 
     nodeid: str
     reason: str
@@ -27,74 +25,52 @@ class Deviation:
 
 @dataclass(frozen=True)
 class Document:
-    """``outages``: play -> what each of its faults cost."""
-
     manifest: Manifest
     words: Words
-    standing: Standing
-    records: tuple[ScenarioRecord, ...]
-    left_out: tuple[LeftOut, ...]
-    outages: Mapping[str, Sequence[Stood]]
+    overall: OverallResult
     evidence: Evidence
     deviations: tuple[Deviation, ...] = ()
 
     @property
     def promises(self) -> list[ScenarioRecord]:
-        return self._of(catalogue.PROMISE)
+        return self._records(catalogue.PROMISE)
 
     @property
     def demonstrations(self) -> list[ScenarioRecord]:
-        return self._of(catalogue.DEMONSTRATION)
+        return self._records(catalogue.DEMONSTRATION)
 
-    def _of(self, kind: str) -> list[ScenarioRecord]:
-        found = [record for record in self.records if record.kind == kind]
+    def _records(self, kind: str) -> list[ScenarioRecord]:
+        found = [record for record in self.manifest.scenarios if record.kind == kind]
         return sorted(found, key=lambda record: min(map(catalogue.place, record.ids), default=(0, ("", 0))))
 
     def result(self, record: ScenarioRecord) -> str:
-        """The key of its result's word."""
-        if record.outcome == PASSED:
-            return "kept"
-        if record.outcome == ACCEPTED:
-            return "accepted"
-        if record.outcome != FAILED:
-            return "undecided"
-        return "accepted" if any(one.nodeid == record.nodeid for one in self.deviations) else "broken"
+        """Return the locale key of a test's result."""
+        if record.outcome == FAILED:
+            return "accepted" if any(one.nodeid == record.nodeid for one in self.deviations) else "broken"
+        return {PASSED: "kept", ACCEPTED: "accepted"}.get(record.outcome, "undecided")
 
     def title(self, name: str) -> str:
-        """In the language of the document; somebody's own scenarios have the title that the run noted."""
-        own = self.manifest.get("own_scenarios")
-        return self.words.title(name) or (str(own.get(name, "")) if isinstance(own, Mapping) else "")
+        """Return the translated title of a scenario, or the recorded title of a user-defined one."""
+        return self.words.title(name) or self.manifest.own_scenarios.get(name, "")
 
 
-def agreed_in(manifest: Manifest) -> tuple[Deviation, ...]:
-    """The deviations of the run's agreement that it needed."""
-    agreement = manifest.get("agreement")
-    terms = agreement.get("deviations", ()) if isinstance(agreement, Mapping) else ()
+def applied_deviations(manifest: Manifest) -> tuple[Deviation, ...]:
+    """Return the deviations of the agreement that covered a failed check."""
     return tuple(
-        Deviation(record.nodeid, one["reason"], one["owner"], one["expires"])
-        for record in records_of(manifest)
-        for one in terms
+        Deviation(record.nodeid, one.reason, one.owner, one.expires)
+        for record in manifest.scenarios
+        for one in manifest.agreement.deviations
         if record.outcome == ACCEPTED
-        and one["scenario"] in record.ids
-        and any(f"by {one['owner']}: {one['reason']}" in said for said in record.accepted)
+        and one.scenario in record.ids
+        and any(check.accepted and check.metric == one.measure for check in record.checks)
     )
 
 
-def document_of(manifest: Manifest, folder: Path, words: Words, deviations: Sequence[Deviation] = ()) -> Document:
-    """Reads the evidence beside the manifest. Files that are no longer what they were leave the run without a verdict."""
-    evidence = evidence_in(folder)
-    found = standing(manifest, {one.nodeid for one in deviations})
+def build_document(manifest: Manifest, folder: Path, words: Words, deviations: Sequence[Deviation] = ()) -> Document:
+    """Return the document of the run in ``folder``. If its evidence was altered, the run cannot count as passed."""
+    evidence = read_evidence(folder)
+    result = overall_result(manifest, {one.nodeid for one in deviations})
     if evidence.altered:
-        altered = Open("altered", detail=", ".join(evidence.altered[:20]))
-        state = BROKEN if found.state == BROKEN else INCOMPLETE
-        found = replace(found, state=state, open=(altered, *found.open))
-    return Document(
-        manifest,
-        words,
-        found,
-        tuple(records_of(manifest)),
-        tuple(left_out_of(manifest)),
-        outages_of(manifest, folder),
-        evidence,
-        (*deviations, *agreed_in(manifest)),
-    )
+        altered = OpenItem("altered", detail=", ".join(evidence.altered[:20]))
+        result = replace(result, state=BROKEN if result.state == BROKEN else INCOMPLETE, open=(altered, *result.open))
+    return Document(manifest, words, result, evidence, (*deviations, *applied_deviations(manifest)))

@@ -1,4 +1,4 @@
-"""What lies beside a manifest: the checksums that a run ended with, and whether its files are still those."""
+"""Verifies the files of a run against the checksums that it ended with."""
 
 from __future__ import annotations
 
@@ -6,13 +6,12 @@ import hashlib
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from pytest_rmqha.runs.manifest import SUMS
+from pytest_rmqha.runs.manifest import SUMS, file_sha256
 
 
 @dataclass(frozen=True)
 class Evidence:
-    """``digest``: SHA-256 of ``SHA256SUMS``, empty where a run was killed before it wrote one. ``altered``: files that are
-    gone or no longer what they were when it ended."""
+    """``digest`` is the SHA-256 of ``SHA256SUMS``, empty if the run was killed. ``altered`` files are missing or changed."""
 
     folder: Path
     digest: str = ""
@@ -23,23 +22,21 @@ class Evidence:
         return (self.folder / name).exists()
 
 
-def evidence_in(folder: Path) -> Evidence:
-    """Reads every file that is listed."""
+def read_evidence(folder: Path) -> Evidence:
     try:
         listed = (folder / SUMS).read_bytes()
     except OSError:
         return Evidence(folder)
     rows = [line.partition("  ") for line in listed.decode(errors="replace").splitlines() if line]
-    altered = tuple(name for was, _, name in rows if _sum(folder, name) != was)
+    altered = tuple(name for expected, _, name in rows if _checksum(folder, name) != expected)
     return Evidence(folder, hashlib.sha256(listed).hexdigest(), len(rows), altered)
 
 
-def _sum(folder: Path, name: str) -> str:
-    """Empty for what can't be read, and for what is none of the folder's."""
+def _checksum(folder: Path, name: str) -> str:
+    """Return "" for a file that is unreadable or outside the folder."""
     if not name or PurePosixPath(name).is_absolute() or ".." in PurePosixPath(name).parts:
         return ""
     try:
-        with (folder / name).open("rb") as file:
-            return hashlib.file_digest(file, "sha256").hexdigest()
+        return file_sha256(folder / name)
     except OSError:
         return ""

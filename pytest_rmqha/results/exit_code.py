@@ -1,33 +1,34 @@
-"""The exit codes of ``rmqha verify``, made of what a run has recorded. Pure: a manifest in, a number out."""
+"""Derives the exit code of ``rmqha verify`` from the result of a run."""
 
 from __future__ import annotations
 
-from pytest_rmqha.results.overall import BROKEN, CONDITIONS, KEPT, standing
-from pytest_rmqha.runs.manifest import UNCOLLECTED, Manifest
+from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.results.overall import BROKEN, CONDITIONS, KEPT, overall_result
 
 SAFE, UNSAFE, INTERRUPTED, NO_VERDICT, WRONG_USE, NOTHING_RAN = range(6)
-"""From 2 on they have the numbers of pytest's own."""
-ELSEWHERE = frozenset({"shard", "elsewhere"})
+"""From 2 on, the numbers are pytest's."""
+IN_ANOTHER_RUN = frozenset({"shard", "elsewhere"})
 
 
 def code_of(manifest: Manifest) -> int:
-    """A broken promise counts whatever ended the run. A run that was asked less than its profile has no verdict.
+    """Return the exit code. A failed promise counts however the run ended; a run of part of its profile has no verdict.
 
-    One whose rest is another run's, as a shard's is, ends with 0: a pipeline goes on with the others, and a merge judges the whole.
+    A run whose remaining tests belong to other runs, such as a shard, returns 0, so that a pipeline continues to the merge.
     """
-    found, status = standing(manifest), manifest.get("exit_status")
-    state = found.state
-    if state == BROKEN:
+    result = overall_result(manifest)
+    if result.state == BROKEN:
         return UNSAFE
-    if not manifest["scenarios"] and not manifest.get("not_reached"):
+    if not manifest.scenarios and not manifest.not_reached:
         return NOTHING_RAN
-    if status == INTERRUPTED and not manifest.get(UNCOLLECTED):  # pytest calls a broken collection an interrupt
+    # pytest also reports a collection error as an interrupt.
+    if manifest.exit_status == INTERRUPTED and not manifest.uncollected:
         return INTERRUPTED
-    if status == WRONG_USE:
+    if manifest.exit_status == WRONG_USE:
         return WRONG_USE
-    return SAFE if state in (KEPT, CONDITIONS) or {one.why for one in found.open} <= ELSEWHERE else NO_VERDICT
+    is_safe = result.state in (KEPT, CONDITIONS) or {one.why for one in result.open} <= IN_ANOTHER_RUN
+    return SAFE if is_safe else NO_VERDICT
 
 
 def without_a_run(status: int) -> int:
-    """Of a session that had no scenario to run, or was refused: pytest's own from 2 on."""
+    """Return the exit code of a session that was refused or had no scenario to run."""
     return {0: NOTHING_RAN, 1: NO_VERDICT}.get(status, status)

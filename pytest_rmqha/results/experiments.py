@@ -1,25 +1,25 @@
-"""Records by what was done to the stack: tests that looked at one play saw the same outage and the same messages."""
+"""Groups test results by experiment. The tests of one experiment share its faults, its outage and its messages."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha import catalogue
-from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.expectations.scenarios import sentence
-from pytest_rmqha.runs.records import NOT_UP, PASSED, ScenarioRecord, worst
+from pytest_rmqha.results.model import FaultOutage, ScenarioRecord, worst
 
 STARTED = "stack not started"
 
 
 @dataclass(frozen=True)
-class Played:
-    """``situation``: the fault in a few words; empty for somebody's own scenario, whose test then names it."""
+class Experiment:
+    """``situation`` describes the fault in a few words. It is empty for a user-defined scenario."""
 
     records: tuple[ScenarioRecord, ...]
     situation: str
+    faults: tuple[FaultOutage, ...] = ()
 
     @property
     def title(self) -> str:
@@ -27,13 +27,17 @@ class Played:
 
     @property
     def when(self) -> str:
-        """To end a sentence with."""
+        """A phrase that can end a sentence."""
         return f"with {self.situation}" if self.situation else f"in {self.records[0].nodeid}"
 
     @property
-    def shows(self) -> bool:
-        """Whether a demonstration is among them: what was lost or stood still then was meant to."""
+    def has_demonstration(self) -> bool:
+        """Whether a loss or an outage in this experiment is intended."""
         return any(is_demonstration(record) for record in self.records)
+
+    @property
+    def outcome(self) -> str:
+        return worst(record.outcome for record in self.records)
 
     @property
     def outage(self) -> float | None:
@@ -55,17 +59,13 @@ class Played:
     def dominating(self) -> str:
         return max(self.records, key=lambda record: record.measured.outage or 0.0).measured.dominating
 
-    @property
-    def is_green(self) -> bool:
-        return worst(record.outcome for record in self.records) == PASSED
-
 
 def is_demonstration(record: ScenarioRecord) -> bool:
     return record.kind == catalogue.DEMONSTRATION
 
 
 def place(name: str) -> tuple[int, tuple[str, int]]:
-    """Sorts ids as the catalogue has them, somebody's own last."""
+    """Return the sort key of a scenario id: catalogue order, with user-defined scenarios last."""
     return chapter(name), catalogue.order(name)
 
 
@@ -78,25 +78,29 @@ def ids_of(records: Iterable[ScenarioRecord]) -> list[str]:
     return sorted({name for record in records for name in record.ids}, key=place)
 
 
-def played(records: Sequence[ScenarioRecord]) -> list[Played]:
-    """In the order of the catalogue. The parameters of one test that has no play are together, too."""
+def group_experiments(
+    records: Sequence[ScenarioRecord], outages: Mapping[str, Sequence[FaultOutage]] | None = None
+) -> list[Experiment]:
+    """Return the experiments in catalogue order. A test without an experiment forms one with its other parameters."""
     groups: dict[str, list[ScenarioRecord]] = {}
     for record in records:
-        of_itself = STARTED if _never_stood(record) else record.nodeid.partition("[")[0]
-        groups.setdefault(record.measured.play or of_itself, []).append(record)
-    asked = Counter(name for group in groups.values() for name in ids_of(group))
-    found = [Played(tuple(group), _situation(group, asked)) for group in groups.values()]
+        fallback = STARTED if _failed_at_startup(record) else record.nodeid.partition("[")[0]
+        groups.setdefault(record.measured.play or fallback, []).append(record)
+    uses = Counter(name for group in groups.values() for name in ids_of(group))
+    found = [
+        Experiment(tuple(group), _find_situation(group, uses), tuple((outages or {}).get(name, ())))
+        for name, group in groups.items()
+    ]
     return sorted(found, key=lambda one: place(ids_of(one.records)[0]))
 
 
-def _situation(group: Sequence[ScenarioRecord], asked: Counter[str]) -> str:
-    """Of the id that is this play's own: one that several plays answer (N15) says least of each."""
-    if _never_stood(group[0]):
+def _find_situation(group: Sequence[ScenarioRecord], uses: Counter[str]) -> str:
+    """Return the situation of the most specific id. One that several experiments share, such as N15, says least."""
+    if _failed_at_startup(group[0]):
         return STARTED
     known = [scenario for scenario in catalogue.SHIPPED if scenario.id in ids_of(group)]
-    return min(known, key=lambda one: (asked[one.id], place(one.id))).situation if known else ""
+    return min(known, key=lambda one: (uses[one.id], place(one.id))).situation if known else ""
 
 
-def _never_stood(record: ScenarioRecord) -> bool:
-    """Every test says the same then, and nothing of its own."""
-    return not record.measured.play and (NOT_UP in record.error or record.error.startswith(f"{StackNotUp.__name__}: "))
+def _failed_at_startup(record: ScenarioRecord) -> bool:
+    return not record.measured.play and record.exception is not None and record.exception.stack_not_up

@@ -1,7 +1,8 @@
 """The runner's image: the packages of this environment's plugin, as they are installed here, for another machine's python.
 
-Only sources go in, no compiled part: the three packages that have one (charset-normalizer, PyYAML, wrapt) do without. So
+Only sources go in, no compiled part: charset-normalizer, MarkupSafe, PyYAML and wrapt do without theirs. So
 nothing is downloaded, the versions are the ones that are used here, and the processor of a remote engine does not matter.
+The exception is pydantic, which needs its compiled core: the Dockerfile installs Debian's build.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ THERE: Mapping[str, str] = {
 NEEDED = (
     "allure-pytest",
     "docker",
+    "Jinja2",
     "packaging",
     "pika",
     "pytest",
@@ -41,6 +43,7 @@ NEEDED = (
     "toxiproxy-python",
 )
 """What the package imports; used where it is not installed itself, as in a checkout on PYTHONPATH."""
+FROM_DEBIAN = frozenset({"pydantic", "pydantic-core"})
 COMPILED = (".so", ".pyd", ".dylib", ".pyc")
 ADDED_LATER = ("INSTALLER", "REQUESTED", "direct_url.json")
 
@@ -83,6 +86,8 @@ def _add(requirement: Requirement, found: dict[str, Distribution]) -> None:
     if requirement.marker is not None and not requirement.marker.evaluate(dict(THERE)):
         return
     key = canonicalize_name(requirement.name)
+    if key in FROM_DEBIAN:
+        return
     try:
         package = distribution(requirement.name)
     except PackageNotFoundError:

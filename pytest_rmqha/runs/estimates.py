@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.runs.manifest import Manifest, records_of, setting
-from pytest_rmqha.runs.records import PASSED
+from pytest_rmqha.results.model import PASSED, Manifest
 
 BRING_UP = 32.0
 BY_PROFILE: Mapping[str, float] = {"gate": 40, "nightly": 75, "weekly": 100}
@@ -29,7 +28,7 @@ class Estimates:
     """Durations measured in earlier runs of the same topology and RabbitMQ series. ``manifests`` are newest first."""
 
     def __init__(self, manifests: Sequence[Manifest], *, topology: str, version: str) -> None:
-        self._runs = [m for m in manifests if (setting(m, "topology"), setting(m, "version")) == (topology, version)]
+        self._runs = [m for m in manifests if (m.setting("topology"), m.setting("version")) == (topology, version)]
 
     def of(self, nodeids: Sequence[str], fallback: Estimate) -> Estimate:
         """Return the duration of an experiment in the newest run in which its tests passed.
@@ -37,20 +36,20 @@ class Estimates:
         The experiment runs inside whichever of its tests comes first, so their durations are added up.
         """
         for manifest in self._runs:
-            records = records_of(manifest)
+            records = manifest.scenarios
             matching = [record for record in records if record.nodeid in nodeids]
             if not matching or any(record.outcome != PASSED for record in matching):
                 continue
             spent = sum(record.seconds for record in matching)
             if records[0] in matching:  # the first test of a session includes the start-up of the stack
-                spent -= float(manifest.get("bring_up_seconds") or 0)
-            return Estimate(max(spent, 1.0), f"measured in {manifest['run']}")
+                spent -= manifest.bring_up_seconds
+            return Estimate(max(spent, 1.0), f"measured in {manifest.run}")
         return fallback
 
     def bring_up(self) -> Estimate:
         for manifest in self._runs:
-            if manifest.get("bring_up_seconds"):
-                return Estimate(float(manifest["bring_up_seconds"]), f"measured in {manifest['run']}")
+            if manifest.bring_up_seconds:
+                return Estimate(manifest.bring_up_seconds, f"measured in {manifest.run}")
         return Estimate(BRING_UP, "default")
 
 

@@ -1,93 +1,105 @@
-"""Several runs as one: the shards of a run, and a run with those that resumed it. Pure: manifests in, a manifest out.
+"""Merges the shards of a run, or a run and those that resumed it, into one manifest.
 
-The worst verdict of a test stands: one FAILED is not taken back by a later pass. What had no verdict in one run gives way
-to what another saw. What no run has, and should have, is named, and the whole is red for it.
+The worst verdict of a test stands: a later pass does not cancel a failure. A test without a verdict in one run takes the verdict
+of another. A result that no run has is a gap, and a merge with gaps does not pass.
 
-A test that ``-k``, ``-m`` or ``--deselect`` left out is lacking like any other, unless all runs were given the very same
-choice: they collected the same tests and left out the same. Then the whole is what was chosen, as one run with that
-choice would be: green without the test, and listed with its reason. Runs that chose differently were to make one whole
-between them, and what none of them chose is a hole in it. Limit: a test that no run has even collected is known to none.
-
-Images and programs are compared as ``ingredients`` says, what is lacking is found by ``gaps``.
+A test that ``-k``, ``-m`` or ``--deselect`` excluded is a gap too, unless all runs collected and excluded the same tests. Then it
+is listed as deselected, as in a single run. A test that no run collected cannot be noticed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict
 from itertools import combinations
 from typing import Any
 
+from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.runs import identity
-from pytest_rmqha.runs import missing as runs_missing
-from pytest_rmqha.runs.identity import ASKED, CODE, OF_A_STACK, SETTLED_ON, _compared, noted
-from pytest_rmqha.runs.manifest import FORMAT, NARROWED, UNCOLLECTED, Manifest, left_out_of, records_of
-from pytest_rmqha.runs.missing import Given
-from pytest_rmqha.runs.records import ACCEPTED, FAILED, GREEN, PASSED, WORST_FIRST, ScenarioRecord
-from pytest_rmqha.runs.resume import is_settled
-from pytest_rmqha.runs.shards import missing
+from pytest_rmqha.results.model import (
+    ACCEPTED,
+    FAILED,
+    PASSED,
+    SUCCESSFUL,
+    WORST_FIRST,
+    FaultOutage,
+    Gap,
+    Manifest,
+    ScenarioRecord,
+)
+from pytest_rmqha.runs import identity, shards
+from pytest_rmqha.runs.missing import MergedRuns, run_names, stack_key
 
 ASKED_BY = "rmqha report merge"
-JUDGED = (FAILED, ACCEPTED, PASSED)
-ENDED = (None, 0, 1, 2, 5)
-OF_ONE, OF_ALL = ("not_reached", "unfinished", "shard", UNCOLLECTED), (CODE, ASKED, *OF_A_STACK, SETTLED_ON)
+VERDICTS = (FAILED, ACCEPTED, PASSED)
+NORMAL_EXITS = (None, 0, 1, 2, 5)
+PER_RUN = ("unfinished", "shard", "uncollected")
+SHARED = ("code_sha256", "images_asked", *identity.STACK_FIELDS, "settled_on")
+"""A merge keeps the entries of these fields on which the runs agree."""
 
 
-def merge(manifests: Sequence[Manifest], name: str) -> dict[str, Any]:
-    """One manifest, called ``name``. ``lacking`` holds a sentence for each gap; ``exit_status`` is 1 if it is not green.
+def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
+    """Return the merge of several runs. Its ``exit_status`` is 0 only if every test passed and there are no gaps.
 
-    UserInputError when the runs are not of one thing: other settings, configuration, seed, code, version, images or programs.
+    Raise UserInputError if the runs differ in settings, configuration, seed, code, version, images or programs.
     """
-    _refuse_strangers(manifests)
-    records = worst(record for of_it in _by_stack(manifests) for record in settled(of_it))
-    given = Given.of(manifests)
-    left_out, lost = runs_missing.left_out(given)
-    carried = runs_missing.carried(given)
-    not_reached = runs_missing.not_reached(given) | {sentence: nodeid for sentence, nodeid in carried.items() if nodeid}
-    lacking = missing([manifest["shard"] for manifest in manifests if manifest.get("shard")])
-    lacking += [*not_reached, *lost, *carried, *(text for manifest in manifests if (text := ended_oddly(manifest)))]
-    lacking = list(dict.fromkeys(lacking))
-    first = manifests[0]
-    green = bool(records) and not lacking and all(record.outcome in GREEN for record in records)
-    return {
-        **{key: value for key, value in first.items() if key not in (*OF_ONE, *OF_ALL)},
-        **{key: known for key in OF_ALL if (known := _together(manifests, key))},
-        "format": FORMAT,
-        "run": name,
-        "merged": [str(manifest["run"]) for manifest in manifests],
-        "of_shards": any(manifest.get("shard") or manifest.get("of_shards") for manifest in manifests),
-        "merged_before": [name for manifest in manifests for name in runs_missing.all_names(manifest)[1:]],
-        "started": min(str(manifest.get("started", "")) for manifest in manifests),
-        "finished": max(str(manifest.get("finished") or "") for manifest in manifests),
-        "exit_status": 0 if green else 1,
-        "again": "; ".join(str(manifest.get("again", "")) for manifest in manifests),
-        "scenarios": [asdict(record) for record in records],
-        "left_out": [asdict(one) for one in left_out],
-        "not_reached": sorted(set(not_reached.values())),
-        "lacking": lacking,
-        NARROWED: _narrowed(manifests),
-        "outages": _outages(manifests),
-    }
+    _check_compatible(manifests)
+    records = _worst_per_test(record for of_stack in _by_stack(manifests) for record in _final_per_test(of_stack))
+    runs = MergedRuns(manifests)
+    left_out, not_run = runs.find_deselected()
+    inherited = list(runs.find_inherited())
+    not_reached = runs.find_not_reached() + [gap for gap in inherited if gap.code == "not_reached"]
+    absent = map(Gap, shards.missing([asdict(manifest.shard) for manifest in manifests if manifest.shard]))
+    exits = (Gap(text) for manifest in manifests if (text := describe_unexplained_exit(manifest)))
+    gaps = list(dict.fromkeys([*absent, *not_reached, *not_run, *inherited, *exits]))
+    passed = bool(records) and not gaps and all(record.outcome in SUCCESSFUL for record in records)
+    data = [manifest.as_dict() for manifest in manifests]
+    return Manifest.model_validate(
+        {
+            **{key: value for key, value in data[0].items() if key not in (*PER_RUN, *SHARED)},
+            **{key: agreed for key in SHARED if (agreed := _agreed_entries(one.get(key) or {} for one in data))},
+            "run": name,
+            "merged": [manifest.run for manifest in manifests],
+            "of_shards": any(manifest.shard or manifest.of_shards for manifest in manifests),
+            "merged_before": [name for manifest in manifests for name in run_names(manifest)[1:]],
+            "started": min(manifest.started for manifest in manifests),
+            "finished": max(manifest.finished for manifest in manifests),
+            "exit_status": 0 if passed else 1,
+            "again": "; ".join(manifest.again for manifest in manifests),
+            "scenarios": records,
+            "left_out": left_out,
+            "not_reached": sorted({gap.nodeid for gap in not_reached}),
+            "gaps": gaps,
+            "lacking": [gap.text for gap in gaps],
+            "narrowed": _merge_narrowed(manifests),
+            "outages": _merge_outages(manifests),
+        }
+    )
 
 
-def _narrowed(manifests: Sequence[Manifest]) -> list[str]:
-    """Nothing where one run has looked at every file."""
-    said = [manifest.get(NARROWED, []) for manifest in manifests]
-    return list(dict.fromkeys(clause for clauses in said for clause in clauses)) if all(said) else []
+def describe_unexplained_exit(manifest: Manifest) -> str:
+    """Describe an exit status that the results do not explain, so that a merge cannot hide it. Otherwise return ""."""
+    status, name = manifest.exit_status, manifest.run
+    if status not in NORMAL_EXITS:
+        return f"{name} ended with exit status {status}"
+    explained = (
+        bool(manifest.gaps)
+        or any(record.outcome not in SUCCESSFUL for record in manifest.scenarios)
+        or any(one.has_failed for one in manifest.left_out)
+    )
+    return f"{name} ended with exit status 1, and all its scenarios passed" if status == 1 and not explained else ""
 
 
-def _by_stack(manifests: Sequence[Manifest]) -> list[list[ScenarioRecord]]:
-    """What was seen on each shard's stack, by the run that was resumed and by those that went on; on those of no shard."""
+def _by_stack(manifests: Sequence[Manifest]) -> Iterable[list[ScenarioRecord]]:
     found: dict[object, list[ScenarioRecord]] = {}
     for manifest in manifests:
-        for record in records_of(manifest):
-            found.setdefault(runs_missing.stack_of(manifest, record), []).append(record)
-    return list(found.values())
+        for record in manifest.scenarios:
+            found.setdefault(stack_key(manifest, record), []).append(record)
+    return found.values()
 
 
-def worst(records: Iterable[ScenarioRecord]) -> list[ScenarioRecord]:
-    """One record a test of those that several stacks were asked: what one of them has not proven no other one proves."""
+def _worst_per_test(records: Iterable[ScenarioRecord]) -> list[ScenarioRecord]:
+    """Return the worst record of each test. A pass on one stack does not make up for a missing verdict on another."""
     found: dict[str, ScenarioRecord] = {}
     for record in records:
         known = found.get(record.nodeid)
@@ -96,68 +108,58 @@ def worst(records: Iterable[ScenarioRecord]) -> list[ScenarioRecord]:
     return list(found.values())
 
 
-def settled(records: Iterable[ScenarioRecord]) -> list[ScenarioRecord]:
-    """Of the runs of one stack, one record a test: the worst of those that judged it, else the last."""
+def _final_per_test(records: Iterable[ScenarioRecord]) -> Iterable[ScenarioRecord]:
+    """Return one record for each test on one stack: the worst verdict or, if there is none, the last attempt."""
     found: dict[str, ScenarioRecord] = {}
     for record in records:
         known = found.get(record.nodeid)
-        if known is None or _rank(record) < _rank(known) or known.outcome not in JUDGED:
+        if known is None or _rank(record) < _rank(known) or known.outcome not in VERDICTS:
             found[record.nodeid] = record
-    return list(found.values())
+    return found.values()
 
 
 def _rank(record: ScenarioRecord) -> int:
-    return JUDGED.index(record.outcome) if record.outcome in JUDGED else len(JUDGED)
+    return VERDICTS.index(record.outcome) if record.outcome in VERDICTS else len(VERDICTS)
 
 
-def _together(manifests: Sequence[Manifest], key: str) -> dict[str, object]:
-    """What they have noted under a key, as far as those that speak of the same say the same."""
-    said: dict[str, list[object]] = {}
-    for manifest in manifests:
-        for name, value in noted(manifest, key).items():
-            said.setdefault(name, []).append(value)
-    return {name: values[0] for name, values in said.items() if all(value == values[0] for value in values)}
-
-
-def _outages(manifests: Sequence[Manifest]) -> dict[str, list[object]]:
-    """Of a play that several runs had, one after the other: each stood still for itself."""
+def _agreed_entries(mappings: Iterable[Mapping[str, Any]]) -> dict[str, object]:
     found: dict[str, list[object]] = {}
+    for mapping in mappings:
+        for name, value in mapping.items():
+            found.setdefault(name, []).append(value)
+    return {name: values[0] for name, values in found.items() if all(value == values[0] for value in values)}
+
+
+def _merge_narrowed(manifests: Sequence[Manifest]) -> list[str]:
+    """Return the restrictions of all runs, or none if one run collected every file."""
+    clauses = [manifest.narrowed for manifest in manifests]
+    return list(dict.fromkeys(clause for of_run in clauses for clause in of_run)) if all(clauses) else []
+
+
+def _merge_outages(manifests: Sequence[Manifest]) -> dict[str, list[FaultOutage]]:
+    found: dict[str, list[FaultOutage]] = {}
     for manifest in manifests:
-        for play, faults in noted(manifest, "outages").items():
-            found.setdefault(play, []).extend(faults)
+        for experiment, faults in manifest.outages.items():
+            found.setdefault(experiment, []).extend(faults)
     return found
 
 
-def ended_oddly(manifest: Manifest) -> str:
-    """A run whose exit status its scenarios do not explain says something that must not disappear in a merge."""
-    status, name = manifest.get("exit_status"), manifest["run"]
-    if status not in ENDED:
-        return f"{name} ended with exit status {status}"
-    explained = (
-        bool(manifest.get("lacking"))
-        or any(record.outcome not in GREEN for record in records_of(manifest))
-        or any(is_settled(one.reason) and runs_missing.has_failed(one.reason) for one in left_out_of(manifest))
-    )
-    return f"{name} ended with exit status 1, and all its scenarios passed" if status == 1 and not explained else ""
-
-
-def _refuse_strangers(manifests: Sequence[Manifest]) -> None:
-    if not manifests:
+def _check_compatible(manifests: Sequence[Manifest]) -> None:
+    names = [manifest.run for manifest in manifests]
+    if not names:
         raise UserInputError(ASKED_BY, "no run", "at least one run's folder", "name the runs")
-    again = [name for name in (m["run"] for m in manifests) if [m["run"] for m in manifests].count(name) > 1]
-    if again:
-        raise UserInputError(ASKED_BY, f"{again[0]} twice", "each run once", "name each run once")
+    if repeated := [name for name in names if names.count(name) > 1]:
+        raise UserInputError(ASKED_BY, f"{repeated[0]} twice", "each run once", "name each run once")
     for one, other in combinations(manifests, 2):
-        wrong = [
-            f"{what} is {a} in {one['run']} and {b} in {other['run']}" for what, a, b in _compared(one, other) if a != b
-        ]
-        if edited := identity.changed(noted(one, CODE), noted(other, CODE)):
-            wrong.append(f"the code differs in {one['run']} and {other['run']}: {identity.told(edited)}")
-        if wrong:
+        rows = identity.compare_runs(one, other)
+        differences = [f"{what} is {a} in {one.run} and {b} in {other.run}" for what, a, b in rows if a != b]
+        if edited := identity.changed_files(one.code_sha256 or {}, other.code_sha256 or {}):
+            differences.append(f"the code differs in {one.run} and {other.run}: {format_list(edited, 5)}")
+        if differences:
             raise UserInputError(
                 ASKED_BY,
-                "; ".join(wrong),
+                "; ".join(differences),
                 "runs of the same stack, images, programs, configuration, profile, seed, code and version",
-                "merge what belongs together; give all shards of a run the same --rmq-seed, and images of the same tags "
-                "(one of your own is built once, and pulled by the others)",
+                "give all shards the same --rmq-seed and the same image tags (build a custom image once and pull it "
+                "on the other machines)",
             )

@@ -1,7 +1,7 @@
-"""``--rmq-resume=RUN``: what an earlier run has settled is left out, if it was a run of the same thing by the same code.
+"""Implements ``--rmq-resume=RUN``: tests that have a verdict in an identical earlier run are deselected.
 
-Passed is settled. FAILED is settled, too: a verdict is never retried, so the session stays red whatever else it sees.
-What had no verdict (undecided, the harness failed, not reached) runs again, and so does what was accepted.
+A failure is final: a verdict is never retried, so the session fails whatever else it finds. Tests that were undecided, hit a
+harness error, were not reached or were accepted as a deviation run again.
 """
 
 from __future__ import annotations
@@ -9,130 +9,112 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
+from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.results.model import FAILED, PASSED, Manifest, Reason, StackIdentity
 from pytest_rmqha.runs import identity
 from pytest_rmqha.runs.folder import folder_of
-from pytest_rmqha.runs.identity import CODE, DIGEST, SAME, our_version
-from pytest_rmqha.runs.manifest import Manifest, left_out_of, manifest_of, records_of, setting
-from pytest_rmqha.runs.records import FAILED, PASSED
+from pytest_rmqha.runs.identity import our_version
+from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.settings import DEFAULT, Settings
 
 OPTION = "--rmq-resume"
-STATES = {PASSED: "passed already in ", FAILED: "FAILED already in "}
 
 
 @dataclass(frozen=True)
 class Resumed:
-    """``settled``: node id -> why it is not run again. ``red``: those of them that failed, with their ids.
+    """What an earlier run leaves to this one, by node id.
 
-    ``owed``: what it had chosen and not settled: a session that resumes it runs all of that, or is not green.
+    ``settled`` tests are not run again. ``failed`` maps those that failed to their scenario ids. ``pending`` tests were selected
+    but have no verdict; the session must run all of them.
     """
 
     run: str
-    settled: Mapping[str, str] = field(default_factory=dict)
-    red: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    owed: frozenset[str] = frozenset()
+    settled: Mapping[str, Reason] = field(default_factory=dict)
+    failed: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    pending: frozenset[str] = frozenset()
 
     def lines(self) -> list[str]:
-        names = dict.fromkeys(name for ids in self.red.values() for name in ids)
-        return [f"RED already in {self.run}, a verdict is never retried: {' '.join(names)}"] if names else []
+        names = dict.fromkeys(name for ids in self.failed.values() for name in ids)
+        return [f"failed already in {self.run} (a verdict is never retried): {' '.join(names)}"] if names else []
 
 
-def is_settled(reason: str) -> str | None:
-    """The run that a reason of ours names, or None for another reason."""
-    return next(
-        (reason.removeprefix(said).partition(":")[0] for said in STATES.values() if reason.startswith(said)), None
-    )
-
-
-def earlier(settings: Settings) -> Manifest | None:
+def read_earlier(settings: Settings) -> Manifest | None:
     if settings.resume is None:
         return None
-    return manifest_of(folder_of(settings.resume, settings.reports), asked_by=OPTION)
+    return read_manifest(folder_of(settings.resume, settings.reports), asked_by=OPTION)
 
 
-def with_its_seed(settings: Settings, manifest: Manifest | None) -> Settings:
-    """The same campaign goes on: a seed that nobody stated is that of the run that is resumed."""
+def inherit_seed(settings: Settings, manifest: Manifest | None) -> Settings:
+    """Return the settings with the seed of the resumed run, unless the user has set one."""
     if manifest is None or settings.sources["seed"] != DEFAULT:
         return settings
-    sources = {**settings.sources, "seed": f"resumed from {manifest['run']}"}
-    return replace(settings, seed=int(manifest["seed"]), sources=sources)
+    return replace(settings, seed=manifest.seed, sources={**settings.sources, "seed": f"resumed from {manifest.run}"})
 
 
-def resumed(
+def resume(
     manifest: Manifest, settings: Settings, digest: str, code: Mapping[str, str], images: Mapping[str, str]
 ) -> Resumed:
-    """What the run has settled, and what the runs that it resumed itself had. UserInputError if it was another thing."""
-    name = str(manifest["run"])
-    other = differences(manifest, settings, digest, code, images)
-    if other:
+    """Return what the run, and those that it resumed, have settled. Raise UserInputError if this session differs from it."""
+    name = manifest.run
+    if found := find_differences(manifest, settings, digest, code, images):
         raise UserInputError(
             OPTION,
             name,
             "a run of the same stack, images, configuration, profile, seed, tests and version of this package",
-            f"give this session what {name} had, or run without {OPTION}: {'; '.join(other)}",
+            f"use the setup of {name}, or run without {OPTION}: {'; '.join(found)}",
         )
-    settled: dict[str, str] = {}
-    red: dict[str, tuple[str, ...]] = {}
-    not_reached = frozenset(manifest.get("not_reached", ()))
-    for record in records_of(manifest):
-        if record.outcome == PASSED and record.nodeid not in not_reached:  # in a merge another shard may have passed it
-            settled[record.nodeid] = STATES[PASSED] + name
+    settled: dict[str, Reason] = {}
+    failed: dict[str, tuple[str, ...]] = {}
+    for record in manifest.scenarios:
+        # In a merge, one shard can have passed a test that another did not reach.
+        if record.outcome == PASSED and record.nodeid not in manifest.not_reached:
+            settled[record.nodeid] = Reason(f"passed already in {name}", "passed_earlier", run=name)
         elif record.outcome == FAILED:
-            settled[record.nodeid] = f"{STATES[FAILED]}{name}: a verdict is never retried"
-            red[record.nodeid] = record.ids
-    for one in left_out_of(manifest):
-        if one.reason.startswith(STATES[FAILED]):
-            settled[one.nodeid] = one.reason
-            red[one.nodeid] = one.ids
-        elif is_settled(one.reason):
-            settled.setdefault(one.nodeid, one.reason)
-    owed = {*not_reached, *(record.nodeid for record in records_of(manifest))} - settled.keys()
-    return Resumed(name, settled, red, frozenset(owed))
+            text = f"failed already in {name}: a verdict is never retried"
+            settled[record.nodeid] = Reason(text, "failed_earlier", run=name)
+            failed[record.nodeid] = record.ids
+    for one in manifest.left_out:
+        if one.has_failed:
+            failed[one.nodeid] = one.ids
+        if one.has_failed or (one.is_settled and one.nodeid not in settled):
+            settled[one.nodeid] = Reason(one.reason, one.code, run=one.run)
+    pending = {*manifest.not_reached, *(record.nodeid for record in manifest.scenarios)} - settled.keys()
+    return Resumed(name, settled, failed, frozenset(pending))
 
 
-def differences(
+def find_differences(
     manifest: Manifest, settings: Settings, digest: str, code: Mapping[str, str], images: Mapping[str, str]
 ) -> list[str]:
-    """A sentence for each thing that is not as it was in that run. ``images``: role -> tag, as this session takes them."""
-    here = settings.as_dict()
-    found = [
-        f"{name} was {setting(manifest, name)}, here {here[name]['value']}"
-        for name in SAME
-        if setting(manifest, name) != here[name]["value"]
-    ]
-    if manifest.get(DIGEST) != digest:
-        found.append(
-            "the configuration files or the agreement differ"
-            if manifest.get(DIGEST)
-            else "it noted no digest of its files"
-        )
-    if (was := manifest.get("versions", {}).get("pytest-rmqha")) != our_version():
-        found.append(f"pytest-rmqha was {was}, here {our_version()}")
-    noted = manifest.get(CODE)
-    if not isinstance(noted, Mapping):
-        found.append("it noted no digest of its code")
-    elif edited := identity.changed(noted, code):
-        found.append(f"the code differs: {identity.told(edited)}")
-    taken = identity.noted(manifest, identity.ASKED)
-    found += [] if taken else ["it noted no images"]
-    return found + _told(identity.compared_asked(taken, images))
+    """Describe how this session differs from the run. ``images`` maps each role to the tag that this session uses."""
+    current = settings.as_dict()
+    found = _describe((name, manifest.setting(name), current[name]["value"]) for name in identity.SAME_SETTINGS)
+    if not manifest.config_digest:
+        found.append("it recorded no digest of its files")
+    elif manifest.config_digest != digest:
+        found.append("the configuration files or the agreement differ")
+    found += _describe([("pytest-rmqha", manifest.versions.get("pytest-rmqha"), our_version())])
+    if manifest.code_sha256 is None:
+        found.append("it recorded no digest of its code")
+    elif edited := identity.changed_files(manifest.code_sha256, code):
+        found.append(f"the code differs: {format_list(edited, 5)}")
+    if not manifest.images_asked:
+        found.append("it recorded no images")
+    tags = manifest.images_asked
+    return found + _describe((f"the {role} image", tags[role], images[role]) for role in tags if role in images)
 
 
-def refuse_another_stack(manifest: Manifest, here: Mapping[str, object]) -> None:
-    """UserInputError when the stack that stands now is not made of what that run's was: a tag may stand for another image.
-
-    ``here``: the facts of this run, as its manifest will have them.
-    """
-    taken_over = identity.noted(manifest, identity.SETTLED_ON)
-    if other := _told([*identity.compared(manifest, here), *identity.compared(taken_over, here)]):
+def check_same_stack(manifest: Manifest, current: StackIdentity) -> None:
+    """Raise UserInputError if the running stack differs from that of the run. A tag can point to another image by now."""
+    stacks = (manifest, manifest.settled_on) if manifest.settled_on else (manifest,)
+    if found := _describe(row for stack in stacks for row in identity.compare_stacks(stack, current)):
         raise UserInputError(
             OPTION,
-            str(manifest["run"]),
+            manifest.run,
             "a run whose stack had the same images and programs",
-            f"bring back the images of that run, or run without {OPTION}: {'; '.join(dict.fromkeys(other))}",
+            f"restore the images of that run, or run without {OPTION}: {'; '.join(dict.fromkeys(found))}",
         )
 
 
-def _told(rows: Iterable[identity.Row]) -> list[str]:
-    return [f"{what} was {was}, here {here}" for what, was, here in rows if was != here]
+def _describe(rows: Iterable[identity.Row]) -> list[str]:
+    return [f"{what} was {before}, here {now}" for what, before, now in rows if before != now]

@@ -1,8 +1,7 @@
-"""The configuration that a run has judged, as text in its folder: ``configuration/MEMBER/FILE``, every password masked.
+"""Saves the tested configuration in the run's folder as ``configuration/MEMBER/FILE``, with passwords masked.
 
-Only kinds of files in which passwords stand behind a word that we know. In Erlang terms (``advanced.config``) and in scripts
-they need not; keys and certificates are nothing else. Of all these the manifest has the checksums. Comments are left out, for
-people write anything there, old passwords too; their lines stay, empty, so that each number is that of the file.
+Only files whose passwords follow a known keyword are saved. For Erlang terms (``advanced.config``), scripts, keys and
+certificates, the manifest has only checksums. Comments can contain old passwords, so they are blanked; line numbers are preserved.
 """
 
 from __future__ import annotations
@@ -16,14 +15,14 @@ from pytest_rmqha.masking.words import veiled
 
 FOLDER = "configuration"
 IMPORTED = "imported"
-"""In the place of a member: what no member reads, because it is imported once the cluster has formed."""
+"""The pseudo-member for definitions that are imported after the cluster has formed."""
 KEPT = frozenset(
     {"rabbitmq.conf", "enabled_plugins", "definitions.json", "haproxy.cfg", "keepalived.conf", TOPOLOGY_FILE}
 )
 
 
 def keep(folder: Path, members: Mapping[str, Sequence[ConfigFile]], mask: Callable[[str], str]) -> None:
-    """``folder``: the run's. ``mask`` takes out the passwords that are known by value; the others go by the word before them."""
+    """Save the files in the run's ``folder``. ``mask`` removes the known passwords; others are found by their keyword."""
     for member, files in members.items():
         place = folder / FOLDER / member
         place.mkdir(parents=True, exist_ok=True)
@@ -33,13 +32,13 @@ def keep(folder: Path, members: Mapping[str, Sequence[ConfigFile]], mask: Callab
 
 
 def masked(file: ConfigFile, mask: Callable[[str], str]) -> str | None:
-    """Its text as a run keeps it; None for a kind of file that is never kept."""
+    """Return the text to save, or None for a type of file that is never saved."""
     is_kept = file.name in KEPT or any(is_drop_in(file, role) for role in DROP_INS)
     return mask("".join(f"{veiled(line.rstrip())}\n" for _, line in file.bare_lines)) if is_kept else None
 
 
 def text_of(folder: Path, member: str, name: str) -> str | None:
-    """None where the run has not kept it: an older one, a merge, a kind of file that is never kept."""
+    """Return the saved text, or None for an old run, a merge or a type of file that is never saved."""
     if any(part in ("", "..") or len(PurePosixPath(part).parts) != 1 or "/" in part for part in (member, name)):
         return None
     try:

@@ -9,6 +9,8 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 
+from pytest_rmqha.results.model import Reason
+
 ON_EVERY_STACK = frozenset({"G10", "G11"})
 """Ids that are asked of each part's own stack: what is whole at the start, and what the faults of *this* part left of it."""
 
@@ -42,12 +44,8 @@ def digest(nodeids: Iterable[str]) -> str:
     return hashlib.sha256("\n".join(sorted(nodeids)).encode()).hexdigest()[:16]
 
 
-def why_elsewhere(part: int, count: int) -> str:
-    return f"belongs to shard {part}/{count}"
-
-
-def is_elsewhere(reason: str) -> bool:
-    return reason.startswith("belongs to shard ")
+def why_elsewhere(part: int, count: int) -> Reason:
+    return Reason(f"belongs to shard {part}/{count}", "shard", shard=f"{part}/{count}")
 
 
 def missing(shards: Sequence[Mapping[str, object]]) -> list[str]:

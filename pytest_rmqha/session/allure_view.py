@@ -9,8 +9,7 @@ import pytest
 from pytest_rmqha.adapters import allure, allure_page
 from pytest_rmqha.catalogue import CHAPTERS
 from pytest_rmqha.report.html.scenario_page import page_of, title_of
-from pytest_rmqha.results.metrics.outages import outages_of
-from pytest_rmqha.runs.records import ScenarioRecord
+from pytest_rmqha.results.model import ScenarioRecord
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import RUN
 
@@ -26,7 +25,8 @@ def begin(item: pytest.Item) -> None:
 def finish(item: pytest.Item, record: ScenarioRecord) -> None:
     run, play = item.config.stash[RUN], record.measured.play
     titles = {scenario.id: scenario.title for scenario in item.stash[MARKS].scenarios}
-    faults = outages_of({"outages": run.facts.get("outages", {})}, run.folder).get(play, ())
+    outages = run.facts.get("outages")
+    faults = outages.get(play, ()) if isinstance(outages, dict) else ()
     picture = ""
     with contextlib.suppress(OSError):
         picture = (run.folder / "scenarios" / f"{play}.svg").read_text(encoding="utf-8") if play else ""

@@ -96,5 +96,5 @@ def note_not_chosen(items: list[pytest.Item]) -> None:
         left_out = item.config.stash[LEFT_OUT]
         marks, _ = read(item, own_scenarios(item.config))
         if marks.ids and item.nodeid not in {one.nodeid for one in left_out}:
-            left_out.append(LeftOut(item.nodeid, marks.ids, runs_records.NOT_CHOSEN, marks.kind))
+            left_out.append(LeftOut.because(runs_records.NOT_CHOSEN, item.nodeid, marks.ids, marks.kind))
             item.config.stash[NOT_CHOSEN][item.nodeid] = marks

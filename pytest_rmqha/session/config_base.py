@@ -12,7 +12,8 @@ from pytest_rmqha.config.diagnosis.suspects import governed
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
-from pytest_rmqha.results.compare.files import FileChange, deployed_changes
+from pytest_rmqha.results.compare.files import deployed_changes
+from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.experiments import Play, words_of
 from pytest_rmqha.session.markers import MARKS

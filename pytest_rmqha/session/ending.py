@@ -1,18 +1,21 @@
-"""What a session came to: its exit status, its manifest and document, and the summary in the terminal."""
+"""Ends a session: sets its exit status, writes the manifest and the document, and prints the summary."""
 
 from __future__ import annotations
+
+from pathlib import Path
 
 import pytest
 
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
+from pytest_rmqha.report.html import page
 from pytest_rmqha.report.terminal.final_line import INCOMPLETE, NOT_SAFE, SAFE, UNDECIDED
+from pytest_rmqha.results.model import SUCCESSFUL, LeftOut
 from pytest_rmqha.runs import manifest
-from pytest_rmqha.runs import records as runs_records
 from pytest_rmqha.runs.estimates import Estimates
-from pytest_rmqha.runs.manifest import UNCOLLECTED, newest_first
-from pytest_rmqha.runs.records import GREEN, LeftOut
-from pytest_rmqha.session import plan, recorder, resumed_run, selection, sign_off
+from pytest_rmqha.runs.manifest import newest_first, read_manifest
+from pytest_rmqha.runs.records import NOT_REACHED
+from pytest_rmqha.session import plan, recorder, resumed_run, selection
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.experiments import plays_of
 from pytest_rmqha.session.markers import MARKS
@@ -39,32 +42,32 @@ def estimates(config: pytest.Config) -> Estimates:
 
 
 def finish(session: pytest.Session) -> None:
-    """A scenario without a verdict is red whatever pytest calls it. The manifest comes last."""
+    """Set the exit status and write the manifest. A scenario without a verdict fails the session."""
     config = session.config
     if CLEAN_STOP in config.stash:
         config.stash[CLEAN_STOP].forget_deadline()
     if config.stash.get(PARALLEL, False):
         session.exitstatus = pytest.ExitCode.USAGE_ERROR
     records = config.stash.get(RECORDS, [])
-    if resumed_run.is_red(config) and not only_looking(config):
+    if resumed_run.has_failed(config) and not only_looking(config):
         session.exitstatus = session.exitstatus or pytest.ExitCode.TESTS_FAILED
     chosen = [item.nodeid for item in config.stash.get(CHOSEN, [])]
     if ACCEPTED not in config.stash or only_looking(config) or hasattr(config, "workerinput"):
         return
-    if session.exitstatus == pytest.ExitCode.OK and any(record.outcome not in GREEN for record in records):
+    if session.exitstatus == pytest.ExitCode.OK and any(record.outcome not in SUCCESSFUL for record in records):
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
     run = config.stash[RUN]
     if ended_by := config.stash[CLEAN_STOP].ended_by:
         run.facts["ended_by"] = ended_by
     if uncollected := not_collected(config):
-        run.facts[UNCOLLECTED] = uncollected
-    built = recorder.built(config, chosen, int(session.exitstatus))
-    config.stash[MANIFEST] = dict(built)
+        run.facts["uncollected"] = uncollected
+    config.stash[MANIFEST] = recorder.build_manifest(config, chosen, int(session.exitstatus))
     if not chosen:
         return
-    config.hook.pytest_rmqha_manifest(config=config, manifest=built)
+    data = config.stash[MANIFEST].as_dict()
+    config.hook.pytest_rmqha_manifest(config=config, manifest=data)
     try:
-        manifest.write(run.folder, built)
+        manifest.write(run.folder, data)
     except OSError as error:
         session.exitstatus = pytest.ExitCode.INTERNAL_ERROR
         lost = UserInputError(
@@ -74,7 +77,19 @@ def finish(session: pytest.Session) -> None:
             "free some space or name another place with --rmq-reports, and run again",
         )
         raise pytest.UsageError(str(lost)) from error
-    sign_off.write(config, run.folder)
+    _write_document(config, run.folder)
+
+
+def _write_document(config: pytest.Config, folder: Path) -> None:
+    """Render the manifest as it is on disk. A failure to do so is reported, but does not change the verdict."""
+    try:
+        page.write(read_manifest(folder, asked_by="the sign-off document"), folder)
+    except Exception as error:
+        if reporter := config.pluginmanager.get_plugin("terminalreporter"):
+            problem = f"{type(error).__name__}: {error}"
+            reporter.write_line(
+                f"\nrmqha: no sign-off document: {problem}; try rmqha report verdict {folder}", yellow=True
+            )
 
 
 def sum_up(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
@@ -85,7 +100,7 @@ def sum_up(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> 
     if not chosen and not left_out:
         return
     if only_looking(config):
-        if chosen and ACCEPTED not in config.stash:  # it was refused, and the reason stands below
+        if chosen and ACCEPTED not in config.stash:  # the session was refused, and pytest prints why
             return
         terminalreporter.section("RabbitMQ HA plan")
         planned = plan.plan_lines(plays_of(chosen), config.stash[SETTINGS], estimates(config))
@@ -93,7 +108,7 @@ def sum_up(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> 
     else:
         done = {record.nodeid for record in records}
         waiting = [
-            LeftOut(item.nodeid, marks.ids, runs_records.NOT_REACHED, marks.kind)
+            LeftOut(item.nodeid, marks.ids, NOT_REACHED, marks.kind)
             for item in chosen
             if item.nodeid not in done and (marks := item.stash[MARKS])
         ]

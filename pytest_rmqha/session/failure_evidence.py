@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Protocol
 
 from pytest_rmqha.adapters import allure
-from pytest_rmqha.checkers.logs import KNOWN
 
 LINES, LONGEST = 200, 60_000
 ERROR, LOGS = "error.txt", "-log.txt"
@@ -75,7 +74,7 @@ def of_play(
             stack.dump(play, "".join(traceback.format_exception(error)))
         attach(folder, play)
     with contextlib.suppress(Exception):
-        if KNOWN not in str(error):
+        if not getattr(error, "known_defects", ()):
             return stack.diagnoses(since, until)
     return ()
 

@@ -78,6 +78,13 @@ def lease(
         raise
 
 
+def blame_version(error: InvariantNotUpheld, defects: tuple[str, ...]) -> InvariantNotUpheld:
+    """Return the same failure, attributed to known RabbitMQ bugs."""
+    failure = InvariantNotUpheld(blamed_on_the_version(defects, error.args[0] if error.args else ""))
+    vars(failure).update(vars(error), known_defects=defects)
+    return failure
+
+
 def add_diagnosis(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld, stage: Stage | None = None) -> None:
     """Add a diagnosis to the error, unless it already has suspect lines."""
     if error.locations:
@@ -206,7 +213,7 @@ def _await_steady(stack: LeasedStack, stage: Stage) -> None:
         with contextlib.suppress(HarnessError):  # an unreadable log does not change the verdict
             known = stack.diagnoses(stage.started)
         if known:
-            raise InvariantNotUpheld(blamed_on_the_version(known, error)) from error
+            raise blame_version(error, known) from error
         add_diagnosis(stack, error, stage)
         raise
     if not stage.judges_classic_queues:

@@ -1,4 +1,4 @@
-"""Secrets are masked in what pytest reports, before the terminal, JUnit or allure see it."""
+"""Masks secrets in pytest's reports before the terminal, JUnit or Allure see them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
-    """First of all: a wrong option is shown, too."""
+    """Learn the secrets before any other plugin runs, because a usage error quotes the option."""
     learn_surroundings(os.environ, [str(argument) for argument in config.invocation_params.args])
     allure.mask_results(config.getoption("allure_report_dir", None))
 
@@ -57,7 +57,7 @@ def pytest_warning_recorded(warning_message: warnings.WarningMessage) -> None:
 
 
 def _masked(report: Report) -> Report:
-    """Words such as ``password=`` stay as they are: lines of a traceback are code."""
+    """Mask known values only. A traceback quotes code, in which ``password=`` need not precede a secret."""
     report.longrepr = mask_within(report.longrepr, OF_PYTEST)
     report.sections = [(name, masked(text)) for name, text in report.sections]
     if isinstance(report, pytest.TestReport):

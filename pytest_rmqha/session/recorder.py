@@ -1,134 +1,155 @@
-"""Turns the phases of one test into its ScenarioRecord, and holds a scenario to having recorded a verdict."""
+"""Builds the ScenarioRecord of a test from its phases, and requires every scenario to record a verdict."""
 
 from __future__ import annotations
 
 import contextlib
-import functools
-import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Literal, SupportsFloat
 
 import pytest
 
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
-from pytest_rmqha.errors import HarnessError, NoVerdict
-from pytest_rmqha.location import Diagnosis
+from pytest_rmqha.errors import DiagnosedError, HarnessError, NoVerdict
+from pytest_rmqha.location import format_locations
 from pytest_rmqha.masking.known import clean
-from pytest_rmqha.results.legacy import SEE
-from pytest_rmqha.runs import manifest
-from pytest_rmqha.runs.manifest import write_running
-from pytest_rmqha.runs.records import (
+from pytest_rmqha.results.model import (
     ACCEPTED,
     FAILED,
-    GREEN,
     HARNESS,
     PASSED,
     SKIPPED,
+    SUCCESSFUL,
     UNDECIDED,
-    LeftOut,
+    Check,
+    Error,
+    Manifest,
     Measured,
     ScenarioRecord,
     worst,
 )
+from pytest_rmqha.runs import manifest
 from pytest_rmqha.session.agreement import asked_of
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.notes import notes_of
 from pytest_rmqha.session.stash import LEFT_OUT, MEASURED, RECORDS, RUN, SETTINGS
 
-_versions = functools.cache(manifest.tool_versions)
+MAX_MESSAGE = 2000
+"""Characters of an error message that are stored. The first line of an arbitrary exception can be of any length."""
+OUTCOMES: dict[Outcome, Literal["passed", "failed", "undecided"]] = {
+    Outcome.HELD: "passed",
+    Outcome.UNDECIDED: "undecided",
+    Outcome.BROKEN: "failed",
+}
 
 
 @dataclass
 class Phases:
-    """What one test has come to so far."""
+    """The results of one test so far. ``watched`` is set once its call has entered ``held_to_a_verdict``."""
 
     outcomes: list[str] = field(default_factory=list)
     seconds: float = 0.0
-    error: str = ""
-    verdicts: tuple[str, ...] = ()
-    held: bool = False
-    accepted: tuple[str, ...] = ()
-    costs: tuple[str, ...] = ()
+    error: Error | None = None
+    verdicts: tuple[Verdict, ...] = ()
+    watched: bool = False
 
 
-LONGEST = 500
-"""Characters of an error's first line: a known defect of the broker stands before what was seen."""
-OUTCOMES = {Outcome.BROKEN: FAILED, Outcome.UNDECIDED: UNDECIDED}
-"""A red verdict counts whether or not what it raised was caught."""
 PHASES: pytest.StashKey[Phases] = pytest.StashKey()
-
-
-def outcome_of(verdict: Verdict) -> str:
-    return ACCEPTED if verdict.is_accepted else OUTCOMES.get(verdict.outcome, PASSED)
 
 
 def is_scenario(item: pytest.Item) -> bool:
     return MARKS in item.stash and bool(item.stash[MARKS].ids)
 
 
-def line_of(verdict: Verdict) -> str:
-    measured = (
-        f" (measured {verdict.measured:g}, budget {verdict.budget:g})"
-        if verdict.measured is not None and verdict.budget
-        else ""
+def to_check(verdict: Verdict) -> Check:
+    return Check(
+        checker=verdict.checker,
+        outcome=OUTCOMES[verdict.outcome],
+        message=str(verdict.reason),
+        value=_to_number(verdict.measured),
+        unit=verdict.unit or ("s" if verdict.measure else ""),  # every service level is a duration
+        limit=_to_number(verdict.budget),
+        is_minimum=verdict.is_minimum,
+        total=verdict.total,
+        metric=verdict.measure,
+        accepted=verdict.is_accepted,
+        locations=tuple(verdict.locations),
+        findings=tuple(verdict.findings),
     )
-    return (
-        f"{verdict.word} {verdict.checker}: {verdict.reason}{Diagnosis(verdict.locations, verdict.findings)}{measured}"
-    )
+
+
+def _to_number(value: object) -> float | None:
+    """Return None for anything but a number. A user's checker must not make the manifest invalid."""
+    return float(value) if isinstance(value, SupportsFloat) else None
+
+
+def to_error(error: BaseException) -> Error:
+    name = type(error).__name__
+    if not isinstance(error, DiagnosedError):
+        return Error(name, _first_line(error))
+    message, findings = _first_line(error.args[0] if error.args else ""), tuple(map(clean, error.findings))
+    return Error(name, message, tuple(error.locations), findings, error.stack_not_up, error.known_defects)
+
+
+def _first_line(message: object) -> str:
+    return (clean(str(message)).strip().splitlines() or [""])[0][:MAX_MESSAGE]
+
+
+def format_verdict(verdict: Verdict) -> str:
+    """Return the line that ``ScenarioRecord.verdicts`` and the JUnit property ``rmq.verdict`` hold."""
+    check = to_check(verdict)
+    numbers = f" (measured {check.value:g}, budget {check.limit:g})" if check.value is not None and check.limit else ""
+    return f"{verdict.word} {check.checker}: {check.summary}{format_locations(check.locations)}{numbers}"
 
 
 @contextmanager
 def held_to_a_verdict(item: pytest.Item) -> Iterator[None]:
-    """Around the test function: ending without a recorded verdict, or by a skip or an xfail, is NoVerdict."""
+    """Record the verdicts of a test function. Raise NoVerdict if it records none, or ends with a skip or an xfail."""
     phases = item.stash.setdefault(PHASES, Phases())
-    phases.held = True
+    phases.watched = True
     with recording() as verdicts, asked_of(item):
         try:
             yield
         except (pytest.skip.Exception, pytest.xfail.Exception) as left:
             raise left_by(left) from None
         finally:
-            phases.verdicts = tuple(line_of(verdict) for verdict in verdicts)
-            phases.accepted = tuple(line_of(verdict) for verdict in verdicts if verdict.is_accepted)
-            phases.costs = tuple(dict.fromkeys(verdict.cost for verdict in verdicts if verdict.cost))
-            phases.outcomes += [outcome_of(verdict) for verdict in verdicts]
+            phases.verdicts = tuple(verdicts)
+            # A failed verdict counts even if the test caught its exception.
+            phases.outcomes += [ACCEPTED if one.is_accepted else OUTCOMES[one.outcome] for one in verdicts]
     if not phases.verdicts:
         raise NoVerdict(
             "the scenario asserts nothing: it recorded no verdict. End it with verify(history, <checkers>) "
-            "or judge(<verdicts>), so that a green line means that something was seen to hold"
+            "or judge(<verdicts>)"
         )
 
 
 def left_by(left: BaseException) -> NoVerdict:
-    """Of a skip or an xfail."""
+    """Return the error for a scenario that ended with a skip or an xfail."""
     return NoVerdict(
-        f"the scenario left by {type(left).__name__.lower()} ({left}): what does not apply is left out before "
-        "it starts, with rmq_requires or rmq_profile"
+        f"the scenario ended as {type(left).__name__.lower()} ({left}). Use rmq_requires or rmq_profile to deselect "
+        "a scenario that does not apply"
     )
 
 
 def refuse_unwatched(item: pytest.Item) -> None:
-    """NoVerdict for a test whose call did not go through ``held_to_a_verdict``."""
-    if not item.stash.setdefault(PHASES, Phases()).held:
-        raise NoVerdict("nobody watched this test for a verdict: write it as a plain function")
+    """Raise NoVerdict for a test whose call did not go through ``held_to_a_verdict``."""
+    if not item.stash.setdefault(PHASES, Phases()).watched:
+        raise NoVerdict("the verdicts of this test could not be recorded: write it as a plain function")
 
 
 def is_red(item: pytest.Item) -> bool:
-    return worst(item.stash[PHASES].outcomes) not in GREEN
+    return worst(item.stash[PHASES].outcomes) not in SUCCESSFUL
 
 
 def note_phase(item: pytest.Item, call: pytest.CallInfo[None]) -> ScenarioRecord | None:
-    """Takes in one phase; after the last one, the record. JUnit reads the properties with the teardown report."""
+    """Record one phase, and return the record after the last. JUnit reads the properties from the teardown report."""
     phases = item.stash.setdefault(PHASES, Phases())
     error = call.excinfo.value if call.excinfo else None
     phases.outcomes.append(classify(error))
     phases.seconds += call.duration
-    if error is not None and not phases.error:
-        first = (clean(str(error)).strip().splitlines() or [""])[0]
-        # However long what was seen is, the lines to look at are not cut off with it.
-        phases.error = f"{type(error).__name__}: {''.join(part[:LONGEST] for part in first.partition(SEE))}"
+    if error is not None and phases.error is None:
+        phases.error = to_error(error)
     if call.when == "teardown":
         item.user_properties += properties(found := record_of(item))
         return found
@@ -136,7 +157,7 @@ def note_phase(item: pytest.Item, call: pytest.CallInfo[None]) -> ScenarioRecord
 
 
 def record_of(item: pytest.Item) -> ScenarioRecord:
-    """What the phases so far have come to. A red one stands from then on: a session may end before its teardown is over."""
+    """Return the record so far. A failure is recorded at once, because the session can end before teardown does."""
     phases = item.stash[PHASES]
     marks = item.stash[MARKS]
     return ScenarioRecord(
@@ -146,16 +167,18 @@ def record_of(item: pytest.Item) -> ScenarioRecord:
         outcome=worst(phases.outcomes),
         seconds=phases.seconds,
         measured=item.stash.get(MEASURED, Measured()),
-        verdicts=phases.verdicts,
-        error=phases.error,
-        accepted=phases.accepted,
-        costs=phases.costs,
+        verdicts=tuple(map(format_verdict, phases.verdicts)),
+        error=str(phases.error or ""),
+        accepted=tuple(format_verdict(verdict) for verdict in phases.verdicts if verdict.is_accepted),
+        costs=tuple(dict.fromkeys(verdict.cost for verdict in phases.verdicts if verdict.cost)),
+        checks=tuple(map(to_check, phases.verdicts)),
+        exception=phases.error,
         notes=notes_of(item),
     )
 
 
 def properties(record: ScenarioRecord) -> list[tuple[str, object]]:
-    """The record as JUnit properties, named as those of its measurements are."""
+    """Return the record as JUnit properties."""
     found: list[tuple[str, object]] = [("rmq.scenario", name) for name in record.ids]
     found += [("rmq.kind", record.kind), ("rmq.outcome", record.outcome)]
     if record.measured.outage is not None:
@@ -166,34 +189,19 @@ def properties(record: ScenarioRecord) -> list[tuple[str, object]]:
     return found + [("rmq.verdict", line) for line in record.verdicts]
 
 
-def built(config: pytest.Config, chosen: Sequence[str], exit_status: int | None) -> dict[str, Any]:
-    """As it is now. ``chosen``: node ids of everything that was to run; ``exit_status`` None while the run goes on."""
-    records = config.stash[RECORDS]
-    left_out: list[LeftOut] = config.stash[LEFT_OUT]
-    found = manifest.build(
-        config.stash[RUN],
-        config.stash[SETTINGS],
-        records,
-        left_out,
-        finished=time.time(),
-        exit_status=exit_status or 0,
-        versions=_versions(),
-    )
-    done = {record.nodeid for record in records}
-    found["not_reached"] = [nodeid for nodeid in chosen if nodeid not in done]
-    if exit_status is None:
-        found |= {"exit_status": None, "unfinished": True}
-    return found
+def build_manifest(config: pytest.Config, selected: Sequence[str], exit_status: int | None) -> Manifest:
+    records, left_out = config.stash[RECORDS], config.stash[LEFT_OUT]
+    return manifest.build(config.stash[RUN], config.stash[SETTINGS], records, left_out, selected, exit_status)
 
 
-def note(config: pytest.Config, chosen: Sequence[str]) -> None:
-    """After a scenario. What can't be written now is said aloud at the end of the session."""
+def note(config: pytest.Config, selected: Sequence[str]) -> None:
+    """Write the unfinished manifest. A write error is ignored here and reported at the end of the session."""
     with contextlib.suppress(OSError):
-        write_running(config.stash[RUN].folder, built(config, chosen, None))
+        manifest.write_running(config.stash[RUN].folder, build_manifest(config, selected, None).as_dict())
 
 
 def classify(error: BaseException | None) -> str:
-    """The outcome that an exception means: assertions speak about the stack, everything else is ours."""
+    """Return the outcome for an exception. An assertion is a failure of the stack; anything else is a harness error."""
     if error is None:
         return PASSED
     if isinstance(error, NoVerdict):

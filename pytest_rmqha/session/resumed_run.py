@@ -1,4 +1,4 @@
-"""A session that resumes another one: its seed is taken over, and what is settled is found once the topology is known."""
+"""Applies ``--rmq-resume`` to a session: inherits the seed, and finds the settled tests once the topology is known."""
 
 from __future__ import annotations
 
@@ -7,51 +7,52 @@ from collections.abc import Sequence
 
 import pytest
 
+from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.results.model import Manifest, StackIdentity
 from pytest_rmqha.runs import identity, resume
-from pytest_rmqha.runs.identity import code_digest, config_digest
-from pytest_rmqha.runs.manifest import Manifest
 from pytest_rmqha.runs.resume import Resumed
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS, TOPOLOGY
 
 EARLIER: pytest.StashKey[Manifest | None] = pytest.StashKey()
 RESUMED: pytest.StashKey[Resumed] = pytest.StashKey()
+ALL_PENDING = "a session that selects every test without a verdict in that run"
+SAME_SELECTION = "use the same paths, -k, -m and --rmq-shard as that run"
 
 
 def begin(config: pytest.Config, settings: Settings) -> Settings:
-    """The settings to go on with. UserInputError when there is no such run."""
-    config.stash[EARLIER] = resume.earlier(settings)
-    return resume.with_its_seed(settings, config.stash[EARLIER])
+    """Return the settings to continue with. Raise UserInputError if the run to resume cannot be read."""
+    config.stash[EARLIER] = resume.read_earlier(settings)
+    return resume.inherit_seed(settings, config.stash[EARLIER])
 
 
 def settled(config: pytest.Config) -> Resumed:
-    """What the earlier run has settled, nothing without one; the digests that a later run will ask for are noted."""
+    """Return what the earlier run has settled, if any, and record the digests that a later run will compare."""
     settings, earlier = config.stash[SETTINGS], config.stash[EARLIER]
-    shape = config.stash[TOPOLOGY]
-    digest = config_digest(settings, config.stash[CONFIGURATION])
-    # Of several conftest files sys.modules has the last one only.
-    code = code_digest([*sys.modules.values(), *config.pluginmanager.get_plugins()], config.rootpath)
-    images = identity.asked(settings, shape)
+    digest = identity.config_digest(settings, config.stash[CONFIGURATION])
+    # sys.modules holds only the last of several conftest files.
+    code = identity.code_digest([*sys.modules.values(), *config.pluginmanager.get_plugins()], config.rootpath)
+    images = identity.requested_images(settings, config.stash[TOPOLOGY])
     facts = config.stash[RUN].facts
-    facts |= {identity.DIGEST: digest, identity.CODE: code, identity.ASKED: images}
+    facts |= {"config_digest": digest, "code_sha256": code, "images_asked": images}
     found = Resumed("")
     if earlier is not None:
-        found = resume.resumed(earlier, settings, digest, code, images)
-        facts[identity.SETTLED_ON] = identity.taken_over(earlier)
+        found = resume.resume(earlier, settings, digest, code, images)
+        facts["settled_on"] = identity.inherited_stack(earlier)
     config.stash[RESUMED] = found
     return found
 
 
 def refuse_another_stack(config: pytest.Config) -> None:
-    """UserInputError when this run's stack, whose facts are known now, is not made of what the earlier one's was."""
+    """Raise UserInputError if the stack that has just started differs from that of the earlier run."""
     earlier, facts = config.stash[EARLIER], config.stash[RUN].facts
     if earlier is None:
         return
     try:
-        resume.refuse_another_stack(earlier, facts)
+        resume.check_same_stack(earlier, StackIdentity.model_validate(facts))
     except UserInputError:
-        for key in identity.OF_A_STACK:
+        for key in identity.STACK_FIELDS:
             facts.pop(key, None)
         raise
 
@@ -61,34 +62,24 @@ def is_asked(config: pytest.Config) -> bool:
 
 
 def refuse_nothing(config: pytest.Config) -> None:
-    """UserInputError of a session that resumes a run and has no scenario: its green would take that run's red away."""
+    """Raise UserInputError for a resuming session without scenarios, whose success would hide the earlier result."""
     earlier = config.stash[EARLIER]
     assert earlier is not None
-    raise UserInputError(
-        resume.OPTION,
-        f"{earlier['run']}, and no scenario is chosen",
-        "a session with everything that run did not settle",
-        f"give the paths, -k, -m and --rmq-shard of that run, or run without {resume.OPTION}",
-    )
+    remedy = f"{SAME_SELECTION}, or run without {resume.OPTION}"
+    raise UserInputError(resume.OPTION, f"{earlier.run}, and no scenario is selected", ALL_PENDING, remedy)
 
 
-def is_red(config: pytest.Config) -> bool:
-    """Whether the earlier run has a verdict that keeps this session red."""
-    return RESUMED in config.stash and bool(config.stash[RESUMED].red)
+def has_failed(config: pytest.Config) -> bool:
+    """Return whether the earlier run has a failure, which fails this session too."""
+    return RESUMED in config.stash and bool(config.stash[RESUMED].failed)
 
 
 def refuse_less(config: pytest.Config, runs: Sequence[pytest.Item]) -> None:
-    """UserInputError when this session leaves out what the earlier one still owes: its green would say nothing of that."""
+    """Raise UserInputError if this session omits a test that the earlier run left without a verdict."""
     found = config.stash[RESUMED]
-    lacking = sorted(found.owed - {item.nodeid for item in runs})
-    if lacking:
-        more = f" and {len(lacking) - 5} more" if len(lacking) > 5 else ""
-        raise UserInputError(
-            resume.OPTION,
-            f"{found.run}, without {', '.join(lacking[:5])}{more}",
-            "a session with everything that run did not settle",
-            "give the paths, -k, -m and --rmq-shard of that run",
-        )
+    if omitted := sorted(found.pending - {item.nodeid for item in runs}):
+        got = f"{found.run}, without {format_list(omitted, 5)}"
+        raise UserInputError(resume.OPTION, got, ALL_PENDING, SAME_SELECTION)
 
 
 def lines(config: pytest.Config) -> list[str]:

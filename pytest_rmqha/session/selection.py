@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any
 
 import pytest
@@ -14,6 +14,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import REFERENCE
+from pytest_rmqha.results.model import Reason
 from pytest_rmqha.runs import shards
 from pytest_rmqha.runs.parsers import Shard
 from pytest_rmqha.runs.records import NOT_CHOSEN, LeftOut, left_to_profile
@@ -75,14 +76,16 @@ def _ini(config: pytest.Config, name: str) -> object:
         return None
 
 
-def why_left_out(marks: Marks, settings: Settings, files: Configuration, more: Mapping[str, Lack]) -> str:
+def why_left_out(marks: Marks, settings: Settings, files: Configuration, more: Mapping[str, Lack]) -> Reason | str:
     """Empty when the scenario runs."""
     if "upgrade" in marks.requires and settings.upgrade_to is None:
         return "no --rmq-upgrade-to names a version to upgrade to"
     if PROFILES.index(marks.profile) > PROFILES.index(settings.profile):
-        return left_to_profile(marks.profile, settings.profile)
+        return left_to_profile(marks.profile)
     if marks.kind == catalogue.DEMONSTRATION and not settings.is_reference:
-        return "a demonstration sets an unsafe thing itself: it runs on the reference stack only"
+        return Reason(
+            "a demonstration sets an unsafe thing itself: it runs on the reference stack only", "demonstration"
+        )
     if "reference" in marks.requires and not settings.is_reference:
         return "it looks at what only the reference configuration has (its logs, its way to return)"
     if files.topology.vip and (reason := _not_behind_it(marks, files.services)):
@@ -111,8 +114,8 @@ def why_anyway(
     one: LeftOut, marks: Marks, settings: Settings, files: Configuration, more: Mapping[str, Lack]
 ) -> LeftOut:
     """What nobody chose and would not have run either: the reason that lies in the stack or the profile says more."""
-    reason = why_left_out(marks, settings, files, more) if one.reason == NOT_CHOSEN else ""
-    return replace(one, reason=reason) if reason else one
+    reason = why_left_out(marks, settings, files, more) if one.code == NOT_CHOSEN.code else ""
+    return LeftOut.because(reason, one.nodeid, one.ids, one.kind) if reason else one
 
 
 @dataclass
@@ -124,7 +127,7 @@ class Selection:
     reasons: list[LeftOut] = field(default_factory=list)
     whole: tuple[str, ...] = ()
 
-    def leave_out(self, why: Callable[[pytest.Item], str]) -> None:
+    def leave_out(self, why: Callable[[pytest.Item], Reason | str]) -> None:
         """Whatever ``why`` has a reason for."""
         kept = []
         for item in self.runs:
@@ -132,7 +135,7 @@ class Selection:
             if reason:
                 self.out.append(item)
                 marks = item.stash[MARKS]
-                self.reasons.append(LeftOut(item.nodeid, marks.ids, reason, marks.kind))
+                self.reasons.append(LeftOut.because(reason, item.nodeid, marks.ids, marks.kind))
             else:
                 kept.append(item)
         self.runs = kept
@@ -143,7 +146,7 @@ def select(
     settings: Settings,
     files: Configuration,
     more: Mapping[str, Lack],
-    settled: Mapping[str, str] | None = None,
+    settled: Mapping[str, Reason] | None = None,
 ) -> Selection:
     """What applies here, of that what belongs to this shard, of that what an earlier run has not ``settled``.
 
@@ -158,7 +161,7 @@ def select(
     return selection
 
 
-def _elsewhere(items: Sequence[pytest.Item], shard: Shard) -> Callable[[pytest.Item], str]:
+def _elsewhere(items: Sequence[pytest.Item], shard: Shard) -> Callable[[pytest.Item], Reason | str]:
     """Why an item is not in this shard. UserInputError if there are fewer plays than shards: an empty one proves nothing.
 
     Each shard has a stack of its own, so what is asked of every stack (``shards.ON_EVERY_STACK``) is not dealt out.
@@ -184,7 +187,7 @@ def _elsewhere(items: Sequence[pytest.Item], shard: Shard) -> Callable[[pytest.I
         before = [part for number, part in struck.items() if number < place[item.nodeid]]
         return shards.asked_in(shard.count, before, after_faults="G11" in item.stash[MARKS].ids)
 
-    def why(item: pytest.Item) -> str:
+    def why(item: pytest.Item) -> Reason | str:
         parts_of_it = asked_in(item)
         return "" if shard.index in parts_of_it else shards.why_elsewhere(min(parts_of_it), shard.count)
 

@@ -10,11 +10,10 @@ import pytest
 
 from pytest_rmqha.adapters import allure
 from pytest_rmqha.config.lint.consistency import across
-from pytest_rmqha.config.source.findings import UNCHECKED, Finding, refused_in
+from pytest_rmqha.config.source.findings import UNCHECKED, Finding
 from pytest_rmqha.errors import BudgetSpent, HarnessError, InvariantNotUpheld, NoVerdict, StackNotUp, UserInputError
 from pytest_rmqha.location import Diagnosis, Location
-from pytest_rmqha.runs.manifest import REFUSED
-from pytest_rmqha.runs.records import NOT_UP, Run
+from pytest_rmqha.runs.records import Run
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session import failure_evidence, live, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
@@ -64,7 +63,8 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         request.config.stash[STACK] = stack
         yield stack
     except UserInputError as error:
-        run.facts[REFUSED] = refused_in(error)
+        lines = [f"{one.position}: error: {one.text}" for one in error.locations]
+        run.facts |= {"refused": lines, "refused_locations": error.locations}
         failure_evidence.of_bring_up(stack, run.folder, error)
         pytest.exit(f"{error}", returncode=pytest.ExitCode.USAGE_ERROR)
     except HarnessError as error:
@@ -118,8 +118,8 @@ def blame_configuration(error: StackNotUp, findings: Sequence[Finding], diagnosi
     suspects = [location for location in diagnosis.locations if location.position not in named]
     related = [finding for finding in findings if any(_is_at(finding, one) for one in suspects)][:MAX_LINT_FINDINGS]
     others = sorted((one for one in findings if one not in related), key=lambda one: one.severity == UNCHECKED)
-    failure = InvariantNotUpheld(f"{NOT_UP}: {error.args[0]}")
-    failure.findings = diagnosis.findings
+    failure = InvariantNotUpheld(f"this configuration does not come up: {error.args[0]}")
+    failure.findings, failure.stack_not_up = diagnosis.findings, True
     failure.locations = (
         *(_locate(finding, suspects) for finding in related),
         *error.locations,

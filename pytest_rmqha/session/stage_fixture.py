@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.adapters import allure
-from pytest_rmqha.checkers.logs import blamed_on_the_version
 from pytest_rmqha.checkers.verdict import revising
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.faults.chaos import Chaos
@@ -17,7 +16,7 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.runs.records import Measured
 from pytest_rmqha.session import allure_view, failure_evidence
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
-from pytest_rmqha.session.leasing import ENDS_THE_SESSION, lease
+from pytest_rmqha.session.leasing import ENDS_THE_SESSION, blame_version, lease
 from pytest_rmqha.session.markers import MARKS, Marks
 from pytest_rmqha.session.observation import Observations, Observed, show
 from pytest_rmqha.session.overload import excuse_time_limit, watch_for_overload
@@ -78,7 +77,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, o
                 stack = pyfuncitem.config.stash[STACK]
                 known = failure_evidence.of_play(stack, run.folder, seen.name, error, seen.began, seen.ended)
                 if known and isinstance(error, InvariantNotUpheld):
-                    raise InvariantNotUpheld(blamed_on_the_version(known, error)) from error
+                    raise blame_version(error, known) from error
             raise
     pyfuncitem.stash[LEFT] = True
     try:

@@ -6,7 +6,7 @@ import pytest
 
 from pytest_rmqha.agreement.terms import Agreement
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.runs.manifest import Manifest
+from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.runs.records import LeftOut, Measured, Run, ScenarioRecord
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.markers import Marks

@@ -12,25 +12,23 @@ from pytest_rmqha import catalogue
 from pytest_rmqha.checkers.notes import summarise_notes
 from pytest_rmqha.report.html.markup import plain
 from pytest_rmqha.report.terminal.final_line import last_sentence
-from pytest_rmqha.results.experiments import Played, ids_of, is_demonstration, place, played
+from pytest_rmqha.results.experiments import Experiment, group_experiments, ids_of, is_demonstration, place
 from pytest_rmqha.results.experiments import chapter as chapter_of
-from pytest_rmqha.runs.conditions import conditions_line
-from pytest_rmqha.runs.manifest import Manifest
-from pytest_rmqha.runs.records import (
+from pytest_rmqha.results.model import (
     ACCEPTED,
     FAILED,
     HARNESS,
-    NOT_REACHED,
     PASSED,
     SKIPPED,
     UNDECIDED,
     WORST_FIRST,
     LeftOut,
-    Run,
+    Manifest,
     ScenarioRecord,
-    other_profile,
     worst,
 )
+from pytest_rmqha.runs.conditions import conditions_line
+from pytest_rmqha.runs.records import NOT_REACHED, Run
 
 WORTH_EXPLAINING, FEW = 1.0, 5
 IN_WORDS = {
@@ -54,13 +52,13 @@ def outcome_per_id(records: Sequence[ScenarioRecord]) -> dict[str, list[Scenario
 
 def play_lines(records: Sequence[ScenarioRecord]) -> list[str]:
     """What was done to the stack and what it cost, once for all ids that looked at it. The red ones last: the end is read."""
-    plays = sorted(played(records), key=lambda one: not one.is_green)
+    plays = sorted(group_experiments(records), key=lambda one: one.outcome != PASSED)
     return [line for one in plays for line in _of_play(one)]
 
 
-def _of_play(one: Played) -> list[str]:
+def _of_play(one: Experiment) -> list[str]:
     cost = _cost(one)
-    if one.is_green:
+    if one.outcome == PASSED:
         return [f"{one.title}: {cost or IN_WORDS[PASSED]} ({_names(one.records)})"]
     lines = [f"{one.title}: {cost}" if cost else one.title]
     for outcome in WORST_FIRST:
@@ -84,22 +82,24 @@ def _names(records: Sequence[ScenarioRecord]) -> str:
     return "; ".join([" ".join(promises)] * bool(promises) + [f"demonstration {' '.join(shown)}"] * bool(shown))
 
 
-def _cost(one: Played) -> str:
+def _cost(one: Experiment) -> str:
     """Messages, seconds, and what took the longest of them; nothing where no load ran."""
     if one.outage is None and not one.lost and not one.undecided:
         return ""
-    loss = "lost on purpose" if one.shows else "lost, which no promise forbids" if one.is_green else "LOST"
+    loss = (
+        "lost on purpose"
+        if one.has_demonstration
+        else "lost, which no promise forbids"
+        if one.outcome == PASSED
+        else "LOST"
+    )
     said = [f"{one.lost} messages {loss}"] if one.lost else []
     if one.undecided:
         said.append(f"{one.undecided} messages undecided ({one.why_undecided})")
     said = said or ["nothing lost"]
     if one.outage is not None:
         said.append(f"{one.outage:.1f} s without service" if one.outage else "no outage")
-        said += (
-            [one.dominating.rpartition(" of ")[0] or one.dominating]
-            if one.outage >= WORTH_EXPLAINING and one.dominating
-            else []
-        )
+        said += [one.dominating] if one.outage >= WORTH_EXPLAINING and one.dominating else []
     return ", ".join(said)
 
 
@@ -152,7 +152,7 @@ def left_out_lines(left_out: Sequence[LeftOut], most: int = 30) -> list[str]:
     lines = []
     for reason, tests in sorted(reasons.items(), key=lambda entry: -len(entry[1])):
         names = sorted({name for test in tests for name in test.ids}, key=place)
-        if profile := other_profile(reason):
+        if profile := tests[0].profile:
             listed = f": {' '.join(names)}" if len(names) <= FEW else ""
             runs = "scenario runs" if len(names) == 1 else "scenarios run"
             lines.append(f"{len(names)} {runs} only with --rmq-profile={profile}{listed}")

@@ -1,4 +1,4 @@
-"""What ``rmqha verify`` adds to a session: its own exit codes, and its own command to repeat the run."""
+"""The pytest plugin of ``rmqha verify``: it sets that command's exit codes and its command line for repeating the run."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_sessionfinish(session: pytest.Session) -> Generator[None, None, None]:
-    """Outermost: every other plugin sees the exit code of pytest's own."""
+    """Replace the exit code last, so that every other plugin sees pytest's."""
     try:
         yield
         session.exitstatus = _code(session.config, int(session.exitstatus))
-    except Exception as lost:  # such as evidence that could not be written: nobody's wrong use, and no unsafe stack
-        raise pytest.exit.Exception(str(lost), returncode=NO_VERDICT) from lost
+    except Exception as error:  # unwritable evidence, for example, is neither a usage error nor an unsafe stack
+        raise pytest.exit.Exception(str(error), returncode=NO_VERDICT) from error
 
 
 def _code(config: pytest.Config, status: int) -> int:

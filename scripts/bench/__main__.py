@@ -38,8 +38,8 @@ def refuse_reuse(settings: Settings) -> None:
 def newest_run(reports: Path) -> Path | None:
     """The last run that ended and has a timeline: of a plan, or of planted tests, there is none to tell."""
     for manifest in runs_manifest.newest_first(reports):
-        folder = reports / str(manifest["run"])
-        if (folder / "timeline.jsonl").is_file() and not manifest.get("unfinished"):
+        folder = reports / manifest.run
+        if (folder / "timeline.jsonl").is_file() and not manifest.unfinished:
             return folder
     return None
 

@@ -46,7 +46,8 @@ def noted(record, kind):
 def blamed_lines(folder, record):
     assert record["outcome"] == "failed", record["error"]
     lines = (folder / "config" / "definitions.json").read_text().splitlines()
-    numbers = re.findall(r"definitions\.json:(\d+): ", " ".join(record["verdicts"]))
+    places = [place for check in record["checks"] for place in check["locations"]]
+    numbers = [place["line"] for place in places if place["file"].endswith("definitions.json") and place["line"]]
     return {lines[int(number) - 1].strip(" ,") for number in numbers}
 
 

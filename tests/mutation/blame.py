@@ -5,14 +5,16 @@ from __future__ import annotations
 import difflib
 import re
 import tempfile
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from pytest_rmqha.location import Location
 from tests.mutation.edits import OwnCopy
 from tests.mutation.mutant import Mutant
 
 THE_LINE, ITS_FILE, ELSEWHERE, NOTHING = "the line to blame", "another line of its file", "another file", "no line"
-_PLACE = re.compile(r"(?P<file>[\w./-]+\.\w+):(?:(?P<number>\d+):| nothing says (?P<lacks>[\w-]+))")
+_WORD = re.compile(r"[\w-]{4,}")
 
 
 @dataclass(frozen=True)
@@ -23,18 +25,18 @@ class Changed:
     gone: tuple[str, ...]
 
 
-def first_named(mutant: Mutant, said: str) -> str:
-    """``said``: a red line, or what the preflight refused."""
-    reasons = said.partition("; see ")[2] or said
-    if (place := _PLACE.search(reasons)) is None:
+def first_named(mutant: Mutant, locations: Sequence[Location]) -> str:
+    """Classify the first suspect. A missing setting is to blame if the change removed a line with its name."""
+    if not locations:
         return NOTHING
-    found = changes(mutant).get(place["file"].removeprefix("config/"))
+    first = locations[0]
+    found = changes(mutant).get(first.file.removeprefix("config/"))
     if found is None:
         return ELSEWHERE
-    if place["lacks"]:
-        is_it = any(place["lacks"] in line for line in found.gone)
+    if first.line is None:
+        is_it = not set(_WORD.findall(first.text)).isdisjoint(_WORD.findall(" ".join(found.gone)))
     else:
-        is_it = int(place["number"]) in found.numbers
+        is_it = first.line in found.numbers
     return THE_LINE if is_it else ITS_FILE
 
 

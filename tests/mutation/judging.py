@@ -9,17 +9,20 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from pytest_rmqha.location import format_locations
+from pytest_rmqha.results.model import FAILED, PASSED, Check, Error, ScenarioRecord
+from pytest_rmqha.runs.manifest import parse_manifest
+
 CAUGHT, OTHERWISE, NO_VERDICT, MISSED = "caught", "red for another reason", "no verdict", "missed"
 REFUSED, GREEN, FALSE_ALARM = "refused by the preflight", "green", "FALSE ALARM"
-PASSED, FAILED = "passed", "failed"
 LONGEST = 900
-_BUDGET = re.compile(r"budget\s+([\d.]+ ?(?:s|%)?)|of ([\d.]+ s)\b|, (all|1|\d+) (?:are|is) needed")
-_VALUE = re.compile(r"(\d+(?:\.\d+)? ?(?:s|%)?)\b")
+_REFUSAL = re.compile(r"(\S+?):(\d+): error: ")
+"""A configuration that is refused during collection leaves no manifest, only this compiler-style output."""
 
 
 @dataclass(frozen=True)
 class Result:
-    """``line``: the red line that counts, ``id`` the scenario that it is of. ``value`` and ``budget`` as it states them.
+    """``line``: the red line that counts, ``id`` the scenario that it is of. ``blamed``: the file, line and text of its first suspect.
 
     ``preflight``: whether the preflight said anything, which it does not of the reference; None if the run never came to it.
     ``asked_of``: fingerprint of the reference, the change and the tests; another one than today's means: run it again.
@@ -37,17 +40,29 @@ class Result:
     seconds: float = 0.0
     ran: tuple[str, ...] = field(default=())
     asked_of: str = ""
+    blamed: tuple[str, int | None, str] | None = None
 
     def as_dict(self) -> dict[str, Any]:
         return asdict(self)
 
 
-def red_lines(scenario: Mapping[str, Any]) -> list[str]:
-    """The broken verdicts of one test, else what ended it; lines that held are none."""
-    broken = [line for line in scenario["verdicts"] if line.startswith("BROKEN")]
-    if scenario["error"] and not broken:
-        broken.append(str(scenario["error"]))
-    return broken
+def _failures(record: ScenarioRecord) -> Sequence[Check | Error]:
+    """Return the failed checks of a test, or else the error that ended it."""
+    checks = [check for check in record.checks if check.outcome == FAILED and not check.accepted]
+    return checks or ([record.exception] if record.exception else [])
+
+
+def _headline(problem: Check | Error) -> str:
+    return f"BROKEN {problem.checker}: {problem.summary}" if isinstance(problem, Check) else problem.summary
+
+
+def _result(change: str, outcome: str, name: str, problem: Check | Error, ran: tuple[str, ...]) -> Result:
+    line = (_headline(problem) + format_locations(problem.locations))[:LONGEST]
+    blamed = next(((one.file, one.line, one.text) for one in problem.locations), None)
+    if isinstance(problem, Error):
+        return Result(change, outcome, name, problem.type, line=line, ran=ran, blamed=blamed)
+    value, limit = ("" if n is None else f"{n:g} {problem.unit}".strip() for n in (problem.value, problem.limit))
+    return Result(change, outcome, name, problem.checker, value, limit, line, ran=ran, blamed=blamed)
 
 
 def of_mutant(change: str, because: str, manifest: Mapping[str, Any] | None, said: str) -> Result:
@@ -57,15 +72,15 @@ def of_mutant(change: str, because: str, manifest: Mapping[str, Any] | None, sai
     """
     if manifest is None or not manifest["scenarios"]:
         return _not_run(change, said)
-    scenarios: Sequence[Mapping[str, Any]] = manifest["scenarios"]
-    ran = tuple(dict.fromkeys(name for s in scenarios for name in s["ids"]))
-    red = [(s, line) for s in scenarios if s["outcome"] == FAILED for line in red_lines(s)]
-    right = [(s, line) for s, line in red if re.search(because, line.partition("; see ")[0])]
-    unsure = [(s, str(s["error"])) for s in scenarios if s["outcome"] not in (PASSED, FAILED)]
+    records = parse_manifest(manifest).scenarios
+    ran = tuple(dict.fromkeys(name for record in records for name in record.ids))
+    red = [(record, problem) for record in records if record.outcome == FAILED for problem in _failures(record)]
+    right = [(record, problem) for record, problem in red if re.search(because, _headline(problem))]
+    unsure = [(r, r.exception or Error("", r.outcome)) for r in records if r.outcome not in (PASSED, FAILED)]
     for outcome, found in ((CAUGHT, right), (OTHERWISE, red), (NO_VERDICT, unsure)):
         if found:
-            scenario, line = found[0]
-            return Result(change, outcome, scenario["ids"][0], *told(line), line[:LONGEST], ran=ran)
+            record, problem = found[0]
+            return _result(change, outcome, record.ids[0], problem, ran)
     cut_off = manifest.get("unfinished") or manifest.get("not_reached")
     return Result(
         change, NO_VERDICT if cut_off or not ran else MISSED, line=said.strip()[-LONGEST:] if cut_off else "", ran=ran
@@ -96,20 +111,10 @@ def _not_run(change: str, said: str) -> Result:
         line for line in said.splitlines() if line.startswith(("ERROR", "Exit:", "!", "E ")) or "expected" in line
     ]
     line = " ".join(last[:3])[:LONGEST] or said.strip()[-LONGEST:]
-    refused = "before anything was started" in said
-    return Result(
-        change, REFUSED if refused else NO_VERDICT, measure="configuration refused" if refused else "", line=line
-    )
-
-
-def told(line: str) -> tuple[str, str, str]:
-    """(measure, value, budget) of a red line, as far as it states them."""
-    head, _, rest = line.partition(": ")
-    measure = head.removeprefix("BROKEN ")
-    facts = rest.partition("; see ")[0]
-    limit = _BUDGET.search(facts)
-    value = _VALUE.search(facts)
-    return measure, value[1] if value else "", next((g for g in limit.groups() if g), "") if limit else ""
+    if "before anything was started" not in said:
+        return Result(change, NO_VERDICT, line=line)
+    blamed = (place[1], int(place[2]), "") if (place := _REFUSAL.search(line)) else None
+    return Result(change, REFUSED, measure="configuration refused", line=line, blamed=blamed)
 
 
 def manifest_in(reports: Path, without: str = "") -> Mapping[str, Any] | None:

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
+from pytest_rmqha.location import Location
 from tests.mutation import judging
 from tests.mutation.blame import ELSEWHERE, ITS_FILE, NOTHING, THE_LINE, first_named
 from tests.mutation.expiry import is_current
@@ -80,7 +81,8 @@ def _outcome(change: Mutant | Harmless, result: Result) -> str:
 
 def _names_first(mutant: Mutant, result: Result) -> str:
     """Empty where nothing was red."""
-    return first_named(mutant, result.line) if result.outcome in (judging.CAUGHT, judging.REFUSED) else ""
+    locations = [Location(*result.blamed)] if result.blamed else []
+    return first_named(mutant, locations) if result.outcome in (judging.CAUGHT, judging.REFUSED) else ""
 
 
 def _blamed(mutants: Iterable[Mutant], results: Mapping[str, Result]) -> str:

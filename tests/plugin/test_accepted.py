@@ -10,10 +10,9 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.runs.manifest import SCHEMA
 from tests.plugin.conftest import ALL_THERE_IS, Session
 from tests.plugin.test_docs import blocks
-from tests.support.json_schema import faults
+from tests.support.manifests import validate
 
 SLOW = f"""
 {ALL_THERE_IS}
@@ -74,7 +73,7 @@ def test_an_accepted_deviation_is_safe_with_conditions(agreed: Agreed, pytester:
     )
     found = manifest_of(pytester)
     assert found["exit_status"] == 0
-    assert list(faults(found, json.loads(SCHEMA.read_text(encoding="utf-8")))) == []
+    validate(found)
     noted = found["agreement"]
     assert noted["sha256"] == hashlib.sha256((pytester.path / "agreed.yaml").read_bytes()).hexdigest()
     here = {(row["situation"], row["measure"]): row["seconds"] for row in noted["objectives"]}

@@ -131,7 +131,7 @@ def test_github_actions(checkout: Path, tmp_path: Path) -> None:
     *_, merged, shown = run("verdict")
 
     assert (merged.returncode, shown.returncode) == (1, 0), merged.stderr + shown.stderr
-    assert shown.stdout.startswith("::error file=config/rabbitmq.conf,line=2,title=G2 not kept::")
+    assert shown.stdout.startswith("::error file=config/rabbitmq.conf,line=2,title=G2 failed::")
     assert "RabbitMQ: Failed" in summary.read_text()
 
 

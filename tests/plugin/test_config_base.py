@@ -8,10 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.runs.manifest import SCHEMA
 from tests.plugin.conftest import Session
 from tests.plugin.test_order import SCENARIOS, planned
-from tests.support.json_schema import faults
+from tests.support.manifests import validate
 
 DEPLOYED = {
     "rabbitmq.conf": "cluster_partition_handling = pause_minority\ndefault_pass = 0ldS3cret\n",
@@ -80,7 +79,7 @@ def test_the_document_shows_the_lines_and_no_password(
 
     [folder] = (pytester.path / "reports").iterdir()
     manifest = json.loads((folder / "manifest.json").read_text())
-    assert list(faults(manifest, json.loads(SCHEMA.read_text(encoding="utf-8")))) == []
+    validate(manifest)
     page = (folder / "verdict.html").read_text(encoding="utf-8")
     assert (
         "-cluster_partition_handling = pause_minority\n+cluster_partition_handling = ignore\n+cluster_name = ***-***"

@@ -6,8 +6,7 @@ import json
 
 import pytest
 
-from pytest_rmqha.runs.manifest import SCHEMA
-from tests.support.json_schema import faults
+from tests.support.manifests import validate
 
 NOTED = """
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note
@@ -27,7 +26,7 @@ def test_the_summary_has_the_first_names_and_the_document_all_of_them_as_text(se
     assert result.ret == 0
     result.stdout.fnmatch_lines(["not tested: queue <b>0, * and 2 more: a stream"])
     assert "queue &lt;b&gt;11" in (folder / "verdict.html").read_text()
-    assert list(faults(json.loads((folder / "manifest.json").read_text()), json.loads(SCHEMA.read_text()))) == []
+    validate(json.loads((folder / "manifest.json").read_text()))
 
 
 @pytest.mark.parametrize(("version", "is_listed"), [("3.10", True), ("4.3", False)])

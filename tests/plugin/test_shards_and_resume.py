@@ -57,7 +57,7 @@ def test_shards_are_a_partition_and_a_play_stays_together(session: Session, pyte
     pytest.LineMatcher(merged.out.splitlines()).fnmatch_lines(
         [
             *(f"*passed ({name})" for name in ("N1", "N2", "N3", "K1")),
-            "merged: 3 runs, green",
+            "merged: 3 runs",
             "INCOMPLETE: nothing red, but * promises were not part of the run: *",
         ]
     )
@@ -157,7 +157,7 @@ def test_a_failed_verdict_stays_red(ending: Ending, pytester: pytest.Pytester) -
 
     assert result.ret == pytest.ExitCode.TESTS_FAILED
     assert ran(result) == {"d"}
-    result.stdout.fnmatch_lines([f"RED already in {run}, a verdict is never retried: N2", "*passed (K1)"])
+    result.stdout.fnmatch_lines([f"failed already in {run} (a verdict is never retried): N2", "*passed (K1)"])
 
 
 def test_a_chain_of_resumed_runs(ending: Ending, pytester: pytest.Pytester) -> None:
@@ -216,7 +216,7 @@ def test_a_run_is_not_resumed_without_a_scenario(ending: Ending, pytester: pytes
         result = ending(f"--rmq-resume={newest(pytester)['run']}", *chosen)
         assert result.ret == pytest.ExitCode.USAGE_ERROR
         result.stderr.fnmatch_lines(
-            ["ERROR: --rmq-resume: got *, and no scenario is chosen; expected a session with *"]
+            ["ERROR: --rmq-resume: got *, and no scenario is selected; expected a session that selects *"]
         )
     assert len(manifests(pytester)) == 1
     assert ending("-k", "plain").ret == pytest.ExitCode.OK

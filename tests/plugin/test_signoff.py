@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.runs.manifest import SCHEMA
 from tests.plugin.conftest import Session
-from tests.support.json_schema import faults
+from tests.support.manifests import validate
 
 SCENARIOS = """
 @pytest.mark.rmq_scenario("N1")
@@ -49,7 +49,7 @@ def test_a_run_leaves_a_manifest_that_fits_and_a_document(
     place = folder(pytester)
     written = json.loads((place / "manifest.json").read_text())
     schema = json.loads(SCHEMA.read_text(encoding="utf-8"))
-    assert list(faults(written, schema)) == []
+    validate(written)
     assert written.keys() <= schema["properties"].keys()
     document = place / "verdict.html"
     assert document.exists() is (state is not None), "who is killed writes nothing more"

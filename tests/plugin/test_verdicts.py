@@ -18,8 +18,8 @@ from tests.support.waits import GIVE_UP, until
     ("body", "message"),
     [
         ("assert True", "*NoVerdict: the scenario asserts nothing*"),
-        ('pytest.skip("not today")', "*NoVerdict: the scenario left by skipped (not today)*"),
-        ('pytest.xfail("known")', "*NoVerdict: the scenario left by xfailed (known)*"),
+        ('pytest.skip("not today")', "*NoVerdict: the scenario ended as skipped (not today)*"),
+        ('pytest.xfail("known")', "*NoVerdict: the scenario ended as xfailed (known)*"),
     ],
 )
 def test_a_scenario_without_a_verdict_is_red(session: Session, body: str, message: str) -> None:

@@ -1,9 +1,18 @@
-"""Manifests as runs write them, made by hand."""
+"""Hand-made manifests of format 1. ``parse`` turns one into the model, through the legacy reader."""
 
 from __future__ import annotations
 
+import json
+from collections.abc import Mapping, Sequence
 from typing import Any
 
+import jsonschema
+
+from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.runs import merge as merging
+from pytest_rmqha.runs.manifest import SCHEMA, parse_manifest
+
+NOT_CHOSEN = "not chosen on the command line (-k, -m or --deselect)"
 SETTINGS = {
     "topology": "3node",
     "version": "3.10",
@@ -45,6 +54,20 @@ def manifest(run: str, *scenarios: dict[str, Any], **more: Any) -> dict[str, Any
         "left_out": [],
         **more,
     }
+
+
+def parse(data: Mapping[str, Any]) -> Manifest:
+    return parse_manifest(data)
+
+
+def validate(data: object) -> None:
+    """Raise jsonschema.ValidationError unless the data conforms to the shipped schema."""
+    jsonschema.validate(data, json.loads(SCHEMA.read_text(encoding="utf-8")))
+
+
+def merge(manifests: Sequence[Mapping[str, Any]], name: str) -> dict[str, Any]:
+    """Return the merge as it would be stored."""
+    return merging.merge([parse(one) for one in manifests], name).as_dict()
 
 
 def left_out(nodeid: str, reason: str, ids: tuple[str, ...] = ("N2",)) -> dict[str, Any]:

@@ -5,7 +5,7 @@ FROM ${BASE}
 ARG APT_OPTIONS=""
 ENV DEBIAN_FRONTEND=noninteractive LANG=C.UTF-8 PYTHONUNBUFFERED=1
 RUN apt-get ${APT_OPTIONS} update -qq \
- && apt-get ${APT_OPTIONS} install -y -qq --no-install-recommends python3 docker-cli docker-compose openssl procps iproute2 \
+ && apt-get ${APT_OPTIONS} install -y -qq --no-install-recommends python3 python3-pydantic docker-cli docker-compose openssl procps iproute2 \
  && rm -rf /var/lib/apt/lists/* \
  && docker compose version
 COPY site /opt/rmqha/site

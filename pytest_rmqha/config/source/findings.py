@@ -63,10 +63,8 @@ def refuse(findings: Sequence[Finding]) -> None:
             "files that their own programs accept",
             "correct them; 'rmqha config check' repeats this alone",
         )
-        error.locations = tuple(Location(one.file, one.line or None, one.text) for one in dict.fromkeys(wrong))
+        error.locations = tuple(
+            Location(one.file, one.line or None, one.text + (f" [{one.source}]" if one.source else ""))
+            for one in dict.fromkeys(wrong)
+        )
         raise error
-
-
-def refused_in(error: UserInputError) -> list[str]:
-    """The errors that ``refuse`` has told, a line each; none of another one."""
-    return [line.strip() for line in str(error).splitlines() if f": {ERROR}: " in line]

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import astuple
 
 from pytest_rmqha.report.html.markup import Html, join, tag
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.document import Document
-from pytest_rmqha.results.metrics.outages import Stood
+from pytest_rmqha.results.model import FaultOutage
 
 GROUPS: Mapping[str, tuple[str, tuple[str, ...]]] = {
     "notice": ("#56b4e9", ("brokers notice", "balancer notices", "client notices")),
@@ -24,10 +25,12 @@ WIDTH, HEIGHT = 1000, 10
 
 def outages(doc: Document) -> Html:
     words = doc.words
-    order = {record.measured.play: number for number, record in reversed(list(enumerate(doc.records)))}
-    plays = sorted(doc.outages, key=lambda play: order.get(play, len(order)))
-    found = [(play, one) for play in plays for one in doc.outages[play] if one.seconds]
-    is_measured = any(doc.outages.get(r.measured.play) and r.measured.outage is not None for r in doc.records)
+    order = {record.measured.play: number for number, record in reversed(list(enumerate(doc.manifest.scenarios)))}
+    plays = sorted(doc.manifest.outages, key=lambda play: order.get(play, len(order)))
+    found = [(play, one) for play in plays for one in doc.manifest.outages[play] if one.seconds]
+    is_measured = any(
+        doc.manifest.outages.get(r.measured.play) and r.measured.outage is not None for r in doc.manifest.scenarios
+    )
     if not found and not is_measured:
         inside = [tag("p", words("outages_unknown"))]
     elif not found:
@@ -52,8 +55,8 @@ def _asked(doc: Document, play: str) -> str:
     return "; ".join(filter(None, (kinds[0], kinds[1] and doc.words("demonstrates", ids=kinds[1]))))
 
 
-def _row(words: Words, one: Stood, longest: float, asked: str) -> Html:
-    phase, seconds = one.longest
+def _row(words: Words, one: FaultOutage, longest: float, asked: str) -> Html:
+    phase, seconds = one.longest.label, one.longest.seconds
     said = words("outage_longest", phase=words.phase(phase), n=f"{seconds:.1f}") if phase else ""
     return tag(
         "div",
@@ -64,10 +67,10 @@ def _row(words: Words, one: Stood, longest: float, asked: str) -> Html:
     )
 
 
-def _bar(words: Words, one: Stood, longest: float) -> Html:
+def _bar(words: Words, one: FaultOutage, longest: float) -> Html:
     """It is stretched to the room that there is, so it holds no text."""
     shapes, left = [_rect(0, WIDTH, "#f1f3f5")], 0.0
-    for label, seconds in one.phases:
+    for label, seconds in map(astuple, one.phases):
         width = seconds / longest * WIDTH
         title = f"{words.phase(label)} {seconds:.2f} s"
         shapes.append(_rect(left, max(width, 1.5), COLOURS.get(label, "#999999"), title))
@@ -75,9 +78,9 @@ def _bar(words: Words, one: Stood, longest: float) -> Html:
     return _drawing(shapes, WIDTH, f"{one.fault}: {one.seconds:.1f} s")
 
 
-def _legend(words: Words, found: list[tuple[str, Stood]]) -> Html:
+def _legend(words: Words, found: list[tuple[str, FaultOutage]]) -> Html:
     """Of the groups that are in the picture."""
-    there = {label for _, one in found for label, _ in one.phases}
+    there = {phase.label for _, one in found for phase in one.phases}
     entries = [
         tag("li", _drawing([_rect(0, HEIGHT, colour)], HEIGHT, ""), f" {words(f'group_{name}')}")
         for name, (colour, phases) in GROUPS.items()

@@ -1,75 +1,61 @@
-"""The places that red lines name, as files of the repository that holds the configuration.
-
-What is red in a run, at the lines of the judged files that can have caused it, as GitHub and GitLab show it in a change.
-"""
+"""Formats failures as GitHub and GitLab annotations at the suspect lines of the user's repository."""
 
 from __future__ import annotations
 
 import hashlib
 import json
-import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
+from typing import NamedTuple
 
 from pytest_rmqha.catalogue import PROMISE, place
+from pytest_rmqha.location import Location
 from pytest_rmqha.report.html.markup import plain
-from pytest_rmqha.results.legacy import check_of, split_places
-from pytest_rmqha.runs.manifest import REFUSED, Manifest, records_of
-from pytest_rmqha.runs.records import FAILED, GREEN, ScenarioRecord
+from pytest_rmqha.results.model import FAILED, SUCCESSFUL, Error, Manifest
 
-_PLACE = re.compile(r"(?P<file>[^:]+):(?:(?P<line>\d+):?)? *(?P<text>.*?)(?:, and \d+ more)?", re.DOTALL)
-Place = tuple[str, int, str]
-"""(path from the repository's root, line, what stands there); the path is empty for a file that is none of theirs."""
+ERROR, WARNING = "error", "warning"
+SEVERITY = {ERROR: "critical", WARNING: "major"}
 
 
-class OwnFiles:
-    """``config``: the folder as the run was given it, maybe on another machine. ``here``: anywhere in a checkout."""
+class Checkout:
+    """Finds configuration files in the Git checkout that contains ``cwd``.
 
-    def __init__(self, config: str, here: Path) -> None:
-        here, self._config = here.resolve(), config
-        self.root = next((place for place in (here, *here.parents) if (place / ".git").exists()), here)
-        self._folder = _below(self.root, PurePosixPath(config)) if config else None
+    ``config`` is the configuration folder as the run recorded it, possibly on another machine.
+    """
+
+    def __init__(self, config: str, cwd: Path) -> None:
+        cwd, self._config = cwd.resolve(), config
+        self._root = next((folder for folder in (cwd, *cwd.parents) if (folder / ".git").exists()), cwd)
+        self._folder = _find_folder(self._root, PurePosixPath(config)) if config else None
         files = self._folder.rglob("*") if self._folder else ()
         self._files = sorted((file for file in files if file.is_file()), key=lambda file: (len(file.parts), file))
 
     @property
     def folder(self) -> str:
-        """Its path from the root, ``.`` where it is not here."""
-        return self._from_root(self._folder or self.root)
+        """The path of the configuration folder from the root, or ``.`` if it is not in this checkout."""
+        return (self._folder or self._root).relative_to(self._root).as_posix()
 
-    def place(self, said: str) -> Place:
-        """Of ``FILE:LINE: TEXT`` and ``FILE: nothing says TEXT``; the file with its whole path, or with the end of it."""
-        found = _PLACE.fullmatch(said)
-        if found is None:
-            return "", 0, said
-        path = PurePosixPath(found["file"])
-        if self._folder and self._config and path.is_relative_to(self._config):
+    def find(self, name: str) -> str:
+        """Return the path from the root of a file that is named by its full path or the end of it, or "" if it is not here."""
+        path = PurePosixPath(name)
+        if self._folder and path.is_relative_to(self._config):
             path = PurePosixPath(self._folder / path.relative_to(self._config))
         file = next((file for file in self._files if file.parts[-len(path.parts) :] == path.parts), None)
-        return self._from_root(file) if file else "", int(found["line"] or 1), found["text"]
-
-    def _from_root(self, path: Path) -> str:
-        return path.relative_to(self.root).as_posix()
+        return file.relative_to(self._root).as_posix() if file else ""
 
 
-def _below(root: Path, config: PurePosixPath) -> Path | None:
-    """The folder in this checkout; of a run elsewhere the one with the longest end of its path."""
+def _find_folder(root: Path, config: PurePosixPath) -> Path | None:
+    """Return the configuration folder in this checkout. For a run made elsewhere, the longest matching path suffix wins."""
     if Path(config).is_relative_to(root):
         return Path(config)
-    ends = (root.joinpath(*config.parts[start:]) for start in range(1, len(config.parts)))
-    return next((place for place in ends if place.is_dir()), root if root.name == config.name else None)
-
-
-ERROR, WARNING = "error", "warning"
-Said = tuple[int, str, str]
-"""(how late the line was named, ids, text)"""
-SEVERITY = {ERROR: "critical", WARNING: "major"}
+    suffixes = (root.joinpath(*config.parts[start:]) for start in range(1, len(config.parts)))
+    return next((folder for folder in suffixes if folder.is_dir()), root if root.name == config.name else None)
 
 
 @dataclass(frozen=True)
 class Annotation:
-    """``file`` from the repository's root, empty where no line of theirs is suspect."""
+    """``file`` is relative to the root of the repository. It is empty if no line in the repository is suspect."""
 
     level: str
     title: str
@@ -78,79 +64,94 @@ class Annotation:
     line: int = 0
 
 
-def annotations_of(manifest: Manifest, files: OwnFiles) -> list[Annotation]:
-    """One for each suspect line, with every promise that names it, and for each that a program has refused.
+class _Entry(NamedTuple):
+    """One message for an annotation. ``rank`` is the position of the line among the suspects."""
 
-    Broken promises come first, then those without an answer; in either the lines that are named first: GitHub shows ten of a
-    step.
+    rank: int
+    ids: tuple[str, ...]
+    text: str
+
+
+def build_annotations(manifest: Manifest, checkout: Checkout) -> list[Annotation]:
+    """Return one annotation for each suspect or refused line.
+
+    GitHub shows only ten for each step, so failed promises come first, and within a level the most suspect lines.
     """
-    found: dict[tuple[str, str, int], list[Said]] = {}
-    for said in manifest.get(REFUSED, ()):
-        file, line, text = files.place(said)
-        found.setdefault((ERROR, file, line), []).append((-1, "", plain(text if file else said)))
-    for record in records_of(manifest):
-        if record.outcome in GREEN:
+    found: dict[tuple[str, str, int], list[_Entry]] = {}
+    for one in manifest.refused_locations:
+        file = checkout.find(one.file)
+        text = _quote(one) if file or not one.file else str(one)
+        found.setdefault((ERROR, file, one.line or 1), []).append(_Entry(-1, (), plain(text)))
+    for record in manifest.scenarios:
+        if record.outcome in SUCCESSFUL:
             continue
         level = ERROR if record.outcome == FAILED and record.kind == PROMISE else WARNING
-        for reason, places in _red(record):
-            known = [(rank, *files.place(said)) for rank, said in enumerate(places)]
-            theirs = [one for one in known if one[1]] or [(0, "", 0, "; ".join(places))]
-            for rank, file, line, text in theirs:
-                said = plain(" ".join(f"{reason}{f'. Look at: {text}' if text else ''}".split()))
-                found.setdefault((level, file, line), []).append((rank, " ".join(record.ids), said))
-    ordered = sorted(found.items(), key=lambda one: (one[0][0], min(rank for rank, _, _ in one[1])))
-    return [Annotation(level, _title(level, said), _told(said), file, line) for (level, file, line), said in ordered]
+        for problem in record.problems or (Error("", record.outcome),):
+            suspects = [
+                (rank, file, one.line or 1, _quote(one))
+                for rank, one in enumerate(problem.locations)
+                if (file := checkout.find(one.file))
+            ]
+            for rank, file, line, quote in suspects or [(0, "", 0, "; ".join(map(str, problem.locations)))]:
+                text = f"{problem.summary}. Look at: {quote}" if quote else problem.summary
+                found.setdefault((level, file, line), []).append(
+                    _Entry(rank, record.ids, plain(" ".join(text.split())))
+                )
+    ordered = sorted(found.items(), key=lambda item: (item[0][0], min(entry.rank for entry in item[1])))
+    return [
+        Annotation(level, _format_title(level, entries), _format_text(entries), file, line)
+        for (level, file, line), entries in ordered
+    ]
 
 
-def _told(said: Sequence[Said]) -> str:
-    """Each text once; where there are several, with the ids that it is about."""
+def _quote(location: Location) -> str:
+    why, fix = f" ({location.why})" if location.why else "", f". Fix: {location.fix}" if location.fix else ""
+    return location.text + why + fix
+
+
+def _format_text(entries: Sequence[_Entry]) -> str:
+    """Return each message once. If there are several, each is prefixed with its scenario ids."""
     texts: dict[str, list[str]] = {}
-    for _, ids, text in said:
-        texts.setdefault(text, []).append(ids)
-    return "\n".join(f"{' '.join(ids)}: {text}" if len(texts) > 1 else text for text, ids in texts.items())
+    for entry in entries:
+        texts.setdefault(entry.text, []).extend(entry.ids)
+    return "\n".join(f"{' '.join(ids)}: {text}" if ids and len(texts) > 1 else text for text, ids in texts.items())
 
 
-def _title(level: str, said: Sequence[Said]) -> str:
-    names = sorted({name for _, ids, _ in said for name in ids.split()}, key=place)
-    if not names:
-        return "the program refuses its file"
-    return f"{' '.join(names)} {'not kept' if level == ERROR else 'without an answer'}"
+def _format_title(level: str, entries: Sequence[_Entry]) -> str:
+    names = sorted({name for entry in entries for name in entry.ids}, key=place)
+    return f"{' '.join(names)} {'failed' if level == ERROR else 'undecided'}" if names else "invalid configuration"
 
 
-def _red(record: ScenarioRecord) -> list[tuple[str, Sequence[str]]]:
-    """(what was seen, the places that it names) of each checker that is red, else of the error that ended the test."""
-    checks = [check for check in map(check_of, record.verdicts) if check.is_red]
-    return [(check.reason, check.places) for check in checks] or [split_places(record.error)]
+def format_github(annotations: Sequence[Annotation], _: Checkout) -> str:
+    """Return one workflow command for each annotation."""
+    return "".join(f"::{one.level} {_format_properties(one)}::{_escape(one.text)}\n" for one in annotations)
 
 
-def github(found: Sequence[Annotation], _: OwnFiles) -> str:
-    """Workflow commands, a line each."""
-    return "".join(f"::{one.level} {_properties(one)}::{_data(one.text)}\n" for one in found)
+def _format_properties(one: Annotation) -> str:
+    values = {**({"file": one.file, "line": str(one.line)} if one.file else {}), "title": one.title}
+    return ",".join(f"{key}={_escape(value).replace(':', '%3A').replace(',', '%2C')}" for key, value in values.items())
 
 
-def _properties(one: Annotation) -> str:
-    at = {"file": one.file, "line": str(one.line)} if one.file else {}
-    said = {**at, "title": one.title}
-    return ",".join(f"{key}={_data(value).replace(':', '%3A').replace(',', '%2C')}" for key, value in said.items())
-
-
-def _data(text: str) -> str:
+def _escape(text: str) -> str:
     return text.replace("%", "%25").replace("\r", "%0D").replace("\n", "%0A")
 
 
-def gitlab(found: Sequence[Annotation], files: OwnFiles) -> str:
-    """A code quality report. It wants a path of everything: what is no line's is the folder's."""
+def format_gitlab(annotations: Sequence[Annotation], checkout: Checkout) -> str:
+    """Return a code quality report. Every issue needs a path, so one without a file gets the configuration folder."""
     issues = [
         {
             "description": f"{one.title}: {one.text}",
             "check_name": "rmqha",
             "fingerprint": hashlib.sha256(f"{one.title}\n{one.file}\n{one.line}".encode()).hexdigest(),
             "severity": SEVERITY[one.level],
-            "location": {"path": one.file or files.folder, "lines": {"begin": one.line or 1}},
+            "location": {"path": one.file or checkout.folder, "lines": {"begin": one.line or 1}},
         }
-        for one in found
+        for one in annotations
     ]
     return json.dumps(issues, indent=2, ensure_ascii=False) + "\n"
 
 
-FORMATS: Mapping[str, Callable[[Sequence[Annotation], OwnFiles], str]] = {"github": github, "gitlab": gitlab}
+FORMATS: Mapping[str, Callable[[Sequence[Annotation], Checkout], str]] = {
+    "github": format_github,
+    "gitlab": format_gitlab,
+}

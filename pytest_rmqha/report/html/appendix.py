@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 
 from pytest_rmqha.expectations.scenarios import sentence
@@ -10,15 +9,15 @@ from pytest_rmqha.report.html.cover import ids_of
 from pytest_rmqha.report.html.markup import Html, join, table, tag
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.document import Document
-from pytest_rmqha.runs.records import NOT_CHOSEN
+from pytest_rmqha.results.model import LeftOut
 
-REASONS: Mapping[str, re.Pattern[str]] = {
-    "why_profile": re.compile(r"profile \w+ has it not, (?P<needs>\w+) has"),
-    "why_not_chosen": re.compile(re.escape(NOT_CHOSEN)),
-    "why_shard": re.compile(r"belongs to shard (?P<part>\d+/\d+)"),
-    "why_demonstration": re.compile(r"a demonstration sets an unsafe thing itself.*"),
-    "why_passed": re.compile(r"passed already in (?P<run>[^:]+)"),
-    "why_failed": re.compile(r"FAILED already in (?P<run>[^:]+): a verdict is never retried"),
+REASONS: Mapping[str, str] = {
+    "profile": "why_profile",
+    "not_selected": "why_not_chosen",
+    "shard": "why_shard",
+    "demonstration": "why_demonstration",
+    "passed_earlier": "why_passed",
+    "failed_earlier": "why_failed",
 }
 """Reasons that the document says in its own language; any other one is there as the run wrote it."""
 
@@ -27,7 +26,7 @@ def deviations(doc: Document) -> Html:
     if not doc.deviations:
         return Html()
     words = doc.words
-    ids = {record.nodeid: record.ids for record in doc.records}
+    ids = {record.nodeid: record.ids for record in doc.manifest.scenarios}
     rows = [
         (ids_of(doc, ids.get(one.nodeid, ())) or one.nodeid, one.reason, one.owner, one.until) for one in doc.deviations
     ]
@@ -39,10 +38,10 @@ def deviations(doc: Document) -> Html:
 def not_tested(doc: Document) -> Html:
     words = doc.words
     reasons: dict[str, list[str]] = {}
-    for one in doc.left_out:
-        reasons.setdefault(reason_in(words, one.reason), []).extend(one.ids)
+    for one in doc.manifest.left_out:
+        reasons.setdefault(reason_in(words, one), []).extend(one.ids)
     rows: list[tuple[str, str]] = [(reason, ids_of(doc, tuple(ids))) for reason, ids in reasons.items()]
-    if not_reached := doc.manifest.get("not_reached"):
+    if not_reached := doc.manifest.not_reached:
         tests = join(tag("span", sentence(str(nodeid)), class_="id", lang="en") for nodeid in not_reached)
         rows.insert(0, (words("why_not_reached"), tests))
     found = table([words("reason"), words("which")], rows, "reasons") if rows else tag("p", words("not_tested_none"))
@@ -50,11 +49,9 @@ def not_tested(doc: Document) -> Html:
     return tag("section", tag("h2", words("not_tested")), found, tag("h3", words("limits")), limits)
 
 
-def reason_in(words: Words, reason: str) -> str:
-    for key, pattern in REASONS.items():
-        if match := pattern.fullmatch(reason):
-            return words(key, **match.groupdict())
-    return reason
+def reason_in(words: Words, one: LeftOut) -> str:
+    key = REASONS.get(one.code)
+    return words(key, needs=one.profile, part=one.shard, run=one.run) if key else one.reason
 
 
 def check_evidence(doc: Document) -> Html:
@@ -63,11 +60,11 @@ def check_evidence(doc: Document) -> Html:
     if evidence.digest:
         commands = join(["sha256sum SHA256SUMS\n", tag("b", evidence.digest), "\nsha256sum -c SHA256SUMS"])
         inside = [tag("p", words("check_said", files=evidence.files)), tag("pre", commands)]
-    if merged := doc.manifest.get("merged"):
+    if merged := doc.manifest.merged:
         inside.append(tag("p", words("check_merged", runs=" ".join(map(str, merged)))))
     again = (
-        (words("check_again"), f"rmqha report verdict {doc.manifest['run']}"),
-        (words("run_again"), str(doc.manifest.get("again", ""))),
+        (words("check_again"), f"rmqha report verdict {doc.manifest.run}"),
+        (words("run_again"), doc.manifest.again),
     )
     inside += [join([tag("h3", head), tag("pre", command)]) for head, command in again if command]
     return tag("section", tag("h2", words("check_evidence")), inside)

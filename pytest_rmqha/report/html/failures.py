@@ -8,9 +8,7 @@ from pytest_rmqha.report.html.markup import Html, address, join, tag
 from pytest_rmqha.report.html.promises import name_of
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.document import Document
-from pytest_rmqha.results.legacy import check_of, split_places
-from pytest_rmqha.results.metrics.outages import Stood
-from pytest_rmqha.runs.records import HARNESS, PASSED, ScenarioRecord
+from pytest_rmqha.results.model import HARNESS, PASSED, FaultOutage, ScenarioRecord
 
 
 def stories(doc: Document) -> Html:
@@ -25,7 +23,7 @@ def stories(doc: Document) -> Html:
 
 def _story(doc: Document, record: ScenarioRecord) -> Html:
     words, result = doc.words, doc.result(record)
-    faults = doc.outages.get(record.measured.play, ()) if record.measured.play else ()
+    faults = doc.manifest.outages.get(record.measured.play, ()) if record.measured.play else ()
     parts = (
         ("what_was_done", done(words, faults)),
         ("what_happened", happened(words, record, faults)),
@@ -36,37 +34,33 @@ def _story(doc: Document, record: ScenarioRecord) -> Html:
     return tag("article", head, told, class_=f"story {result}")
 
 
-def done(words: Words, faults: Sequence[Stood]) -> list[str]:
+def done(words: Words, faults: Sequence[FaultOutage]) -> list[str]:
     """Each fault with its time and length."""
     return [_fault(words, one) for one in faults] or [words("no_fault")]
 
 
-def _fault(words: Words, one: Stood) -> str:
+def _fault(words: Words, one: FaultOutage) -> str:
     said = one.fault
     if one.lasted is not None:
         said = words("fault_lasted", fault=said, n=f"{one.lasted:.1f}")
     return words("fault_at", at=one.at[11:19], fault=said) if one.at else said
 
 
-def happened(words: Words, record: ScenarioRecord, faults: Sequence[Stood]) -> Iterator[str]:
+def happened(words: Words, record: ScenarioRecord, faults: Sequence[FaultOutage]) -> Iterator[str]:
     """The red lines of its checkers, else the error that ended it; then how long clients stood still."""
-    red = [check.reason for check in map(check_of, record.verdicts) if check.is_red]
-    yield from (
-        tag("span", reason, lang="en") for reason in dict.fromkeys(red or [split_places(record.error)[0]]) if reason
-    )
+    yield from (tag("span", text, lang="en") for text in dict.fromkeys(one.summary for one in record.problems) if text)
     if record.outcome == HARNESS:
         yield words("harness")
     worst = max(faults, key=lambda one: one.seconds, default=None)
     if worst is not None and worst.seconds:
-        phase, part = worst.longest
+        phase, part = worst.longest.label, worst.longest.seconds
         yield words("stood_still", n=f"{worst.seconds:.1f}", part=f"{part:.1f}", phase=words.phase(phase))
 
 
 def _look(doc: Document, record: ScenarioRecord) -> Iterator[str]:
     """The suspect lines of the configuration first; then the test, and what was kept of it."""
-    places = [place for check in map(check_of, record.verdicts) if check.is_red for place in check.places]
-    places = places or list(split_places(record.error)[1])
-    yield from (tag("code", place) for place in dict.fromkeys(places))
+    places = record.locations
+    yield from (tag("code", str(place)) for place in places)
     yield doc.words("test" if places else "no_suspect", nodeid=record.nodeid)
     play = record.measured.play
     for key, name in (("plot", f"scenarios/{play}.svg"), ("logs", f"evidence/{play}")):

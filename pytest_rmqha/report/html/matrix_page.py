@@ -8,14 +8,13 @@ from pathlib import Path
 
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.report.html import page
-from pytest_rmqha.report.html.appendix import reason_in
 from pytest_rmqha.report.html.markup import Html, address, join, table, tag
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.results.compare.comparison import RunFolder
 from pytest_rmqha.results.compare.matrix import Column, Matrix
 from pytest_rmqha.results.compare.outcomes import BROKEN, KEPT, NOT_ASKED, NOT_JUDGED
-from pytest_rmqha.runs.manifest import DOCUMENT, setting
-from pytest_rmqha.runs.records import ACCEPTED
+from pytest_rmqha.results.model import ACCEPTED
+from pytest_rmqha.runs.manifest import DOCUMENT
 from pytest_rmqha.waiting import shortened
 
 TITLE, WORDS = "RabbitMQ high availability: promises by line", LANGUAGES["en"]
@@ -58,7 +57,7 @@ def markup(matrix: Matrix, documents: Documents, place: Path) -> str:
         tag("section", tag("h2", "Promises"), _table(matrix, documents, place)),
     ]
     if matrix.nowhere:
-        rows = [(reason_in(WORDS, reason), _ids(matrix, ids)) for reason, ids in matrix.nowhere.items()]
+        rows = [(reason, _ids(matrix, ids)) for reason, ids in matrix.nowhere.items()]
         sections.append(tag("section", tag("h2", "Asked of no line"), table(["Reason", "Which"], rows, "reasons")))
     return page.whole_page(TITLE, sections, lang="en", style=STYLE.read_text(encoding="utf-8"))
 
@@ -76,7 +75,7 @@ def _run(column: Column, documents: Documents, place: Path) -> tuple[str, ...]:
         state.append(tag("small", " The run ended red all the same: a demonstration did."))
     kept = WORDS("n_of_m", n=column.standing.kept, m=column.standing.promises)
     runs = join(tag("a", run.name, href=_link(documents[run.folder], place), class_="id") for run in column.runs)
-    profile = str(setting(column.runs[0].manifest, "profile"))
+    profile = str(column.runs[0].manifest.setting("profile"))
     return column.name, join(state), kept, column.version or "never stood", profile, runs
 
 
@@ -94,7 +93,7 @@ def _cell(column: Column, name: str, documents: Documents, place: Path) -> Html:
     if run is not None:
         anchor = f"#{name}" if answer.is_asked else ""
         mark = tag("a", mark, href=_link(documents[run.folder], place) + anchor)
-    return join([mark, tag("small", shortened(reason_in(WORDS, answer.reason), LONGEST))]) if answer.reason else mark
+    return join([mark, tag("small", shortened(answer.reason, LONGEST))]) if answer.reason else mark
 
 
 def _link(document: Path, place: Path) -> str:

@@ -20,7 +20,7 @@ def coverage(doc: Document) -> Html:
 
 
 def _tables(doc: Document, *kinds: str) -> Html:
-    notes = merge_notes(note for record in doc.records for note in record.notes)
+    notes = merge_notes(note for record in doc.manifest.scenarios for note in record.notes)
     heads, parts = (doc.words("note_names"), doc.words("note_text")), []
     for kind in kinds:
         if rows := [(_names(doc, note), tag("span", note.text, lang="en")) for note in notes if note.kind == kind]:

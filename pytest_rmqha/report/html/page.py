@@ -15,8 +15,9 @@ from pytest_rmqha.report.html.markup import Html, join, tag
 from pytest_rmqha.report.html.notes import coverage
 from pytest_rmqha.report.html.promises import demonstrations, promises
 from pytest_rmqha.report.locales.translator import LANGUAGES
-from pytest_rmqha.results.document import Deviation, Document, document_of
-from pytest_rmqha.runs.manifest import DOCUMENT, Manifest, setting
+from pytest_rmqha.results.document import Deviation, Document, build_document
+from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.runs.manifest import DOCUMENT
 
 POLICY = "default-src 'none'; style-src 'unsafe-inline'"
 """Should some text get through as markup after all, a browser still runs and fetches nothing."""
@@ -42,7 +43,7 @@ def _style() -> Html:
 
 def page(doc: Document) -> str:
     words = doc.words
-    title = f"{words(f'state_{doc.standing.state}')} – {words('title')} – {doc.manifest['run']}"
+    title = f"{words(f'state_{doc.overall.state}')} – {words('title')} – {doc.manifest.run}"
     return whole_page(title, [section(doc) for section in SECTIONS], lang=words.lang)
 
 
@@ -71,7 +72,7 @@ def write(
 
     Without ``lang`` it is the language that the run was given.
     """
-    known = lang or str(setting(manifest, "lang") or "en")
-    doc = document_of(manifest, folder, LANGUAGES[known], deviations)
+    known = lang or str(manifest.setting("lang") or "en")
+    doc = build_document(manifest, folder, LANGUAGES[known], deviations)
     (into or folder / DOCUMENT).write_text(page(doc), encoding="utf-8")
     return doc

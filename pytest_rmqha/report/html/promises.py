@@ -10,8 +10,7 @@ from pytest_rmqha.expectations.scenarios import sentence
 from pytest_rmqha.report.html.markup import Html, join, table, tag
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.document import Document
-from pytest_rmqha.results.legacy import AT_LEAST, STALLS, UNIVERSAL, Check, check_of
-from pytest_rmqha.runs.records import PASSED, ScenarioRecord
+from pytest_rmqha.results.model import PASSED, STALL_CHECKS, UNIVERSAL_CHECKS, Check, ScenarioRecord
 
 ALIKE = 0.8
 """Where the test's sentence says what the title says, once is enough."""
@@ -55,29 +54,28 @@ def name_of(doc: Document, record: ScenarioRecord) -> Html:
 
 def measured(words: Words, record: ScenarioRecord) -> Html:
     """Every value that has a limit; without any, what was seen, in the words of the test."""
-    checks = [check_of(line) for line in record.verdicts]
-    numbers = [check for check in checks if check.measured is not None]
-    own = [check for check in checks if check.measured is None and check.name not in UNIVERSAL]
+    numbers = [check for check in record.checks if check.value is not None and (check.limit or check.counts_lost)]
+    own = [check for check in record.checks if check not in numbers and check.name not in UNIVERSAL_CHECKS]
     said = [_number(words, check) for check in numbers]
-    if not any(check.name not in UNIVERSAL for check in numbers):
-        said = [*(tag("li", check.reason, lang="en") for check in own), *said]
+    if not any(check.name not in UNIVERSAL_CHECKS for check in numbers):
+        said = [*(tag("li", check.summary, lang="en") for check in own), *said]
     return tag("ul", said, class_="checks") if said else Html("–")
 
 
 def _number(words: Words, check: Check) -> Html:
-    key = "at_least" if check.name in AT_LEAST else "at_most"
-    value = "< 0.25 s" if check.name in STALLS and not check.measured else _with_unit(check.measured, check.unit)
-    if check.of is not None:
-        value = words("count_of", n=value, m=f"{check.of:,}")
-    said = words(key, value=value, budget=_with_unit(check.budget, check.unit))
-    return tag("li", f"{words.check(check.name)} ", tag("b", said), class_="red" if check.is_red else None)
+    key = "at_least" if check.is_minimum else "at_most"
+    value = "< 0.25 s" if check.name in STALL_CHECKS and not check.value else _with_unit(check.value, check.unit)
+    if check.total is not None:
+        value = words("count_of", n=value, m=f"{check.total:,}")
+    said = words(key, value=value, budget=_with_unit(check.limit, check.unit))
+    return tag("li", f"{words.check(check.name)} ", tag("b", said), class_="red" if check.outcome != PASSED else None)
 
 
 def _with_unit(value: float | None, unit: str) -> str:
     if value is None:
         return "–"
     told = f"{value:.1f}" if unit == "s" and value % 1 else f"{value:,.0f}" if value % 1 == 0 else f"{value:g}"
-    return f"{told} {unit}".rstrip()
+    return f"{told} {unit}" if unit in ("s", "ms", "%") else told
 
 
 def demonstrations(doc: Document) -> Html:
@@ -95,8 +93,8 @@ def demonstrations(doc: Document) -> Html:
 
 def _demonstration(doc: Document, record: ScenarioRecord) -> tuple[Html, Html, Html]:
     key = "damage_seen" if record.outcome == PASSED else "damage_not_seen"
-    own = [check for check in map(check_of, record.verdicts) if check.name not in UNIVERSAL]
-    seen = [tag("li", check.reason, lang="en") for check in _without_stalls(own)]
+    own = [check for check in record.checks if check.name not in UNIVERSAL_CHECKS]
+    seen = [tag("li", check.summary, lang="en") for check in _without_stalls(own)]
     found = record.measured
     if found.outage is not None:
         seen.append(tag("li", doc.words("damage", lost=f"{found.lost:,}", outage=f"{found.outage:.1f}")))

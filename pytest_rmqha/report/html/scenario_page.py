@@ -15,8 +15,7 @@ from pytest_rmqha.report.html.failures import done, happened
 from pytest_rmqha.report.html.markup import Html, join, tag
 from pytest_rmqha.report.html.promises import measured
 from pytest_rmqha.report.locales.translator import LANGUAGES
-from pytest_rmqha.results.metrics.outages import Stood
-from pytest_rmqha.runs.records import GREEN, ScenarioRecord
+from pytest_rmqha.results.model import SUCCESSFUL, FaultOutage, ScenarioRecord
 
 WORDS = LANGUAGES["en"]
 ASKED = "What must be seen: "
@@ -28,7 +27,9 @@ def title_of(record: ScenarioRecord) -> str:
     return f"{' '.join(record.ids)}: {sentence(record.nodeid)}"
 
 
-def page_of(record: ScenarioRecord, titles: Mapping[str, str], faults: Sequence[Stood], picture: str = "") -> Html:
+def page_of(
+    record: ScenarioRecord, titles: Mapping[str, str], faults: Sequence[FaultOutage], picture: str = ""
+) -> Html:
     """``titles``: id -> title; ``faults``: of its play; ``picture``: an SVG."""
     asked = UNSAFE if record.kind == DEMONSTRATION else ASKED
     parts = [
@@ -36,9 +37,9 @@ def page_of(record: ScenarioRecord, titles: Mapping[str, str], faults: Sequence[
         tag("p", asked + sentence(record.nodeid)),
         _list("what_was_done", done(WORDS, faults)),
     ]
-    if record.outcome not in GREEN:
+    if record.outcome not in SUCCESSFUL:
         parts.append(_list("what_happened", list(happened(WORDS, record, faults))))
-    if record.verdicts:
+    if record.checks:
         parts += [tag("h4", WORDS("measured")), measured(WORDS, record)]
     if picture:
         source = "data:image/svg+xml;base64," + b64encode(picture.encode()).decode()

@@ -8,15 +8,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pytest_rmqha.catalogue import DEMONSTRATION
+from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.report.html.markup import plain
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.results.compare.comparison import AnswerChange, Comparison, RunFolder
 from pytest_rmqha.results.compare.matrix import Column, Matrix
 from pytest_rmqha.results.compare.outcomes import BROKEN, KEPT, NOT_ASKED, NOT_JUDGED
 from pytest_rmqha.results.compare.times import RULE, Time
-from pytest_rmqha.runs.identity import noted, told
-from pytest_rmqha.runs.manifest import setting
-from pytest_rmqha.runs.records import ACCEPTED
+from pytest_rmqha.results.model import ACCEPTED
 from pytest_rmqha.waiting import shortened
 
 LONGEST = 200
@@ -48,7 +47,7 @@ def format_comparison(found: Comparison) -> list[str]:
 
 
 def _run(run: RunFolder) -> str:
-    made_of = (f"{name} {setting(run.manifest, name)}" for name in ("topology", "version", "profile"))
+    made_of = (f"{name} {run.manifest.setting(name)}" for name in ("topology", "version", "profile"))
     return plain(f"{run.name}, {', '.join(made_of)}: {run.standing.state}")
 
 
@@ -64,7 +63,7 @@ def _answers(found: Comparison) -> Iterator[str]:
     alike: dict[tuple[str, str], list[str]] = {}
     for one in sorted(found.answers, key=lambda one: WORST_FIRST.index(one.now.state)):
         alike.setdefault((_change(one), one.now.reason), []).append(one.id)
-    own = {**noted(found.before.manifest, "own_scenarios"), **noted(found.now.manifest, "own_scenarios")}
+    own = {**found.before.manifest.own_scenarios, **found.now.manifest.own_scenarios}
     for (change, reason), ids in alike.items():
         title = f" {WORDS.title(ids[0]) or own.get(ids[0], '')}" if len(ids) == 1 else ""
         yield f"{change}: {' '.join(ids)}{title}"
@@ -96,7 +95,7 @@ def _limit(time: Time) -> str:
 def _setup(found: Comparison) -> Iterator[str]:
     yield from (f"{what}: {was}, now {now}" for what, was, now in found.setup)
     if found.code:
-        yield f"tests and what they import: {told(found.code)}"
+        yield f"tests and what they import: {format_list(found.code, 5)}"
 
 
 def _files(found: Comparison) -> Iterator[str]:

@@ -6,43 +6,38 @@ the topology cannot have, and what the profile does not ask, is no gap. Pure: a 
 
 from __future__ import annotations
 
-import re
 import shlex
 from collections.abc import Sequence
 
 from pytest_rmqha.catalogue import PROMISE
-from pytest_rmqha.checkers.logs import KNOWN
-from pytest_rmqha.results.experiments import Played, ids_of, place, played
-from pytest_rmqha.results.overall import BROKEN, CONDITIONS, KEPT, Open, standing
-from pytest_rmqha.runs.manifest import UNCOLLECTED, Manifest, left_out_of, records_of
-from pytest_rmqha.runs.missing import has_failed, is_merge
-from pytest_rmqha.runs.records import ACCEPTED, FAILED, NOT_REACHED, NOT_UP, ScenarioRecord
-from pytest_rmqha.runs.resume import is_settled
+from pytest_rmqha.results.experiments import Experiment, group_experiments, ids_of, place
+from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest, ScenarioRecord
+from pytest_rmqha.results.overall import BROKEN, CONDITIONS, KEPT, OpenItem, overall_result
+from pytest_rmqha.runs.records import NOT_REACHED
 
 SAFE, NOT_SAFE, UNDECIDED, INCOMPLETE = "SAFE", "NOT SAFE", "UNDECIDED", "INCOMPLETE"
 SHOWN, LONGEST = 12, 200
 CHOICES = ("-k", "-m", "--deselect")
-SUSPECT = re.compile(r"; see (.+?): (.+?)(?= \(|, \S+/\S+: |, and \d+ more|; | \(measured |$)", re.MULTILINE)
-"""The first place that ``config.suspects`` names: FILE:LINE: TEXT, or FILE: nothing says TEXT."""
+KNOWN_DEFECT = "a defect of this RabbitMQ version, not of the files"
 
 
 def last_sentence(manifest: Manifest) -> list[str]:
     """One line, with one before it where a red run has not asked everything; none where there was nothing to judge."""
-    records, left_out = records_of(manifest), left_out_of(manifest)
-    if not (records or any(is_settled(one.reason) for one in left_out) or _lacks(manifest)):
+    records, left_out = manifest.scenarios, manifest.left_out
+    if not (records or any(one.is_settled for one in left_out) or _lacks(manifest)):
         return []
-    found = standing(manifest)
-    plays = played(records)
-    holes = _holes(found.open, str(manifest.get("again", "")))
+    found = overall_result(manifest)
+    plays = group_experiments(records)
+    holes = _holes(found.open, manifest.again)
     open_ids = {one.why: one.ids for one in found.open}
-    is_cut = not is_merge(manifest) and ("undecided" in open_ids or "not_reached" in open_ids)
-    go_on = f" Go on with --rmq-resume={manifest['run']}." if is_cut else ""
+    is_cut = not manifest.merged and ("undecided" in open_ids or "not_reached" in open_ids)
+    go_on = f" Go on with --rmq-resume={manifest.run}." if is_cut else ""
     if found.state == BROKEN:
         if failed := [record for record in records if record.kind == PROMISE and record.outcome == FAILED]:
             said = f"{NOT_SAFE}: {_broken(failed, plays)}"
         else:
-            before = next(one.reason for one in left_out if has_failed(one.reason))
-            said = f"{NOT_SAFE}: {' '.join(found.broken)} {before.partition(':')[0]}, and a verdict is never retried."
+            before = next(one.run for one in left_out if one.has_failed)
+            said = f"{NOT_SAFE}: {' '.join(found.broken)} failed already in {before}, and a verdict is never retried."
     elif names := open_ids.get("undecided"):
         said = f"{UNDECIDED}: no promise was seen broken, but {_promises(len(names))} could not be judged: {_listed(names)}.{go_on}"
     elif names := open_ids.get("blind"):
@@ -57,10 +52,10 @@ def last_sentence(manifest: Manifest) -> list[str]:
 
 
 def _lacks(manifest: Manifest) -> bool:
-    return any(manifest.get(key) for key in ("not_reached", "lacking", UNCOLLECTED))
+    return bool(manifest.not_reached or manifest.gaps or manifest.uncollected)
 
 
-def _safe(records: Sequence[ScenarioRecord], plays: Sequence[Played], state: str) -> str:
+def _safe(records: Sequence[ScenarioRecord], plays: Sequence[Experiment], state: str) -> str:
     if state == KEPT:
         return f"{SAFE}: every promise was kept.{_cost(plays)}"
     accepted = ids_of(record for record in records if record.outcome == ACCEPTED)
@@ -68,7 +63,7 @@ def _safe(records: Sequence[ScenarioRecord], plays: Sequence[Played], state: str
     return f"{SAFE}, with conditions: {said}.{_cost(plays)}"
 
 
-def _holes(found: Sequence[Open], again: str) -> list[str]:
+def _holes(found: Sequence[OpenItem], again: str) -> list[str]:
     """A clause for each reason why promises have no answer, but for those that were asked. ``again``: the command line, which
     knows by which option something was left out.
     """
@@ -81,7 +76,7 @@ def _holes(found: Sequence[Open], again: str) -> list[str]:
     return [clause for clause in clauses if clause]
 
 
-def _clause(one: Open, given: str) -> str:
+def _clause(one: OpenItem, given: str) -> str:
     """Empty for what the sentence says in another way."""
     names = sorted(one.ids, key=place)
     were = f"{_promises(len(names))} {'was' if len(names) == 1 else 'were'}"
@@ -111,18 +106,22 @@ def _seconds(number: float) -> str:
     return f"{f'{number:.1f}'.removesuffix('.0')} s"
 
 
-def _longest(plays: Sequence[Played]) -> Played | None:
+def _longest(plays: Sequence[Experiment]) -> Experiment | None:
     """Of those that no demonstration shares: its outage is meant to be."""
-    return max((one for one in plays if one.outage and not one.shows), key=lambda one: one.outage or 0.0, default=None)
+    return max(
+        (one for one in plays if one.outage and not one.has_demonstration),
+        key=lambda one: one.outage or 0.0,
+        default=None,
+    )
 
 
 def _messages(number: int) -> str:
     return f"{number} confirmed message{' was' if number == 1 else 's were'} lost"
 
 
-def _cost(plays: Sequence[Played]) -> str:
+def _cost(plays: Sequence[Experiment]) -> str:
     """Of a green run; nothing where nobody measured."""
-    measured = [one for one in plays if one.outage is not None and not one.shows]
+    measured = [one for one in plays if one.outage is not None and not one.has_demonstration]
     if not measured:
         return ""
     lost, longest = sum(one.lost for one in measured), _longest(measured)
@@ -135,19 +134,19 @@ def _cost(plays: Sequence[Played]) -> str:
     return f" {said}; {outage}."
 
 
-def _broken(failed: Sequence[ScenarioRecord], plays: Sequence[Played]) -> str:
+def _broken(failed: Sequence[ScenarioRecord], plays: Sequence[Experiment]) -> str:
     """What is worst, how long it was at most, and where to look. A known defect of the version is nobody's file."""
-    others = [record for record in failed if KNOWN not in record.error]
+    others = [record for record in failed if not (record.exception and record.exception.known_defects)]
     red = [one for one in plays if any(record in one.records for record in others or failed)]
     if not others:
-        defect = failed[0].error.partition(f"{KNOWN}: ")[2].partition(". Seen: ")[0]
-        return f"{KNOWN[0].lower()}{KNOWN[1:]}: {defect}. It showed {red[0].when}."
-    losing = [one for one in red if one.lost and not one.shows]
+        defects = failed[0].exception.known_defects if failed[0].exception else ()
+        return f"{KNOWN_DEFECT}: {'; '.join(defects)}. It showed {red[0].when}."
+    losing = [one for one in red if one.lost and not one.has_demonstration]
     worst = max(losing, key=lambda one: one.lost) if losing else red[0]
     if losing:
         more = f", and {sum(one.lost for one in losing) - worst.lost} more at other times" if len(losing) > 1 else ""
         said = [f"{_messages(worst.lost)} {worst.when}{more}."]
-    elif any(NOT_UP in record.error for record in others):
+    elif any(record.exception and record.exception.stack_not_up for record in others):
         return f"{_reason(others[0])}.{_look(others)}"
     else:
         first = next(record for record in others if record in worst.records)
@@ -167,12 +166,12 @@ def _look(failed: Sequence[ScenarioRecord]) -> str:
 
 def _reason(record: ScenarioRecord) -> str:
     """What its broken verdict says, without the places that it names."""
-    verdict = next((line for line in record.verdicts if line.startswith("BROKEN ")), record.error)
-    text = verdict.partition(": ")[2] or verdict
-    text = re.split(r"; see | \(measured ", text.splitlines()[0] if text else "see above")[0].rstrip(". ")
+    failed = (check for check in record.checks if check.outcome == FAILED and not check.accepted)
+    problem = next(failed, None) or record.exception
+    text = "; ".join((problem.message, *problem.findings)) if problem else ""
+    text = (text or "see above").splitlines()[0].rstrip(". ")
     return text if len(text) <= LONGEST else f"{text[:LONGEST].rsplit(' ', 1)[0]} …"
 
 
 def _suspect(record: ScenarioRecord) -> str:
-    found = next((found for text in (*record.verdicts, record.error) if (found := SUSPECT.search(text))), None)
-    return f"{found[1]} ({found[2]})" if found else ""
+    return next((f"{one.position} ({one.text})" for one in record.locations), "")

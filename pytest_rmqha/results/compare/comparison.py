@@ -1,4 +1,4 @@
-"""Two runs compared: the earlier one first. Everything that the terminal says of them, as data."""
+"""Compares an earlier run with a later one."""
 
 from __future__ import annotations
 
@@ -8,14 +8,12 @@ from pathlib import Path
 
 from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE
 from pytest_rmqha.results.compare import files, setup, times
-from pytest_rmqha.results.compare.files import FileChange
 from pytest_rmqha.results.compare.outcomes import BROKEN, KEPT, UNKNOWN, Answer, answers_of, ids_of
 from pytest_rmqha.results.compare.times import PhaseChange, Time
-from pytest_rmqha.results.metrics.outages import outages_of
-from pytest_rmqha.results.overall import Standing, standing
+from pytest_rmqha.results.model import ACCEPTED, FileChange, Manifest
+from pytest_rmqha.results.overall import OverallResult, overall_result
+from pytest_rmqha.runs import identity
 from pytest_rmqha.runs.identity import Row
-from pytest_rmqha.runs.manifest import Manifest
-from pytest_rmqha.runs.records import ACCEPTED
 
 GOOD = frozenset({KEPT, ACCEPTED})
 
@@ -27,16 +25,16 @@ class RunFolder:
 
     @property
     def name(self) -> str:
-        return str(self.manifest["run"])
+        return self.manifest.run
 
     @property
-    def standing(self) -> Standing:
-        return standing(self.manifest)
+    def standing(self) -> OverallResult:
+        return overall_result(self.manifest)
 
 
 @dataclass(frozen=True)
 class AnswerChange:
-    """``id`` of the catalogue or somebody's own; ``kind``: promise or demonstration."""
+    """A scenario whose result differs. ``kind`` is promise or demonstration."""
 
     id: str
     before: Answer
@@ -45,13 +43,13 @@ class AnswerChange:
 
     @property
     def is_worse(self) -> bool:
-        """A promise that was kept, and the later run does not say so any more though it asked."""
+        """Whether a promise passed before, and was tested again without passing."""
         return self.kind == PROMISE and self.before.state in GOOD and self.now.is_asked and self.now.state not in GOOD
 
 
 @dataclass(frozen=True)
 class Comparison:
-    """``within_noise``: how many measured times moved less than the rule of ``noise`` asks for."""
+    """``within_noise`` counts the measured times that changed by less than ``times.RULE`` requires."""
 
     before: RunFolder
     now: RunFolder
@@ -71,22 +69,21 @@ def compare(before: RunFolder, now: RunFolder) -> Comparison:
     first, other = before.manifest, now.manifest
     measured = times.times(first, other)
     moved = [one for one in measured if one.is_change]
-    outages = outages_of(first, before.folder), outages_of(other, now.folder)
     return Comparison(
         before,
         now,
         (*_answers(first, other, PROMISE), *_answers(first, other, DEMONSTRATION)),
-        {one: tuple(times.phases(one, *outages)) for one in moved},
+        {one: tuple(times.phases(one, first.outages, other.outages)) for one in moved},
         len(measured) - len(moved),
         tuple(setup.differences(first, other)),
-        tuple(setup.changed_code(first, other)),
+        tuple(identity.changed_files(first.code_sha256 or {}, other.code_sha256 or {})),
         tuple(files.changes(first, other, before.folder, now.folder)),
     )
 
 
 def _answers(first: Manifest, other: Manifest, kind: str) -> list[AnswerChange]:
-    """Of each id whose state is another one. Why something was not asked may change without telling anybody anything."""
+    """Return the scenarios whose state changed. A change of the reason alone is not reported."""
     known = ids_of((first, other), kind)
-    was, here = (answers_of(manifest, known, kind) for manifest in (first, other))
-    pairs = {name: (was.get(name, UNKNOWN), here.get(name, UNKNOWN)) for name in {**was, **here}}
+    before, now = (answers_of(manifest, known, kind) for manifest in (first, other))
+    pairs = {name: (before.get(name, UNKNOWN), now.get(name, UNKNOWN)) for name in {**before, **now}}
     return [AnswerChange(name, a, b, kind) for name, (a, b) in pairs.items() if a.state != b.state]

@@ -1,25 +1,20 @@
-"""Which configuration files two runs judged differently, with the lines that changed where both have kept them.
-
-What a configuration changes in the one that is deployed now, before anything runs on it.
-"""
+"""Finds the changed configuration files and lines between two runs, or between a deployed and a proposed configuration."""
 
 from __future__ import annotations
 
 import contextlib
 import json
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from difflib import unified_diff
 from itertools import islice
 from pathlib import Path
-from typing import Any
 
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.folder import ConfigFile, digests
 from pytest_rmqha.config.source.comments import without_comment
 from pytest_rmqha.masking.words import veiled
-from pytest_rmqha.runs.identity import noted
-from pytest_rmqha.runs.manifest import Manifest
+from pytest_rmqha.results.model import FileChange, Manifest
 from pytest_rmqha.runs.saved_config import IMPORTED, masked, text_of
 
 CHANGED, ADDED, GONE = "changed", "new", "gone"
@@ -28,22 +23,13 @@ Sums = Mapping[tuple[str, str], str]
 """(member, file) -> SHA-256."""
 Texts = tuple[str | None, str | None]
 SILENT = "only in passwords, comments, blanks or the order of keys"
-
-
-@dataclass(frozen=True)
-class FileChange:
-    """One change, of all members that share it. ``lines`` begin with ``+`` or ``-``; ``note``: why there are none."""
-
-    name: str
-    members: tuple[str, ...]
-    what: str
-    lines: tuple[str, ...] = ()
-    note: str = ""
+Files = Mapping[tuple[str, str], ConfigFile]
+NOT_SHOWN = "its lines are not shown, because secrets in this file cannot be masked reliably"
 
 
 def changes(first: Manifest, other: Manifest, before: Path, now: Path) -> list[FileChange]:
-    """``before``, ``now``: folders of the runs. Of a run that noted no checksums nothing is known."""
-    if not all(noted(manifest, "config_sha256") for manifest in (first, other)):
+    """Return the changes between the runs in the folders ``before`` and ``now``, if both recorded checksums."""
+    if not (first.config_sha256 and other.config_sha256):
         return []
 
     def texts(member: str, name: str) -> Texts:
@@ -55,7 +41,7 @@ def changes(first: Manifest, other: Manifest, before: Path, now: Path) -> list[F
 def differing(
     was: Sums, here: Sums, texts: Callable[[str, str], Texts], lost: str = "its text is not in both runs' folders"
 ) -> list[FileChange]:
-    """``texts``: of a member's file, as it was and as it is now; ``lost`` says why there are none."""
+    """``texts`` returns the old and the new text of a member's file. ``lost`` is the note to use if one is unavailable."""
     alike: dict[tuple[str, str | None, str | None], list[str]] = {}
     for member, name in sorted({*was, *here}, key=lambda place: (place[1], place[0])):
         sums = was.get((member, name)), here.get((member, name))
@@ -69,13 +55,12 @@ def differing(
 
 
 def _sums(manifest: Manifest) -> Sums:
-    of_members: Mapping[str, Any] = noted(manifest, "config_sha256")
-    found = {(member, str(name)): str(sum_) for member, files in of_members.items() for name, sum_ in files.items()}
-    return found | {(IMPORTED, str(name)): str(sum_) for name, sum_ in noted(manifest, "imported_sha256").items()}
+    found = {(member, name): sum_ for member, files in manifest.config_sha256.items() for name, sum_ in files.items()}
+    return found | {(IMPORTED, name): sum_ for name, sum_ in manifest.imported_sha256.items()}
 
 
 def _change(bare: FileChange, texts: Texts, lost: str) -> FileChange:
-    """With its lines, or a word on why there are none; of a file that only one side has ``what`` says enough."""
+    """Add the changed lines, or a note on why there are none. An added or removed file needs no note."""
     before, now = texts
     if before is None or now is None:
         return replace(bare, note=lost if bare.what == CHANGED else "")
@@ -84,7 +69,7 @@ def _change(bare: FileChange, texts: Texts, lost: str) -> FileChange:
 
 
 def _lines(name: str, text: str) -> list[str]:
-    """Those that say something. Definitions are often exported as a single line: a key a line can be compared."""
+    """Return the significant lines. JSON is reformatted, because definitions are often exported as a single line."""
     if name.endswith(".json"):
         with contextlib.suppress(ValueError):
             text = json.dumps(json.loads(text), indent=1, sort_keys=True, ensure_ascii=False)
@@ -93,20 +78,14 @@ def _lines(name: str, text: str) -> list[str]:
 
 
 def _diff(before: list[str], now: list[str]) -> Iterator[str]:
-    """The lines that are not in both, without their surroundings."""
+    """Yield the added and removed lines, without context."""
     for line in islice(unified_diff(before, now, lineterm="", n=0), 2, None):
         if not line.startswith("@@"):
             yield line
 
 
-Files = Mapping[tuple[str, str], ConfigFile]
-"""(member, name) -> the file."""
-NOT_SHOWN = "its lines are not shown, for a secret can stand there without a word that gives it away"
-
-
 def deployed_changes(base: Configuration, now: Configuration, mask: Callable[[str], str]) -> list[FileChange]:
-    """Of the files as members read them: what a folder leaves out is the reference's in both. ``mask`` as ``judged_files``
-    has it."""
+    """Compare the files as the members read them, including the reference files that fill in for missing ones."""
     was, here = _files(base), _files(now)
 
     def texts(member: str, name: str) -> Texts:
@@ -122,7 +101,7 @@ def _configuration_digests(files: Files) -> Sums:
 
 
 def _files(configuration: Configuration) -> Files:
-    """Under the names that ``digests`` gives them."""
+    """Return the files by member and by the name that ``digests`` gives them."""
     members = dict(configuration.members)
     if configuration.imported is not None:
         members[IMPORTED] = [configuration.imported]

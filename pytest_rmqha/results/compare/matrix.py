@@ -1,7 +1,6 @@
-"""Promises by RabbitMQ lines: a row a question, a column a line. Pure: runs in, a table of answers out.
+"""Builds the matrix of results, with a row for each promise and a column for each RabbitMQ release series.
 
-The shards of one run are one column: they are merged as ``rmqha report merge`` does it, and refused where they don't belong
-together. Every other run has a column of its own.
+The shards of one run are merged into one column, as by ``rmqha report merge``. Every other run has its own column.
 """
 
 from __future__ import annotations
@@ -14,10 +13,9 @@ from pytest_rmqha import catalogue
 from pytest_rmqha.expectations.line import LINES, Line, numbered
 from pytest_rmqha.results.compare.comparison import RunFolder
 from pytest_rmqha.results.compare.outcomes import NOT_JUDGED, UNKNOWN, Answer, Ids, answers_of, ids_of
+from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.overall import BROKEN as FAILED
-from pytest_rmqha.results.overall import Standing, standing
-from pytest_rmqha.runs.identity import noted
-from pytest_rmqha.runs.manifest import Manifest, setting
+from pytest_rmqha.results.overall import OverallResult, overall_result
 from pytest_rmqha.runs.merge import merge
 
 NO_RUN = "no run"
@@ -25,17 +23,16 @@ NO_RUN = "no run"
 
 @dataclass(frozen=True)
 class Column:
-    """``name``: the line, with its metadata store where it has a choice. ``version``: what RabbitMQ said of itself.
+    """``name`` is the release series, with the metadata store if there is a choice. ``version`` is as RabbitMQ reported it.
 
-    ``runs``: several where they are shards; none where the line left no run, and then ``missing`` says why.
-    ``of_runs``: what each of them answers by itself, in the same order.
+    ``runs`` has several entries for shards, and ``of_runs`` the results of each. If it is empty, ``missing`` says why.
     """
 
     name: str
     runs: tuple[RunFolder, ...] = ()
     answers: Mapping[str, Answer] = field(default_factory=dict)
     of_runs: tuple[Mapping[str, Answer], ...] = ()
-    standing: Standing | None = None
+    standing: OverallResult | None = None
     version: str = ""
     is_red: bool = True
     missing: str = ""
@@ -48,7 +45,7 @@ class Column:
         return self.answers.get(name, UNKNOWN) if self.runs else Answer(NOT_JUDGED, self.missing)
 
     def run_of(self, name: str) -> RunFolder | None:
-        """The run whose document tells of a question: the one that answers as the whole does."""
+        """Return the run to link to for a scenario: the one whose result is the column's."""
         answer = self.answer(name)
         pairs = zip(self.runs, self.of_runs, strict=True)
         return next((run for run, own in pairs if own.get(name) == answer), self.runs[0] if self.runs else None)
@@ -56,7 +53,7 @@ class Column:
 
 @dataclass(frozen=True)
 class Matrix:
-    """``questions``: ids that at least one line was asked. ``nowhere``: reason -> those that none was."""
+    """``questions`` are the ids that at least one run tested. ``nowhere`` lists the others by reason."""
 
     columns: tuple[Column, ...]
     questions: tuple[str, ...]
@@ -69,7 +66,7 @@ class Matrix:
 
 
 def matrix(runs: Sequence[RunFolder], missing: Mapping[str, str] | None = None) -> Matrix:
-    """``missing``: line -> why it has no run. UserInputError for shards that are not parts of one run."""
+    """``missing`` says why a series has no run. Raise UserInputError for shards that do not belong together."""
     manifests = [run.manifest for run in runs]
     known = ids_of(manifests)
     columns = [_column(group, known) for group in _grouped(runs)]
@@ -85,13 +82,13 @@ def matrix(runs: Sequence[RunFolder], missing: Mapping[str, str] | None = None) 
                 dict.fromkeys(column.answers[name].reason for column in of_runs if name in column.answers)
             )
             nowhere[reason] = (*nowhere.get(reason, ()), name)
-    titles = {name: title for manifest in manifests for name, title in noted(manifest, "own_scenarios").items()}
-    return Matrix(_told_apart(columns), asked, nowhere, titles)
+    titles = {name: title for manifest in manifests for name, title in manifest.own_scenarios.items()}
+    return Matrix(_disambiguate(columns), asked, nowhere, titles)
 
 
 def line_of(manifest: Manifest) -> str:
-    """``4.0 khepri``, or ``3.10``: a store is named where the line has a choice."""
-    version, store = str(setting(manifest, "version")), str(setting(manifest, "store") or "")
+    """Return the name of the column, such as ``4.0 khepri`` or ``3.10``."""
+    version, store = str(manifest.setting("version")), str(manifest.setting("store") or "")
     return line_name(Line(version, store)) if version in LINES else version
 
 
@@ -102,34 +99,34 @@ def line_name(line: Line) -> str:
 def _grouped(runs: Iterable[RunFolder]) -> list[list[RunFolder]]:
     found: dict[object, list[RunFolder]] = {}
     for run in runs:
-        shard = run.manifest.get("shard")
-        whole = (shard.get("of"), shard.get("count"), setting(run.manifest, "topology")) if shard else run.folder
-        found.setdefault((line_of(run.manifest), whole), []).append(run)
+        shard = run.manifest.shard
+        key = (shard.of, shard.count, run.manifest.setting("topology")) if shard else run.folder
+        found.setdefault((line_of(run.manifest), key), []).append(run)
     return list(found.values())
 
 
 def _column(runs: Sequence[RunFolder], known: Ids) -> Column:
     first = runs[0].manifest
-    is_whole = len(runs) == 1 and not first.get("shard")
-    whole = first if is_whole else merge([run.manifest for run in runs], " ".join(run.name for run in runs))
-    stands = standing(whole)
+    is_single = len(runs) == 1 and not first.shard
+    merged = first if is_single else merge([run.manifest for run in runs], " ".join(run.name for run in runs))
+    result = overall_result(merged)
     return Column(
         line_of(first),
         tuple(runs),
-        answers_of(whole, known),
+        answers_of(merged, known),
         tuple(answers_of(run.manifest, known) for run in runs),
-        stands,
-        str(noted(whole, "stack").get("rabbitmq", "")),
-        whole.get("exit_status") != 0 or stands.state == FAILED,
+        result,
+        str(merged.stack.get("rabbitmq", "")),
+        merged.exit_status != 0 or result.state == FAILED,
     )
 
 
-def _told_apart(columns: Sequence[Column]) -> tuple[Column, ...]:
-    """Two runs of one line are told apart by their names."""
-    often = Counter(column.name for column in columns)
+def _disambiguate(columns: Sequence[Column]) -> tuple[Column, ...]:
+    """Add the name of the run to columns that would have the same name."""
+    counts = Counter(column.name for column in columns)
     return tuple(
         replace(column, name=f"{column.name} {column.runs[0].name}")
-        if often[column.name] > 1 and column.runs
+        if counts[column.name] > 1 and column.runs
         else column
         for column in columns
     )

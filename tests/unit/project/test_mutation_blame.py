@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.location import format_locations
+from pytest_rmqha.location import Location
 from tests.mutation import judging
 from tests.mutation.blame import ELSEWHERE, ITS_FILE, NOTHING, THE_LINE, first_named
 from tests.mutation.expiry import fingerprint, is_current
@@ -25,24 +25,27 @@ def number_of(text: str, file: str = "rabbitmq.conf") -> int:
 @pytest.mark.parametrize(
     ("mutant", "said", "named"),
     [
-        ("R08", "BROKEN x: 3 s; see config/rabbitmq.conf:{}: heartbeat = 0 (never)", THE_LINE),
-        ("R08", "BROKEN x: 3 s; see rabbitmq.conf:1: # something, config/rabbitmq.conf:{}: heartbeat = 0", ITS_FILE),
-        ("R08", "BROKEN x: 3 s; see config/haproxy.cfg:9: mode tcp, config/rabbitmq.conf:{}: heartbeat = 0", ELSEWHERE),
-        ("R08", "BROKEN x: 3 s at config/rabbitmq.conf", NOTHING),
-        ("R08", "got 1 error before anything was started: rabbitmq.conf:{}: error: no", THE_LINE),
-        ("K09", "BROKEN x: y; see lb1/keepalived.conf: nothing says track_script (no check counts)", THE_LINE),
-        ("K09", "BROKEN x: y; see lb1/keepalived.conf: nothing says nopreempt", ITS_FILE),
+        ("R08", [Location("config/rabbitmq.conf", number_of("heartbeat"))], THE_LINE),
+        ("R08", [Location("rabbitmq.conf", 1), Location("config/rabbitmq.conf", number_of("heartbeat"))], ITS_FILE),
+        (
+            "R08",
+            [Location("config/haproxy.cfg", 9), Location("config/rabbitmq.conf", number_of("heartbeat"))],
+            ELSEWHERE,
+        ),
+        ("R08", [], NOTHING),
+        ("K09", [Location("lb1/keepalived.conf", None, "track_script is not set")], THE_LINE),
+        ("K09", [Location("lb1/keepalived.conf", None, "nopreempt is not set")], ITS_FILE),
     ],
 )
-def test_a_red_line_names_the_changed_line_or_another(mutant: str, said: str, named: str) -> None:
-    assert first_named(BY_ID[mutant], said.replace("{}", str(number_of("heartbeat")))) == named
+def test_a_red_line_names_the_changed_line_or_another(mutant: str, said: list[Location], named: str) -> None:
+    assert first_named(BY_ID[mutant], said) == named
 
 
 def test_a_members_own_copy_is_held_against_the_file_that_it_was_copied_from() -> None:
     changed = number_of("cluster_formation.classic_config.nodes.1")
 
-    assert first_named(BY_ID["R13"], f"BROKEN x; see rmq3/rabbitmq.conf:{changed}: nodes.1 = rabbit@rqm1") == THE_LINE
-    assert first_named(BY_ID["R13"], f"BROKEN x; see rmq3/rabbitmq.conf:{changed + 5}: x") == ITS_FILE
+    assert first_named(BY_ID["R13"], [Location("rmq3/rabbitmq.conf", changed)]) == THE_LINE
+    assert first_named(BY_ID["R13"], [Location("rmq3/rabbitmq.conf", changed + 5)]) == ITS_FILE
 
 
 def test_a_mutant_of_another_line_is_made_of_that_lines_reference(tmp_path: Path) -> None:
@@ -117,6 +120,6 @@ def test_a_result_expires_with_whatever_its_tests_use_and_nothing_else(tmp_path,
     ],
 )
 def test_the_measure_that_a_mistake_breaks_leads_to_its_line_first(mutant, measure, tmp_path):
-    said = format_locations(places(BY_ID[mutant].write(tmp_path / "config"), [measure]))
+    said = places(BY_ID[mutant].write(tmp_path / "config"), [measure])
 
     assert first_named(BY_ID[mutant], said) == THE_LINE, said

@@ -8,9 +8,10 @@ from typing import Any
 import pytest
 
 from tests.mutation import judging, table
-from tests.mutation.judging import Result, of_harmless, of_mutant, told
+from tests.mutation.judging import Result, of_harmless, of_mutant
 from tests.mutation.mutants import MUTANTS
 from tests.mutation.public_stacks import PUBLIC_STACKS
+from tests.support import manifests
 
 IDLE = (
     "BROKEN idle_client_survives: 3 of 3 idle clients were cut while nothing was wrong, the first after 9.0 s, "
@@ -19,12 +20,13 @@ IDLE = (
 
 
 def manifest(*scenarios: tuple[str, str, list[str], str]) -> dict[str, Any]:
-    return {
-        "scenarios": [
-            {"ids": [name], "outcome": outcome, "verdicts": verdicts, "error": error}
+    return manifests.manifest(
+        "run",
+        *(
+            manifests.scenario(name, outcome, ids=(name,)) | {"verdicts": verdicts, "error": error}
             for name, outcome, verdicts, error in scenarios
-        ]
-    }
+        ),
+    )
 
 
 @pytest.mark.parametrize(
@@ -50,7 +52,8 @@ def test_the_line_that_matches_counts_before_the_others() -> None:
 
     result = of_mutant("H05", "idle_client_survives.*budget 90 s", seen, "")
 
-    assert (result.id, result.measure, result.budget) == ("G1", "idle_client_survives", "90 s")
+    assert (result.id, result.measure, result.value, result.budget) == ("G1", "idle_client_survives", "9 s", "90 s")
+    assert result.blamed == ("config/haproxy.cfg", 17, "timeout client 9s")
 
 
 def test_nothing_that_ran_is_no_verdict() -> None:
@@ -74,18 +77,6 @@ def test_a_harmless_change_is_green_or_a_false_alarm() -> None:
     assert of_harmless("leastconn", None, "").outcome == judging.FALSE_ALARM
 
 
-@pytest.mark.parametrize(
-    ("line", "facts"),
-    [
-        (IDLE, ("idle_client_survives", "3", "90 s")),
-        ("BROKEN connections_are_spread: the busiest broker has 100 % of them, budget 67 %: {}", ("connections_are_spread", "100 %", "67 %")),
-        ("InvariantNotUpheld: waited in vain for rmq3 DOWN (8.0 s of 8 s, 70 tries)", ("InvariantNotUpheld", "3", "8 s")),
-    ],
-)  # fmt: skip
-def test_measure_value_and_budget_are_read_from_a_line(line: str, facts: tuple[str, str, str]) -> None:
-    assert (told(line)[0], told(line)[2]) == (facts[0], facts[2])
-
-
 def test_the_table_has_a_row_for_every_mutant_and_keeps_what_is_around_it(tmp_path: Path) -> None:
     page = tmp_path / "README.md"
     page.write_text(f"before\n{table.BEGIN}\nold\n{table.END}\nafter\n")
@@ -105,8 +96,21 @@ def test_the_table_says_what_red_public_stacks_name_first(tmp_path: Path) -> Non
         "BROKEN the_vip_is_taken_over: lb2 took the VIP not at all, budget 10 s; see lb1/keepalived.conf:{}: weight 2"
     )
     results = {
-        "nopreempt-weight": Result("nopreempt-weight", judging.CAUGHT, "G7", line=line.format(15), preflight=True),
-        "other-port-killall": Result("other-port-killall", judging.CAUGHT, "G7", line=line.format(15)),
+        "nopreempt-weight": Result(
+            "nopreempt-weight",
+            judging.CAUGHT,
+            "G7",
+            line=line.format(15),
+            blamed=("lb1/keepalived.conf", 15, "weight 2"),
+            preflight=True,
+        ),
+        "other-port-killall": Result(
+            "other-port-killall",
+            judging.CAUGHT,
+            "G7",
+            line=line.format(15),
+            blamed=("lb1/keepalived.conf", 15, "weight 2"),
+        ),
         "two-vips": Result("two-vips", judging.GREEN, preflight=False),
     }
 

@@ -9,12 +9,13 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.config.rabbitmq.broker_settings import settings_of
+from pytest_rmqha.location import Location
 from tests.mutation.blame import ITS_FILE, THE_LINE, changes, first_named
 from tests.mutation.harmless import CONTROLS, HARMLESS
 from tests.mutation.mutant import REFERENCE, Harmless, Mutant
 from tests.mutation.mutants import MUTANTS
 from tests.mutation.public_stacks import PUBLIC_STACKS
-from tests.support.read_folders import blamed, read, said
+from tests.support.read_folders import blamed, places, read, said
 
 BY_ID = {stack.id: stack for stack in PUBLIC_STACKS}
 HARMS = {stack.id: stack for stack in PUBLIC_STACKS if isinstance(stack, Mutant)}
@@ -66,10 +67,11 @@ def test_nothing_false_is_said_before_a_run(name: str, tmp_path: Path) -> None:
     ],
 )
 def test_the_first_line_that_is_named_is_to_blame(name: str, measure: str, line: str, tmp_path: Path) -> None:
-    found = blamed(written(name, tmp_path), measure)
+    folder = written(name, tmp_path)
+    found = blamed(folder, measure)
 
     assert found.partition("; see ")[2].removeprefix("config/").startswith(line), found
-    assert first_named(HARMS[name], found) == THE_LINE
+    assert first_named(HARMS[name], places(folder, [measure])) == THE_LINE
 
 
 def test_what_a_stack_has_besides_its_mistake_is_not_to_blame() -> None:
@@ -82,7 +84,7 @@ def test_what_a_stack_has_besides_its_mistake_is_not_to_blame() -> None:
         if "priority 150" in line
     )
 
-    assert first_named(stack, f"BROKEN x; see lb1/keepalived.conf:{priority}: priority 101") == ITS_FILE
+    assert first_named(stack, [Location("lb1/keepalived.conf", priority)]) == ITS_FILE
     assert {*changes(HARMS["other-port-killall"])} == {"lb1/keepalived.conf", "lb2/keepalived.conf"}
 
 

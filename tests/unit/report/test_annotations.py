@@ -49,9 +49,9 @@ def test_github_shows_a_suspect_line_where_it_stands(
     found = older("one", failed("G2", SILENT), failed("G7", ABSENT), settings={"config": config.format(repo=checkout)})
 
     assert said(capsys, "annotations", folder_of(tmp_path, found)) == (
-        "::error file=ops/rmq/rabbitmq.conf,line=2,title=G2 not kept::a client stayed connected 80.4 s, 100%25 too long; "
+        "::error file=ops/rmq/rabbitmq.conf,line=2,title=G2 failed::a client stayed connected 80.4 s, 100%25 too long; "
         "heartbeat 0 s. Look at: heartbeat = 0 (0 never notices, two to three are waited)\n"
-        "::error file=ops/rmq/lb1/keepalived.conf,line=1,title=G7 not kept::not at all, budget 10 s. "
+        "::error file=ops/rmq/lb1/keepalived.conf,line=1,title=G7 failed::not at all, budget 10 s. "
         "Look at: nothing says track_script (no check is tracked)\n"
     )
 
@@ -68,10 +68,10 @@ def test_a_line_that_several_promises_name_is_shown_once_and_broken_ones_come_fi
 
     first, second = out.splitlines()
     assert first.startswith(
-        "::error file=ops/rmq/rabbitmq.conf,line=2,title=G2 V1 not kept::V1: a client stayed connected never"
+        "::error file=ops/rmq/rabbitmq.conf,line=2,title=G2 V1 failed::V1: a client stayed connected never"
     )
     assert "%0AG2: a client stayed connected 80.4 s" in first
-    assert second == "::warning title=N2 without an answer::ToolFailed: no, engine: x"
+    assert second == "::warning title=N2 undecided::ToolFailed: no, engine: x"
 
 
 def test_gitlab_gets_a_code_quality_report(tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -104,7 +104,7 @@ def test_the_summary_says_the_result_the_red_rows_and_the_change(
     assert out.startswith("## ✕ RabbitMQ: Failed\n\nNOT SAFE: ")
     row = next(line for line in out.splitlines() if line.startswith("| **G2**"))
     assert "| NOT KEPT | a \\<b\\>\\|client stayed connected" in row
-    assert "`rmq/rabbitmq.conf:2: heartbeat = 0 (0 never notices, two to three are waited), and 2 more`" in row
+    assert "`rmq/rabbitmq.conf:2: heartbeat = 0 (0 never notices, two to three are waited)`" in row
     assert "<summary>rabbitmq.conf of rmq1 rmq2</summary>\n\n````diff\n-default_pass = ***\n+heartbeat = 0\n" in out
     assert "S3cret" not in out
 

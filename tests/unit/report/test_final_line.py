@@ -9,23 +9,13 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE, promised
-from pytest_rmqha.checkers.logs import blamed_on_the_version
 from pytest_rmqha.report.terminal.final_line import last_sentence
-from pytest_rmqha.runs.records import (
-    FAILED,
-    HARNESS,
-    NOT_CHOSEN,
-    NOT_UP,
-    PASSED,
-    LeftOut,
-    Measured,
-    Run,
-    ScenarioRecord,
-    left_to_profile,
-)
+from pytest_rmqha.results.model import FAILED, HARNESS, PASSED, LeftOut, Manifest, Measured, ScenarioRecord
+from pytest_rmqha.runs.records import Run
 from pytest_rmqha.session.terminal_summary import summary
-from tests.support.manifests import manifest
+from tests.support.manifests import NOT_CHOSEN, manifest, parse
 
+NOT_UP = "this configuration does not come up"
 SEE = '; see reference/definitions.json:12: "ha-sync-mode": "manual" (by hand only), my files/x.cfg:3: retries 0'
 
 
@@ -51,10 +41,10 @@ KILL = record("N1", outage=4.25, play="kill")
 SHOWN = record("S1", kind=DEMONSTRATION, outage=90.0, lost=500, play="restarts")
 
 
-def run_of(*records: ScenarioRecord, left_out: tuple[LeftOut, ...] = (), **more: Any) -> dict[str, Any]:
+def run_of(*records: ScenarioRecord, left_out: tuple[LeftOut, ...] = (), **more: Any) -> Manifest:
     """The manifest of a run whose profile asks for what these tests answer."""
     scenarios, out = [asdict(one) for one in records], [asdict(one) for one in left_out]
-    return manifest("run-1", *scenarios, left_out=out, **{"promises": [], "again": "", **more})
+    return parse(manifest("run-1", *scenarios, left_out=out, **{"promises": [], "again": "", **more}))
 
 
 def said(*records: ScenarioRecord, **more: Any) -> str:
@@ -62,7 +52,9 @@ def said(*records: ScenarioRecord, **more: Any) -> str:
 
 
 def section(*records: ScenarioRecord) -> list[str]:
-    return summary(records, [], [], Run("r", Path("reports/r"), 0.0, "pytest suites/"), run_of(*records))
+    return summary(
+        run_of(*records).scenarios, [], [], Run("r", Path("reports/r"), 0.0, "pytest suites/"), run_of(*records)
+    )
 
 
 def test_a_green_run_is_safe_and_says_what_the_worst_was() -> None:
@@ -94,7 +86,7 @@ def test_another_broken_promise_says_what_was_seen() -> None:
 
 
 def test_a_known_defect_of_the_version_is_not_looked_for_in_the_files() -> None:
-    text = f"InvariantNotUpheld: {blamed_on_the_version(['its boot hangs'], f'rmq1 is away{SEE}')}"
+    text = f"InvariantNotUpheld: A defect of this RabbitMQ version, not of the files: its boot hangs. Seen: rmq1 is away{SEE}"
     assert said(record("B5", FAILED, error=text)) == (
         "NOT SAFE: a defect of this RabbitMQ version, not of the files: its boot hangs. "
         "It showed with cluster restarted all at once."
@@ -152,7 +144,10 @@ def test_what_was_not_asked_is_named_and_the_run_is_not_safe(
 
 
 def test_what_the_stack_cannot_have_and_the_profile_does_not_ask_is_no_gap() -> None:
-    others = (LeftOut("a", ("N3",), left_to_profile("nightly", "gate")), LeftOut("b", ("C2",), "three has disc nodes"))
+    others = (
+        LeftOut("a", ("N3",), "profile gate has it not, nightly has"),
+        LeftOut("b", ("C2",), "three has disc nodes"),
+    )
     assert said(KILL, left_out=others).startswith("SAFE: ")
 
 
@@ -191,7 +186,7 @@ def test_somebodys_own_scenarios_alone_prove_no_stack_safe() -> None:
 
 def test_a_red_of_an_earlier_run_stays() -> None:
     red = LeftOut("c", ("N2",), "FAILED already in run-1: a verdict is never retried")
-    assert said(KILL, left_out=(red,)) == "NOT SAFE: N2 FAILED already in run-1, and a verdict is never retried."
+    assert said(KILL, left_out=(red,)) == "NOT SAFE: N2 failed already in run-1, and a verdict is never retried."
 
 
 def test_a_run_without_scenarios_says_nothing() -> None:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from pytest_rmqha.runs.records import FAILED, PASSED, Measured, Run, ScenarioRecord
+from pytest_rmqha.results.model import FAILED, PASSED
+from pytest_rmqha.runs.records import Measured, Run, ScenarioRecord
 from pytest_rmqha.session.terminal_summary import play_lines, summary, total_lines
 
 

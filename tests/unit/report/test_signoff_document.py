@@ -13,8 +13,8 @@ import pytest
 
 from pytest_rmqha.report.html import page
 from pytest_rmqha.results.document import Deviation
-from pytest_rmqha.results.legacy import check_of
-from pytest_rmqha.runs.manifest import DOCUMENT
+from pytest_rmqha.results.legacy import parse_check
+from pytest_rmqha.runs.manifest import DOCUMENT, parse_manifest
 from tests.support.manifests import left_out, scenario
 from tests.support.run_folders import ANY_STACK, LEDGER, PLAY, folder_of, measured, older
 
@@ -64,7 +64,7 @@ class Read(HTMLParser):
 
 def made(place: Path, found: dict[str, Any], **more: Any) -> Read:
     folder = folder_of(place, found)
-    page.write(found, folder, **more)
+    page.write(parse_manifest(found, folder), folder, **more)
     return Read((folder / DOCUMENT).read_text(encoding="utf-8"))
 
 
@@ -159,8 +159,8 @@ def test_the_checksum_is_that_of_the_sums_and_the_document_is_in_none(tmp_path: 
 def test_evidence_that_was_changed_is_no_pass(tmp_path: Path, harm: str) -> None:
     folder = folder_of(tmp_path, older())
     (folder / harm).write_text("better numbers")
-    doc = page.write(older(), folder)
-    assert doc.standing.state == "incomplete"
+    doc = page.write(parse_manifest(older(), folder), folder)
+    assert doc.overall.state == "incomplete"
     assert f"Files changed or vanished after the run had ended: {harm}" in Read((folder / DOCUMENT).read_text()).text
 
 
@@ -169,7 +169,7 @@ def test_sums_that_lead_out_of_the_folder_are_not_followed(tmp_path: Path) -> No
     (tmp_path / "outside").write_text("x")
     outside = hashlib.sha256(b"x").hexdigest()
     (folder / "SHA256SUMS").write_text(f"{outside}  ../outside\n{outside}  {tmp_path}/outside\n")
-    assert page.write(older(), folder).evidence.altered == ("../outside", f"{tmp_path}/outside")
+    assert page.write(parse_manifest(older(), folder), folder).evidence.altered == ("../outside", f"{tmp_path}/outside")
 
 
 def test_a_run_that_was_killed_has_a_document(tmp_path: Path) -> None:
@@ -178,9 +178,9 @@ def test_a_run_that_was_killed_has_a_document(tmp_path: Path) -> None:
         found.pop(key)
     folder = tmp_path / "old"
     folder.mkdir()
-    doc = page.write(found, folder)
+    doc = page.write(parse_manifest(found, folder), folder)
     text = Read((folder / DOCUMENT).read_text()).text
-    assert doc.standing.state == "incomplete"
+    assert doc.overall.state == "incomplete"
     assert "The stack never stood" in text and "This run ended before it could write its checksums" in text
 
 
@@ -238,7 +238,7 @@ def test_passwords_never_appear(tmp_path: Path, said: str, secret: str) -> None:
     red = measured(outcome="failed", error=said, verdicts=[f"BROKEN x: {said}; see {said}"])
     found = older("old", red, again=f"{said}\n{said}", left_out=[left_out("n", said)], merged=[said], lacking=[said])
     folder = folder_of(tmp_path, found)
-    page.write(found, folder)
+    page.write(parse_manifest(found, folder), folder)
     markup = (folder / DOCUMENT).read_text()
     assert secret not in markup
     assert markup.count("***") > 4
@@ -266,13 +266,13 @@ def test_the_language_is_that_of_the_run_or_the_one_asked_for(tmp_path: Path) ->
         ("HELD x(15 s): took 2.0 s, budget 15 s (measured 2, budget 15)", ("x", 2.0, 15.0, "s", ())),
         ("HELD x: 3 %, budget 67 % of all (measured 3, budget 67)", ("x", 3.0, 67.0, "%", ())),
         ("HELD x: all are there", ("x", None, None, "", ())),
-        ("BROKEN x: no; see a.cfg:3: b, c, d.conf:9 e", ("x", None, None, "", ("a.cfg:3: b, c", "d.conf:9 e"))),
+        ("BROKEN x: no; see a.cfg:3: b, c, d.conf:9 e", ("x", None, None, "", ("a.cfg:3: b, c", "d.conf:9: e"))),
         ("somebody's own: line", ("", None, None, "", ())),
     ],
 )
 def test_the_line_of_a_checker(line: str, wanted: tuple[object, ...]) -> None:
-    check = check_of(line)
-    assert (check.name, check.measured, check.budget, check.unit, check.places) == wanted
+    check = parse_check(line)
+    assert (check.name, check.value, check.limit, check.unit, tuple(map(str, check.locations))) == wanted
 
 
 def test_the_small_run_is_like_a_real_one() -> None:

@@ -15,9 +15,9 @@ from pytest_rmqha.report.html.markup import text
 from pytest_rmqha.report.locales import texts_en, texts_zh
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.results.metrics.phases import NAMES, NEVER
+from pytest_rmqha.results.model import LeftOut, Reason
 from pytest_rmqha.results.overall import OPEN, STATES
 from pytest_rmqha.runs import records, shards
-from pytest_rmqha.runs.resume import STATES as STATES_OF_A_RUN
 from pytest_rmqha.runs.settings import LANGUAGES as SETTING
 from pytest_rmqha.session.markers import Marks
 from pytest_rmqha.session.selection import why_left_out
@@ -53,7 +53,9 @@ def test_the_setting_offers_the_languages_that_there_are() -> None:
 @pytest.mark.parametrize("words", LANGUAGES.values(), ids=LANGUAGES)
 def test_what_is_looked_up_by_a_made_up_key_is_there(words: Words) -> None:
     wanted = {f"state_{state}" for state in STATES} | {f"said_{state}" for state in STATES}
-    wanted |= {f"open_{why}" for why in (*OPEN, "altered")} | {f"group_{group}" for group in GROUPS} | set(REASONS)
+    wanted |= (
+        {f"open_{why}" for why in (*OPEN, "altered")} | {f"group_{group}" for group in GROUPS} | set(REASONS.values())
+    )
     assert wanted - words.texts.keys() == set()
 
 
@@ -66,12 +68,12 @@ def test_reasons_of_ours_are_said_in_the_language_of_the_document() -> None:
         why_left_out(shown, own, None, {}),  # type: ignore[arg-type]
         shards.why_elsewhere(2, 3),
         records.NOT_CHOSEN,
-        f"{STATES_OF_A_RUN[records.PASSED]}run-1",
-        f"{STATES_OF_A_RUN[records.FAILED]}run-1: a verdict is never retried",
+        Reason("passed", "passed_earlier", run="run-1"),
+        Reason("failed", "failed_earlier", run="run-1"),
     ]
-    said = [reason_in(LANGUAGES["zh"], reason) for reason in reasons]
+    said = [reason_in(LANGUAGES["zh"], LeftOut.because(reason, "a", ())) for reason in reasons]
     assert [reason for reason, words in zip(reasons, said, strict=True) if not CHINESE.search(words)] == []
-    assert reason_in(LANGUAGES["zh"], "no haproxy here") == "no haproxy here"
+    assert reason_in(LANGUAGES["zh"], LeftOut("a", (), "no haproxy here")) == "no haproxy here"
 
 
 def test_every_phase_of_an_outage_has_a_name_and_a_colour() -> None:

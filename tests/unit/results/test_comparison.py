@@ -9,9 +9,8 @@ import pytest
 
 from pytest_rmqha import cli
 from pytest_rmqha.results.compare.times import RULE, is_change
-from pytest_rmqha.results.metrics.outages import with_outages
-from pytest_rmqha.runs.merge import merge
-from tests.support.manifests import left_out, scenario
+from pytest_rmqha.runs.manifest import parse_manifest
+from tests.support.manifests import left_out, merge, scenario
 from tests.support.run_folders import LOST, PLAY, STALL, STOOD, folder_of, measured, older
 
 NO_MIRRORS = "line 4.0 has no mirrored queues, lines 3.8 to 3.13 have"
@@ -180,7 +179,7 @@ def test_an_interrupted_run_has_no_answer_to_what_it_did_not_reach(
 
 def test_a_merged_run_is_compared_like_any_other(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     parts = [older("a"), older("b", scenario("t::v1", ids=("V1",)))]
-    merged = merge([with_outages(part, folder_of(tmp_path, part)) for part in parts], "merged")
+    merged = merge([parse_manifest(part, folder_of(tmp_path, part)).as_dict() for part in parts], "merged")
 
     _, said = compare(capsys, folder_of(tmp_path, older("one")), folder_of(tmp_path, merged))
 

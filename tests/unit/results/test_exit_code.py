@@ -7,9 +7,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN, SAFE, UNSAFE, WRONG_USE, code_of
-from pytest_rmqha.runs.merge import merge
-from pytest_rmqha.runs.records import NOT_CHOSEN
-from tests.support.manifests import left_out
+from tests.support.manifests import NOT_CHOSEN, left_out, merge, parse
 from tests.support.run_folders import measured, older
 
 RED = measured(outcome="failed")
@@ -38,9 +36,9 @@ RED = measured(outcome="failed")
     ],
 )
 def test_a_run_ends_with_its_verdict(found: dict[str, Any], code: int) -> None:
-    assert code_of(found) == code
+    assert code_of(parse(found)) == code
 
 
 @pytest.mark.parametrize(("outcome", "code"), [("passed", SAFE), ("failed", UNSAFE), ("harness", NO_VERDICT)])
 def test_a_merge_ends_with_the_verdict_of_the_whole(outcome: str, code: int) -> None:
-    assert code_of(merge([older("one"), older("two", measured(("N2",), outcome=outcome))], "whole")) == code
+    assert code_of(parse(merge([older("one"), older("two", measured(("N2",), outcome=outcome))], "whole"))) == code

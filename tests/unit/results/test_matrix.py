@@ -58,13 +58,13 @@ def test_the_terminal_has_a_row_a_promise_and_a_reason_for_what_is_not_kept(
     assert cells["V1"] == ["kept", "not judged", "kept"]
     assert "4.0 khepri: BROKEN: N1: 3 messages out of order" in said
     assert f"4.3: not asked: N1: {NO_MIRRORS}" in said
-    assert said[said.index("asked of no line:") + 1] == f"  {NIGHTLY}: N3"
-    assert (code, said[-1]) == (1, "matrix: RED: 4.0 khepri")
+    assert said[said.index("asked of no line:") + 1] == "  requires --rmq-profile=nightly: N3"
+    assert (code, said[-1]) == (1, "matrix: not passed: 4.0 khepri")
 
 
 def test_green_lines_end_green(lines: Path, capsys: pytest.CaptureFixture[str]) -> None:
     code, said = matrix(capsys, lines, "old", "new")
-    assert (code, said[-2:]) == (0, [f"page: {lines}/matrix.html", "matrix: green"])
+    assert (code, said[-2:]) == (0, [f"page: {lines}/matrix.html", "matrix: all passed"])
 
 
 def test_each_cell_leads_to_the_document_of_its_run(lines: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -110,7 +110,7 @@ def test_the_shards_of_a_run_are_one_column(tmp_path: Path, capsys: pytest.Captu
 def test_a_shard_that_is_missing_is_red(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     folder_of(tmp_path, shard(1, measured()))
     code, said = matrix(capsys, tmp_path, "part1")
-    assert (code, said[1].split(), said[-1]) == (1, ["incomplete"], "matrix: RED: 3.10")
+    assert (code, said[1].split(), said[-1]) == (1, ["incomplete"], "matrix: not passed: 3.10")
 
 
 def test_two_runs_of_one_line_are_told_apart(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -166,7 +166,7 @@ def test_a_red_line_does_not_end_the_series_and_one_without_a_run_has_a_column(
     assert table[1] == ["failed", "no", "run", "passed"]
     assert table[2][-4:] == ["BROKEN", "not", "judged", "kept"]
     assert "4.0 khepri: no run: ERROR: no image" in said
-    assert (code, said[-1]) == (1, "matrix: RED: 3.8, 4.0 khepri")
+    assert (code, said[-1]) == (1, "matrix: not passed: 3.8, 4.0 khepri")
     page = Read((tmp_path / "matrix.html").read_text(encoding="utf-8"))
     assert ("href", "./matrix/3.8/run3.8/verdict.html#N1") in page.attributes
     assert "No run" in page.text and "ERROR: no image" in page.text
@@ -198,7 +198,7 @@ def test_an_interrupt_ends_the_series_and_the_page_has_what_there_is(
     assert series.main(["3.8", "3.10", "--reports", str(tmp_path)]) == 1
     said = capsys.readouterr().out.splitlines()
     assert "3.10: no run: the series was ended before" in said
-    assert said[-1] == "matrix: RED: 3.8, 3.10"
+    assert said[-1] == "matrix: not passed: 3.8, 3.10"
 
 
 def test_a_line_gets_its_images_and_its_store() -> None:

@@ -8,8 +8,11 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.report.terminal.ledger import summary
+from pytest_rmqha.results.legacy import parse_ledger
 from pytest_rmqha.results.metrics.milestones import outages
-from pytest_rmqha.results.metrics.outages import Stood, from_ledger, noted, outages_of, with_outages
+from pytest_rmqha.results.metrics.outages import noted
+from pytest_rmqha.results.model import FaultOutage, Phase
+from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import Gap, History, Stream
@@ -26,13 +29,13 @@ EVENTS = [
 HISTORY = History((Stream("p.q", "q", 1),), gaps=(Gap("p.q", "publish", 110, 113.5),), window=(100, 150))
 
 
-def test_the_ledger_tells_what_the_manifest_notes(tmp_path: Path) -> None:
+def test_the_ledger_tells_what_the_manifest_notes() -> None:
     found = outages(HISTORY, EVENTS)
-    of_manifest = outages_of({"outages": {"kill": noted(found)}}, tmp_path)["kill"]
-    of_ledger = from_ledger(summary(HISTORY, EVENTS))
+    of_manifest = noted(found)
+    of_ledger = parse_ledger(summary(HISTORY, EVENTS))
 
     assert [(one.fault, one.seconds, one.phases, one.lasted) for one in of_manifest] == [
-        ("rmq2 “killed”", 3.5, (("new leader", 1.0), ("first confirm", 2.5)), 4.0),
+        ("rmq2 “killed”", 3.5, (Phase("new leader", 1.0), Phase("first confirm", 2.5)), 4.0),
         ("lb1 killed", 0.0, (), None),
     ]
     assert [(one.fault, one.seconds, one.phases, one.lasted) for one in of_ledger] == [
@@ -42,16 +45,16 @@ def test_the_ledger_tells_what_the_manifest_notes(tmp_path: Path) -> None:
 
 
 def test_an_older_run_has_its_outages_in_its_ledgers(tmp_path: Path) -> None:
-    phases = (("new leader", 5.54), ("first confirm", 0.78))
-    wanted = [Stood("rmq3 killed", 6.32, phases, lasted=5.99), Stood("lb1 killed")]
+    phases = (Phase("new leader", 5.54), Phase("first confirm", 0.78))
+    wanted = [FaultOutage("rmq3 killed", 6.32, phases, lasted=5.99), FaultOutage("lb1 killed")]
     struck = ("2025-01-01T00:10:03.620+00:00", "2025-01-01T00:10:20.000+00:00")
-    assert from_ledger(LEDGER) == wanted
-    found = outages_of(older(), folder_of(tmp_path, older()))
+    assert parse_ledger(LEDGER) == wanted
+    found = read_manifest(folder_of(tmp_path, older()), asked_by="x").outages
     assert found == {PLAY: [replace(one, at=at) for one, at in zip(wanted, struck, strict=True)]}
-    assert wanted[0].longest == ("new leader", 5.54)
+    assert wanted[0].longest == Phase("new leader", 5.54)
 
 
 def test_a_merge_has_the_outages_of_all_its_runs(tmp_path: Path) -> None:
-    runs = [with_outages(older(name), folder_of(tmp_path, older(name))) for name in ("one", "two")]
-    found = outages_of(merge(runs, "whole"), tmp_path / "whole")[PLAY]
+    runs = [read_manifest(folder_of(tmp_path, older(name)), asked_by="x") for name in ("one", "two")]
+    found = merge(runs, "whole").outages[PLAY]
     assert [one.seconds for one in found] == pytest.approx([6.32, 0.0, 6.32, 0.0])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import os
 import subprocess
 import sys
@@ -43,6 +44,10 @@ def test_without_compiled_parts_everything_imports_and_the_load_clients_image_ke
         place = tmp_path / name
         place.parent.mkdir(parents=True, exist_ok=True)
         place.write_bytes(content)
+    assert b"python3-pydantic" in runner_spec().context["Dockerfile"]
+    for name in ("pydantic", "pydantic_core", "annotated_types", "typing_inspection"):  # as Debian provides them
+        (tmp_path / "own" / name).symlink_to(Path(importlib.import_module(name).__file__).parent)
+    assert not list(tmp_path.glob("site/pydantic*"))
     program = (
         "import importlib.metadata as m, pytest_rmqha.plugin, pytest_rmqha.stack.stack\n"
         "from pytest_rmqha.images.spec import wanted\n"

@@ -11,7 +11,7 @@ import pytest
 
 from pytest_rmqha import plugin
 from pytest_rmqha.runs import identity as digests
-from pytest_rmqha.runs.identity import changed, code_digest, told
+from pytest_rmqha.runs.identity import changed_files, code_digest
 
 
 def loaded(file: Path, text: str = "") -> ModuleType:
@@ -57,12 +57,12 @@ def test_an_edited_play_is_named_and_so_is_our_own_code(tmp_path: Path, monkeypa
     loaded(package / "faults" / "node.py")
     monkeypatch.setattr(digests, "_package", lambda: package)
     was = code_digest(modules, tmp_path)
-    assert changed(was, code_digest(modules, tmp_path)) == []
+    assert changed_files(was, code_digest(modules, tmp_path)) == []
 
     (tmp_path / "suites" / "plays" / "kill.py").write_text("pass\n")
     (package / "faults" / "node.py").write_text("pass\n")
 
-    assert changed(was, code_digest(modules, tmp_path)) == ["pytest-rmqha", "suites/plays/kill.py"]
+    assert changed_files(was, code_digest(modules, tmp_path)) == ["pytest-rmqha", "suites/plays/kill.py"]
 
 
 def test_it_takes_no_time(tmp_path: Path) -> None:
@@ -85,9 +85,4 @@ def test_it_takes_no_time(tmp_path: Path) -> None:
 def test_only_what_both_know_is_compared_but_for_a_conftest(
     was: dict[str, str], here: dict[str, str], names: list[str]
 ) -> None:
-    assert changed(was, here) == names
-
-
-def test_many_names_are_told_as_a_few() -> None:
-    assert told(["a", "b"]) == "a, b"
-    assert told(list("abcdefg")) == "a, b, c, d, e and 2 more"
+    assert changed_files(was, here) == names

@@ -5,11 +5,11 @@ from __future__ import annotations
 from pytest_rmqha.experiment import experiment, get_declaration
 from pytest_rmqha.runs.estimates import BRING_UP, BY_PROFILE, Estimate, Estimates, estimate_without_history, minutes
 from pytest_rmqha.runs.settings import PROFILES
-from tests.support.manifests import manifest, scenario
+from tests.support.manifests import manifest, parse, scenario
 
 
 def of(*manifests: dict[str, object], declared: float | None = None, nodeids: tuple[str, ...] = ("a", "b")) -> Estimate:
-    return Estimates(manifests, topology="3node", version="3.10").of(
+    return Estimates([parse(one) for one in manifests], topology="3node", version="3.10").of(
         nodeids, estimate_without_history(declared, "gate")
     )
 
@@ -37,7 +37,9 @@ def test_a_red_play_and_another_stack_say_nothing() -> None:
 def test_bring_up_is_measured_or_from_the_table() -> None:
     assert Estimates([], topology="3node", version="3.10").bring_up() == Estimate(BRING_UP, "default")
     runs = [manifest("up", bring_up_seconds=31.0)]
-    assert Estimates(runs, topology="3node", version="3.10").bring_up() == Estimate(31, "measured in up")
+    assert Estimates([parse(one) for one in runs], topology="3node", version="3.10").bring_up() == Estimate(
+        31, "measured in up"
+    )
 
 
 def test_every_profile_has_a_default() -> None:

@@ -10,10 +10,8 @@ import pytest
 
 from pytest_rmqha.commands import report
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.runs.manifest import manifest_of, newest_first, records_of
-from pytest_rmqha.runs.merge import merge
-from pytest_rmqha.runs.records import NOT_CHOSEN
-from tests.support.manifests import CODE, left_out, manifest, scenario
+from pytest_rmqha.runs.manifest import newest_first, read_manifest
+from tests.support.manifests import CODE, NOT_CHOSEN, left_out, manifest, merge, parse, scenario
 
 
 def shard(index: int, *scenarios: dict[str, Any], count: int = 2, **more: Any) -> dict[str, Any]:
@@ -160,7 +158,7 @@ def test_runs_on_other_images_are_not_one() -> None:
     with pytest.raises(UserInputError, match="rmqha report merge: got the image of") as caught:
         merge([stood("one"), stood("two", {**TAGS, "rmq1": newer, "rmq2": newer})], "x")
     assert f"got the image of rmq1, rmq2 is {OURS} in one and {newer} in two; expected" in str(caught.value)
-    assert "images of the same tags (one of your own is built once" in str(caught.value)
+    assert "the same image tags (build a custom image once" in str(caught.value)
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
@@ -178,7 +176,7 @@ def test_a_tag_that_does_not_name_its_content_is_the_same_only_with_the_same_id(
 
 
 def test_a_stack_without_tags_is_not_merged_with_one_that_has_them() -> None:
-    with pytest.raises(UserInputError, match="the tags of the images is noted in one and not noted in two"):
+    with pytest.raises(UserInputError, match="the list of image tags is recorded in one and not recorded in two"):
         merge([stood("one"), stood("two", {})], "x")
 
 
@@ -194,7 +192,7 @@ def test_a_run_whose_stack_never_stood_has_no_images_to_compare_but_the_others_h
 def test_a_run_that_noted_no_code_is_not_merged_with_one_that_did() -> None:
     old = manifest("old", scenario("a"))
     del old["code_sha256"]
-    with pytest.raises(UserInputError, match="the digest of the code is not noted in old and noted in new"):
+    with pytest.raises(UserInputError, match="the digest of the code is not recorded in old and recorded in new"):
         merge([old, manifest("new", scenario("b"))], "x")
 
 
@@ -263,7 +261,7 @@ def test_what_does_not_apply_to_the_stack_is_not_lacking_because_somebody_did_no
     profile = left_out("c", "profile gate has it not, nightly has")
     whole = merge([manifest("one", scenario("a"), left_out=not_chosen("c")), manifest("two", left_out=[profile])], "x")
     assert whole["lacking"] == []
-    assert [one["reason"] for one in whole["left_out"]] == [profile["reason"]]
+    assert [one["reason"] for one in whole["left_out"]] == ["requires --rmq-profile=nightly"]
 
 
 def test_a_run_is_named_once() -> None:
@@ -301,7 +299,7 @@ def test_the_command_writes_and_tells_the_whole(tmp_path: Path, capsys: pytest.C
     said = capsys.readouterr().out
     assert "queue leader killed: nothing lost, 1.5 s without service (N1)" in said
     assert "N2: FAILED" in said
-    assert "merged: 2 runs, RED\n" in said
+    assert "merged: 2 runs\n" in said
     assert said.splitlines()[-1].startswith("NOT SAFE: a promise was broken with queue leader stopped")
     assert json.loads((into / "manifest.json").read_text())["merged"] == ["run-1", "run-2"]
     assert "manifest.json" in (into / "SHA256SUMS").read_text()
@@ -324,15 +322,15 @@ def test_manifests_newest_first_and_what_is_none_is_passed_over(tmp_path: Path) 
         (tmp_path / name).mkdir()
         (tmp_path / name / "manifest.json").write_text(text)
         with pytest.raises(UserInputError):
-            manifest_of(tmp_path / name, asked_by="x")
-    assert [found["run"] for found in newest_first(tmp_path)] == ["run-3", "run-2", "run-1"]
+            read_manifest(tmp_path / name, asked_by="x")
+    assert [found.run for found in newest_first(tmp_path)] == ["run-3", "run-2", "run-1"]
     assert newest_first(tmp_path / "none") == []
 
 
 def test_records_with_fields_of_another_version_are_read() -> None:
     one = scenario("a")
     one["new"], one["measured"]["newer"] = 1, 2
-    (record,) = records_of(manifest("x", one))
+    (record,) = parse(manifest("x", one)).scenarios
     assert (record.ids, record.verdicts, record.measured.outage) == (("N1",), ("HELD x: y",), 1.5)
 
 

@@ -6,9 +6,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.runs.merge import merge
-from pytest_rmqha.runs.records import NOT_CHOSEN
-from tests.support.manifests import left_out, manifest, scenario
+from tests.support.manifests import NOT_CHOSEN, left_out, manifest, merge, scenario
 
 FAILED = "FAILED already in A: a verdict is never retried"
 PASSED = "passed already in A"

@@ -9,11 +9,12 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.results.model import Manifest, Reason
 from pytest_rmqha.runs import identity
 from pytest_rmqha.runs.folder import folder_of
 from pytest_rmqha.runs.identity import config_digest
 from pytest_rmqha.runs.parsers import BadValue, read_run
-from pytest_rmqha.runs.resume import differences, is_settled, resumed, with_its_seed
+from pytest_rmqha.runs.resume import find_differences, inherit_seed, resume
 from pytest_rmqha.runs.settings import Settings, resolve
 from pytest_rmqha.stack.from_settings import configuration, declared_topology
 from tests.support import manifests
@@ -22,8 +23,8 @@ from tests.support.manifests import CODE, left_out, scenario
 IMAGES = {"broker": "rmqha/broker:3.10-0123456789ab", "balancer": "mine/balancer:latest"}
 
 
-def manifest(run: str, *scenarios: dict[str, Any], **more: Any) -> dict[str, Any]:
-    return manifests.manifest(run, *scenarios, **{"images_asked": IMAGES, **more})
+def manifest(run: str, *scenarios: dict[str, Any], **more: Any) -> Manifest:
+    return manifests.parse(manifests.manifest(run, *scenarios, **{"images_asked": IMAGES, **more}))
 
 
 def settings(**options: str) -> Settings:
@@ -48,12 +49,12 @@ def test_passed_and_failed_are_settled_what_had_no_verdict_is_not() -> None:
         scenario("c", "undecided"),
         scenario("d", "harness"),
     ]
-    found = resumed(manifest("one", *scenarios), settings(seed="5"), "abc", CODE, IMAGES)
+    found = resume(manifest("one", *scenarios), settings(seed="5"), "abc", CODE, IMAGES)
     assert found.settled == {
-        "a": "passed already in one",
-        "b": "FAILED already in one: a verdict is never retried",
+        "a": Reason("passed already in one", "passed_earlier", run="one"),
+        "b": Reason("failed already in one: a verdict is never retried", "failed_earlier", run="one"),
     }
-    assert found.lines() == ["RED already in one, a verdict is never retried: N2"]
+    assert found.lines() == ["failed already in one (a verdict is never retried): N2"]
 
 
 def test_what_that_run_had_resumed_itself_counts() -> None:
@@ -62,28 +63,28 @@ def test_what_that_run_had_resumed_itself_counts() -> None:
         left_out("b", "FAILED already in zero: a verdict is never retried"),
     ]
     others = [left_out("c", "profile gate has it not, nightly has"), left_out("d", "belongs to shard 2/3")]
-    found = resumed(manifest("one", left_out=said + others), settings(seed="5"), "abc", CODE, IMAGES)
-    assert found.settled == {one["nodeid"]: one["reason"] for one in said}
-    assert found.red == {"b": ("N2",)}
+    found = resume(manifest("one", left_out=said + others), settings(seed="5"), "abc", CODE, IMAGES)
+    assert found.settled == {
+        "a": Reason(said[0]["reason"], "passed_earlier", run="zero"),
+        "b": Reason(said[1]["reason"], "failed_earlier", run="zero"),
+    }
+    assert found.failed == {"b": ("N2",)}
 
 
 def test_what_a_merge_says_has_failed_or_was_not_reached_no_pass_of_another_run_settles() -> None:
     said = left_out("a", "FAILED already in zero: a verdict is never retried")
-    found = resumed(
+    found = resume(
         manifest("whole", scenario("a"), scenario("b"), left_out=[said], not_reached=["b"]),
         settings(seed="5"),
         "abc",
         CODE,
         IMAGES,
     )
-    assert (found.settled, found.red) == ({"a": said["reason"]}, {"a": ("N2",)})
-    assert found.owed == {"b"}
-
-
-def test_a_reason_names_its_run() -> None:
-    assert is_settled("passed already in one") == "one"
-    assert is_settled("FAILED already in one: a verdict is never retried") == "one"
-    assert is_settled("line 4.3 has no RAM nodes") is None
+    assert (found.settled, found.failed) == (
+        {"a": Reason(said["reason"], "failed_earlier", run="zero")},
+        {"a": ("N2",)},
+    )
+    assert found.pending == {"b"}
 
 
 @pytest.mark.parametrize(
@@ -94,11 +95,11 @@ def test_a_reason_names_its_run() -> None:
         ({"seed": "5", "profile": "nightly"}, {}, "profile was gate, here nightly"),
         ({"seed": "5", "budget_scale": "2"}, {}, "budget_scale was 1.0, here 2.0"),
         ({"seed": "5"}, {"config_digest": "other"}, "the configuration files or the agreement differ"),
-        ({"seed": "5"}, {"config_digest": None}, "it noted no digest of its files"),
+        ({"seed": "5"}, {"config_digest": None}, "it recorded no digest of its files"),
         ({"seed": "5"}, {"code_sha256": {**CODE, "suites/test_a.py": "4"}}, "the code differs: suites/test_a.py"),
         ({"seed": "5"}, {"code_sha256": {**CODE, "pytest-rmqha": "4"}}, "the code differs: pytest-rmqha"),
-        ({"seed": "5"}, {"code_sha256": None}, "it noted no digest of its code"),
-        ({"seed": "5"}, {"images_asked": None}, "it noted no images"),
+        ({"seed": "5"}, {"code_sha256": None}, "it recorded no digest of its code"),
+        ({"seed": "5"}, {"images_asked": None}, "it recorded no images"),
         (
             {"seed": "5"},
             {"images_asked": {"broker": "rmqha/broker:3.10-ba9876543210"}},
@@ -108,18 +109,18 @@ def test_a_reason_names_its_run() -> None:
     ],
 )
 def test_a_run_of_another_thing_is_refused(options: dict[str, str], more: dict[str, Any], said: str) -> None:
-    assert differences(manifest("one"), settings(seed="5"), "abc", CODE, IMAGES) == []
+    assert find_differences(manifest("one"), settings(seed="5"), "abc", CODE, IMAGES) == []
     with pytest.raises(UserInputError, match=f"--rmq-resume: got one; .*{said}"):
-        resumed(manifest("one", **more), settings(**options), "abc", CODE, IMAGES)
+        resume(manifest("one", **more), settings(**options), "abc", CODE, IMAGES)
 
 
 def test_a_seed_that_nobody_stated_is_that_of_the_run() -> None:
-    drawn = with_its_seed(settings(), manifest("one"))
+    drawn = inherit_seed(settings(), manifest("one"))
     assert (drawn.seed, drawn.sources["seed"]) == (5, "resumed from one")
     assert "seed 5 (resumed from one)" in drawn.header()[0]
     assert drawn.rerun_command([]).endswith("--rmq-seed=5")
-    assert with_its_seed(settings(seed="6"), manifest("one")).seed == 6
-    assert with_its_seed(settings(), None).seed == 9
+    assert inherit_seed(settings(seed="6"), manifest("one")).seed == 6
+    assert inherit_seed(settings(), None).seed == 9
 
 
 def test_a_run_is_a_name_or_a_path(tmp_path: Path) -> None:

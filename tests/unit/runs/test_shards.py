@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.runs.parsers import BadValue, Shard, read_shard
-from pytest_rmqha.runs.shards import asked_in, dealt, digest, is_elsewhere, missing, why_elsewhere
+from pytest_rmqha.runs.shards import asked_in, dealt, digest, missing, why_elsewhere
 
 DURATIONS = {f"experiment_{number}": 1.0 + number * 17 % 73 for number in range(50)}
 
@@ -44,8 +44,7 @@ def test_equal_costs_are_dealt_by_name() -> None:
 
 
 def test_a_reason_is_known_again() -> None:
-    assert is_elsewhere(why_elsewhere(2, 4))
-    assert not is_elsewhere("profile gate has it not, nightly has")
+    assert (why_elsewhere(2, 4).code, why_elsewhere(2, 4).shard) == ("shard", "2/4")
 
 
 def part(index: int, count: int = 3, of: str = "x") -> dict[str, object]:

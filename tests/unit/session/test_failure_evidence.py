@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.checkers.logs import blamed_on_the_version
+from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.session.failure_evidence import (
     LINES,
     LONGEST,
@@ -17,6 +17,7 @@ from pytest_rmqha.session.failure_evidence import (
     of_bring_up,
     of_play,
 )
+from pytest_rmqha.session.leasing import blame_version
 
 
 @pytest.fixture(autouse=True)
@@ -115,7 +116,7 @@ def test_defects_that_logs_of_the_plays_time_prove_are_told_unless_the_red_names
 
     stack.known = ("rmq1: a hang", "rmq3: no leader")
     assert of_play(stack, tmp_path, "p", AssertionError("x"), 7.0, 9.0) == stack.known
-    assert of_play(stack, tmp_path, "p", AssertionError(blamed_on_the_version(stack.known, "x")), 7.0, 9.0) == ()
+    assert of_play(stack, tmp_path, "p", blame_version(InvariantNotUpheld("x"), stack.known), 7.0, 9.0) == ()
     assert stack.asked == [(7.0, 9.0)] * 2
 
 

@@ -210,7 +210,7 @@ def test_the_manifest_gets_the_faults_of_every_play(tmp_path: Path, history: His
     show(item, dataclasses.replace(observed(history), events=events))  # type: ignore[arg-type]
 
     [fault] = run.facts["outages"]["p"]  # type: ignore[index]
-    assert (fault["fault"], fault["lasted"], fault["seconds"]) == ("a", 4.0, 0.0)
+    assert (fault.fault, fault.lasted, fault.seconds) == ("a", 4.0, 0.0)
     assert item.stash[MEASURED].play == "p"
 
 

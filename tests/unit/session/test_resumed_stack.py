@@ -12,6 +12,7 @@ import pytest
 
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.runs import identity
 from pytest_rmqha.runs.records import Run
 from pytest_rmqha.runs.settings import resolve
@@ -19,7 +20,7 @@ from pytest_rmqha.session import resumed_run
 from pytest_rmqha.session.resumed_run import EARLIER, refuse_another_stack
 from pytest_rmqha.session.stash import RUN
 from pytest_rmqha.topology import Topology
-from tests.support.manifests import manifest
+from tests.support import manifests
 
 THREE = Topology("three", (), (), None, "10.0.0.0/24", "10.0.0.1", "stack")
 TAGS = {"rmq1": "rmqha/broker:3.10-0123456789ab", "lb1": "mine:latest"}
@@ -28,7 +29,11 @@ STACK = {"rabbitmq": "3.10.8", "haproxy": "2.6.12", "run": "one", "engine": "20"
 STOOD = {"images": IDS, "image_tags": TAGS, "stack": STACK, "made_of": {"compose": "d1"}}
 
 
-def session(earlier: dict[str, Any] | None, **facts: Any) -> Any:
+def manifest(run: str, **more: Any) -> Manifest:
+    return manifests.parse(manifests.manifest(run, **more))
+
+
+def session(earlier: Manifest | None, **facts: Any) -> Any:
     stash = pytest.Stash()
     stash[EARLIER] = earlier
     stash[RUN] = Run("two", Path("two"), 0.0, "", {"config_digest": "abc", **STOOD, **facts})
@@ -74,9 +79,9 @@ def test_without_an_earlier_run_or_a_stack_of_it_nothing_is_compared() -> None:
 @pytest.mark.parametrize("own", [{}, STOOD, {"images": {**IDS, "lb1": "sha256:d"}, "image_tags": TAGS}])
 def test_what_verdicts_rest_on_goes_through_a_chain_of_runs(own: dict[str, Any]) -> None:
     """The second was refused, or ended before its stack stood: what it took over was seen on the first one's stack."""
-    first = identity.taken_over(manifest("zero", **STOOD))
+    first = identity.inherited_stack(manifest("zero", **STOOD))
     second = manifest("one", settled_on=first, **own)
-    assert identity.taken_over(second) == first
+    assert identity.inherited_stack(second) == first
     assert "the image id of lb1 was sha256:c, here sha256:e" in refused(
         session(second, images={**IDS, "lb1": "sha256:e"})
     )
@@ -90,20 +95,20 @@ def test_what_an_image_is_built_from_is_known_before_anything_stands(
         return "mine/rabbit:1" if knob.name == "image" else None
 
     settings = resolve(option, {}, lambda _: None, here=tmp_path, beside_ini=tmp_path, draw=lambda: 9)
-    before = identity.asked(settings, THREE)
+    before = identity.requested_images(settings, THREE)
     assert before["broker"] == "mine/rabbit:1"
     stated = dataclasses.replace(THREE, images=(("broker", "their/rabbit:2"), ("balancer", "their/lb:2")))
-    assert identity.asked(settings, stated) == before | {"balancer": "their/lb:2"}
+    assert identity.requested_images(settings, stated) == before | {"balancer": "their/lb:2"}
     shutil.copytree(shipped.compose_folder() / "images", tmp_path / "images")
     monkeypatch.setattr(shipped, "compose_folder", lambda: tmp_path)
-    assert identity.asked(settings, THREE) == before
+    assert identity.requested_images(settings, THREE) == before
     with next((tmp_path / "images" / "balancer").glob("start-*")).open("a") as script:
         script.write("# later\n")
-    changed = {role for role, tag in identity.asked(settings, THREE).items() if tag != before[role]}
+    changed = {role for role, tag in identity.requested_images(settings, THREE).items() if tag != before[role]}
     assert changed == {"balancer"}
 
 
 def test_who_resumes_and_has_no_scenario_is_refused() -> None:
     assert not resumed_run.is_asked(session(None))
-    with pytest.raises(UserInputError, match="--rmq-resume: got one, and no scenario is chosen; "):
+    with pytest.raises(UserInputError, match="--rmq-resume: got one, and no scenario is selected; "):
         resumed_run.refuse_nothing(session(manifest("one")))

@@ -14,8 +14,6 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.masking.known import clean
-from pytest_rmqha.report.terminal.final_line import SUSPECT
-from pytest_rmqha.results.legacy import split_places
 from pytest_rmqha.session.leasing import lease
 from pytest_rmqha.stack.diagnosis import diagnose
 from pytest_rmqha.stack.exits import ExitMonitor
@@ -59,7 +57,7 @@ def configure(tmp_path):
 
 @pytest.fixture
 def explain(world, configure):
-    """Return the evidence and the places as the sign-off parses them. Without arguments, the steady state supplies them."""
+    """Return the evidence and the places. Without arguments, the steady state supplies them."""
 
     def logs(host, since):
         return "".join(f"2026-01-01T10:00:00.123Z {line}\n" for line in world.containers.lines.get(host, ()))
@@ -74,10 +72,8 @@ def explain(world, configure):
             config_files=files.members, imported=files.imported, topology=files.topology, services=files.services,
             line=Line("4.3"), nodes=world.nodes, balancers=world.balancers, engine=SimpleNamespace(logs=logs),
         )  # fmt: skip
-        message = str(diagnose(stack, measures, hosts, clean))
-        evidence, places = split_places(message)
-        assert not places or places[0].startswith(SUSPECT.search(message)[1])
-        return evidence, places
+        found = diagnose(stack, measures, hosts, clean)
+        return "".join(f"; {finding}" for finding in found.findings), tuple(map(str, found.locations))
 
     return explain
 

@@ -1,0 +1,368 @@
+"""The result of a run as typed data. ``manifest.json`` stores it, and every report is rendered from it.
+
+Fields that hold a sentence (``message``, ``reason``, ``verdicts``, ``error``, ``lacking``) are for display. No code parses them.
+The parts are plain dataclasses; pydantic validates them as fields of ``Manifest``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Annotated, Any, Final, Literal
+
+from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema
+
+from pytest_rmqha.catalogue import PROMISE
+from pytest_rmqha.checkers.notes import Note
+from pytest_rmqha.location import Location, format_locations
+
+FORMAT: Final = 3
+PASSED, FAILED, UNDECIDED, HARNESS, SKIPPED = "passed", "failed", "undecided", "harness", "skipped"
+ACCEPTED = "accepted"
+"""Every check was made, and each one that failed is an accepted deviation."""
+WORST_FIRST = (FAILED, UNDECIDED, HARNESS, SKIPPED, ACCEPTED, PASSED)
+SUCCESSFUL = frozenset({PASSED, ACCEPTED})
+
+UNIVERSAL_CHECKS = frozenset(
+    {"nothing_confirmed_is_lost", "nothing_comes_from_nowhere", "repeats_say_so", "order_is_kept"}
+)
+"""These apply to every workload, so they say nothing specific about one scenario."""
+STALL_CHECKS = frozenset({"publishing_stalls_for_at_most", "delivery_stalls_for_at_most"})
+"""The client records no stall below 0.25 s, so a value of 0 means "less than that"."""
+
+Number = Annotated[float, WithJsonSchema({"anyOf": [{"type": "number"}, {"enum": ["Infinity", "-Infinity", "NaN"]}]})]
+"""JSON has no literals for non-finite numbers, so they are stored as strings."""
+Kind = Annotated[str, WithJsonSchema({"enum": ["promise", "demonstration"]})]
+Outcome = Annotated[str, Field(pattern=f"^({'|'.join(WORST_FIRST)})$"), WithJsonSchema({"enum": list(WORST_FIRST)})]
+ReasonCode = Literal[
+    "not_applicable", "profile", "demonstration", "not_selected", "shard", "passed_earlier", "failed_earlier"
+]
+
+
+@dataclass(frozen=True)
+class Check:
+    """The result of one checker.
+
+    ``value`` and ``limit`` are in ``unit``. The limit is an upper bound unless ``is_minimum`` is set. ``total`` is the population
+    that ``value`` was counted in. ``metric`` names the service level, if any. An ``accepted`` check has failed, but a deviation in
+    the agreement covers it. ``locations`` are the suspect lines, and ``findings`` what the hosts reported.
+    """
+
+    checker: str
+    outcome: Literal["passed", "failed", "undecided"]
+    message: str
+    value: Number | None = None
+    unit: str = ""
+    limit: Number | None = None
+    is_minimum: bool = False
+    total: int | None = None
+    metric: str = ""
+    accepted: bool = False
+    locations: tuple[Location, ...] = ()
+    findings: tuple[str, ...] = ()
+
+    @property
+    def name(self) -> str:
+        """The name of the checker without its arguments."""
+        return self.checker.partition("(")[0]
+
+    @property
+    def counts_lost(self) -> bool:
+        """Whether ``value`` is the number of confirmed messages that were lost, out of ``total``."""
+        return self.total is not None and self.unit == "messages" and self.limit == 0 and not self.is_minimum
+
+    @property
+    def summary(self) -> str:
+        return "; ".join((self.message, *self.findings))
+
+
+@dataclass(frozen=True)
+class Error:
+    """The exception that ended a test, with the first line of its message.
+
+    ``stack_not_up`` is set if the stack did not become healthy before any fault. ``known_defects`` are the RabbitMQ bugs that
+    the broker logs prove.
+    """
+
+    type: str
+    message: str
+    locations: tuple[Location, ...] = ()
+    findings: tuple[str, ...] = ()
+    stack_not_up: bool = False
+    known_defects: tuple[str, ...] = ()
+
+    @property
+    def summary(self) -> str:
+        return "; ".join((f"{self.type}: {self.message}" if self.type else self.message, *self.findings))
+
+    def __str__(self) -> str:
+        return self.summary + format_locations(self.locations)
+
+
+@dataclass(frozen=True)
+class Measured:
+    """What the fixtures measured in one test. All counts are messages.
+
+    ``outage`` is the longest time, in seconds, that a client was not served, and ``dominating`` describes its longest phase.
+    ``play`` names the experiment; tests of one experiment share their measurements. ``undecided`` counts the confirmed messages
+    that could not be verified, for the reason in ``why_undecided``.
+    """
+
+    outage: Number | None = None
+    lost: int = 0
+    duplicated: int = 0
+    unknown: int = 0
+    dominating: str = ""
+    play: str = ""
+    undecided: int = 0
+    why_undecided: str = ""
+
+
+@dataclass(frozen=True)
+class ScenarioRecord:
+    """The result of one test.
+
+    ``verdicts`` and ``accepted`` are ``checks`` formatted as lines, and ``error`` is ``exception`` formatted as a line.
+    ``costs`` describe what settings cost, whether or not the test passed.
+    """
+
+    ids: tuple[str, ...]
+    nodeid: str
+    kind: Kind
+    outcome: Outcome
+    seconds: Number
+    measured: Measured = Measured()
+    verdicts: tuple[str, ...] = ()
+    error: str = ""
+    accepted: tuple[str, ...] = ()
+    costs: tuple[str, ...] = ()
+    notes: tuple[Note, ...] = ()
+    checks: tuple[Check, ...] = ()
+    exception: Error | None = None
+
+    @property
+    def problems(self) -> tuple[Check | Error, ...]:
+        """The checks that did not pass or, if there are none, the exception that ended the test."""
+        checks = tuple(check for check in self.checks if check.outcome != PASSED)
+        return checks or ((self.exception,) if self.exception else ())
+
+    @property
+    def locations(self) -> tuple[Location, ...]:
+        """The suspect lines, each once: those of the checks, else those of the exception."""
+        found = tuple(dict.fromkeys(location for problem in self.problems for location in problem.locations))
+        return found or (self.exception.locations if self.exception else ())
+
+
+@dataclass(frozen=True)
+class Reason:
+    """Why a test is deselected: a sentence, its code, and the profile, shard ("2/3") or earlier run that the code refers to."""
+
+    text: str
+    code: ReasonCode = "not_applicable"
+    profile: str = ""
+    shard: str = ""
+    run: str = ""
+
+
+@dataclass(frozen=True)
+class LeftOut:
+    """A test that was collected but not run. The fields from ``reason`` on, except ``kind``, are those of a ``Reason``."""
+
+    nodeid: str
+    ids: tuple[str, ...]
+    reason: str
+    kind: Kind = PROMISE
+    code: ReasonCode = "not_applicable"
+    profile: str = ""
+    shard: str = ""
+    run: str = ""
+
+    @classmethod
+    def because(cls, reason: Reason | str, nodeid: str, ids: tuple[str, ...], kind: str = PROMISE) -> LeftOut:
+        """Return the record of a deselected test. A plain string means that the test does not apply to the stack."""
+        why = Reason(reason) if isinstance(reason, str) else reason
+        return cls(nodeid, ids, why.text, kind, why.code, why.profile, why.shard, why.run)
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether the earlier run named in ``run`` has the verdict of this test."""
+        return self.code in ("passed_earlier", "failed_earlier")
+
+    @property
+    def has_failed(self) -> bool:
+        return self.code == "failed_earlier"
+
+
+@dataclass(frozen=True)
+class Gap:
+    """Something that a merge lacks. ``code`` is "not_reached", "other", or the reason code of the deselected test."""
+
+    text: str
+    code: ReasonCode | Literal["not_reached", "other"] = "other"
+    nodeid: str = ""
+    shard: str = ""
+    run: str = ""
+
+
+@dataclass(frozen=True)
+class Phase:
+    label: str
+    seconds: Number
+
+
+@dataclass(frozen=True)
+class FaultOutage:
+    """The outage that one fault caused.
+
+    ``seconds`` is the longest stall of any client (0 below 0.25 s), and ``phases`` add up to it. ``at`` is the time of injection
+    in UTC, if known. ``lasted`` is the time until the fault was healed, in seconds.
+    """
+
+    fault: str
+    seconds: Number = 0.0
+    phases: tuple[Phase, ...] = ()
+    at: str = ""
+    lasted: Number | None = None
+
+    @property
+    def longest(self) -> Phase:
+        return max(self.phases, key=lambda phase: phase.seconds, default=Phase("", 0.0))
+
+
+@dataclass(frozen=True)
+class FileChange:
+    """A change to one file, on all ``members`` that share it. ``lines`` start with + or -; ``note`` says why any are missing."""
+
+    name: str
+    members: tuple[str, ...]
+    what: str
+    lines: tuple[str, ...] = ()
+    note: str = ""
+
+
+@dataclass(frozen=True)
+class Setting:
+    value: Any
+    source: str = ""
+
+
+@dataclass(frozen=True)
+class Shard:
+    """Part ``index`` of ``count``. ``of`` is a digest of the tests that were divided."""
+
+    index: int
+    count: int
+    of: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.index}/{self.count}"
+
+
+@dataclass(frozen=True)
+class Commit:
+    """The last Git commit of the configuration folder, and whether the folder has uncommitted changes."""
+
+    commit: str
+    changed: bool = False
+
+
+@dataclass(frozen=True)
+class Objective:
+    situation: str
+    measure: str
+    seconds: Number
+    agreed: bool
+
+
+@dataclass(frozen=True)
+class AgreedDeviation:
+    scenario: str
+    measure: str
+    seconds: Number
+    owner: str
+    reason: str
+    expires: str
+
+
+@dataclass(frozen=True)
+class Agreement:
+    """The service levels in force and the agreed deviations. ``sha256`` is empty if there was no agreement file."""
+
+    sha256: str = ""
+    objectives: tuple[Objective, ...] = ()
+    deviations: tuple[AgreedDeviation, ...] = ()
+
+
+class StackIdentity(BaseModel):
+    """What a stack was made of. All fields are empty if it never started."""
+
+    # Sessions without scenarios must not pay for building the validators.
+    model_config = ConfigDict(frozen=True, defer_build=True)
+
+    images: dict[str, Any] = Field({}, description="Service -> image id")
+    image_tags: dict[str, Any] = Field({}, description="Service -> image tag")
+    stack: dict[str, Any] = Field({}, description="Versions of the programs in the stack, the engine and Compose")
+    made_of: dict[str, Any] = Field({}, description="Digest of the resolved Compose file")
+
+
+class Manifest(StackIdentity):
+    """The result of a run of pytest-rmqha (manifest.json). The hook pytest_rmqha_manifest can add further keys."""
+
+    model_config = ConfigDict(extra="allow")
+
+    format: Literal[3] = FORMAT
+    run: str = Field(description="The name of the run and of its folder")
+    started: str = Field("", description="UTC, in ISO 8601")
+    finished: str = ""
+    exit_status: int | None = Field(None, description="pytest's exit status; null if the run is unfinished")
+    unfinished: bool = Field(False, description="The run is in progress or was killed")
+    ended_by: str = Field("", description="What ended the session early")
+    seed: int = 0
+    again: str = Field("", description="The command that repeats the run")
+    settings: dict[str, Setting]
+    versions: dict[str, Any] = Field({}, description="Versions of Python, the kernel and the packages")
+    agreement: Agreement = Agreement()
+
+    promises: list[str] = Field([], description="Ids of the promises that a complete run of this profile tests")
+    own_scenarios: dict[str, str] = Field({}, description="Id -> title of user-defined scenarios")
+    scenarios: list[ScenarioRecord]
+    left_out: list[LeftOut]
+    not_reached: list[str] = Field([], description="Node ids of the tests that had not run when the session ended")
+    narrowed: list[str] = Field([], description="How the command line restricted collection")
+    uncollected: list[str] = Field([], description="Files that could not be collected")
+    outages: dict[str, list[FaultOutage]] = Field({}, description="Experiment -> its faults, in order of injection")
+    shard: Shard | None = None
+
+    config_digest: str = Field("", description="SHA-256 of the Compose file, configuration, variants and agreement")
+    config_sha256: dict[str, dict[str, str]] = Field({}, description="Member -> file -> SHA-256")
+    imported_sha256: dict[str, str] = {}
+    code_sha256: dict[str, str] | None = None
+    config_commit: Commit | None = None
+    config_changes: list[FileChange] | None = Field(None, description="Differences from --rmq-config-base")
+    images_asked: dict[str, str] = Field({}, description="Role -> image tag, known before the stack starts")
+    settled_on: StackIdentity | None = Field(None, description="The stack behind the verdicts of a resumed run")
+
+    preflight: list[str] = []
+    refused: list[str] = Field([], description="Configuration errors that prevented the start, as lines")
+    refused_locations: list[Location] = Field([], description="The same errors as data")
+    bring_up: dict[str, Number] = Field({}, description="Step -> seconds")
+    bring_up_seconds: Number = 0.0
+    kept: list[str] | None = Field(None, description="How to access a stack that was left running")
+
+    merged: list[str] = Field([], description="The runs that a merge consists of")
+    merged_before: list[str] = Field([], description="The runs within those that were merges themselves")
+    of_shards: bool = False
+    gaps: list[Gap] = []
+    lacking: list[str] = Field([], description="The text of each gap")
+
+    def setting(self, name: str) -> Any:
+        """Return the value of a setting, or None if the run did not have it."""
+        return self.settings[name].value if name in self.settings else None
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return the manifest as plain data, without the keys that were never set."""
+        return self.model_dump(exclude_unset=True) | {"format": FORMAT}
+
+
+def worst(outcomes: Iterable[str]) -> str:
+    return min(outcomes, key=WORST_FIRST.index, default=PASSED)

@@ -1,4 +1,4 @@
-"""Checkers: pure functions from a history (or from timeline events) to a verdict. None of them does I/O."""
+"""Checkers are functions from a history, or from timeline events, to a verdict. They do no I/O."""
 
 from pytest_rmqha.checkers.availability import (
     delivery_stalls_for_at_most,

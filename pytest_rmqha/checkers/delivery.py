@@ -1,11 +1,12 @@
-"""What became of each message, in Jepsen's words (``meaning`` defines them).
+"""Checks on lost, unexpected and duplicate messages, in Jepsen's terms.
 
-Limits: a history knows what its own clients saw. A queue that nobody consumed or swept looks like loss, so let the
-consumers drain, and sweep where messages may have gone elsewhere, before asking.
+A history contains only what its own clients saw. Messages in a queue that was neither consumed nor swept look lost, so drain
+the queues, including any that messages may have been moved to, before running these checks.
 """
 
 from __future__ import annotations
 
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, runs
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.workload.history import History
@@ -16,15 +17,18 @@ REPEAT = "repeats_say_so"
 
 
 def nothing_confirmed_is_lost(history: History) -> Verdict:
-    """Each confirmed message was delivered, or found late or dead-lettered. Undecided if none was confirmed, or
-    if what is missing may be in a queue that was not read to the end.
+    """Check that every confirmed message was delivered, or found later in its queue or a dead-letter queue.
+
+    The result is undecided if no message was confirmed, or if the missing ones may be in a queue that was not drained.
     """
     attempted = sum(stream.attempted for stream in history.streams)
     confirmed = sum(stream.confirmed.count() for stream in history.streams)
     if not attempted:
-        return Verdict(Outcome.UNDECIDED, LOSS, "nothing happened: no message was attempted")
+        return Verdict(Outcome.UNDECIDED, LOSS, "not measured: no message was published")
     if not confirmed:
-        return Verdict(Outcome.UNDECIDED, LOSS, f"nothing happened: {attempted} attempted, none confirmed")
+        return Verdict(
+            Outcome.UNDECIDED, LOSS, f"not measured: {format_count(attempted, 'message')} published, none confirmed"
+        )
     lost = 0
     evidence = []
     for stream in history.streams:
@@ -32,28 +36,30 @@ def nothing_confirmed_is_lost(history: History) -> Verdict:
         if count := missing.count():
             lost += count
             of = stream.confirmed.count()
-            evidence.append(f"{stream.name} (queue {stream.queue}): {count} of {of} confirmed: {runs(missing.ones())}")
+            evidence.append(f"{stream.name} (queue {stream.queue}): {count} of {of} lost: {runs(missing.ones())}")
     if lost:
-        reason = f"{lost} of {confirmed} confirmed messages were lost; {_rest(history)}"
+        reason = f"{lost} of {confirmed} confirmed messages were lost; {_summarise(history)}"
         return Verdict(Outcome.BROKEN, LOSS, reason, tuple(evidence), lost, 0, unit="messages", total=confirmed)
     if unseen := sum(stream.unseen.count() for stream in history.streams):
         reason = f"{unseen} of {confirmed} confirmed messages did not arrive, and {history.why_undecided}"
-        remedy = "" if history.is_broken_off else " after the load: out of reach, or filled faster than it was consumed"
+        remedy = (
+            "" if history.is_broken_off else " after the workload (unreachable, or filled faster than it was consumed)"
+        )
         return Verdict(Outcome.UNDECIDED, LOSS, reason + remedy)
-    reason = f"0 of {confirmed} confirmed messages were lost; {_rest(history)}{_silent(history)}"
+    reason = f"0 of {confirmed} confirmed messages were lost; {_summarise(history)}{_name_unconfirmed(history)}"
     return Verdict(Outcome.HELD, LOSS, reason, (), 0, 0, unit="messages", total=confirmed)
 
 
 def nothing_comes_from_nowhere(history: History) -> Verdict:
-    """Each delivery is a message that was attempted. Undecided if nothing was delivered."""
+    """Check that every delivered message was published by the workload. Undecided if nothing was delivered."""
     beyond = {stream.name: stream.delivered - Bitmap.first(stream.attempted) for stream in history.streams}
     phantoms = history.unexpected.count + sum(found.count() for found in beyond.values())
     delivered = sum(stream.delivered.count() - beyond[stream.name].count() for stream in history.streams)
     if phantoms:
-        reason = f"{phantoms} deliveries of something that was never attempted, beside {delivered} messages that were"
+        reason = f"consumers received {format_count(phantoms, 'message')} that the workload never published, and {delivered} that it did"
         evidence = (
             *(
-                f"{s.name} (queue {s.queue}): {runs(beyond[s.name].ones())}, of {s.attempted} attempted"
+                f"{s.name} (queue {s.queue}): {runs(beyond[s.name].ones())} (only {s.attempted} published)"
                 for s in history.streams
                 if beyond[s.name].count()
             ),
@@ -61,47 +67,48 @@ def nothing_comes_from_nowhere(history: History) -> Verdict:
         )
         return Verdict(Outcome.BROKEN, PHANTOM, reason, evidence, phantoms, 0, unit="messages")
     if not delivered:
-        return Verdict(Outcome.UNDECIDED, PHANTOM, "nothing happened: no message was delivered")
-    return Verdict(
-        Outcome.HELD, PHANTOM, f"each of {delivered} delivered messages had been attempted", (), 0, 0, unit="messages"
-    )
+        return Verdict(Outcome.UNDECIDED, PHANTOM, "not measured: no message was delivered")
+    reason = f"every delivered message was published by the workload ({delivered} delivered)"
+    return Verdict(Outcome.HELD, PHANTOM, reason, (), 0, 0, unit="messages")
 
 
 def repeats_say_so(history: History) -> Verdict:
-    """Each delivery of a message after its first is marked ``redelivered``. Undecided if nothing was delivered."""
+    """Check that every repeated delivery has the ``redelivered`` flag. Undecided if nothing was delivered."""
     delivered = sum(stream.delivered.count() for stream in history.streams)
     if not delivered:
-        return Verdict(Outcome.UNDECIDED, REPEAT, "nothing happened: no message was delivered")
+        return Verdict(Outcome.UNDECIDED, REPEAT, "not measured: no message was delivered")
     repeated = sum(stream.repeated.count() for stream in history.streams)
     unflagged = sum(stream.unflagged.count for stream in history.streams)
     if unflagged:
         evidence = tuple(
-            f"{s.name} (queue {s.queue}): {s.unflagged.count}, of messages {runs(sorted(set(s.unflagged.examples)))}"
+            f"{s.name} (queue {s.queue}): {s.unflagged.count} without the flag, including {runs(sorted(set(s.unflagged.examples)))}"
             for s in history.streams
             if s.unflagged.count
         )
-        reason = f"{unflagged} repeated deliveries without the redelivered flag; {repeated} messages came repeatedly"
+        reason = f"{format_count(unflagged, 'duplicate')} arrived without the redelivered flag; {format_count(repeated, 'message')} arrived more than once"
         return Verdict(Outcome.BROKEN, REPEAT, reason, evidence, unflagged, 0, unit="messages")
-    said = f"each of {repeated} repeated messages said so" if repeated else "no message came more than once"
-    return Verdict(Outcome.HELD, REPEAT, f"{said}, of {delivered} delivered", (), 0, 0, unit="messages")
+    found = "every duplicate had the redelivered flag" if repeated else "no message arrived more than once"
+    return Verdict(
+        Outcome.HELD, REPEAT, f"{found} ({delivered} delivered, {repeated} duplicated)", (), 0, 0, unit="messages"
+    )
 
 
-def _rest(history: History) -> str:
+def _summarise(history: History) -> str:
     streams = history.streams
     unknown = sum(stream.unknown.count() for stream in streams)
     recovered = sum(stream.recovered.count() for stream in streams)
     duplicated = sum(stream.repeated.count() for stream in streams)
     refused = sum(stream.nacked.count() + stream.returned.count() for stream in streams)
     late = sum(stream.late.count() for stream in streams)
-    rest = f"{unknown} unknown ({recovered} of them recovered), {refused} refused, {duplicated} duplicated"
-    rest += f", {late} still in their queues, where no consumer got to them" if late else ""
-    return rest + (f", {history.left_over} left over from an earlier load" if history.left_over else "")
+    rest = f"{unknown} unconfirmed ({recovered} of them delivered), {refused} rejected, {duplicated} duplicated"
+    rest += f", {late} not consumed but still queued" if late else ""
+    return rest + (f", {history.left_over} left over from an earlier workload" if history.left_over else "")
 
 
-def _silent(history: History) -> str:
-    """Streams that prove nothing, named: a publisher cut off on purpose may well have no confirm."""
+def _name_unconfirmed(history: History) -> str:
+    """Name the streams without a confirm. They prove nothing, but a publisher may have been cut off on purpose."""
     names = [stream.name for stream in history.streams if not stream.confirmed.count()]
-    return f"; no confirm at all on {', '.join(names)}" if names else ""
+    return f"; no confirms for {', '.join(names)}" if names else ""
 
 
 def _examples(count: int, examples: tuple[str, ...]) -> tuple[str, ...]:

@@ -28,7 +28,7 @@ def merge_notes(notes: Iterable[Note]) -> list[Note]:
     names: dict[tuple[str, str], dict[str, None]] = {}
     for note in sorted(notes, key=lambda note: KINDS.index(note.kind)):
         names.setdefault((note.kind, note.text), {}).update(dict.fromkeys(note.names))
-    return [Note(kind, text, tuple(its)) for (kind, text), its in names.items()]
+    return [Note(kind, text, tuple(merged)) for (kind, text), merged in names.items()]
 
 
 def summarise_notes(notes: Iterable[Note]) -> list[str]:

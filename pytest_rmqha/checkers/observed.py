@@ -1,30 +1,32 @@
-"""What a scenario saw beside its history, as verdicts: a fact that had to hold, and a loss that had to be seen."""
+"""Verdicts on what a scenario observes directly, and on the loss that a demonstration has to show."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.workload.history import Stream
 
 
 def observed(name: str, holds: bool, reason: str) -> Verdict:
-    """HELD or BROKEN; ``reason`` says what was seen, in either case."""
-    return Verdict(Outcome.HELD if holds else Outcome.BROKEN, name, reason, (), None, None)
+    """Return a verdict that passes if ``holds``. ``reason`` describes the observation in either case."""
+    return Verdict(Outcome.HELD if holds else Outcome.BROKEN, name, reason)
 
 
 def loss_is_seen(stream: Stream, at_least: int) -> Verdict:
-    """For demonstrations: the unsafe thing must cost messages, and the ledger must see it. Undecided if none was confirmed, or if
-    the missing ones may be in a queue that was not read to the end.
+    """Check that an unsafe setting lost at least ``at_least`` messages, as a demonstration requires.
+
+    The result is undecided if no message was confirmed, or if the missing ones may be in a queue that was not drained.
     """
     confirmed, lost = stream.confirmed.count(), stream.lost.count()
     if not confirmed:
-        return Verdict(Outcome.UNDECIDED, "loss_is_seen", "nothing happened: no message was confirmed", (), None, None)
+        return Verdict(Outcome.UNDECIDED, "loss_is_seen", "not measured: no message was confirmed")
     at_least = max(at_least, 1)
-    reason = f"{lost} of {confirmed} confirmed messages lost in {stream.queue}; at least {at_least} had to be"
+    reason = f"{lost} of {format_count(confirmed, 'confirmed message')} lost in {stream.queue} (expected at least {at_least})"
     if lost < at_least <= lost + stream.unseen.count():
-        reason += f", and {stream.unseen.count()} more may be among what nobody read there"
-        return Verdict(Outcome.UNDECIDED, "loss_is_seen", reason, (), None, None)
+        reason += f"; {stream.unseen.count()} more may be lost, but the queue was not drained"
+        return Verdict(Outcome.UNDECIDED, "loss_is_seen", reason)
     outcome = Outcome.HELD if lost >= at_least else Outcome.BROKEN
     return Verdict(
         outcome, "loss_is_seen", reason, (), lost, at_least, unit="messages", is_minimum=True, total=confirmed
@@ -32,12 +34,12 @@ def loss_is_seen(stream: Stream, at_least: int) -> Verdict:
 
 
 def named(found: Iterable[object], nothing: str = "none") -> str:
-    """For a verdict's text: ``rmq1, rmq2``, and of a mapping ``rmq1: 3, rmq2: 3``; in the order of their names."""
+    """Format names for a message in sorted order: ``rmq1, rmq2``, or ``rmq1: 3, rmq2: 3`` for a mapping."""
     if isinstance(found, Mapping):
-        said = {str(name): value for name, value in found.items()}
-        return ", ".join(f"{name}: {_of_one(said[name])}" for name in sorted(said)) or nothing
+        values = {str(name): value for name, value in found.items()}
+        return ", ".join(f"{name}: {_format_value(values[name])}" for name in sorted(values)) or nothing
     return ", ".join(sorted(map(str, found))) or nothing
 
 
-def _of_one(value: object) -> str:
+def _format_value(value: object) -> str:
     return str(value) if isinstance(value, str) or not isinstance(value, Iterable) else named(value)

@@ -1,42 +1,35 @@
-"""The order of deliveries within one stream.
+"""The check on delivery order within one stream.
 
-Limits: what is flagged as redelivered, or was published again by the load, is left out (a requeued message comes back
-late by design). The order is what all consumers of the queue saw together: with two consumers on one queue it proves
-nothing about the broker.
+Redelivered and republished messages are ignored, because they arrive late by design. The load client compares only messages
+that went through the same channel to the same consumer.
 """
 
 from __future__ import annotations
 
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, runs
-from pytest_rmqha.workload.history import History, Stream
+from pytest_rmqha.workload.history import History
 
 ORDER = "order_is_kept"
 
 
 def order_is_kept(history: History) -> Verdict:
-    """No message arrives, unflagged, after a later one of its stream. Undecided if fewer than two came."""
+    """Check that no message arrives after a later one of its stream. Undecided with fewer than two deliveries."""
     delivered = [stream.delivered.count() for stream in history.streams]
     if max(delivered, default=0) < 2:
-        return Verdict(Outcome.UNDECIDED, ORDER, f"nothing to put in order: {sum(delivered)} messages delivered")
+        return Verdict(
+            Outcome.UNDECIDED,
+            ORDER,
+            f"not measured: no publisher had two messages delivered ({format_count(sum(delivered), 'message')} in total)",
+        )
     wrong = sum(stream.out_of_order.count for stream in history.streams)
     if not wrong:
-        return Verdict(
-            Outcome.HELD,
-            ORDER,
-            f"{sum(delivered)} messages came in the order of their stream",
-            (),
-            0,
-            0,
-            unit="messages",
-        )
+        reason = f"all {sum(delivered)} messages arrived in publishing order"
+        return Verdict(Outcome.HELD, ORDER, reason, (), 0, 0, unit="messages")
     evidence = tuple(
-        f"{s.name} (queue {s.queue}): {s.out_of_order.count} came late, among them {_examples(s)}"
+        f"{s.name} (queue {s.queue}): {s.out_of_order.count} out of order, including {runs(sorted(set(s.out_of_order.examples)))}"
         for s in history.streams
         if s.out_of_order.count
     )
-    reason = f"{wrong} of {sum(delivered)} messages came after a later one of their stream"
+    reason = f"{wrong} of {sum(delivered)} messages arrived out of publishing order"
     return Verdict(Outcome.BROKEN, ORDER, reason, evidence, wrong, 0, unit="messages")
-
-
-def _examples(stream: Stream) -> str:
-    return runs(sorted(set(stream.out_of_order.examples)))

@@ -1,4 +1,4 @@
-"""Who leads a queue after its leader was lost. Names are Erlang node names; judge the result with ``verdict.judge``."""
+"""Checks on the leader of a queue after its previous leader was lost. Pass the results to ``verdict.judge``."""
 
 from __future__ import annotations
 
@@ -10,23 +10,24 @@ ELECTION = "election"
 
 
 def promoted(before_leader: str | None, after_leader: str | None, was_synced: frozenset[str]) -> Verdict:
-    """A mirror that was in sync leads now. ``was_synced``: the state before the fault; the old leader in it is ignored.
+    """Check that a synchronised mirror was promoted. All names are Erlang node names.
 
-    Undecided if there was no leader before, no synced mirror to promote, or if the same node still leads. Which synced
-    mirror is the *oldest* is not in the data, so the choice among several is not judged.
+    ``was_synced`` is the state before the fault; the old leader is ignored in it. The result is undecided if there was no
+    leader or no synchronised mirror, or if the leader did not change. Whether the oldest mirror was chosen is not checked.
     """
     mirrors = was_synced - {before_leader}
-    if (undecided := _no_change(PROMOTED, before_leader, after_leader)) is not None:
+    if (undecided := _check_unchanged(PROMOTED, before_leader, after_leader)) is not None:
         return undecided
     if after_leader in mirrors:
-        return Verdict(Outcome.HELD, PROMOTED, f"{after_leader} was in sync and leads now, after {before_leader}")
+        return Verdict(Outcome.HELD, PROMOTED, f"synchronised mirror {after_leader} replaced {before_leader} as leader")
     if after_leader is None:
         if not mirrors:
-            reason = f"no mirror was in sync when {before_leader} was lost: none to promote"
+            reason = f"there was no synchronised mirror to promote when {before_leader} was lost"
             return Verdict(Outcome.UNDECIDED, PROMOTED, reason)
-        return Verdict(Outcome.BROKEN, PROMOTED, f"nobody leads after {before_leader}; in sync were {_listed(mirrors)}")
-    reason = f"{after_leader} was not in sync and leads now, after {before_leader}; in sync were {_listed(mirrors)}"
-    return Verdict(Outcome.BROKEN, PROMOTED, reason)
+        found = f"no leader replaced {before_leader}"
+    else:
+        found = f"unsynchronised mirror {after_leader} replaced {before_leader} as leader"
+    return Verdict(Outcome.BROKEN, PROMOTED, f"{found} (synchronised mirrors: {_format_names(mirrors)})")
 
 
 def election(
@@ -37,41 +38,37 @@ def election(
     took: float | None = None,
     within: Budget | None = None,
 ) -> Verdict:
-    """Another member of the queue leads now; with ``took`` (seconds) and ``within``, in time.
+    """Check that another member was elected leader and, given ``within``, that ``took`` seconds were soon enough.
 
-    Undecided if there was no leader before, if the same node still leads, or if a budget is given and no time.
+    The result is undecided if there was no leader, if the leader did not change, or if ``within`` is given without ``took``.
     """
-    if (undecided := _no_change(ELECTION, before_leader, after_leader)) is not None:
+    if (undecided := _check_unchanged(ELECTION, before_leader, after_leader)) is not None:
         return undecided
-    voters = members - {before_leader}
+    voters = _format_names(members - {before_leader})
     if after_leader is None:
-        return Verdict(Outcome.BROKEN, ELECTION, f"nobody leads after {before_leader}; members are {_listed(voters)}")
-    if after_leader not in voters:
-        return Verdict(Outcome.BROKEN, ELECTION, f"{after_leader} leads and is none of the members {_listed(voters)}")
+        return Verdict(Outcome.BROKEN, ELECTION, f"no leader replaced {before_leader} (other members: {voters})")
+    if after_leader not in members:
+        return Verdict(
+            Outcome.BROKEN, ELECTION, f"the new leader {after_leader} is not a member (other members: {voters})"
+        )
+    elected = f"{after_leader} was elected to replace {before_leader}"
     if within is None:
-        return Verdict(
-            Outcome.HELD, ELECTION, f"{after_leader} was elected after {before_leader}", measured=took, unit="s"
-        )
+        return Verdict(Outcome.HELD, ELECTION, elected, measured=took, unit="s")
     if took is None:
-        return Verdict(
-            Outcome.UNDECIDED,
-            ELECTION,
-            f"{after_leader} was elected; how long it took was not measured",
-            budget=within.seconds,
-            unit="s",
-        )
+        reason = f"{elected}, but the election time was not measured"
+        return Verdict(Outcome.UNDECIDED, ELECTION, reason, budget=within.seconds, unit="s")
     outcome = Outcome.HELD if took <= within.seconds else Outcome.BROKEN
-    reason = f"{after_leader} was elected after {before_leader} in {took:.1f} s, budget {within}"
+    reason = f"{elected} in {took:.1f} s (limit {within})"
     return Verdict(outcome, ELECTION, reason, (), took, within.seconds, unit="s")
 
 
-def _no_change(name: str, before: str | None, after: str | None) -> Verdict | None:
+def _check_unchanged(name: str, before: str | None, after: str | None) -> Verdict | None:
     if before is None:
-        return Verdict(Outcome.UNDECIDED, name, "nobody led before the fault: there was nothing to succeed")
+        return Verdict(Outcome.UNDECIDED, name, "the queue had no leader before the fault")
     if before == after:
-        return Verdict(Outcome.UNDECIDED, name, f"{before} led before and leads still: no change was seen")
+        return Verdict(Outcome.UNDECIDED, name, f"the leader did not change: it is still {before}")
     return None
 
 
-def _listed(names: frozenset[str]) -> str:
-    return ", ".join(sorted(names)) or "nobody"
+def _format_names(names: frozenset[str]) -> str:
+    return ", ".join(sorted(names)) or "none"

@@ -1,8 +1,8 @@
-"""Who held the virtual address, and how often that was interrupted, from the timeline's ``vip`` events.
+"""Checks on which balancer held the VIP, based on the timeline's ``vip`` events.
 
-Subject: the address; data: ``member``, ``held``. Watchers record changes only, so give all events of the run and the
-scenario as ``window``. What a member holds is unknown before its first event and while its text is ``unanswered``; a
-stretch in which that decides the question is UNDECIDED if it is too long. The resolution is the watcher's (0.25 s).
+An event has the address as its subject, and ``member`` and ``held`` as data. Watchers poll every 0.25 s and record only
+changes, so pass all events of the run and select the scenario with ``window``. A member's state is unknown before its first
+event and while it is ``unanswered``. If the result depends on an unknown state, it is undecided.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.waiting import Budget
@@ -23,7 +24,7 @@ Window = tuple[float, float]
 
 @dataclass(frozen=True)
 class Stretch:
-    """``holders`` for certain and ``unknown`` members, from ``start`` to ``end``."""
+    """An interval in which ``holders`` held the VIP and the state of the ``unknown`` members could not be read."""
 
     start: float
     end: float
@@ -36,7 +37,7 @@ class Stretch:
 
     @property
     def sole(self) -> str | None:
-        """The one holder, where nobody unknown could be a second one."""
+        """Return the only holder, or None if there is not exactly one or a member's state is unknown."""
         return next(iter(self.holders)) if len(self.holders) == 1 and not self.unknown else None
 
     @property
@@ -45,14 +46,14 @@ class Stretch:
             return Outcome.HELD
         return Outcome.UNDECIDED if self.unknown and len(self.holders) < 2 else Outcome.BROKEN
 
-    def told(self, since: float) -> str:
-        held = " and ".join(sorted(self.holders)) or "nobody"
+    def describe(self, since: float) -> str:
+        held = " and ".join(sorted(self.holders)) or "no holder"
         unsure = f", {', '.join(sorted(self.unknown))} did not answer" if self.unknown else ""
         return f"{held} for {self.seconds:.1f} s from +{self.start - since:.1f} s{unsure}"
 
 
 def stretches(events: Iterable[Event], address: str, window: Window | None = None) -> tuple[Stretch, ...]:
-    """Consecutive stretches with the same holders; without a window from the first ``vip`` event to the last event."""
+    """Split the window into intervals with the same holders. It defaults to the time from the first ``vip`` event on."""
     ordered = sorted(events, key=lambda event: event.at)
     seen = [event for event in ordered if event.kind == "vip" and event.subject == address]
     if not seen:
@@ -72,10 +73,10 @@ def stretches(events: Iterable[Event], address: str, window: Window | None = Non
 
 
 def interruptions(found: Sequence[Stretch]) -> int:
-    """How often clients lost the address: each change of the sole holder and each stretch without one counts once.
+    """Count how often clients lost the address: once for each change of the sole holder or interval without one.
 
-    What comes before the first sole holder interrupts nobody. A stretch in which a member did not answer counts only if
-    another one holds the address after it.
+    The time before the first sole holder is ignored. An interval in which a member did not answer counts only if the holder
+    is different afterwards.
     """
     count = 0
     before: str | None = None
@@ -92,15 +93,15 @@ def interruptions(found: Sequence[Stretch]) -> int:
 def one_holder_outside_transitions(
     events: Iterable[Event], allowed: Budget, *, window: Window | None = None, unheld: Budget | None = None
 ) -> Verdict:
-    """Each address seen has exactly one holder; a stretch with none or several lasts for at most ``allowed``.
+    """Check that no VIP is without exactly one holder for longer than ``allowed``. Undecided if no holder was seen.
 
-    A transition of several steps (two holders, then none) is one stretch. Undecided if no holder was ever seen.
-    ``unheld``: so long without any holder does not count, where a service level judges that time.
+    Consecutive steps (two holders, then none) count as one transition. Up to ``unheld`` without any holder is not counted,
+    for use where a service level covers that time.
     """
     known = tuple(events)
     by_address = {address: stretches(known, address, window) for address in _addresses(known)}
     if not any(stretch.holders for found in by_address.values() for stretch in found):
-        return Verdict(Outcome.UNDECIDED, ONE_HOLDER, "nothing happened: no holder of a VIP was ever seen")
+        return Verdict(Outcome.UNDECIDED, ONE_HOLDER, "not measured: no balancer was seen holding a VIP")
     outcome, longest, evidence = Outcome.HELD, 0.0, []
     for address, found in by_address.items():
         for transition in _transitions(found):
@@ -112,10 +113,10 @@ def one_holder_outside_transitions(
             if length > allowed.seconds:
                 certain = sum(part.seconds for part in transition if part.outcome is Outcome.BROKEN)
                 outcome = max(outcome, Outcome.BROKEN if certain > allowed.seconds else Outcome.UNDECIDED)
-                evidence += [f"{address}: {part.told(found[0].start)}" for part in transition]
+                evidence += [f"{address}: {part.describe(found[0].start)}" for part in transition]
     count = sum(interruptions(found) for found in by_address.values())
-    beside = f", beside {unheld} for a take-over" if unheld else ""
-    reason = f"the longest stretch without exactly one holder{beside}: {longest:.1f} s, budget {allowed}; {count} interruptions"
+    excluded = f", excluding up to {unheld} for failover" if unheld else ""
+    reason = f"the VIP had no holder or several for {longest:.1f} s at most (limit {allowed}{excluded}); {format_count(count, 'interruption')}"
     return Verdict(outcome, ONE_HOLDER, reason, tuple(evidence), round(longest, 3), allowed.seconds, unit="s")
 
 
@@ -128,32 +129,31 @@ def holder_moved(
     times: int | None = None,
     window: Window | None = None,
 ) -> Verdict:
-    """``before`` was the first sole holder and ``after`` is the last; with ``times``, after that many interruptions.
+    """Check that the VIP moved from ``before`` to ``after`` and, given ``times``, with that many interruptions.
 
-    Undecided if the address was never held by one alone, or not by ``before`` at first: then the scenario did not begin
-    as it says.
+    The result is undecided if ``before`` was not the first sole holder, because the scenario's precondition did not hold.
     """
     found = stretches(events, address, window)
     soles = [stretch.sole for stretch in found if stretch.sole]
     if not soles or soles[0] != before:
-        first = soles[0] if soles else "nobody alone"
-        return Verdict(Outcome.UNDECIDED, MOVED, f"{address} was to begin at {before}; first seen at {first}")
+        first = f"started on {soles[0]}" if soles else "never had exactly one holder"
+        return Verdict(Outcome.UNDECIDED, MOVED, f"the VIP {address} {first}; expected it to start on {before}")
     count = interruptions(found)
     way = " → ".join(name for i, name in enumerate(soles) if i == 0 or name != soles[i - 1])
-    reason = f"{address} went {way} with {count} interruptions"
-    evidence = tuple(stretch.told(found[0].start) for stretch in found)
+    reason = f"the VIP {address} was held by {way}, with {format_count(count, 'interruption')}"
+    evidence = tuple(stretch.describe(found[0].start) for stretch in found)
     if found[-1].sole != after:
         outcome = max(found[-1].outcome, Outcome.BROKEN if found[-1].sole else Outcome.HELD)
-        return Verdict(
-            outcome, MOVED, f"{reason}; it was to end at {after} alone", evidence, count, times, unit="interruptions"
-        )
-    if times is not None and count != times:
-        return Verdict(Outcome.BROKEN, MOVED, f"{reason}, not {times}", evidence, count, times, unit="interruptions")
-    return Verdict(Outcome.HELD, MOVED, reason, evidence, count, times, unit="interruptions")
+        reason += f"; expected {after} as the only holder at the end"
+    elif times is not None and count != times:
+        outcome, reason = Outcome.BROKEN, f"{reason} (expected {times})"
+    else:
+        outcome = Outcome.HELD
+    return Verdict(outcome, MOVED, reason, evidence, count, times, unit="interruptions")
 
 
 def _is_unheld(stretch: Stretch) -> bool:
-    """Two members that did not answer may both have held it."""
+    """Return whether no member held the VIP. Two members that did not answer may both have held it."""
     return not stretch.holders and len(stretch.unknown) < 2
 
 
@@ -169,7 +169,7 @@ def _append(found: list[Stretch], new: Stretch) -> None:
 
 
 def _transitions(found: Sequence[Stretch]) -> list[list[Stretch]]:
-    """Neighbouring stretches without one sole holder, grouped."""
+    """Group consecutive intervals that have no sole holder."""
     groups: list[list[Stretch]] = []
     for before, stretch in zip([None, *found], found, strict=False):
         if stretch.sole is None:
@@ -179,8 +179,8 @@ def _transitions(found: Sequence[Stretch]) -> list[list[Stretch]]:
     return groups
 
 
-def find_slow_balancer(events: Sequence[Event], address: str, struck: str, heir: str) -> str:
-    """Return the balancer that took longer over its part of the latest failover: ``struck`` to release, or ``heir`` to acquire."""
+def find_slow_balancer(events: Sequence[Event], address: str, holder: str, successor: str) -> str:
+    """Return the balancer that took longer over the latest failover: ``holder`` to release, or ``successor`` to acquire."""
     began = max(e.at for e in events if e.kind == "fault.injected")
     ended = min((e.at for e in events if e.kind == "fault.healed" and e.at > began), default=math.inf)
     changes = [e for e in events if e.kind == "vip" and e.subject == address and began <= e.at < ended]
@@ -188,5 +188,5 @@ def find_slow_balancer(events: Sequence[Event], address: str, struck: str, heir:
     def first(member: str, state: str) -> float:
         return min((e.at for e in changes if e.data["member"] == member and e.text == state), default=math.inf)
 
-    released, acquired = first(struck, "not held"), first(heir, "held")
-    return heir if released < math.inf and acquired - released > released - began else struck
+    released, acquired = first(holder, "not held"), first(successor, "held")
+    return successor if released < math.inf and acquired - released > released - began else holder

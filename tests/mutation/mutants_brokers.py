@@ -58,7 +58,7 @@ ALL: tuple[Mutant, ...] = (
         "PART + heal",
         (Replaced(CONF, STRATEGY, STRATEGY.replace("pause_minority", "ignore")),),
         ("P2", "P3"),
-        r"partitioned|does not come back|what_a_minority_confirms|nothing_confirmed_is_lost|paused|(?:publishing|delivery)_stalls|not served",
+        r"partitioned|did not recover|what_a_minority_confirms|nothing_confirmed_is_lost|paused|(?:publishing|delivery)_stalls|not served",
     ),
     Mutant(
         "R02",
@@ -82,7 +82,7 @@ ALL: tuple[Mutant, ...] = (
             ),
         ),
         ("P2",),
-        r"partitioned|does not come back|nothing_confirmed_is_lost|paused|(?:publishing|delivery)_stalls|not served",
+        r"partitioned|did not recover|nothing_confirmed_is_lost|paused|(?:publishing|delivery)_stalls|not served",
     ),
     MutantOfStack(
         "R08",
@@ -90,7 +90,7 @@ ALL: tuple[Mutant, ...] = (
         "LBCUT, FREEZE",
         (Replaced(CONF, HEARTBEAT, "heartbeat = 0\n"),),
         ("G2",),
-        r"silent_client_is_noticed.*budget \d+ s",
+        r"silent_client_is_noticed.*(?:budget|limit) \d+ s",
         around=LONG_IDLE,
     ),
     Mutant(

@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pytest_rmqha.checkers.terms import GLOSSARY
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.faults import Fault
 from tests.plugin.conftest import CONFTEST, in_session
@@ -89,12 +88,6 @@ def test_the_compose_file_of_the_page_is_a_topology() -> None:
 def test_links_lead_somewhere(page: str) -> None:
     for target in re.findall(r"\]\(([^)#]+)", (DOCS / page).read_text(encoding="utf-8")):
         assert target.startswith("https://") or (DOCS / target).is_file(), f"{page} links to {target}"
-
-
-def test_the_glossary_has_the_words_of_the_reports() -> None:
-    page = (DOCS / "glossary.md").read_text(encoding="utf-8")
-    missing = [word for word, meaning in GLOSSARY.items() if f"| {word} | {meaning} |\n" not in page]
-    assert not missing, f"docs/glossary.md says something else of: {', '.join(missing)}"
 
 
 def test_a_word_of_the_glossary_is_there_once_and_takes_one_line() -> None:

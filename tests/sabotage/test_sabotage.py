@@ -22,7 +22,7 @@ PLANTED = {
     "test_a_broker_that_reorders_a_message": ("InvariantNotUpheld", r"order_is_kept"),
     "test_a_ledger_that_hears_nothing": ("NoProgress", r"progress"),
     "test_a_vip_held_twice": ("InvariantNotUpheld", r"one_holder_outside_transitions"),
-    "test_a_checker_with_an_empty_history": ("NoVerdict", r"nothing happened"),
+    "test_a_checker_with_an_empty_history": ("NoVerdict", r"not measured: no message was published"),
     "test_a_scenario_that_asserts_nothing": ("NoVerdict", r"asserts nothing"),
     "test_a_broker_that_dies_by_itself_and_is_back": (
         "InvariantNotUpheld",

@@ -163,7 +163,7 @@ def _interrupted_by_return(stage: Stage, turn: Turn, watched: float) -> tuple[in
     held = stretches(stage.timeline.events, address, (struck, clock.now()))
     own = next((n for n, stretch in enumerate(held) if stretch.sole == turn.heir), len(held))
     if own == len(held) or (held[-1].sole is None and held[-1].unknown):
-        return 0, f"who held {address} after the return was not seen: {[s.told(struck) for s in held]}"
+        return 0, f"who held {address} after the return was not seen: {[s.describe(struck) for s in held]}"
     return interruptions(held[own:]), ""
 
 

@@ -52,9 +52,7 @@ def test_a_gap_within_the_budget_is_held_with_measure_and_budget_in_one_line() -
 
     assert (verdict.outcome, verdict.measured, verdict.budget) == (Outcome.HELD, 3.6, 15)
     assert verdict.checker == "publishing_stalls_for_at_most(15 s)"
-    assert verdict.reason == (
-        "nothing was confirmed for 3.6 s, budget 15 s, of 60.0 s of load with 100 messages confirmed"
-    )
+    assert verdict.reason == ("the longest wait for a confirm was 3.6 s (limit 15 s); 100 messages confirmed in 60.0 s")
 
 
 def test_gaps_over_the_budget_are_broken_the_longest_first() -> None:
@@ -74,8 +72,8 @@ def test_a_gap_that_is_open_at_the_end_counts_up_to_there() -> None:
         verdict = publishing_stalls_for_at_most(seconds(5))(history(publish(50, end)))
 
         assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 10)
-        assert verdict.evidence == ("p.q: 10.0 s from +50.0 s, still open at the end",)
-        assert "10.0 s and more, budget 5 s" in verdict.reason
+        assert verdict.evidence == ("p.q: 10.0 s from +50.0 s, not recovered when the workload ended",)
+        assert "at least 10.0 s (limit 5 s)" in verdict.reason
 
 
 def test_no_gap_at_all_is_held() -> None:
@@ -115,8 +113,8 @@ def test_nothing_confirmed_or_delivered_at_all_is_undecided() -> None:
     confirms = publishing_stalls_for_at_most(seconds(90))(silent)
     deliveries = delivery_stalls_for_at_most(seconds(90))(silent)
 
-    assert (confirms.outcome, confirms.reason) == (Outcome.UNDECIDED, "nothing happened: no message was confirmed")
-    assert (deliveries.outcome, deliveries.reason) == (Outcome.UNDECIDED, "nothing happened: no message was delivered")
+    assert (confirms.outcome, confirms.reason) == (Outcome.UNDECIDED, "not measured: no message was confirmed")
+    assert (deliveries.outcome, deliveries.reason) == (Outcome.UNDECIDED, "not measured: no message was delivered")
 
 
 def test_an_empty_running_time_is_undecided() -> None:
@@ -127,14 +125,14 @@ def test_good_connections_are_as_long_as_they_took() -> None:
     verdict = served((0, 0.02, True), (0.5, 0.8, True))
 
     assert (verdict.outcome, verdict.measured) == (Outcome.HELD, 0.8)
-    assert verdict.reason == "a new connection waited 0.8 s, budget 5 s; 2 of 2 tries were good"
+    assert verdict.reason == "connecting took 0.8 s (limit 5 s); 2 of 2 attempts succeeded"
 
 
 def test_a_run_of_failures_lasts_until_the_next_good_one_is_open() -> None:
     verdict = served((0, 0.1, True), (10, 5, False), (15.5, 1, False), (17, 0.5, True), within=6)
 
     assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 7.5)
-    told = "prober: 7.5 s from +10.0 s (2 failed tries, the last: timed out; then served by rmq1)"
+    told = "prober: 7.5 s from +10.0 s (2 failed attempts, last error: timed out; then served by rmq1)"
     assert verdict.evidence == (told,)
 
 
@@ -151,7 +149,7 @@ def test_a_minute_in_which_every_third_try_hangs_is_one_outage() -> None:
     verdict = served((0, 0.1, True), *every_third_hangs(10, 70), within=10)
 
     assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 59.1)
-    told = "prober: 59.1 s from +10.0 s (10 failed tries with 18 good between them, the last: timed out; then served by rmq1)"
+    told = "prober: 59.1 s from +10.0 s (10 failed attempts with 18 successful in between, last error: timed out; then served by rmq1)"
     assert verdict.evidence == (told,)
 
 
@@ -170,7 +168,7 @@ def test_silence_is_no_steady_service() -> None:
 def test_luck_before_the_end_is_told_with_the_outage_that_is_still_open() -> None:
     verdict = served((40, 5, False), (45, 0.1, True), (46, 5, False))
 
-    told = "prober: 20.0 s from +40.0 s, still open at the end (2 failed tries with 1 good between them, the last: timed out)"
+    told = "prober: 20.0 s from +40.0 s, not recovered when the workload ended (2 failed attempts with 1 successful in between, last error: timed out)"
     assert verdict.evidence == (told,)
 
 
@@ -186,7 +184,9 @@ def test_a_client_that_never_gets_back_is_broken_up_to_the_end() -> None:
     verdict = served((0, 0.1, True), (40, 5, False))
 
     assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 20)
-    told = "prober: 20.0 s from +40.0 s, still open at the end (1 failed try, the last: timed out)"
+    told = (
+        "prober: 20.0 s from +40.0 s, not recovered when the workload ended (1 failed attempt, last error: timed out)"
+    )
     assert verdict.evidence == (told,)
 
 
@@ -203,8 +203,11 @@ def test_one_clients_success_does_not_end_anothers_wait() -> None:
 def test_nobody_tried_or_nobody_was_ever_served_is_undecided() -> None:
     never = served((0, 5, False), (6, 5, False))
 
-    assert served().reason == "nothing happened: no connection was tried"
-    assert (never.outcome, never.reason) == (Outcome.UNDECIDED, "none of 2 tries was served; the last error: timed out")
+    assert served().reason == "not measured: no client tried to connect"
+    assert (never.outcome, never.reason) == (
+        Outcome.UNDECIDED,
+        "no connection succeeded in 2 attempts; last error: timed out",
+    )
 
 
 def test_quiet_clients_are_judged_without_those_that_a_scenario_pins_to_a_broker() -> None:
@@ -217,8 +220,8 @@ def test_quiet_clients_are_judged_without_those_that_a_scenario_pins_to_a_broker
 
     assert told(*prober, *pinned).outcome is Outcome.HELD
     assert told(*prober, *idle).outcome is Outcome.BROKEN
-    assert told(*prober, *idle).reason.startswith("a new connection waited 8.1 s, budget 5 s")
-    assert told(*pinned, *idle).reason == "nothing happened: no prober was there"
+    assert told(*prober, *idle).reason.startswith("connecting took 8.1 s (limit 5 s)")
+    assert told(*pinned, *idle).reason == "not measured: the connection prober did not run"
 
 
 def test_a_prober_that_stopped_trying_saw_nothing() -> None:
@@ -226,7 +229,7 @@ def test_a_prober_that_stopped_trying_saw_nothing() -> None:
     verdict = quiet_clients_are_served_within(seconds(5))(history(connects=tries))
 
     assert verdict.outcome is Outcome.UNDECIDED
-    assert verdict.reason == "the prober tried nothing for 10.9 s, budget 5 s"
+    assert verdict.reason == "not measured: the connection prober made no attempt for 10.9 s (limit 5 s)"
 
 
 def test_tries_that_were_not_kept_prove_nothing() -> None:
@@ -234,7 +237,7 @@ def test_tries_that_were_not_kept_prove_nothing() -> None:
 
     for checker in (new_connections_are_served_within, quiet_clients_are_served_within):
         verdict = checker(seconds(90))(load)
-        assert verdict.outcome is Outcome.UNDECIDED and "3 tries to connect were too many" in verdict.reason
+        assert verdict.outcome is Outcome.UNDECIDED and "3 connection attempts could not be recorded" in verdict.reason
 
 
 def test_only_an_outage_that_was_seen_to_its_end_has_a_measure_by_which_it_can_be_accepted() -> None:

@@ -46,9 +46,9 @@ def history(*streams: Stream, phantoms: int = 0) -> History:
 @pytest.mark.parametrize(
     ("streams", "reason"),
     [
-        ((), "nothing happened: no message was attempted"),
-        ((stream(),), "nothing happened: no message was attempted"),
-        ((stream(attempted=5, nacked=range(5)),), "nothing happened: 5 attempted, none confirmed"),
+        ((), "not measured: no message was published"),
+        ((stream(),), "not measured: no message was published"),
+        ((stream(attempted=5, nacked=range(5)),), "not measured: 5 messages published, none confirmed"),
     ],
 )
 def test_without_a_confirm_loss_is_undecided(streams: tuple[Stream, ...], reason: str) -> None:
@@ -63,7 +63,7 @@ def test_each_confirmed_and_delivered_is_held_and_the_rest_is_counted() -> None:
     verdict = nothing_confirmed_is_lost(history(load))
     assert verdict.outcome is Outcome.HELD
     assert verdict.reason == (
-        "0 of 6 confirmed messages were lost; 2 unknown (1 of them recovered), 2 refused, 2 duplicated"
+        "0 of 6 confirmed messages were lost; 2 unconfirmed (1 of them delivered), 2 rejected, 2 duplicated"
     )
     assert (verdict.measured, verdict.budget) == (0, 0)
 
@@ -78,7 +78,7 @@ def test_a_confirmed_message_that_never_came_is_lost() -> None:
 
     assert verdict.outcome is Outcome.BROKEN
     assert verdict.reason.startswith("4 of 14 confirmed messages were lost")
-    assert verdict.evidence == ("p.ha (queue ha): 4 of 10 confirmed: 2–4, 9",)
+    assert verdict.evidence == ("p.ha (queue ha): 4 of 10 lost: 2–4, 9",)
     assert verdict.measured == 4
 
 
@@ -99,7 +99,7 @@ def test_what_may_still_be_in_a_fuller_queue_is_undecided_and_hides_no_loss_else
 
     verdict = nothing_confirmed_is_lost(History(found.streams[:1]))
     assert (verdict.outcome, verdict.measured) == (Outcome.UNDECIDED, None)
-    assert verdict.reason.startswith("2 of 3 confirmed messages did not arrive, and slow could not be read to the end")
+    assert verdict.reason.startswith("2 of 3 confirmed messages did not arrive, and slow could not be drained")
     assert nothing_confirmed_is_lost(found).measured == 1
     assert [loss_is_seen(found.streams[0], most).outcome for most in (2, 3)] == [Outcome.UNDECIDED, Outcome.BROKEN]
 
@@ -113,14 +113,14 @@ def test_a_stream_without_a_confirm_beside_others_is_named() -> None:
     )
 
     assert verdict.outcome is Outcome.HELD
-    assert verdict.reason.endswith("; no confirm at all on p.minority")
+    assert verdict.reason.endswith("; no confirms for p.minority")
 
 
 def test_phantoms_are_broken_with_bounded_evidence() -> None:
     verdict = nothing_comes_from_nowhere(history(stream(attempted=2, delivered=[0, 1]), phantoms=25))
 
     assert verdict.outcome is Outcome.BROKEN
-    assert verdict.reason == "25 deliveries of something that was never attempted, beside 2 messages that were"
+    assert verdict.reason == "consumers received 25 messages that the workload never published, and 2 that it did"
     assert verdict.evidence == (*(f"q: m{n}" for n in range(20)), "and 5 more")
 
 
@@ -128,7 +128,7 @@ def test_a_delivery_beyond_what_was_attempted_is_a_phantom() -> None:
     verdict = nothing_comes_from_nowhere(history(stream(attempted=2, delivered=[0, 1, 7])))
 
     assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 1)
-    assert verdict.evidence == ("p.q (queue q): 7, of 2 attempted",)
+    assert verdict.evidence == ("p.q (queue q): 7 (only 2 published)",)
 
 
 @pytest.mark.parametrize("checker", [nothing_comes_from_nowhere, repeats_say_so])
@@ -136,7 +136,7 @@ def test_without_a_delivery_these_are_undecided(checker: type) -> None:
     verdict = checker(history(stream(attempted=4, confirmed=range(4))))
 
     assert verdict.outcome is Outcome.UNDECIDED
-    assert verdict.reason == "nothing happened: no message was delivered"
+    assert verdict.reason == "not measured: no message was delivered"
 
 
 def test_deliveries_that_were_attempted_are_held() -> None:
@@ -148,8 +148,14 @@ def test_repeats_with_and_without_the_flag() -> None:
     none = repeats_say_so(history(stream(attempted=9, delivered=range(9))))
     unflagged = repeats_say_so(history(stream(attempted=9, delivered=range(9), repeated=[3, 4, 7], unflagged=(3, 4))))
 
-    assert (flagged.outcome, flagged.reason) == (Outcome.HELD, "each of 2 repeated messages said so, of 9 delivered")
-    assert (none.outcome, none.reason) == (Outcome.HELD, "no message came more than once, of 9 delivered")
+    assert (flagged.outcome, flagged.reason) == (
+        Outcome.HELD,
+        "every duplicate had the redelivered flag (9 delivered, 2 duplicated)",
+    )
+    assert (none.outcome, none.reason) == (
+        Outcome.HELD,
+        "no message arrived more than once (9 delivered, 0 duplicated)",
+    )
     assert (unflagged.outcome, unflagged.measured) == (Outcome.BROKEN, 2)
     assert unflagged.evidence == ("p.q (queue q): 2, of messages 3–4",)
 

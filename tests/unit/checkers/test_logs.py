@@ -149,7 +149,7 @@ def test_a_candidate_that_is_refused_again_and_again_with_the_same_log_is_known_
     log = "".join(declined("rmq2", 141, term) for term in range(5, 10))
 
     [known] = diagnoses(log)
-    assert "Ra 439" in known
+    assert "Ra issue 439" in known
 
 
 AT = "2026-12-18T15:11:06.929Z 2026-12-18 15:11:06.929593+00:00 [error] <0.3539.0>"
@@ -179,11 +179,11 @@ NO_FLAGS_YET = (FLAGS, "{badrpc,", "{'EXIT',", "{{badmap,undefined},", "[{maps,g
             f"{AT} SIGTERM received - shutting down\n{AT}  Starting RabbitMQ 3.10.8\n{NO_MIRROR}",
             "stopped on every node",
         ),
-        (HUNG, "its pause waited for a mirrored queue that hangs"),
-        ("".join(NO_FLAGS_YET), "gone in 3.12"),
-        (f"\n{AT:<140}".join(NO_FLAGS_YET), "gone in 3.12"),
+        (HUNG, "for a hung mirrored queue"),
+        ("".join(NO_FLAGS_YET), "removed in 3.12"),
+        (f"\n{AT:<140}".join(NO_FLAGS_YET), "removed in 3.12"),
         (f"{FLAGS}unsupported}}}}", ""),
-        ("\n".join(CHECK_FAILED), "gone with Mnesia, 4.3"),
+        ("\n".join(CHECK_FAILED), "Mnesia was removed in 4.3"),
         ("\n".join(CHECK_FAILED).replace("{normal,", "{{shutdown,bad_config},"), ""),
         (HUNG.replace("killed", "noproc"), ""),
         (f"{AT} mnesia_event got {{inconsistent_database, starting_partitioned_network, rabbit@rmq1}}", ""),

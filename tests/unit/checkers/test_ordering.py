@@ -16,17 +16,19 @@ def history(delivered: int, late: tuple[int, ...] = (), count: int | None = None
 def test_messages_in_order_are_held() -> None:
     verdict = order_is_kept(history(5))
 
-    assert (verdict.outcome, verdict.reason) == (Outcome.HELD, "5 messages came in the order of their stream")
+    assert (verdict.outcome, verdict.reason) == (Outcome.HELD, "all 5 messages arrived in publishing order")
 
 
 def test_one_message_has_no_order() -> None:
     assert order_is_kept(history(0)).outcome is Outcome.UNDECIDED
-    assert order_is_kept(history(1)).reason == "nothing to put in order: 1 messages delivered"
+    assert (
+        order_is_kept(history(1)).reason == "not measured: no publisher had two messages delivered (1 message in total)"
+    )
 
 
 def test_messages_out_of_order_are_broken() -> None:
     verdict = order_is_kept(history(90, late=(4, 3, 5), count=30))
 
     assert (verdict.outcome, verdict.measured, verdict.budget) == (Outcome.BROKEN, 30, 0)
-    assert verdict.reason == "30 of 90 messages came after a later one of their stream"
-    assert verdict.evidence == ("p.q (queue q): 30 came late, among them 3–5",)
+    assert verdict.reason == "30 of 90 messages arrived out of publishing order"
+    assert verdict.evidence == ("p.q (queue q): 30 out of order, including 3–5",)

@@ -59,7 +59,7 @@ def test_an_idle_client_must_live_unless_a_fault_ends_it(waits: Any, faults: Any
 def test_a_cut_idle_client_names_value_budget_and_heartbeat() -> None:
     said = str(idle_client_survives([wait("idle", 800, 809)], (), NOW, IDLE))
 
-    assert "after 9.0 s, budget 90 s; heartbeat 20 s" in said
+    assert "after 9.0 s (required 90 s, heartbeat 20 s)" in said
 
 
 @pytest.mark.parametrize(
@@ -142,16 +142,16 @@ def test_a_closed_connection_is_told_and_heartbeats_are_sent_until_then() -> Non
 
     threading.Thread(target=hear, daemon=True).start()
 
-    assert patience.stays(ours, every=0.05)
+    assert patience.read_until_closed(ours, every=0.05)
     assert heard.startswith(patience.HEARTBEAT)
 
 
 def test_the_book_has_a_line_when_a_connection_opens_and_one_when_it_is_cut(tmp_path: Path) -> None:
     place = tmp_path / "told"
-    book = patience.Book(place)
+    book = patience.Log(place)
 
-    book.tell(kind="idle", cut=None)
-    book.tell(kind="idle", cut=1.5)
+    book.write(kind="idle", cut=None)
+    book.write(kind="idle", cut=1.5)
 
     assert place.read_text().splitlines() == ['{"kind": "idle", "cut": null}', '{"kind": "idle", "cut": 1.5}']
 

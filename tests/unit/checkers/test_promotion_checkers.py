@@ -14,13 +14,13 @@ A, B, C = "rabbit@rmq1", "rabbit@rmq2", "rabbit@rmq3"
 @pytest.mark.parametrize(
     ("before", "after", "synced", "outcome", "reason"),
     [
-        (A, B, {A, B}, Outcome.HELD, f"{B} was in sync and leads now, after {A}"),
-        (A, C, {A, B}, Outcome.BROKEN, f"{C} was not in sync and leads now, after {A}; in sync were {B}"),
-        (A, None, {A, B, C}, Outcome.BROKEN, f"nobody leads after {A}; in sync were {B}, {C}"),
-        (A, None, {A}, Outcome.UNDECIDED, f"no mirror was in sync when {A} was lost: none to promote"),
-        (A, C, {A}, Outcome.BROKEN, f"{C} was not in sync and leads now, after {A}; in sync were nobody"),
-        (A, A, {A, B}, Outcome.UNDECIDED, f"{A} led before and leads still: no change was seen"),
-        (None, B, {B}, Outcome.UNDECIDED, "nobody led before the fault: there was nothing to succeed"),
+        (A, B, {A, B}, Outcome.HELD, f"synchronised mirror {B} replaced {A} as leader"),
+        (A, C, {A, B}, Outcome.BROKEN, f"unsynchronised mirror {C} replaced {A} as leader (synchronised mirrors: {B})"),
+        (A, None, {A, B, C}, Outcome.BROKEN, f"no leader replaced {A} (synchronised mirrors: {B}, {C})"),
+        (A, None, {A}, Outcome.UNDECIDED, f"there was no synchronised mirror to promote when {A} was lost"),
+        (A, C, {A}, Outcome.BROKEN, f"unsynchronised mirror {C} replaced {A} as leader (synchronised mirrors: none)"),
+        (A, A, {A, B}, Outcome.UNDECIDED, f"the leader did not change: it is still {A}"),
+        (None, B, {B}, Outcome.UNDECIDED, "the queue had no leader before the fault"),
     ],
 )
 def test_a_promotion(before: str | None, after: str | None, synced: set[str], outcome: Outcome, reason: str) -> None:
@@ -47,4 +47,4 @@ def test_an_election(after: str | None, took: float | None, outcome: Outcome) ->
 def test_an_election_without_a_budget_needs_no_time() -> None:
     verdict = election(A, B, frozenset({A, B, C}))
 
-    assert (verdict.outcome, verdict.reason) == (Outcome.HELD, f"{B} was elected after {A}")
+    assert (verdict.outcome, verdict.reason) == (Outcome.HELD, f"{B} was elected to replace {A}")

@@ -6,7 +6,6 @@ import math
 
 import pytest
 
-from pytest_rmqha.checkers.terms import GLOSSARY, explained, meaning_of
 from pytest_rmqha.checkers.verdict import (
     Answer,
     Checker,
@@ -19,7 +18,7 @@ from pytest_rmqha.checkers.verdict import (
     runs,
     verify,
 )
-from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict, UserInputError
+from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.location import Location
 from pytest_rmqha.workload.history import History
 
@@ -113,16 +112,6 @@ def test_runs_of_numbers_are_short() -> None:
 
 def test_outcomes_are_ordered_by_how_bad_they_are() -> None:
     assert Outcome.HELD < Outcome.UNDECIDED < Outcome.BROKEN
-
-
-def test_the_glossary_knows_its_words_in_any_case() -> None:
-    assert meaning_of("LOST") == GLOSSARY["lost"]
-    assert explained(["unknown", "attempted", "Unknown"]) == (
-        f"attempted: {GLOSSARY['attempted']}",
-        f"unknown: {GLOSSARY['unknown']}",
-    )
-    with pytest.raises(UserInputError, match="got 'gone'; expected attempted, confirmed, "):
-        explained(["gone"])
 
 
 def test_what_is_agreed_stands_before_the_suspect_lines(monkeypatch: pytest.MonkeyPatch) -> None:

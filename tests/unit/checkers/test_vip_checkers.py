@@ -22,7 +22,7 @@ def test_a_quiet_run_has_one_holder_and_no_interruption() -> None:
     verdict = one_holder_outside_transitions([*START, END], seconds(5))
 
     assert (verdict.outcome, verdict.measured, verdict.budget) == (Outcome.HELD, 0.01, 5)
-    assert verdict.reason.endswith("budget 5 s; 0 interruptions")
+    assert verdict.reason.endswith("(limit 5 s); 0 interruptions")
 
 
 def test_a_move_with_a_short_gap_is_one_interruption() -> None:
@@ -67,7 +67,7 @@ def test_a_member_that_does_not_answer_makes_a_long_stretch_undecided() -> None:
 
     verdict = one_holder_outside_transitions(events, seconds(5))
     assert verdict.outcome is Outcome.UNDECIDED
-    assert verdict.evidence == (f"{VIP}: nobody for 20.0 s from +20.0 s, lb1 did not answer",)
+    assert verdict.evidence == (f"{VIP}: no holder for 20.0 s from +20.0 s, lb1 did not answer",)
 
 
 def test_a_member_without_an_event_yet_is_unknown_and_not_without_the_address() -> None:
@@ -93,7 +93,7 @@ def test_each_address_has_its_own_holder() -> None:
     events = [*START, vip(0, "lb2", "held", other), vip(30, "lb2", "not held", other), END]
 
     verdict = one_holder_outside_transitions(events, seconds(5))
-    assert verdict.evidence == (f"{other}: nobody for 70.0 s from +30.0 s",)
+    assert verdict.evidence == (f"{other}: no holder for 70.0 s from +30.0 s",)
 
 
 def test_a_move_there_and_back_is_counted() -> None:
@@ -108,7 +108,7 @@ def test_a_move_there_and_back_is_counted() -> None:
 
     verdict = holder_moved(events, VIP, before="lb1", after="lb1", times=2)
     assert (verdict.outcome, verdict.measured, verdict.budget) == (Outcome.HELD, 2, 2)
-    assert verdict.reason == f"{VIP} went lb1 → lb2 → lb1 with 2 interruptions"
+    assert verdict.reason == f"the VIP {VIP} was held by lb1 → lb2 → lb1, with 2 interruptions"
     assert holder_moved(events, VIP, before="lb1", after="lb1", times=1).outcome is Outcome.BROKEN
 
 
@@ -116,7 +116,7 @@ def test_the_wrong_end_is_broken_and_the_wrong_beginning_undecided() -> None:
     events = [*START, END]
 
     assert holder_moved(events, VIP, before="lb1", after="lb2").reason == (
-        f"{VIP} went lb1 with 0 interruptions; it was to end at lb2 alone"
+        f"the VIP {VIP} was held by lb1, with 0 interruptions; expected lb2 as the only holder at the end"
     )
     assert holder_moved(events, VIP, before="lb1", after="lb2").outcome is Outcome.BROKEN
     assert holder_moved(events, VIP, before="lb2", after="lb1").outcome is Outcome.UNDECIDED

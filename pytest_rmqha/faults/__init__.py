@@ -1,4 +1,4 @@
-"""Faults as values. One subject per module; ``fault`` is the value itself, ``combine`` its algebra."""
+"""Faults as values, with one module per subject. ``fault`` defines the type and ``combine`` composes faults."""
 
 from pytest_rmqha.faults.combine import in_turn, together
 from pytest_rmqha.faults.fault import Fault

@@ -1,9 +1,7 @@
-"""The only injector. A fault lasts as long as its block, and counts only when it is seen.
+"""The fault injector. A fault lasts as long as its ``with`` block, and counts only once a probe has confirmed it.
 
-Before it is injected a fault must not be seen: a look that says yes to a healthy stack would believe anything.
-Enter returns when the fault is seen in effect. Leaving heals, always, and waits until the fault is seen gone. All four
-moments go on the timeline; ``fault.injected`` and ``fault.healed`` carry the moment at which the act began, and
-``data['took']``, the seconds it took from there. An ``inject`` that returns a moment knows better when its target was struck.
+Injection, confirmation, heal and recovery are recorded on the timeline. ``fault.injected`` and ``fault.healed`` carry the
+time at which the action began, and its duration as ``data['took']``. If ``inject`` returns a time, that is used instead.
 """
 
 from __future__ import annotations
@@ -28,11 +26,11 @@ def _no_step(_act: str, _title: str) -> AbstractContextManager[object]:
 
 
 class Chaos:
-    """The injector of one scenario.
+    """The fault injector of one scenario.
 
-    ``on_step(act, title)``, act being ``inject`` or ``heal``, wraps each act with its wait (a report's step).
-    ``unhealed`` lists the faults that were healed in vain and not seen gone since: while it isn't empty, the stack is
-    no place for another scenario. ``stayed_down``: a fault was undone, and the stack was awaited in vain.
+    ``on_step(act, title)`` wraps each ``inject`` or ``heal`` and its wait in a report step. ``unhealed`` lists the faults
+    whose heal failed; the stack cannot be reused while there are any. ``stayed_down`` is set if a fault was undone and the
+    stack did not recover.
     """
 
     def __init__(
@@ -55,33 +53,33 @@ class Chaos:
 
     @property
     def missed(self) -> tuple[str, ...]:
-        """Titles of faults that were asked for and never seen in effect, however often somebody tried."""
+        """Return the titles of the faults that were requested but never confirmed in effect."""
         landed = {fault.title for fault in self._landed}
         return tuple(dict.fromkeys(fault.title for fault in self._refused if fault.title not in landed))
 
     @property
     def landed(self) -> tuple[Fault, ...]:
-        """Every fault that was seen in effect, oldest first. None in a scenario that has a fault: it proves nothing."""
+        """Return the faults that were confirmed in effect, oldest first."""
         return tuple(self._landed)
 
     @property
     def active(self) -> tuple[Fault, ...]:
-        """Faults that were begun and not yet seen gone, oldest first."""
+        """Return the faults that were started and are not yet confirmed gone, oldest first."""
         return tuple(self._active)
 
     @contextlib.contextmanager
     def inject(self, fault: Fault) -> Iterator[Fault]:
-        """The fault is in effect in the block, and gone after it.
+        """Keep the fault in effect during the block, and always heal it afterwards.
 
-        FaultNotInjected if it is seen before anything is done, or isn't in time afterwards; NotHealed if it isn't seen gone. When the block fails (an
-        interrupt included) that error stays the one that is raised, and a NotHealed becomes a note on it; only a failure of
-        ours gives way to a stack that does not come back.
+        Raise FaultNotInjected if it is in effect beforehand or does not take effect in time, and NotHealed if it does not
+        clear. If the block raises, a failed heal becomes a note on that error, except that a stack which does not recover
+        takes precedence over a HarnessError.
         """
         try:
             fault.refuse_what_is_there()
         except FaultNotInjected:
             self._refused.append(fault)
-            self._note("note", fault, text="not injected: seen before anything was done")
+            self._note("note", fault, text="not injected: already in effect")
             raise
         self._active.append(fault)
         try:
@@ -92,15 +90,15 @@ class Chaos:
                 self.heal(fault)
             except (NotHealed, InvariantNotUpheld) as not_healed:
                 if isinstance(not_healed, InvariantNotUpheld) and isinstance(error, HarnessError):
-                    raise not_healed from error  # what the stack does not keep outweighs what we could not do
-                error.add_note(f"And the fault was not healed: {type(not_healed).__name__}: {not_healed}")
+                    raise not_healed from error
+                error.add_note(f"The fault was not healed either: {type(not_healed).__name__}: {not_healed}")
             raise
         self.heal(fault)
 
     def heal(self, fault: Fault) -> None:
-        """Heal now, before the end of the block, and wait until it is gone. A fault that isn't active is left alone.
+        """Heal an active fault before the end of its block, and wait until it is gone.
 
-        InvariantNotUpheld where the fault is undone and it is the stack that does not come back.
+        Raise InvariantNotUpheld if the fault is undone but the stack does not recover.
         """
         if not any(active is fault for active in self._active):
             return
@@ -118,7 +116,9 @@ class Chaos:
                 self._forget(fault)
                 self.stayed_down = True
                 with blaming(fault.measures):
-                    raise InvariantNotUpheld(f"the stack does not come back by itself: {error}") from error
+                    raise InvariantNotUpheld(
+                        f"the stack did not recover after the fault was removed: {error}"
+                    ) from error
             if isinstance(error, NotHealed | InvariantNotUpheld) or not isinstance(error, Exception):
                 raise
             raise NotHealed(f"healing “{fault}” failed: {type(error).__name__}: {error}") from error
@@ -133,13 +133,13 @@ class Chaos:
     def _is_undone(fault: Fault) -> bool:
         try:
             return fault.undone()
-        except Exception:  # a look that fails proves nothing, and must not hide why it was asked
+        except Exception:  # a failed probe proves nothing and must not hide the original error
             return False
 
     def heal_all(self) -> None:
-        """Heal whatever is still active, newest first, the ones that were healed in vain included. May be called again.
+        """Heal all active faults, newest first, including those whose heal failed before.
 
-        Every fault is tried before the first failure is raised; the others become notes on it.
+        Every fault is tried before the first failure is raised; the other failures become notes on it.
         """
         failures: list[NotHealed | InvariantNotUpheld] = []
         for fault in reversed(self.active):
@@ -148,7 +148,7 @@ class Chaos:
             except (NotHealed, InvariantNotUpheld) as error:
                 failures.append(error)
         for further in failures[1:]:
-            failures[0].add_note(f"And: {further}")
+            failures[0].add_note(f"Another heal failed: {further}")
         if failures:
             raise failures[0]
 
@@ -156,10 +156,10 @@ class Chaos:
         began = self._clock()
         try:
             with self._on_step("inject", fault.title):
-                struck = fault.inject()
+                reported = fault.inject()
                 done = self._clock()
-                # A moment that the host told; that of another machine (Docker Desktop, a remote engine) means nothing here.
-                at = struck if isinstance(struck, float) and began <= struck <= done else began
+                # A time from another machine's clock (Docker Desktop, a remote engine) cannot be used.
+                at = reported if isinstance(reported, float) and began <= reported <= done else began
                 self._note("fault.injected", fault, at=at, took=done - at, called=at - began)
                 self._await(fault.in_effect, fault, "in effect", FaultNotInjected)
         except Exception as error:
@@ -171,13 +171,13 @@ class Chaos:
         self._landed.append(fault)
         self._note("fault.seen", fault, after=self._clock() - began)
 
-    def _await(self, sees: Callable[[], bool], fault: Fault, state: str, error: type[Exception]) -> None:
+    def _await(self, probe: Callable[[], bool], fault: Fault, state: str, error: type[Exception]) -> None:
         within = fault.within if error is FaultNotInjected else fault.gone_within
         with self._timeline.waiting(f"“{fault}” {state}"):
             await_match(
-                sees,
+                probe,
                 bool,
-                what=f"“{fault}” {state}",
+                what=f"“{fault}” to be {state}",
                 within=within,
                 every=0.1,
                 error=error,

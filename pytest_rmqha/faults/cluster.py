@@ -1,4 +1,4 @@
-"""Faults of the whole cluster: everything stopped in an order and started in another, or killed at one moment."""
+"""Faults of the entire cluster: all nodes are stopped in a given order, or stopped or killed at once."""
 
 from __future__ import annotations
 
@@ -6,63 +6,46 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.node import all_nodes_joined
 from pytest_rmqha.waiting import Budget, await_match, seconds
 
 
-def _all_back(cluster: Cluster) -> bool:
-    everybody = frozenset(n.name for n in cluster.nodes)
-    try:
-        return all(n.running_peers() == everybody for n in cluster.nodes)
-    except HarnessError:
-        return False
-
-
 def _back_within(cluster: Cluster) -> Budget:
-    """Three minutes, and one more for each broker beyond three: all of them boot on the same machine."""
+    """Allow three minutes, plus one for each broker beyond three, because all of them boot on the same machine."""
     return seconds(60 * max(3, len(cluster.nodes)))
 
 
 def _all_dead(cluster: Cluster) -> bool:
-    """Every broker has ended, and every host refuses those who dial it."""
+    """Return whether every broker has exited and every host refuses connections."""
     return all(n.state() == "exited" and n.dialled() in ("refused", "unknown") for n in cluster.nodes)
 
 
 def start_in_order(order: Sequence[Node]) -> None:
-    """Request each start and go on when its container runs; nobody waits for a broker that waits for its peers."""
+    """Start each node's container without waiting for its broker, which may itself be waiting for its peers."""
     for node in order:
         if node.state() != "running":
             node.start()
 
 
 def stopped_whole(cluster: Cluster, *, stop: Sequence[Node], start: Sequence[Node]) -> Fault:
-    """Stop one after the other, each fully down before the next; start in another order, the starts only requested."""
+    """Stop the nodes in the order ``stop``, waiting for each. Heal by starting them in the order ``start``."""
 
     def inject() -> None:
         for node in stop:
             node.stop_by_itself()
-            await_match(node.state, lambda s: s == "exited", what=f"{node} stopped", within=seconds(40))
+            await_match(node.state, lambda s: s == "exited", what=f"{node} to stop", within=seconds(40))
 
     names = "".join(n.service[-1] for n in stop) + " started " + "".join(n.service[-1] for n in start)
-    return Fault(
-        title=f"whole cluster stopped in the order {names}",
-        inject=inject,
-        heal=lambda: start_in_order(start),
-        in_effect=lambda: _all_dead(cluster),
-        is_gone=lambda: _all_back(cluster),
-        within=seconds(10),
-        gone_within=_back_within(cluster),
-        targets=tuple(n.service for n in cluster.nodes),
-        undone=lambda: all(n.state() == "running" for n in cluster.nodes),
-    )
+    title = f"whole cluster stopped in the order {names}"
+    return replace(killed_whole(cluster), title=title, inject=inject, heal=lambda: start_in_order(start))
 
 
 def stopped_at_once(cluster: Cluster) -> Fault:
-    """Every service manager stops its broker at one moment, and starts it again at one moment.
+    """Stop all brokers at once with SIGTERM, and heal by starting them at once.
 
-    Nobody goes on alone and confirms what the others never get. Brokers that are stopped one after the other and started at once
-    can lose that (docs/known-behaviour.md); ``stopped_whole`` has an order for both.
+    No broker runs alone and confirms messages that the others never get. Stopping brokers in sequence and starting them at
+    once can lose such messages (docs/known-behaviour.md); ``stopped_whole`` takes an order for both.
     """
     return replace(
         killed_whole(cluster),
@@ -73,13 +56,13 @@ def stopped_at_once(cluster: Cluster) -> Fault:
 
 
 def killed_whole(cluster: Cluster) -> Fault:
-    """SIGKILL to every node at one moment: as a power cut looks to the programs, not to the disks (the page cache lives)."""
+    """Kill all brokers at once with SIGKILL. Unlike a real power cut, this leaves the page cache intact."""
     return Fault(
         title="every broker killed at once",
         inject=lambda: cluster.at_once(Node.kill),
         heal=lambda: cluster.at_once(lambda n: n.start() if n.state() != "running" else None),
         in_effect=lambda: _all_dead(cluster),
-        is_gone=lambda: _all_back(cluster),
+        is_gone=lambda: all_nodes_joined(cluster),
         within=seconds(10),
         gone_within=_back_within(cluster),
         targets=tuple(n.service for n in cluster.nodes),

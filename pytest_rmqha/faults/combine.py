@@ -1,4 +1,4 @@
-"""Faults made of faults; the result is a fault again."""
+"""Functions that combine several faults into one."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from pytest_rmqha.waiting import Budget, await_match
 
 
 def together(*faults: Fault) -> Fault:
-    """All at the same time: injected one right after the other, in effect when each is, healed newest first.
+    """Inject the faults without waiting between them, and heal them in reverse order.
 
-    The injections follow each other without a wait; where they must hit at the same *moment*, write one fault for it.
+    The injections are sequential. If they must happen at the same instant, write a single fault.
     """
 
     def inject() -> None:
@@ -21,14 +21,14 @@ def together(*faults: Fault) -> Fault:
         for fault in faults:
             fault.inject()
 
-    return _compound("together", " + ", faults, inject, tuple(reversed(faults)), max)
+    return _combine("together", " + ", faults, inject, tuple(reversed(faults)), max)
 
 
 def in_turn(*faults: Fault) -> Fault:
-    """One on top of the other: each is injected once the one before is seen in effect. Healed oldest first.
+    """Inject each fault once the previous one is in effect, and heal them in the same order.
 
-    That is the chain in which a stale member could win (C off, A off, C back, A back). Nothing is awaited between the
-    heals, since the first member may need the second to come up.
+    This is the sequence in which a stale member could win (C down, A down, C up, A up). There is no wait between the heals,
+    because the first member may need the second to boot.
     """
 
     def inject() -> None:
@@ -38,7 +38,7 @@ def in_turn(*faults: Fault) -> Fault:
             await_match(
                 fault.in_effect,
                 bool,
-                what=f"“{fault}” in effect",
+                what=f"“{fault}” to be in effect",
                 within=fault.within,
                 error=FaultNotInjected,
                 ignore=(HarnessError,),
@@ -46,16 +46,16 @@ def in_turn(*faults: Fault) -> Fault:
         faults[-1].refuse_what_is_there()
         faults[-1].inject()
 
-    return _compound("in turn", ", then ", faults, inject, faults, sum_of)
+    return _combine("in turn", ", then ", faults, inject, faults, _sum_budgets)
 
 
-def sum_of(budgets: Iterable[Budget]) -> Budget:
+def _sum_budgets(budgets: Iterable[Budget]) -> Budget:
     return Budget(sum(budget.stated for budget in budgets))
 
 
-def _compound(
+def _combine(
     name: str,
-    joint: str,
+    separator: str,
     faults: tuple[Fault, ...],
     inject: Callable[[], object],
     heals: tuple[Fault, ...],
@@ -64,9 +64,9 @@ def _compound(
     if not faults:
         raise UserInputError(f"faults {name}", "none", "at least one fault", "name the faults to combine")
     return Fault(
-        title=joint.join(fault.title for fault in faults),
+        title=separator.join(fault.title for fault in faults),
         inject=inject,
-        heal=lambda: _each_healed(heals),
+        heal=lambda: _heal_each(heals),
         in_effect=lambda: all(fault.in_effect() for fault in faults),
         is_gone=lambda: all(fault.is_gone() for fault in faults),
         within=max(fault.within for fault in faults),
@@ -77,8 +77,8 @@ def _compound(
     )
 
 
-def _each_healed(faults: tuple[Fault, ...]) -> None:
-    """A heal that fails keeps no other from being tried; the failures are raised together afterwards."""
+def _heal_each(faults: tuple[Fault, ...]) -> None:
+    """Try every heal, then raise the failures together."""
     failures: list[Exception] = []
     for fault in faults:
         try:

@@ -1,6 +1,6 @@
-"""Faults of a way that leads through a link proxy for a while: clients–VIP and balancer–broker.
+"""Faults of a path that is temporarily routed through a link proxy: client to VIP, or balancer to broker.
 
-``detoured`` puts the way in; the others hurt it while it is in. Seen by speaking AMQP to the proxy as the member does.
+``detoured`` inserts the proxy, and the other faults degrade it. The probes send an AMQP header through the proxy.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from pytest_rmqha.waiting import seconds
 AMQP_HEADER = b"AMQP\x00\x00\x09\x01"
 
 
-def greeting_after(place: str, timeout: float = 5.0) -> float | None:
-    """Seconds until whoever listens at ``address:port`` has answered the AMQP header; None without an answer in time."""
-    address, port = place.split(":")
+def greeting_after(endpoint: str, timeout: float = 5.0) -> float | None:
+    """Return the seconds that ``address:port`` takes to answer the AMQP header, or None if it does not answer in time."""
+    address, port = endpoint.split(":")
     begun = now()
     try:
         with socket.create_connection((address, int(port)), timeout=timeout) as wire:
@@ -30,8 +30,8 @@ def greeting_after(place: str, timeout: float = 5.0) -> float | None:
         return None
 
 
-def _is_refused(place: str) -> bool:
-    address, port = place.split(":")
+def _is_refused(endpoint: str) -> bool:
+    address, port = endpoint.split(":")
     try:
         socket.create_connection((address, int(port)), timeout=1).close()
     except ConnectionRefusedError:
@@ -42,7 +42,7 @@ def _is_refused(place: str) -> bool:
 
 
 def detoured(detour: Detour) -> Fault:
-    """The way leads through the proxy: one interruption when it is put in, one when it is lifted. No harm in itself."""
+    """Route the path through the proxy. Inserting and removing the proxy each interrupt connections once."""
 
     def is_gone() -> bool:
         try:
@@ -51,7 +51,7 @@ def detoured(detour: Detour) -> Fault:
             return False
 
     return Fault(
-        title=f"{detour} by way of a link proxy",
+        title=f"{detour} routed through a link proxy",
         inject=detour.put,
         heal=detour.lift,
         in_effect=lambda: detour.is_in_use() and greeting_after(detour.via) is not None,
@@ -63,17 +63,17 @@ def detoured(detour: Detour) -> Fault:
 
 
 def cut(detour: Detour, *, silently: bool = False) -> Fault:
-    """Cleanly: connections closed and refused. Silently: they stay, and nothing passes."""
+    """Close and refuse connections or, with ``silently``, keep them open and drop all data."""
     if silently:
-        return _hurt(
+        return _degrade(
             f"{detour} silently cut", detour, detour.swallow, lambda: greeting_after(detour.via, timeout=1) is None
         )
-    return _hurt(f"{detour} cleanly cut", detour, detour.close, lambda: _is_refused(detour.via))
+    return _degrade(f"{detour} cleanly cut", detour, detour.close, lambda: _is_refused(detour.via))
 
 
 def slowed(detour: Detour, *, milliseconds: int) -> Fault:
-    """Latency on each direction; seen when the broker's greeting takes at least one round trip of it."""
-    return _hurt(
+    """Add latency in each direction. The probe checks that the broker's greeting is delayed by one round trip."""
+    return _degrade(
         f"{milliseconds} ms on {detour}",
         detour,
         lambda: detour.delay(milliseconds),
@@ -82,8 +82,8 @@ def slowed(detour: Detour, *, milliseconds: int) -> Fault:
 
 
 def narrowed(detour: Detour, *, kilobytes_per_second: int) -> Fault:
-    """A rate limit on each direction; seen on the proxy (a rate shows only under load)."""
-    return _hurt(
+    """Limit the bandwidth in each direction. The probe queries the proxy, because a limit shows only under load."""
+    return _degrade(
         f"{kilobytes_per_second} kB/s on {detour}",
         detour,
         lambda: detour.narrow(kilobytes_per_second),
@@ -91,7 +91,7 @@ def narrowed(detour: Detour, *, kilobytes_per_second: int) -> Fault:
     )
 
 
-def _hurt(title: str, detour: Detour, inject: Callable[[], object], in_effect: Callable[[], bool]) -> Fault:
+def _degrade(title: str, detour: Detour, inject: Callable[[], object], in_effect: Callable[[], bool]) -> Fault:
     return Fault(
         title=title,
         inject=inject,

@@ -1,4 +1,4 @@
-"""A fault as a value: what to do to the stack, how to see it, how to undo it and how to see that it is undone."""
+"""A fault as a value: how to inject it, how to heal it, and how to confirm each."""
 
 from __future__ import annotations
 
@@ -11,15 +11,16 @@ from pytest_rmqha.waiting import Budget, seconds
 
 @dataclass(frozen=True, eq=False)
 class Fault:
-    """Callables take no arguments. Two faults are the same only if they are the same object.
+    """A fault and its probes. The callables take no arguments, and faults compare by identity.
 
-    ``in_effect`` and ``is_gone`` ask the world, never what we told it; ``is_gone`` is not ``not in_effect``: a killed
-    node that starts again is no longer dead and not yet back. A HarnessError raised by either counts as "not yet".
-    ``heal`` is idempotent, works on a fault that was injected by half or not at all, and *requests* starts: members may
-    need each other to come up, so it doesn't await each. ``within`` and ``gone_within`` are the time that seeing may
-    take after ``inject`` and ``heal`` have returned. ``targets``: names of the members that are hit. ``undone``: what *we*
-    did is undone; a stack that is not back then has failed itself, and not the harness. ``measures``: those of
-    ``expectations.problems.Measure`` whose lines in the files decide whether it comes back.
+    ``in_effect`` and ``is_gone`` must observe the stack. ``is_gone`` is not the negation of ``in_effect``: a node that is
+    booting is neither dead nor back. A probe that raises HarnessError is retried, for ``within`` after ``inject`` and for
+    ``gone_within`` after ``heal``.
+
+    ``heal`` must be idempotent and work after a partial or missing injection. It requests starts without waiting for each,
+    because members may need each other to boot. ``undone`` reports that the injection has been reverted: a stack that does
+    not recover after that has failed. ``targets`` names the affected members. ``measures`` lists the
+    ``expectations.problems.Measure`` values whose configuration lines decide whether the stack recovers.
     """
 
     title: str
@@ -37,12 +38,12 @@ class Fault:
         return self.title
 
     def refuse_what_is_there(self) -> None:
-        """FaultNotInjected when it is seen before anything was done: a cut of no links, a change to what is so already, a second
-        fault of the same kind. Nothing would happen, and it would be believed.
-        """
+        """Raise FaultNotInjected if the fault is already in effect, because its probe could then confirm nothing."""
         try:
             is_there = self.in_effect()
-        except Exception:  # it may look at what only ``inject`` finds out
+        except Exception:  # the probe may depend on state that ``inject`` sets
             return
         if is_there:
-            raise FaultNotInjected(f"“{self}” was seen in effect before anything was done: what it does can't be told")
+            raise FaultNotInjected(
+                f"“{self}” was already in effect before it was injected, so the injection cannot be confirmed"
+            )

@@ -1,7 +1,4 @@
-"""Faults of belonging: a broker that has left the cluster, and one that its peers no longer let in.
-
-Both are done with the command line and the files that an operator has, on the broker itself.
-"""
+"""Membership faults, injected with the CLI tools and files that an operator would use on the broker."""
 
 from __future__ import annotations
 
@@ -12,27 +9,27 @@ import socket
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.node import all_nodes_joined
 from pytest_rmqha.links import Links
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.waiting import await_match, seconds, shortened
 
 COOKIE = "/var/lib/rabbitmq/.erlang.cookie"
-KEPT = f"{COOKIE}.kept"
+BACKUP = f"{COOKIE}.kept"
 DISTRIBUTION = 25672
 FAILED_ROW = re.compile(r"^error: |\terror: [^\t]*$")
 
 
 def left_by_reset(cluster: Cluster, links: Links, node: Node, *, through: Node, node_type: str = "disc") -> Fault:
-    """The broker leaves (its quorum replicas taken away, ``stop_app``, ``reset``) and is started again: blank, and alone.
+    """Remove the broker's quorum replicas, run ``stop_app`` and ``reset``, and start it again as a cluster of one.
 
-    Where a blank broker looks for its peers for minutes (``Line.forms_alone_in_time``) it stays stopped until it is joined.
+    Its links are closed first, or peer discovery would rejoin it (3.10.8 gives up after ten attempts in 5 s). Where discovery
+    takes minutes (``Line.forms_alone_in_time``), the broker stays stopped. Its client listeners are suspended, because a
+    balancer would otherwise send clients to a broker that has no users.
 
-    Its links are closed before it starts, or peer discovery would join it by itself; without peers it gives up looking for
-    them (ten tries in 5 s, 3.10.8) and boots as a cluster of one. Its client listeners are suspended then, as an operator
-    would do: a balancer would send clients to a broker that knows no user. Seen when nobody knows it and it has itself alone running.
-    Healed as ``join_by_hand`` and ``grow_replicas`` do it, where nobody has done that yet; ``node_type``: what it joins as. Gone
-    when each sees each and every quorum queue has a replica there. Source: https://www.rabbitmq.com/docs/3.13/clustering,
-    https://www.rabbitmq.com/docs/3.13/quorum-queues (managing replicas), ``join_discovered_peers`` in rabbit_mnesia.erl.
+    The heal runs ``join_by_hand`` as a ``node_type`` node and ``grow_replicas``, unless the scenario has done so. Sources:
+    https://www.rabbitmq.com/docs/3.13/clustering, https://www.rabbitmq.com/docs/3.13/quorum-queues (managing replicas), and
+    ``join_discovered_peers`` in rabbit_mnesia.erl.
     """
     around = links.around(node)
     starts_alone = through.line.forms_alone_in_time
@@ -66,7 +63,9 @@ def left_by_reset(cluster: Cluster, links: Links, node: Node, *, through: Node, 
         inject=inject,
         heal=heal,
         in_effect=lambda: is_forgotten() and is_alone(),
-        is_gone=lambda: all(link.is_clear() for link in around) and _together(cluster) and _has_replicas(node, through),
+        is_gone=lambda: (
+            all(link.is_clear() for link in around) and all_nodes_joined(cluster) and _has_replicas(node, through)
+        ),
         within=seconds(15),
         gone_within=seconds(60),
         targets=(node.service,),
@@ -75,29 +74,29 @@ def left_by_reset(cluster: Cluster, links: Links, node: Node, *, through: Node, 
 
 
 def join_by_hand(links: Links, node: Node, *, through: Node, node_type: str = "disc") -> None:
-    """``stop_app``, ``join_cluster`` to ``through``, ``start_app``, its links opened between: a cluster formed by hand.
+    """Run ``stop_app``, open the node's links, then run ``join_cluster`` to ``through`` and ``start_app``.
 
-    InvariantNotUpheld where a command is refused: a broker that can't be joined again is the stack's.
+    Raise InvariantNotUpheld if a command fails: a broker that cannot rejoin is a failure of the stack.
     """
     join = ("join_cluster", "--ram", through.name) if node_type == "ram" else ("join_cluster", through.name)
-    for words in (("stop_app",), join, ("start_app",)):
-        if words[0] == "join_cluster":
+    for command in (("stop_app",), join, ("start_app",)):
+        if command[0] == "join_cluster":
             links.open_again(links.around(node))
         try:
-            said = node.containers.exec(node.service, "rabbitmqctl", *words)
+            result = node.containers.exec(node.service, "rabbitmqctl", *command)
         except ToolFailed as error:
-            raise InvariantNotUpheld(f"rabbitmqctl {' '.join(words)} on {node} did not end: {error}") from error
-        if said.code != 0:
-            why = (said.err or said.out).strip()
+            raise InvariantNotUpheld(f"rabbitmqctl {' '.join(command)} on {node} did not finish: {error}") from error
+        if result.code != 0:
+            why = (result.err or result.out).strip()
             raise InvariantNotUpheld(
-                f"rabbitmqctl {' '.join(words)} on {node} ended with {said.code}: {shortened(why)}"
+                f"rabbitmqctl {' '.join(command)} on {node} exited with code {result.code}: {shortened(why)}"
             )
 
 
 def grow_replicas(node: Node, through: Node, *, error: type[Exception] = InvariantNotUpheld) -> None:
-    """A replica of every quorum queue on the node, said again for 30 s: a change of members may be refused for a moment."""
+    """Add a replica of every quorum queue on the node. Retry for 30 s, because a membership change may be refused briefly."""
     await_match(
-        lambda: _grown(node, through),
+        lambda: _grow_once(node, through),
         bool,
         what=f"a replica of every quorum queue on {node}",
         within=seconds(30),
@@ -108,32 +107,30 @@ def grow_replicas(node: Node, through: Node, *, error: type[Exception] = Invaria
 
 
 def running_by_itself(node: Node) -> frozenset[str]:
-    """Whom the broker has running, by its command line: a blank one has lost the harness's own user with all others.
-
-    ToolFailed where it does not tell.
-    """
-    said = node.containers.must(node.service, "rabbitmqctl", "-q", "cluster_status", "--formatter", "json")
+    """Return the nodes that the broker reports as running. This uses the CLI, because a reset deletes the harness's user."""
+    output = node.containers.must(node.service, "rabbitmqctl", "-q", "cluster_status", "--formatter", "json")
     try:
-        return frozenset(str(name) for name in json.loads(said)["running_nodes"])
+        return frozenset(str(name) for name in json.loads(output)["running_nodes"])
     except (ValueError, KeyError) as error:
-        raise ToolFailed(f"{node} does not tell whom it has running: {said.strip()[:100]!r}") from error
+        raise ToolFailed(
+            f"rabbitmqctl cluster_status on {node} did not list the running nodes: {shortened(output.strip(), 100)}"
+        ) from error
 
 
 def another_cookie(cluster: Cluster, node: Node) -> Fault:
-    """The broker is restarted with another Erlang cookie in its file: it runs, and its peers refuse it.
+    """Restart the broker with a different Erlang cookie, so that it runs but its peers reject it.
 
-    Seen when its distribution port is open with the other cookie in place and no peer has it running. Healed by putting
-    the file back; a broker that waits for its peers does not end on SIGTERM, so it is killed.
+    The heal restores the cookie and kills the broker, because one that is waiting for its peers ignores SIGTERM.
     """
 
     def inject() -> None:
-        script = f"cp -p {COOKIE} {KEPT} && tr 0-9a-f g-v <{KEPT} >{COOKIE} && ! cmp -s {COOKIE} {KEPT}"
+        script = f"cp -p {COOKIE} {BACKUP} && tr 0-9a-f g-v <{BACKUP} >{COOKIE} && ! cmp -s {COOKIE} {BACKUP}"
         node.containers.must(node.service, "sh", "-ec", script)
         node.stop()
         node.start()
 
     def is_exchanged() -> bool:
-        return node.containers.exec(node.service, "test", "-e", KEPT).code == 0
+        return node.containers.exec(node.service, "test", "-e", BACKUP).code == 0
 
     def in_effect() -> bool:
         running = [n.running_peers() for n in cluster.others(node)]
@@ -143,7 +140,7 @@ def another_cookie(cluster: Cluster, node: Node) -> Fault:
         if node.state() != "running":
             node.start()
         if is_exchanged():
-            node.containers.must(node.service, "sh", "-ec", f"cp -p {KEPT} {COOKIE} && rm {KEPT}")
+            node.containers.must(node.service, "sh", "-ec", f"cp -p {BACKUP} {COOKIE} && rm {BACKUP}")
             node.kill()
             node.start()
 
@@ -152,7 +149,7 @@ def another_cookie(cluster: Cluster, node: Node) -> Fault:
         inject=inject,
         heal=heal,
         in_effect=in_effect,
-        is_gone=lambda: not is_exchanged() and _together(cluster),
+        is_gone=lambda: not is_exchanged() and all_nodes_joined(cluster),
         within=seconds(40),
         gone_within=seconds(60),
         targets=(node.service,),
@@ -160,35 +157,25 @@ def another_cookie(cluster: Cluster, node: Node) -> Fault:
     )
 
 
-def _grown(node: Node, through: Node) -> bool:
-    """``rabbitmq-queues grow``, in one go. ToolFailed where it did not do all of it; it may be said again.
+def _grow_once(node: Node, through: Node) -> bool:
+    """Run ``rabbitmq-queues grow`` once, and raise ToolFailed if it did not grow every queue.
 
-    It passes over queues that have a replica there, and over *all* of them, in silence, while ``through`` does not see
-    the node running. A queue that it could not grow is a row with ``error:`` (on 3.10 before the table, its row says ok),
-    and the exit code is 0 for all that. Source: ``grow/4`` in rabbit_quorum_queue.erl, ``format_result`` in
-    grow_command.ex of v3.10.8 and v4.2.0.
+    The command silently skips all queues while ``through`` does not see the node running. It exits with 0 even if a queue
+    fails, and prints a row with ``error:`` (3.10 prints it before the table, where the row says ok). Sources: ``grow/4`` in
+    rabbit_quorum_queue.erl, ``format_result`` in grow_command.ex of v3.10.8 and v4.2.0.
     """
     if node.name not in through.running_peers():
         raise ToolFailed(f"{through} does not see {node} running yet")
-    said = through.containers.must(through.service, "rabbitmq-queues", "grow", node.name, "all")
-    failed = [line for line in said.splitlines() if FAILED_ROW.search(line)]
+    output = through.containers.must(through.service, "rabbitmq-queues", "grow", node.name, "all")
+    failed = [line for line in output.splitlines() if FAILED_ROW.search(line)]
     if failed:
-        raise ToolFailed(f"rabbitmq-queues grow {node.name} all: {'; '.join(failed[:5])} ({len(failed)} lines)")
+        raise ToolFailed(f"rabbitmq-queues grow {node.name} all: {'; '.join(failed[:5])} (errors: {len(failed)})")
     return True
 
 
 def _has_replicas(node: Node, through: Node) -> bool:
-    """Is every quorum queue replicated there, as ``through`` tells it?"""
+    """Return whether ``through`` reports a replica of every quorum queue on the node."""
     return all(node.name in Replicas.of(q).members for q in through.api.queues() if q.get("type") == "quorum")
-
-
-def _together(cluster: Cluster) -> bool:
-    """Every node sees every node running."""
-    everybody = frozenset(n.name for n in cluster.nodes)
-    try:
-        return all(n.running_peers() == everybody for n in cluster.nodes)
-    except HarnessError:
-        return False
 
 
 def _listens(node: Node, port: int) -> bool:

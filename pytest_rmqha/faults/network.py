@@ -1,7 +1,7 @@
-"""Faults of the links between brokers, by toxiproxy, and of one member's whole network, by packet filter.
+"""Faults of the links between brokers (Toxiproxy) and of one member's network (packet filter).
 
-A cut is *seen* on the wire: nothing that is sent through the links' proxies is answered. Of a silent cut no broker knows
-before the tick time; of a clean one every end does, and each is asked.
+A cut is confirmed when nothing sent through the link's proxies is answered. For a clean cut, both ends must also report the
+peer as down; they notice a silent cut only after the net tick time.
 """
 
 from __future__ import annotations
@@ -24,10 +24,9 @@ LONGEST_ANSWER = 65536
 
 
 def epmd_answers(link: Link, timeout: float = 1.0) -> bool:
-    """Ask the peer's epmd for its names through the link's own proxy: the proof that bytes pass, or that they do not.
+    """Return whether the peer's epmd answers through the link's proxy and names the broker.
 
-    The broker must be named in what comes until the peer closes, ``timeout`` seconds are over or the answer is longer
-    than any epmd's (64 KiB).
+    Reading stops when the peer closes the connection, after ``timeout`` seconds, or after 64 KiB.
     """
     until = now() + timeout
     named = f"name {link.target.name.partition('@')[0]} at port ".encode()
@@ -35,12 +34,12 @@ def epmd_answers(link: Link, timeout: float = 1.0) -> bool:
     try:
         with socket.create_connection((host, int(port)), timeout=timeout) as wire:
             wire.sendall(EPMD_NAMES_REQUEST)
-            said = b""
-            while len(said) < LONGEST_ANSWER and (left := until - now()) > 0:
+            answer = b""
+            while len(answer) < LONGEST_ANSWER and (left := until - now()) > 0:
                 wire.settimeout(left)
                 part = wire.recv(4096)
-                said += part
-                if named in said:
+                answer += part
+                if named in answer:
                     return True
                 if not part:
                     break
@@ -49,11 +48,11 @@ def epmd_answers(link: Link, timeout: float = 1.0) -> bool:
     return False
 
 
-def _whole(cluster: Cluster, links: Sequence[Link]) -> bool:
-    everybody = frozenset(n.name for n in cluster.nodes)
+def _is_healthy(cluster: Cluster, links: Sequence[Link]) -> bool:
+    names = frozenset(n.name for n in cluster.nodes)
     try:
         return all(link.is_clear() for link in links) and all(
-            n.running_peers() == everybody and not any(v.get("partitions") for v in n.view().values())
+            n.running_peers() == names and not any(v.get("partitions") for v in n.view().values())
             for n in cluster.nodes
         )
     except HarnessError:
@@ -74,7 +73,7 @@ def _cut(
         inject=cut,
         heal=restore or (lambda: each(links, Link.restore)),
         in_effect=lambda: not any(epmd_answers(link) for link in links) and noticed(),
-        is_gone=lambda: _whole(cluster, links),
+        is_gone=lambda: _is_healthy(cluster, links),
         within=seconds(10),
         gone_within=seconds(60),
         targets=targets,
@@ -100,14 +99,15 @@ def _cut_both_ways(
 
 
 def _all_noticed(links: Sequence[Link]) -> bool:
-    """Each end is asked, all at the same moment, whether it takes its peer for running."""
+    """Return whether no end of a link reports its peer as running. All ends are queried at once."""
     with ThreadPoolExecutor(max_workers=max(1, len(links))) as pool:
         return not any([*pool.map(lambda link: _sees(link.source, link.target), links)])
 
 
 def _sees(node: Node, peer: Node) -> bool:
-    """One that paused itself has no management to ask, and takes nobody for running. One that does not answer says nothing:
-    its API waits for a peer that it has not given up yet.
+    """Return whether ``node`` reports ``peer`` as running. A paused node has no management API and counts as seeing no peer.
+
+    A timeout propagates, because it means that the API is waiting for a peer that the node still considers alive.
     """
     try:
         return peer.name in node.running_peers()
@@ -116,23 +116,23 @@ def _sees(node: Node, peer: Node) -> bool:
 
 
 def isolated(cluster: Cluster, links: Links, node: Node, *, silently: bool = False) -> Fault:
-    """Every link of one broker to its peers cut; its clients and balancers still reach it."""
+    """Cut all links between one broker and its peers. Clients and balancers can still reach it."""
     word = "silently" if silently else "cleanly"
     title = f"{node} {word} cut off from its peers"
     return _cut_both_ways(title, cluster, links, links.around(node), (node.service,), silently=silently)
 
 
 def pair_cut(cluster: Cluster, links: Links, a: Node, b: Node, *, silently: bool = False) -> Fault:
-    """A partial partition: only the link between two brokers is cut."""
+    """Cut only the link between two brokers, which causes a partial partition."""
     title = f"link {a}–{b} {'silently' if silently else 'cleanly'} cut"
     return _cut_both_ways(title, cluster, links, links.between(a, b), (a.service, b.service), silently=silently)
 
 
 def one_way_cut(cluster: Cluster, links: Links, speaker: Node, listener: Node) -> Fault:
-    """What ``speaker`` says to ``listener`` disappears; the other direction passes."""
+    """Drop the traffic from ``speaker`` to ``listener``. The other direction is unaffected."""
     between = links.between(speaker, listener)
     return _cut(
-        f"{speaker} no longer heard by {listener}",
+        f"traffic from {speaker} to {listener} dropped",
         cluster,
         between,
         lambda: each(between, lambda link: link.swallow_from(speaker)),
@@ -146,7 +146,7 @@ def _round_trip(link: Link) -> float | None:
 
 
 def slowed(cluster: Cluster, links: tuple[Link, ...], *, milliseconds: int) -> Fault:
-    """Latency on each direction of the links; seen when a round trip through each takes at least twice that."""
+    """Add latency in each direction of the links. The probe measures a round trip through each."""
 
     def in_effect() -> bool:
         return all((_round_trip(link) or 0.0) >= 1.8 * milliseconds / 1000 for link in links)
@@ -156,8 +156,8 @@ def slowed(cluster: Cluster, links: tuple[Link, ...], *, milliseconds: int) -> F
         inject=lambda: each(links, lambda link: link.delay(milliseconds)),
         heal=lambda: each(links, Link.restore),
         in_effect=in_effect,
-        is_gone=lambda: _whole(cluster, links),
-        within=seconds(max(15, 2 * len(links))),  # one after the other is asked
+        is_gone=lambda: _is_healthy(cluster, links),
+        within=seconds(max(15, 2 * len(links))),  # the links are probed in sequence
         gone_within=seconds(60),
         targets=tuple(str(link) for link in links),
         undone=lambda: all(link.is_clear() for link in links),
@@ -165,13 +165,13 @@ def slowed(cluster: Cluster, links: tuple[Link, ...], *, milliseconds: int) -> F
 
 
 def narrowed(cluster: Cluster, links: tuple[Link, ...], *, kilobytes_per_second: int) -> Fault:
-    """A rate limit on each direction of the links; seen on the proxies (a rate shows only under load)."""
+    """Limit the bandwidth in each direction. The probe queries the proxies, because a limit shows only under load."""
     return Fault(
         title=f"{kilobytes_per_second} kB/s on {', '.join(map(str, links))}",
         inject=lambda: each(links, lambda link: link.narrow(kilobytes_per_second)),
         heal=lambda: each(links, Link.restore),
         in_effect=lambda: all(len(link.server.toxics(p)) == 2 for link in links for p in link.proxies),
-        is_gone=lambda: _whole(cluster, links),
+        is_gone=lambda: _is_healthy(cluster, links),
         within=seconds(10),
         gone_within=seconds(60),
         targets=tuple(str(link) for link in links),
@@ -188,10 +188,10 @@ def packets_dropped(
     gone: Callable[[], bool],
     alive: Callable[[], bool] = lambda: True,
 ) -> Fault:
-    """Drop rules in one member's network namespace; seen when they stand *and* have dropped at least one packet.
+    """Add drop rules in a member's network namespace. The fault is in effect once they have dropped a packet.
 
-    ``alive``: whether the member still does what the rules are against. Rules stand and count on a frozen member too,
-    and that would be another fault; on a dead one the filter can't be asked.
+    ``alive`` reports whether the affected program still runs. The rules also count packets on a frozen member, which would be
+    a different fault.
     """
     return Fault(
         title=title,
@@ -207,6 +207,6 @@ def packets_dropped(
 
 
 def unplugged(member: str, drops: Filter, *, gone: Callable[[], bool]) -> Fault:
-    """Everything but loopback dropped, both ways: the network cable of one member."""
+    """Drop all of a member's traffic except loopback, as if its network cable were unplugged."""
     rules = (("input", 'iifname != "lo"'), ("output", 'oifname != "lo"'))
     return packets_dropped(member, drops, rules, title=f"{member} unplugged (all packets dropped)", gone=gone)

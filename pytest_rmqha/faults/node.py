@@ -1,6 +1,9 @@
-"""Faults of one broker. ``in_effect`` and ``is_gone`` ask the container and the node itself, never what we told it."""
+"""Faults of one broker. The probes query the container and the nodes themselves."""
 
 from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
 
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError, NobodyListens
@@ -8,28 +11,35 @@ from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.waiting import seconds
 
 
-def _back(cluster: Cluster, node: Node) -> bool:
-    """Every node sees every node, ``node``'s own view included."""
-    everybody = frozenset(n.name for n in cluster.nodes)
+def all_nodes_joined(cluster: Cluster) -> bool:
+    """Return whether every node reports every node as running."""
+    names = frozenset(n.name for n in cluster.nodes)
     try:
-        return node.state() == "running" and all(n.running_peers() == everybody for n in cluster.nodes)
+        return all(n.running_peers() == names for n in cluster.nodes)
     except HarnessError:
         return False
 
 
-def _noticed(cluster: Cluster, node: Node, *, host: str = "refused") -> bool:
-    """The node's processes are dead, a survivor says that the node is not running, and whoever dials it gets ``host``."""
+def _is_back(cluster: Cluster, node: Node) -> bool:
+    try:
+        return node.state() == "running" and all_nodes_joined(cluster)
+    except HarnessError:
+        return False
+
+
+def _is_down(cluster: Cluster, node: Node, *, host: str = "refused") -> bool:
+    """Return whether the broker has exited, a survivor reports it as down, and a connection attempt results in ``host``."""
     if node.state() != "exited":
         return False
     try:
         is_noticed = node.name not in cluster.any_answering(excluded=(node,)).running_peers()
     except HarnessError:
-        is_noticed = all(_paused(survivor) for survivor in cluster.others(node))
+        is_noticed = all(_is_paused(survivor) for survivor in cluster.others(node))
     return is_noticed and node.dialled() in (host, "unknown")
 
 
-def _paused(node: Node) -> bool:
-    """It lives and takes nobody in: a partition strategy stopped it because of the fault, and it has no peers to name."""
+def _is_paused(node: Node) -> bool:
+    """Return whether a partition handling strategy has paused the node: it runs but refuses connections."""
     try:
         node.running_peers()
     except NobodyListens:
@@ -44,53 +54,42 @@ def _start(node: Node) -> None:
         node.start()
 
 
-def killed(cluster: Cluster, node: Node) -> Fault:
-    """SIGKILL to the broker; its host goes on and refuses. Gone when every node sees it running again (9–13 s under load)."""
+def _make_fault(
+    cluster: Cluster, node: Node, title: str, inject: Callable[[], object], in_effect: Callable[[], bool], within: int
+) -> Fault:
+    """Return a fault that is healed by starting the node, and is gone when the node has rejoined (9–13 s under load)."""
     return Fault(
-        title=f"{node} killed (SIGKILL)",
-        inject=node.kill,
+        title=title,
+        inject=inject,
         heal=lambda: _start(node),
-        in_effect=lambda: _noticed(cluster, node),
-        is_gone=lambda: _back(cluster, node),
-        within=seconds(20),
+        in_effect=in_effect,
+        is_gone=lambda: _is_back(cluster, node),
+        within=seconds(within),
         gone_within=seconds(60),
         targets=(node.service,),
         undone=lambda: node.state() == "running",
     )
+
+
+def killed(cluster: Cluster, node: Node) -> Fault:
+    """Kill the broker with SIGKILL. Its host stays up and refuses connections."""
+    return _make_fault(cluster, node, f"{node} killed (SIGKILL)", node.kill, lambda: _is_down(cluster, node), within=20)
 
 
 def host_killed(cluster: Cluster, node: Node) -> Fault:
-    """The broker's whole machine is gone: nobody refuses those who dial its address, they wait for an answer."""
-    return Fault(
-        title=f"host of {node} gone",
-        inject=node.kill_host,
-        heal=lambda: _start(node),
-        in_effect=lambda: _noticed(cluster, node, host="silent"),
-        is_gone=lambda: _back(cluster, node),
-        within=seconds(20),
-        gone_within=seconds(60),
-        targets=(node.service,),
-        undone=lambda: node.state() == "running",
-    )
+    """Kill the broker's host, so that connection attempts time out instead of being refused."""
+    title = f"host of {node} gone"
+    return _make_fault(cluster, node, title, node.kill_host, lambda: _is_down(cluster, node, host="silent"), within=20)
 
 
 def stopped(cluster: Cluster, node: Node) -> Fault:
-    """SIGTERM, as the service manager stops it: the broker closes its connections and hands its queues over. Its host goes on."""
-    return Fault(
-        title=f"{node} stopped (SIGTERM)",
-        inject=node.stop_by_itself,
-        heal=lambda: _start(node),
-        in_effect=lambda: _noticed(cluster, node),
-        is_gone=lambda: _back(cluster, node),
-        within=seconds(30),
-        gone_within=seconds(60),
-        targets=(node.service,),
-        undone=lambda: node.state() == "running",
-    )
+    """Stop the broker with SIGTERM, as a service manager does. It closes its connections and hands its queues over."""
+    title = f"{node} stopped (SIGTERM)"
+    return _make_fault(cluster, node, title, node.stop_by_itself, lambda: _is_down(cluster, node), within=30)
 
 
 def app_stopped(cluster: Cluster, node: Node) -> Fault:
-    """``rabbitmqctl stop_app``: the Erlang node stays reachable, the broker in it stops."""
+    """Run ``rabbitmqctl stop_app``: the broker stops while its Erlang node stays reachable."""
 
     def in_effect() -> bool:
         try:
@@ -108,44 +107,22 @@ def app_stopped(cluster: Cluster, node: Node) -> Fault:
         if not node.answers():
             node.start_app()
 
-    return Fault(
-        title=f"{node} stop_app",
-        inject=node.stop_app,
-        heal=heal,
-        in_effect=in_effect,
-        is_gone=lambda: _back(cluster, node),
-        within=seconds(20),
-        gone_within=seconds(60),
-        targets=(node.service,),
-        undone=lambda: node.state() == "running",
-    )
+    return replace(_make_fault(cluster, node, f"{node} stop_app", node.stop_app, in_effect, within=20), heal=heal)
 
 
 def frozen(cluster: Cluster, node: Node) -> Fault:
-    """All processes frozen, connections stay. Seen when the engine says paused and the node's own API is mute."""
-    return Fault(
-        title=f"{node} frozen",
-        inject=node.pause,
-        heal=node.unpause,
-        in_effect=lambda: node.state() == "paused" and not node.answers(),
-        is_gone=lambda: _back(cluster, node),
-        within=seconds(10),
-        gone_within=seconds(60),
-        targets=(node.service,),
-        undone=lambda: node.state() == "running",
-    )
+    """Freeze all of the broker's processes. Its connections stay open and its API stops answering."""
+
+    def in_effect() -> bool:
+        return node.state() == "paused" and not node.answers()
+
+    return replace(_make_fault(cluster, node, f"{node} frozen", node.pause, in_effect, within=10), heal=node.unpause)
 
 
 def restarted(cluster: Cluster, node: Node) -> Fault:
-    """Stopped and at once asked to start again: the fault is the gap; it is healed by itself."""
-    return Fault(
-        title=f"{node} restarted",
-        inject=node.stop_by_itself,
-        heal=lambda: _start(node),
-        in_effect=lambda: node.state() == "exited" and node.dialled() in ("refused", "unknown"),
-        is_gone=lambda: _back(cluster, node),
-        within=seconds(30),
-        gone_within=seconds(60),
-        targets=(node.service,),
-        undone=lambda: node.state() == "running",
-    )
+    """Stop the broker with SIGTERM without waiting for its peers to notice. The heal starts it again."""
+
+    def in_effect() -> bool:
+        return node.state() == "exited" and node.dialled() in ("refused", "unknown")
+
+    return _make_fault(cluster, node, f"{node} restarted", node.stop_by_itself, in_effect, within=30)

@@ -1,4 +1,4 @@
-"""A broker changes between disc and RAM node, as its operator does it."""
+"""The fault that changes a broker between disc and RAM node."""
 
 from __future__ import annotations
 
@@ -6,18 +6,19 @@ from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.membership import grow_replicas
+from pytest_rmqha.faults.node import all_nodes_joined
 from pytest_rmqha.waiting import seconds
 
 
 def type_changed(cluster: Cluster, node: Node, to: str, *, through: Node) -> Fault:
-    """``stop_app``, ``change_cluster_node_type``, ``start_app``; the broker's quorum replicas are taken away before and come back
-    afterwards, for the change is a reset (``change_cluster_node_type/1`` in rabbit_mnesia.erl, v3.8.9 to v3.13.7).
+    """Run ``stop_app``, ``change_cluster_node_type`` and ``start_app``. The heal changes the type back.
 
-    Seen when every node tells the new type; healed by changing it back.
+    The broker's quorum replicas are removed before and added again afterwards, because the change resets the node
+    (``change_cluster_node_type/1`` in rabbit_mnesia.erl, v3.8.9 to v3.13.7).
     """
-    found: list[str] = []
+    original: list[str] = []
 
-    def told() -> set[str]:
+    def reported_types() -> set[str]:
         return {str(one.view()[node.name].get("type")) for one in cluster.nodes}
 
     def change(kind: str) -> None:
@@ -30,17 +31,16 @@ def type_changed(cluster: Cluster, node: Node, to: str, *, through: Node) -> Fau
         grow_replicas(node, through)
 
     def inject() -> None:
-        found.append(str(through.view()[node.name]["type"]))
+        original.append(str(through.view()[node.name]["type"]))
         change(to)
 
     def heal() -> None:
-        if found and str(through.view()[node.name].get("type")) != found[0]:
-            change(found[0])
+        if original and str(through.view()[node.name].get("type")) != original[0]:
+            change(original[0])
 
-    def is_whole(kind: str) -> bool:
-        everybody = frozenset(one.name for one in cluster.nodes)
+    def is_healthy_as(kind: str) -> bool:
         try:
-            return told() == {kind} and all(one.running_peers() == everybody for one in cluster.nodes)
+            return reported_types() == {kind} and all_nodes_joined(cluster)
         except (HarnessError, KeyError):
             return False
 
@@ -48,10 +48,10 @@ def type_changed(cluster: Cluster, node: Node, to: str, *, through: Node) -> Fau
         title=f"{node} turned into a {to} node",
         inject=inject,
         heal=heal,
-        in_effect=lambda: is_whole(to),
-        is_gone=lambda: not found or is_whole(found[0]),
+        in_effect=lambda: is_healthy_as(to),
+        is_gone=lambda: not original or is_healthy_as(original[0]),
         within=seconds(30),
         gone_within=seconds(60),
         targets=(node.service,),
-        undone=lambda: not found or told() == {found[0]},
+        undone=lambda: not original or reported_types() == {original[0]},
     )

@@ -1,4 +1,4 @@
-"""Faults of resources: one broker that is out of memory by its own rules, and blocks who publishes anywhere."""
+"""Resource faults: a memory alarm on one broker, which blocks publishers on all of them."""
 
 from __future__ import annotations
 
@@ -7,15 +7,14 @@ from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.waiting import seconds
 
-FAR_TOO_LITTLE = "10000000"
+LOW_WATERMARK = "10000000"
 
 
 def memory_alarm(cluster: Cluster, node: Node) -> Fault:
-    """The broker's memory watermark is set to 10 MB, below what it uses: its alarm blocks publishers on every node.
+    """Set the broker's memory high watermark to 10 MB, which is below its usage. The heal restores the previous limit.
 
-    Seen when every node's view has the alarm (statistics lag by the collection interval). Healed with the limit that was
-    there before, in bytes; gone when no view has the alarm any more. An alarm that stays although the broker has its old
-    limit again is the stack's: the fault is undone then, and did not clear.
+    The probes check the alarm in every node's view, which lags by the statistics interval. An alarm that persists after the
+    limit is restored is a failure of the stack.
     """
     before: list[int] = []
 
@@ -27,7 +26,7 @@ def memory_alarm(cluster: Cluster, node: Node) -> Fault:
 
     def inject() -> None:
         before.append(limit())
-        set_limit(FAR_TOO_LITTLE)
+        set_limit(LOW_WATERMARK)
 
     def heal() -> None:
         if before:
@@ -39,7 +38,7 @@ def memory_alarm(cluster: Cluster, node: Node) -> Fault:
     def is_undone() -> bool:
         try:
             return not before or limit() == before[0]
-        except (HarnessError, KeyError):  # a broker that does not run has no limit in the view
+        except (HarnessError, KeyError):  # a stopped broker reports no limit
             return False
 
     def is_gone() -> bool:

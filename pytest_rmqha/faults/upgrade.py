@@ -1,4 +1,4 @@
-"""A broker that is upgraded: out of service for as long as that takes, and another version afterwards."""
+"""The fault that takes a broker out of service and upgrades it."""
 
 from __future__ import annotations
 
@@ -11,8 +11,7 @@ from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import stopped
 from pytest_rmqha.waiting import seconds
 
-LAST_WORDS = 15
-"""Lines of its log."""
+LOG_LINES = 15
 
 
 def _keeps_failing(node: Node) -> bool:
@@ -21,40 +20,40 @@ def _keeps_failing(node: Node) -> bool:
 
 
 def upgraded(cluster: Cluster, node: Node, put_next: Callable[[Node], object]) -> Fault:
-    """SIGTERM, as the service manager stops it; healed by a start of the next version in its place.
+    """Stop the broker with SIGTERM, and heal by starting the next version in its place.
 
-    Gone when every node sees every node running, and the broker's own API tells another version than before. ``put_next`` puts that
-    version onto the stopped broker's host, beside its data, and starts nothing. A broker that was never stopped keeps its version.
-    InvariantNotUpheld where the next version does not come up: its files and its data are the stack's.
+    ``put_next`` installs that version on the stopped broker's host without starting it. The fault is gone when the node has
+    rejoined and reports a different version. A broker that was never stopped keeps its version. Raise InvariantNotUpheld if
+    the next version cannot boot with the stack's files and data.
     """
     before = node.version
-    out = stopped(cluster, node)
-    is_next: list[Node] = []
+    stop = stopped(cluster, node)
+    installed: list[Node] = []
 
     def heal() -> None:
         if node.state() == "running":
             return
-        if not is_next:
+        if not installed:
             put_next(node)
-            is_next.append(node)
-        out.heal()
+            installed.append(node)
+        stop.heal()
 
     def is_gone() -> bool:
-        if is_next and (node.state() == "exited" or _keeps_failing(node)):
-            words = node.containers.logs(node.service, LAST_WORDS)
-            raise InvariantNotUpheld(f"{node} ends while it starts as the next version; its last words:\n{words}")
-        if not out.is_gone():
+        if installed and (node.state() == "exited" or _keeps_failing(node)):
+            log = node.containers.logs(node.service, LOG_LINES)
+            raise InvariantNotUpheld(f"{node} failed to boot after the upgrade; its log ends with:\n{log}")
+        if not stop.is_gone():
             return False
         try:
-            return not is_next or node.version != before
-        except KeyError as error:  # the management plugin is not whole yet
-            raise ToolFailed(f"{node} does not tell its version yet") from error
+            return not installed or node.version != before
+        except KeyError as error:  # the management plugin has not finished starting
+            raise ToolFailed(f"{node} does not report its version yet") from error
 
     return replace(
-        out,
+        stop,
         title=f"{node} stopped and upgraded",
         heal=heal,
         is_gone=is_gone,
         gone_within=seconds(180),
-        undone=lambda: bool(is_next),
+        undone=lambda: bool(installed),
     )

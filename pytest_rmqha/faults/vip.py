@@ -1,6 +1,8 @@
-"""Faults of a balancer: its host, haproxy alone, keepalived alone, and the VRRP conversation."""
+"""Faults of a balancer: its host, HAProxy, keepalived, or its VRRP traffic."""
 
 from __future__ import annotations
+
+from collections.abc import Callable
 
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.errors import HarnessError
@@ -9,9 +11,11 @@ from pytest_rmqha.faults.network import packets_dropped
 from pytest_rmqha.vip import Vip
 from pytest_rmqha.waiting import seconds
 
+Action = Callable[[], object]
+
 
 def _serves(balancer: Balancer) -> bool:
-    """Both programs run and haproxy has looked at every server in service and has it UP."""
+    """Return whether both programs run, and HAProxy has checked every enabled server and found it UP."""
     try:
         states, unchecked = balancer.in_service(), balancer.unchecked()
     except HarnessError:
@@ -19,14 +23,14 @@ def _serves(balancer: Balancer) -> bool:
     return bool(states) and set(states.values()) == {"UP"} and not unchecked and balancer.runs("keepalived")
 
 
-def _whole(balancer: Balancer, vip: Vip) -> bool:
+def _is_healthy(balancer: Balancer, vip: Vip) -> bool:
     try:
         return _serves(balancer) and len(vip.holders()) == 1
     except HarnessError:
         return False
 
 
-def _mute(balancer: Balancer) -> bool:
+def _is_unresponsive(balancer: Balancer) -> bool:
     try:
         balancer.backends()
     except HarnessError:
@@ -34,124 +38,119 @@ def _mute(balancer: Balancer) -> bool:
     return False
 
 
-def _alone_is_down(balancer: Balancer, program: str) -> bool:
-    """The program does not run and its host does. The host is asked last: with it dead or frozen nothing runs either."""
+def _only_program_is_down(balancer: Balancer, program: str) -> bool:
+    """Return whether the program is down while its host runs. The host is checked last, in case it has just died."""
     return not balancer.runs(program) and balancer.state() == "running"
 
 
 def _is_silent(balancer: Balancer) -> bool:
-    """To a peer that dials it; to us, where there is none to ask."""
+    """Return whether a peer's connection attempts time out. Without a peer, query the balancer directly."""
     answer = balancer.dialled()
-    return _mute(balancer) if answer == "unknown" else answer == "silent"
+    return _is_unresponsive(balancer) if answer == "unknown" else answer == "silent"
+
+
+def _make_fault(
+    balancer: Balancer, vip: Vip, title: str, inject: Action, heal: Action, in_effect: Callable[[], bool]
+) -> Fault:
+    return Fault(
+        title=title,
+        inject=inject,
+        heal=heal,
+        in_effect=in_effect,
+        is_gone=lambda: _is_healthy(balancer, vip),
+        within=seconds(10),
+        gone_within=seconds(30),
+        targets=(balancer.service,),
+        undone=lambda: balancer.state() == "running",
+    )
+
+
+def _start_program(balancer: Balancer, program: str) -> None:
+    if not balancer.runs(program):
+        balancer.boot(program)
 
 
 def host_killed(balancer: Balancer, vip: Vip) -> Fault:
-    """The whole balancer host dies silently; heal boots it again."""
+    """Kill the balancer's host, so that it stops answering. The heal boots it again."""
 
     def heal() -> None:
         if balancer.state() != "running":
             balancer.start()
 
-    return Fault(
-        title=f"{balancer} killed (whole host)",
-        inject=balancer.kill,
-        heal=heal,
-        in_effect=lambda: balancer.state() == "exited" and _is_silent(balancer),
-        is_gone=lambda: _whole(balancer, vip),
-        within=seconds(10),
-        gone_within=seconds(30),
-        targets=(balancer.service,),
-        undone=lambda: balancer.state() == "running",
-    )
+    def in_effect() -> bool:
+        return balancer.state() == "exited" and _is_silent(balancer)
+
+    return _make_fault(balancer, vip, f"{balancer} killed (whole host)", balancer.kill, heal, in_effect)
 
 
 killed = host_killed
-"""A balancer has two services, each with faults of its own: without a program's name the host is meant."""
 
 
 def haproxy_killed(balancer: Balancer, vip: Vip) -> Fault:
-    """haproxy dies, the host and keepalived live: only a tracked check notices."""
-
-    def heal() -> None:
-        if not balancer.runs("haproxy"):
-            balancer.boot("haproxy")
-
-    return Fault(
-        title=f"haproxy killed on {balancer}",
+    """Kill HAProxy while the host and keepalived keep running. Only a tracking script can detect this."""
+    return _make_fault(
+        balancer,
+        vip,
+        f"haproxy killed on {balancer}",
         inject=lambda: balancer.signal("haproxy", "KILL"),
-        heal=heal,
-        in_effect=lambda: _mute(balancer) and _alone_is_down(balancer, "haproxy"),
-        is_gone=lambda: _whole(balancer, vip),
-        within=seconds(10),
-        gone_within=seconds(30),
-        targets=(balancer.service,),
-        undone=lambda: balancer.state() == "running",
+        heal=lambda: _start_program(balancer, "haproxy"),
+        in_effect=lambda: _is_unresponsive(balancer) and _only_program_is_down(balancer, "haproxy"),
     )
 
 
 def haproxy_frozen(balancer: Balancer, vip: Vip) -> Fault:
-    """haproxy stopped (SIGSTOP): the process is there, the port accepts, nothing answers."""
-    return Fault(
-        title=f"haproxy frozen on {balancer}",
+    """Freeze HAProxy with SIGSTOP. The process exists and its port accepts connections, but nothing is answered."""
+    return _make_fault(
+        balancer,
+        vip,
+        f"haproxy frozen on {balancer}",
         inject=lambda: balancer.signal("haproxy", "STOP"),
         heal=lambda: balancer.signal("haproxy", "CONT"),
-        in_effect=lambda: _mute(balancer) and balancer.has_stopped("haproxy"),
-        is_gone=lambda: _whole(balancer, vip),
-        within=seconds(10),
-        gone_within=seconds(30),
-        targets=(balancer.service,),
-        undone=lambda: balancer.state() == "running",
+        in_effect=lambda: _is_unresponsive(balancer) and balancer.has_stopped("haproxy"),
     )
 
 
-def _keepalived(balancer: Balancer, vip: Vip, signal: str, title: str) -> Fault:
-    def heal() -> None:
-        if not balancer.runs("keepalived"):
-            balancer.boot("keepalived")
-
-    return Fault(
-        title=title,
+def _signal_keepalived(balancer: Balancer, vip: Vip, signal: str, title: str) -> Fault:
+    return _make_fault(
+        balancer,
+        vip,
+        title,
         inject=lambda: balancer.signal("keepalived", signal),
-        heal=heal,
-        in_effect=lambda: _alone_is_down(balancer, "keepalived"),
-        is_gone=lambda: _whole(balancer, vip),
-        within=seconds(10),
-        gone_within=seconds(30),
-        targets=(balancer.service,),
-        undone=lambda: balancer.state() == "running",
+        heal=lambda: _start_program(balancer, "keepalived"),
+        in_effect=lambda: _only_program_is_down(balancer, "keepalived"),
     )
 
 
 def keepalived_stopped(balancer: Balancer, vip: Vip) -> Fault:
-    """A clean stop: the last advertisement has priority 0, the other takes over at once."""
-    return _keepalived(balancer, vip, "TERM", f"keepalived stopped on {balancer}")
+    """Stop keepalived with SIGTERM. Its last advertisement has priority 0, so the backup takes over at once."""
+    return _signal_keepalived(balancer, vip, "TERM", f"keepalived stopped on {balancer}")
 
 
 def keepalived_killed(balancer: Balancer, vip: Vip) -> Fault:
-    """SIGKILL: the address stays on the interface and also moves; two holders until it is started again."""
-    return _keepalived(balancer, vip, "KILL", f"keepalived killed on {balancer}")
+    """Kill keepalived with SIGKILL. The VIP stays on the interface, so it has two holders until keepalived restarts."""
+    return _signal_keepalived(balancer, vip, "KILL", f"keepalived killed on {balancer}")
 
 
 def vrrp_dropped(balancer: Balancer, vip: Vip) -> Fault:
-    """VRRP (protocol 112) dropped both ways at one balancer: each believes that it is alone."""
+    """Drop VRRP (protocol 112) in both directions at one balancer, so that each balancer considers itself alone."""
     rules = (("input", "meta l4proto 112"), ("output", "meta l4proto 112"))
     return packets_dropped(
         balancer.service,
         balancer.filter,
         rules,
         title=f"VRRP dropped both ways at {balancer}",
-        gone=lambda: _whole(balancer, vip),
+        gone=lambda: _is_healthy(balancer, vip),
         alive=lambda: balancer.runs("keepalived"),
     )
 
 
 def vrrp_deaf(balancer: Balancer, vip: Vip) -> Fault:
-    """VRRP dropped one way: the balancer no longer hears the other."""
+    """Drop incoming VRRP at one balancer, so that it receives no advertisements from its peer."""
     return packets_dropped(
         balancer.service,
         balancer.filter,
         (("input", "meta l4proto 112"),),
-        title=f"{balancer} deaf to VRRP",
-        gone=lambda: _whole(balancer, vip),
+        title=f"incoming VRRP dropped at {balancer}",
+        gone=lambda: _is_healthy(balancer, vip),
         alive=lambda: balancer.runs("keepalived"),
     )

@@ -536,7 +536,7 @@ def test_a_stack_that_was_awaited_in_vain_is_not_awaited_again(world: World, sta
     )
 
     with (
-        pytest.raises(InvariantNotUpheld, match="does not come back") as raised,
+        pytest.raises(InvariantNotUpheld, match="did not recover") as raised,
         leased(stack) as stage,
         stage.chaos.inject(fault),
     ):

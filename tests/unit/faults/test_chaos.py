@@ -115,7 +115,7 @@ def test_a_fault_began_when_its_target_was_struck_if_that_lies_within_the_act(
 
 def test_a_fault_that_is_never_seen_is_refused_and_healed(world: World) -> None:
     with (
-        pytest.raises(FaultNotInjected, match="waited in vain for “cut” in effect"),
+        pytest.raises(FaultNotInjected, match="waited in vain for “cut” to be in effect"),
         world.chaos.inject(world.fault("cut", in_effect=lambda: False)),
     ):
         pytest.fail("the block must not run")
@@ -161,7 +161,7 @@ def test_whatever_ends_the_block_the_fault_is_healed(world: World, error: BaseEx
 def test_a_fault_that_stays_after_its_heal_is_not_healed(world: World) -> None:
     cut = world.fault("cut", is_gone=lambda: False)
 
-    with pytest.raises(NotHealed, match="waited in vain for “cut” gone"), world.chaos.inject(cut):
+    with pytest.raises(NotHealed, match="waited in vain for “cut” to be gone"), world.chaos.inject(cut):
         pass
 
     assert world.chaos.unhealed == [cut]
@@ -175,7 +175,7 @@ def test_a_heal_that_fails_stands_beside_the_error_of_the_block(world: World) ->
         raise InvariantNotUpheld("1 lost")
 
     assert caught.value.__notes__ == [
-        "And the fault was not healed: NotHealed: healing “cut” failed: ToolFailed: no engine"
+        "The fault was not healed either: NotHealed: healing “cut” failed: ToolFailed: no engine"
     ]
     assert world.chaos.unhealed == [cut]
 
@@ -231,7 +231,7 @@ def test_heal_all_tries_each_before_it_raises(world: World) -> None:
 
     with pytest.raises(NotHealed, match="no b") as caught:
         world.chaos.heal_all()
-    assert caught.value.__notes__ == ["And: healing “a” failed: ToolFailed: no a"]
+    assert caught.value.__notes__ == ["Another heal failed: healing “a” failed: ToolFailed: no a"]
 
 
 def test_one_fault_can_be_healed_before_its_block_ends(world: World) -> None:
@@ -312,7 +312,7 @@ def test_no_fault_cannot_be_combined() -> None:
 def test_a_fault_that_is_seen_before_anything_is_done_is_refused_and_nothing_is_touched(world: World) -> None:
     blind = world.fault("cut", in_effect=lambda: True)
 
-    with pytest.raises(FaultNotInjected, match="seen in effect before anything was done"), world.chaos.inject(blind):
+    with pytest.raises(FaultNotInjected, match="already in effect before it was injected"), world.chaos.inject(blind):
         pytest.fail("the block must not run")
 
     assert (world.done, world.chaos.landed, world.chaos.active) == ([], (), ())
@@ -342,7 +342,7 @@ def test_a_part_that_is_seen_before_it_is_injected_is_none(world: World, combine
     blind = world.fault("nothing", in_effect=lambda: True)
 
     with (
-        pytest.raises(FaultNotInjected, match="“nothing” was seen"),
+        pytest.raises(FaultNotInjected, match="“nothing” was already in effect"),
         world.chaos.inject(combine(blind, world.fault("a"))),
     ):
         pytest.fail("the block must not run")

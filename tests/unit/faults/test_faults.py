@@ -234,7 +234,7 @@ def test_the_next_broker_is_not_stopped_before_the_last_is_down(world: World, mo
     monkeypatch.setattr(world.containers, "state", lambda _service: "running")
     fault = cluster.stopped_whole(world.cluster, stop=world.nodes, start=world.nodes)
 
-    with pytest.raises(BudgetSpent, match="rmq1 stopped"):
+    with pytest.raises(BudgetSpent, match="rmq1 to stop"):
         fault.inject()
     assert world.containers.done == ["stop rmq1"]
 

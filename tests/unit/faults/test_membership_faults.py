@@ -133,7 +133,7 @@ def test_one_that_is_not_alone_has_not_left(world: World, fault: Fault, grow: li
 @pytest.mark.parametrize("out", ["", "Error: no", "{}"])
 def test_one_that_does_not_tell_whom_it_has_running_is_a_failed_tool(world: World, leaver: Node, out: str) -> None:
     world.containers.says = lambda _service, _command: Answer(out=out)
-    with pytest.raises(ToolFailed, match="rmq3 does not tell whom it has running"):
+    with pytest.raises(ToolFailed, match="rmq3 did not list the running nodes"):
         running_by_itself(leaver)
 
 
@@ -142,7 +142,9 @@ def test_a_join_that_is_refused_is_the_stacks_failure(world: World, leaver: Node
     world.containers.says = lambda _service, command: (
         Answer(code=69, err="Error: inconsistent_cluster") if refused in command else Answer()
     )
-    with pytest.raises(InvariantNotUpheld, match=f"rabbitmqctl {refused}.* on rmq3 ended with 69: Error: inconsistent"):
+    with pytest.raises(
+        InvariantNotUpheld, match=f"rabbitmqctl {refused}.* on rmq3 exited with code 69: Error: inconsistent"
+    ):
         join_by_hand(world.links, leaver, through=world.nodes[0])
 
 

@@ -226,7 +226,7 @@ def test_the_titles_say_who_and_how(world: World) -> None:
         "rmq1 silently cut off from its peers",
         "link rmq1–rmq2 cleanly cut",
         "link rmq1–rmq2 silently cut",
-        "rmq1 no longer heard by rmq2",
+        "traffic from rmq1 to rmq2 dropped",
     ]
 
 
@@ -337,5 +337,5 @@ def test_drops_of_a_member_that_is_gone_are_not_in_effect_and_not_healed(world: 
 def test_a_fault_of_no_links_or_no_size_is_not_taken_for_one(world: World, make: Callable[[World], Fault]) -> None:
     chaos = Chaos(world.timeline)
 
-    with pytest.raises(FaultNotInjected, match="before anything was done"), chaos.inject(make(world)):
+    with pytest.raises(FaultNotInjected, match="before it was injected"), chaos.inject(make(world)):
         pytest.fail("the block must not run")

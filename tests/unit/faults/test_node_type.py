@@ -89,5 +89,5 @@ def test_healing_what_was_never_injected_touches_nothing(world: World, fault: Fa
 def test_a_change_to_the_type_that_it_has_is_no_fault(world: World) -> None:
     same = type_changed(world.cluster, world.nodes[0], "ram", through=world.nodes[1])
 
-    with pytest.raises(FaultNotInjected, match="before anything was done"), Chaos(world.timeline).inject(same):
+    with pytest.raises(FaultNotInjected, match="before it was injected"), Chaos(world.timeline).inject(same):
         pytest.fail("the block must not run")

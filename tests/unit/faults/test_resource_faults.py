@@ -9,7 +9,7 @@ import pytest
 from pytest_rmqha.errors import InvariantNotUpheld, NotHealed
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.faults.resource import FAR_TOO_LITTLE, memory_alarm
+from pytest_rmqha.faults.resource import LOW_WATERMARK, memory_alarm
 from pytest_rmqha.waiting import seconds
 from tests.support.fakes import Answer, World
 
@@ -30,7 +30,7 @@ class Broker:
             api.seen["rabbit@host3"] |= {"mem_limit": limit, "mem_alarm": alarm}
 
     def says(self, _service: str, command: tuple[str, ...]) -> Answer:
-        low = command[-1] == FAR_TOO_LITTLE
+        low = command[-1] == LOW_WATERMARK
         if low or self.obeys:
             self.shows(int(command[-1]), low or not self.clears)
         return Answer()

@@ -52,7 +52,7 @@ def test_a_stack_that_does_not_come_back_is_not_upheld_and_nothing_is_left_to_he
     broken, chaos = Broken(), Chaos(Timeline())
 
     with (
-        pytest.raises(InvariantNotUpheld, match="does not come back by itself") as raised,
+        pytest.raises(InvariantNotUpheld, match="did not recover") as raised,
         chaos.inject(broken.fault()),
     ):
         pass
@@ -79,7 +79,7 @@ def test_the_scenarios_own_error_comes_first() -> None:
     with pytest.raises(ValueError, match="own") as caught, chaos.inject(Broken().fault()):
         raise ValueError("own")
 
-    assert "does not come back" in caught.value.__notes__[0]
+    assert "did not recover" in caught.value.__notes__[0]
 
 
 def test_what_a_heal_itself_finds_broken_is_the_stacks() -> None:
@@ -100,7 +100,7 @@ def test_a_look_whether_it_is_undone_that_breaks_hides_nothing() -> None:
 
     fault = dataclasses.replace(Broken().fault(), undone=broken)
 
-    with pytest.raises(NotHealed, match="waited in vain for “cut” gone"), Chaos(Timeline()).inject(fault):
+    with pytest.raises(NotHealed, match="waited in vain for “cut” to be gone"), Chaos(Timeline()).inject(fault):
         pass
 
 

@@ -57,7 +57,7 @@ def test_a_next_version_that_does_not_start_is_the_stacks_failure_with_its_last_
     def ends_at_once() -> None:
         world.containers.kill("rmq1")
 
-    said = r"rmq1 ends while it starts as the next version(?s:.*)unknown key"
+    said = r"rmq1 failed to boot after the upgrade(?s:.*)unknown key"
     fault = upgraded(world.cluster, victim, lambda _: None)
     with pytest.raises(InvariantNotUpheld, match=said), chaos.inject(fault):
         hands.then = ends_at_once
@@ -80,7 +80,7 @@ def test_a_next_version_that_never_joins_is_the_stacks_failure_too() -> None:
     victim, chaos = world.nodes[0], Chaos(world.timeline, clock=hands.now, sleep=hands.sleep)
     hands.then = lambda: world.loses(victim)
 
-    said = r"the stack does not come back by itself: .*rmq1 stopped and upgraded"
+    said = r"the stack did not recover after the fault was removed: .*rmq1 stopped and upgraded"
     fault = upgraded(world.cluster, victim, lambda _: None)
     with pytest.raises(InvariantNotUpheld, match=said), chaos.inject(fault):
         pass

@@ -1,1 +1,1 @@
-"""What runs in the load client's container: pika, the ledger and a loop of JSON lines; nothing else."""
+"""The load client, which runs in its own container, uses pika, and is controlled through JSON lines."""

@@ -1,4 +1,4 @@
-"""``python3 -m rmqha_client``: answers one request after the other until ``bye``, the end of its input or SIGTERM."""
+"""``python3 -m rmqha_client`` answers requests in order until ``bye``, the end of its input, or SIGTERM."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import signal
 import sys
 from typing import Any
 
-from . import teller
+from . import progress
 from .session import Session
 from .wire import requests, send
 
@@ -15,7 +15,7 @@ from .wire import requests, send
 def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
     session = Session()
-    teller.start(lambda: session.ledger)
+    progress.start(lambda: session.ledger)
     for request in requests():
         if request["do"] == "bye":
             send({"id": request["id"], "ok": True})

@@ -1,4 +1,4 @@
-"""How every role connects: one place for parameters, time-outs and the record of each try."""
+"""Connection parameters and timeouts for all clients, and the recording of each connection attempt."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from .tls import unverified
 
 CONNECT, HANDSHAKE = 3.0, 5.0
 BACK_OFF = (0.2, 0.3, 0.5, 0.8, 1.0)
-_BEGINNINGS = itertools.count()
+_START_OFFSETS = itertools.count()
 
 
 @dataclass(frozen=True)
 class Target:
-    """Where a role connects to. ``host``: an address, or several with commas between them, which are tried in turn.
+    """Where a client connects. ``host`` is an address, or a comma-separated list of addresses that are tried in turn.
 
-    ``direct``: port and TLS of the brokers themselves, where they are others than those of ``host``.
+    ``direct`` is the port and TLS setting of the brokers themselves, if they differ from those of ``host``.
     """
 
     host: str
@@ -35,12 +35,12 @@ class Target:
     turns: Iterator[int] = field(default_factory=itertools.count, repr=False, compare=False)
 
     def at(self, host: str | None) -> Target:
-        """For one role, which begins with another address than the role before it."""
+        """Return the target for one client. Each client starts at a different address than the previous one."""
         port, tls = (self.direct or (self.port, self.tls)) if host and host != self.host else (self.port, self.tls)
-        return replace(self, host=host or self.host, port=port, tls=tls, turns=itertools.count(next(_BEGINNINGS)))
+        return replace(self, host=host or self.host, port=port, tls=tls, turns=itertools.count(next(_START_OFFSETS)))
 
     def next(self) -> Target:
-        """The address that has its turn."""
+        """Return the target with the next address in turn."""
         hosts = self.host.split(",")
         return replace(self, host=hosts[next(self.turns) % len(hosts)])
 
@@ -66,19 +66,19 @@ class Target:
 
 
 def open_blocking(target: Target, role: str, meter: Meter, handshake: float = HANDSHAKE) -> pika.BlockingConnection:
-    """One try, recorded; what failed is raised after it was written down."""
+    """Make one connection attempt and record it in the meter, even if it raises."""
     began, target = time.monotonic(), target.next()
     try:
         connection = pika.BlockingConnection(target.parameters(role, handshake))
     except Exception as error:
-        meter.connected(role, began, False, told(error), target.peer)
+        meter.connected(role, began, False, format_error(error), target.peer)
         raise
     meter.connected(role, began, True, "", target.peer)
     return connection
 
 
-def told(error: BaseException) -> str:
-    """Its class and text; pika's AMQPConnectionError has none of its own: what it was raised for is in its arguments."""
+def format_error(error: BaseException) -> str:
+    """Format an error as its class and text. pika's AMQPConnectionError has no text; its cause is in its arguments."""
     text = str(error) or ", ".join(map(repr, error.args))
     return f"{type(error).__name__} {text}".strip()[:120]
 

@@ -1,4 +1,4 @@
-"""Consumers with manual acks; they reconnect and subscribe again by themselves, and say when."""
+"""Consumers with manual acknowledgements. They reconnect and resubscribe automatically, and report each time."""
 
 from __future__ import annotations
 
@@ -10,20 +10,20 @@ from typing import Any
 import pika
 
 from . import message, sabotage
-from .connection import Target, back_off, open_blocking, told
+from .connection import Target, back_off, format_error, open_blocking
 from .ledger import Ledger
 from .meter import Meter
 from .wire import event
 
 LONGEST = 900.0
-LOOK = 0.1
+POLL_INTERVAL = 0.1
 PATIENCE = 15.0
-"""Seconds. After a leader's death consumers had their deliveries back after 11 s at most."""
+"""Seconds to wait for a delivery. In measurements, deliveries resumed within 11 s of a leader's death."""
 ENOUGH = 20
 
 
-class Drought:
-    """A queue that confirms and gives nothing out. Some confirms are late ones, of messages that have been delivered."""
+class Starvation:
+    """Detects a queue that confirms messages but delivers none. A few confirms may be late ones for delivered messages."""
 
     def __init__(self) -> None:
         self._delivered = -1
@@ -31,7 +31,7 @@ class Drought:
         self._since: float | None = None
 
     def lasts(self, confirmed: int, delivered: int, now: float) -> bool:
-        """Longer than a consumer should wait? Asked again and again, with the queue's counts of now."""
+        """Return whether deliveries have been missing for too long. Call it repeatedly with the queue's current counts."""
         if delivered != self._delivered:
             self._delivered, self._confirmed_then, self._since = delivered, confirmed, None
         if confirmed - self._confirmed_then < ENOUGH:
@@ -41,12 +41,13 @@ class Drought:
 
 
 class Consumer(threading.Thread):
-    """``hold``: keep what arrives unacknowledged until ``release``. A delivery is in the ledger before its ack is sent, and acks
-    are sent for all that a look at the connection brought.
+    """A consumer that records each delivery in the ledger before acknowledging it, in one batch per poll.
 
-    It connects anew when its queue confirms for 15 s and gives nothing out: the broker may take it for served.
+    It reconnects if its queue confirms messages for 15 s without delivering any, because the broker may wrongly consider it
+    served.
 
-    ``follow``: its queue may also get messages that were published to other queues. ``timed``: whether its waits are stalls.
+    With ``hold``, it acknowledges nothing until ``release``. With ``follow``, its queue may also receive messages that were
+    published to other queues. ``timed`` says whether its waits count as stalls.
     """
 
     def __init__(
@@ -76,16 +77,16 @@ class Consumer(threading.Thread):
         self._release_due = self._is_over = False
         self._last_held = self._to_ack = 0
         self._role = role
-        self._drought = Drought()
+        self._starvation = Starvation()
 
     def run(self) -> None:
-        if self.timed and not self.hold:  # who keeps what it gets is sent nothing more: that is no gap
+        if self.timed and not self.hold:  # a holding consumer stops at its prefetch limit, which is not a stall
             self.meter.begin(self.name, "deliver")
         tries = 0
-        while self._is_wanted():
+        while self._should_run():
             try:
                 connection = open_blocking(self.target, self.name, self.meter)
-            except Exception:  # the meter has it as a failed connect; a client tries again, whatever refused it
+            except Exception:  # the meter has recorded the failure; retry whatever the cause
                 tries += 1
                 self.stopping.wait(back_off(tries))
                 continue
@@ -99,23 +100,22 @@ class Consumer(threading.Thread):
             self.stopping.wait(0.2)
         self.meter.end(self.name, "deliver")
 
-    def _is_wanted(self) -> bool:
+    def _should_run(self) -> bool:
         return not self.stopping.is_set() and time.monotonic() < self._deadline
 
     def cease(self) -> None:
-        """No more deliveries; what it holds goes back to the queue."""
+        """Stop consuming. Unacknowledged messages are requeued."""
         self.stopping.set()
 
     def end(self) -> None:
-        """The load is over."""
+        """Stop consuming because the workload is over."""
         self._is_over = True
         self.cease()
 
     def release(self) -> int:
-        """Acknowledge all that is held, and from now on what arrives. How many were held on the connection there is now.
+        """Make the consumer's thread acknowledge all held and future messages. Return the number held on this connection.
 
-        Its own thread does so. Until its session has proved to live the broker owes what it holds: of one that hangs it gets
-        them back.
+        They count as owed until the session proves to be alive, because the broker requeues them if it is not.
         """
         with self.lock:
             self.ledger.owe(self._session)
@@ -127,9 +127,9 @@ class Consumer(threading.Thread):
         return f"{self.name}#{self._sessions}"
 
     def _acknowledge_held(self, channel: Any) -> None:
-        """First a question that is answered: what goes into a dead connection is not acknowledged.
+        """Acknowledge up to the last held message; later ones are not in the ledger yet.
 
-        Up to the last one that is held: what came since is not in the ledger yet.
+        A round trip comes first, because an acknowledgement sent on a dead connection has no effect.
         """
         self._release_due = self.hold = False
         if self.held:
@@ -141,28 +141,32 @@ class Consumer(threading.Thread):
 
     def _serve(self, connection: pika.BlockingConnection) -> None:
         try:
-            while self._is_wanted():
+            while self._should_run():
                 channel = connection.channel()
                 self._sessions += 1
                 self.held = self._to_ack = 0
                 self.hold = self.hold and not self._release_due
                 self._release_due = False
                 channel.basic_qos(prefetch_count=self.prefetch)
-                channel.add_on_cancel_callback(self._cancelled)
+                channel.add_on_cancel_callback(self._on_cancel)
                 channel.basic_consume(
-                    self.queue, self._arrive, auto_ack=not self.ack, exclusive=self.exclusive, arguments=self.arguments
+                    self.queue,
+                    self._on_message,
+                    auto_ack=not self.ack,
+                    exclusive=self.exclusive,
+                    arguments=self.arguments,
                 )
                 self._resubscribe = False
-                self._drought = Drought()
+                self._starvation = Starvation()
                 self.connected = True
                 event("connected", self.name, again=self._again)
                 self._again = self._first_due = True
-                while self._is_wanted() and not self._resubscribe:
-                    connection.process_data_events(time_limit=LOOK)
+                while self._should_run() and not self._resubscribe:
+                    connection.process_data_events(time_limit=POLL_INTERVAL)
                     self._acknowledge_arrived(channel)
                     if self._release_due:
                         self._acknowledge_held(channel)
-                    if self._is_kept_waiting():
+                    if self._is_starved():
                         event("delivery_timeout", self.name)
                         self._end_session()
                         return
@@ -172,28 +176,28 @@ class Consumer(threading.Thread):
         except Exception as error:
             self._end_session()
             if not self.stopping.is_set():
-                event("disconnected", self.name, reason=told(error))
+                event("disconnected", self.name, reason=format_error(error))
 
-    def _is_kept_waiting(self) -> bool:
-        """Messages were confirmed since it subscribed, and nobody gets any. What lay there before proves nothing: it may be gone."""
+    def _is_starved(self) -> bool:
+        """Return whether messages confirmed since subscribing go undelivered. Older ones prove nothing: they may be gone."""
         if self.hold or not self.reconnect:
             return False
         counts = [s.counts for s in list(self.ledger.streams.values()) if s.queue == self.queue]
         confirmed, delivered = (sum(c[kind] for c in counts) for kind in ("confirmed", "delivered"))
-        return self._drought.lasts(confirmed, delivered, time.monotonic())
+        return self._starvation.lasts(confirmed, delivered, time.monotonic())
 
     def _end_session(self) -> None:
-        """The broker owes what was kept; not at the end of the load, when nobody is there any more to take it."""
+        """Mark the held messages as owed, unless the workload is over and no consumer is left to receive them."""
         if not self._is_over:
             with self.lock:
                 self.ledger.died(self._session)
 
-    def _cancelled(self, _frame: Any) -> None:
-        """The broker ended the subscription (its queue moved or went): subscribe again."""
+    def _on_cancel(self, _frame: Any) -> None:
+        """Resubscribe after the broker cancelled the subscription, because the queue moved or was deleted."""
         event("cancelled", self.name)
         self._resubscribe = True
 
-    def _arrive(self, channel: Any, method: Any, properties: Any, body: bytes) -> None:
+    def _on_message(self, channel: Any, method: Any, properties: Any, body: bytes) -> None:
         if self.arrived > 50 and sabotage.strikes("stall-consumer"):
             return
         self.arrived += 1
@@ -203,8 +207,8 @@ class Consumer(threading.Thread):
             return
         hold = self.hold
         with self.lock:
-            told = sabotage.arrivals(body, method.redelivered) if sabotage.ON else ((body, method.redelivered),)
-            waits = [wait for text, again in told if (wait := self._write(text, again, hold)) is not None]
+            arrivals = sabotage.arrivals(body, method.redelivered) if sabotage.ON else ((body, method.redelivered),)
+            waits = [wait for text, again in arrivals if (wait := self._record(text, again, hold)) is not None]
         if self.timed and hold:
             self.meter.took("deliver", waits)
         elif self.timed:
@@ -222,7 +226,7 @@ class Consumer(threading.Thread):
 
         A copy that an exchange made for another queue is ignored: it would hide a loss in the queue under test.
         """
-        name, number, load, _ = message.parsed(body)
+        name, number, load, _ = message.parse(body)
         stream, origin = self.ledger.streams.get(name), headers.get("x-first-death-queue")
         if stream is None:
             return False
@@ -232,17 +236,18 @@ class Consumer(threading.Thread):
         return origin is not None or stream.queue != self.queue
 
     def _acknowledge_arrived(self, channel: Any) -> None:
-        """All that came in one go at once: an answer for each would be a packet for each."""
+        """Acknowledge the whole batch at once, which saves a packet per message."""
         if self._to_ack:
             channel.basic_ack(self._to_ack, multiple=True)
             self._to_ack = 0
 
-    def _write(self, body: bytes, redelivered: bool, hold: bool) -> float | None:
-        """Seconds since it was sent (the clock is the host's, in every container); None unless it is the first of its kind.
+    def _record(self, body: bytes, redelivered: bool, hold: bool) -> float | None:
+        """Record a delivery and return its latency in seconds, or None for a duplicate. All containers share the host's
+        clock.
 
-        A late copy of what another has got is held, and not owed.
+        A late copy of a message that another consumer has received is held but not owed.
         """
-        stream, number, load, sent = message.parsed(body)
+        stream, number, load, sent = message.parse(body)
         first = self.ledger.arrive(stream, number, redelivered, body, self._role, load)
         if not hold and not first:
             self.ledger.take(stream, number)

@@ -1,18 +1,18 @@
-"""The idle client: a connection without traffic, which notices what only heartbeats and resets tell."""
+"""The idle client: a connection without traffic, which detects faults only through heartbeats and resets."""
 
 from __future__ import annotations
 
 import threading
 import time
 
-from .connection import Target, back_off, open_blocking, told
+from .connection import Target, back_off, format_error, open_blocking
 from .consumer import LONGEST
 from .meter import Meter
 from .wire import event
 
 
 class Idle(threading.Thread):
-    """A connection that only answers heartbeats; says when it is cut."""
+    """A connection that only exchanges heartbeats, and reports when it is closed."""
 
     def __init__(self, role: str, target: Target, meter: Meter) -> None:
         super().__init__(name=role, daemon=True)
@@ -33,7 +33,7 @@ class Idle(threading.Thread):
                 connection.close()
             except Exception as error:
                 if self.connected:
-                    event("disconnected", self.name, reason=told(error))
+                    event("disconnected", self.name, reason=format_error(error))
                 tries += 1
             self.connected = False
             self.stopping.wait(back_off(tries))

@@ -1,7 +1,7 @@
-"""The ledger of every message: what was attempted, what the broker answered, what arrived.
+"""The record of every message: whether it was published, how the broker answered, and whether it was delivered.
 
-Standard library only: it runs in the load client. Compact: a bit for each message and question, so that ten million
-messages fit into a few megabytes. A delivery is written on arrival, before its ack.
+It uses only the standard library, because it runs in the load client. With one bit per message and state, ten million
+messages take a few megabytes. A delivery is recorded before it is acknowledged.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ MOST_EXAMPLES = 20
 
 
 class Bitmap:
-    """A growing set of whole numbers from 0 on, one bit each."""
+    """A growing set of non-negative integers, stored as one bit each."""
 
     __slots__ = ("_bits",)
 
@@ -30,7 +30,7 @@ class Bitmap:
         self._bits[byte] |= 1 << (number & 7)
 
     def add(self, number: int) -> bool:
-        """As ``set``; whether it is new."""
+        """Set the number, and return whether it was new."""
         byte, bit = number >> 3, 1 << (number & 7)
         if byte >= len(self._bits) or not self._bits[byte] & bit:
             self.set(number)
@@ -64,7 +64,7 @@ class Bitmap:
 
     @classmethod
     def first(cls, count: int) -> Bitmap:
-        """All numbers below ``count``."""
+        """Return the set of all numbers below ``count``."""
         return cls._of_int((1 << count) - 1)
 
     @classmethod
@@ -119,9 +119,9 @@ class Examples:
 
 
 class StreamLedger:
-    """One publisher's messages, numbered from 0. A returned message is confirmed too: it counts as returned.
+    """One publisher's messages, numbered from 0. A returned message counts as returned even though it is also acknowledged.
 
-    ``owed``: arrived at a consumer that kept them unacknowledged, and whose session died: the broker owes them once more.
+    ``owed`` messages were delivered to a consumer that died without acknowledging them, so the broker must redeliver them.
     """
 
     MAPS = ("confirmed", "nacked", "returned", "delivered", "repeated", "republished", "late", "owed")
@@ -143,7 +143,7 @@ class StreamLedger:
         return number
 
     def confirm(self, number: int) -> bool:
-        """Does it count? Not for what came back as unroutable, nor a second time."""
+        """Record a confirm, and return whether it counts. It does not for a returned message or a repeated confirm."""
         if (self.counts["returned"] and self.returned.test(number)) or not self.confirmed.add(number):
             return False
         self.counts["confirmed"] += 1
@@ -154,23 +154,23 @@ class StreamLedger:
         self.counts["nacked"] += 1
 
     def give_back(self, number: int) -> None:
-        """basic.return: nobody could take it."""
+        """Record a basic.return for an unroutable message."""
         self.returned.set(number)
         self.counts["returned"] += 1
 
     def republish(self, number: int) -> None:
-        """An unknown one is tried again: that it arrives twice is the publisher's doing, not the broker's."""
+        """Record that a message is published again, so that a duplicate is not attributed to the broker."""
         self.republished.set(number)
 
     def new_channel(self) -> None:
-        """What is attempted from now on goes through a channel of its own."""
+        """Record that later messages are published on a new channel."""
         self._channels.append(self.attempted)
 
     def deliver(self, number: int, redelivered: bool, consumer: str = "") -> bool | None:
-        """Write an arrival; whether it is the first, None when the number was never attempted. The order is that of one channel
-        to one consumer.
+        """Record a delivery, and return whether it is the first, or None if the message was never published.
 
-        AMQP 0-9-1 (4.7) promises no more: what a publisher sends after a reconnect may overtake what it sent before.
+        Order is checked per channel and consumer, which is all that AMQP 0-9-1 (4.7) guarantees: messages sent after a
+        reconnection may overtake earlier ones.
         """
         if number >= self.attempted:
             return None
@@ -184,15 +184,15 @@ class StreamLedger:
             if is_fresh:
                 self.unflagged.add(number)
         if is_fresh:
-            way = (consumer, bisect_right(self._channels, number))
-            if number >= self._highest_fresh.get(way, -1):
-                self._highest_fresh[way] = number
+            path = (consumer, bisect_right(self._channels, number))
+            if number >= self._highest_fresh.get(path, -1):
+                self._highest_fresh[path] = number
             else:
                 self.out_of_order.add(number)
         return is_first
 
     def find(self, number: int) -> bool:
-        """A sweep after the load found it in a queue: not delivered in time, and not lost. False if it was never attempted."""
+        """Record that a sweep found the message in a queue, late but not lost. Return False if it was never published."""
         if number >= self.attempted:
             return False
         self.late.set(number)
@@ -202,7 +202,7 @@ class StreamLedger:
         return Bitmap.first(self.attempted) - self.confirmed - self.nacked - self.returned
 
     def missing(self) -> Bitmap:
-        """Confirmed, and neither arrived (for good) nor found."""
+        """Return the confirmed messages that are undelivered or owed, and were not found by a sweep."""
         return self.confirmed - (self.delivered - self.owed) - self.late
 
     def dump(self) -> dict[str, Any]:
@@ -218,9 +218,9 @@ class StreamLedger:
 
 
 class Ledger:
-    """All streams of a load, and what arrived without ever being attempted.
+    """All streams of a workload, and the deliveries of messages that it never published.
 
-    ``load`` is written into its messages: what comes of an ``earlier`` load is a left-over, neither an arrival nor a phantom.
+    ``load`` is a token in each message. Messages with one of the ``earlier`` tokens are counted only as left over.
     """
 
     def __init__(self, load: str = "", earlier: Collection[str] = ()) -> None:
@@ -237,9 +237,10 @@ class Ledger:
         return self.streams[name]
 
     def hold(self, stream: str, number: int, session: str, *, is_first: bool = True) -> None:
-        """What just arrived stays unacknowledged in this session, and is owed when that dies.
+        """Record that this session holds the message unacknowledged, so that it is owed if the session dies.
 
-        Not what another has taken before: a busy client may read a copy after the broker has taken it back and given it on.
+        This does not apply if another consumer has taken it: a busy client may read a copy after the broker has redelivered
+        it.
         """
         if is_first:
             self._only_kept.add((stream, number))
@@ -247,16 +248,16 @@ class Ledger:
             self._held[stream, number] = session
 
     def take(self, stream: str, number: int) -> None:
-        """Who just got it acknowledges it."""
+        """Record that the consumer which received the message acknowledges it."""
         self._only_kept.discard((stream, number))
 
     def owe(self, session: str) -> None:
-        """What it held, and nobody else has got since, is to come again, unless it proves to be acknowledged."""
+        """Mark the messages that only this session holds as owed, until they are acknowledged or redelivered."""
         for stream, number in self._held_by(session):
             self.streams[stream].owed.set(number)
 
     def acknowledged(self, session: str) -> None:
-        """All that it held: an answer came through its channel, so it lives."""
+        """Record that the session is alive and has acknowledged everything it held."""
         for stream, number in self._held_by(session):
             self.streams[stream].owed.clear(number)
             del self._held[stream, number]
@@ -277,7 +278,9 @@ class Ledger:
     def arrive(
         self, stream: str, number: int, redelivered: bool, text: bytes, consumer: str = "", load: str = ""
     ) -> bool:
-        """Write an arrival; True if it is the first of a message that was attempted. ``text``: what to show of a phantom."""
+        """Record a delivery, and return whether it is the first of a published message. ``text`` is shown if it is
+        unexpected.
+        """
         if load != self.load and self._is_of_an_earlier_load(load):
             return False
         if self._held:

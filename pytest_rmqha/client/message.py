@@ -1,6 +1,6 @@
-"""What a message of the load looks like: ``stream:number:microseconds:load:`` and padding. Never raises on a stranger's body.
+"""The body of a test message: ``stream:number:microseconds:load:`` and padding.
 
-Colons in the stream's name are written ``%3A``, so that a queue called ``orders:eu`` is not taken for another stream.
+Colons in the stream's name are escaped as ``%3A``, so that a queue called ``orders:eu`` is not mistaken for another stream.
 """
 
 from __future__ import annotations
@@ -10,10 +10,7 @@ from typing import NamedTuple
 
 
 class Parsed(NamedTuple):
-    """``load``: the token of the load that published it; numbers begin anew with every load, on the same streams.
-
-    ``at``: microseconds, monotonic, of the sending.
-    """
+    """``load`` identifies the workload, because each numbers its messages from 0. ``at`` is the monotonic send time in µs."""
 
     stream: str
     number: int
@@ -21,29 +18,29 @@ class Parsed(NamedTuple):
     at: int = 0
 
 
-STRANGER = Parsed("", -1)
+FOREIGN = Parsed("", -1)
 
 
 def header_of(stream: str) -> bytes:
-    """The part that all messages of a stream share; computed once, it is on the way of every message."""
+    """Return the prefix that all messages of a stream share, so that it is computed only once."""
     return stream.replace("%", "%25").replace(":", "%3A").encode() + b":"
 
 
 def body(header: bytes, number: int, at: float, size: int, load: bytes = b"") -> bytes:
-    """At least the header, else padded to ``size`` bytes. ``at``: monotonic seconds."""
+    """Return a body padded to at least ``size`` bytes. ``at`` is in monotonic seconds."""
     return (b"%s%d:%d:%s:" % (header, number, int(at * 1e6), load)).ljust(size, b".")
 
 
-def parsed(body: bytes) -> Parsed:
-    """``STRANGER`` if it is none of ours."""
+def parse(body: bytes) -> Parsed:
+    """Parse a body. Return ``FOREIGN`` instead of raising if it is not a test message."""
     parts = body.split(b":", 4)
     if len(parts) < 4 or not parts[1].isdigit() or not parts[2].isdigit():
-        return STRANGER
+        return FOREIGN
     try:
         load = parts[3].decode() if len(parts) > 4 else ""
         return Parsed(_stream_of(parts[0]), int(parts[1]), load, int(parts[2]))
     except UnicodeDecodeError:
-        return STRANGER
+        return FOREIGN
 
 
 @lru_cache(maxsize=64)

@@ -1,4 +1,4 @@
-"""When things moved: gaps without a confirm or a delivery, rates by 0.2 s, latencies by second, connect tries."""
+"""Timing data: gaps without a confirm or delivery, rates per 0.2 s, latencies per second, and connection attempts."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from typing import Any
 
 GAP = 0.25
 BUCKET = 0.2
-MOST_CONNECTS, MOST_OF_ALL = 5000, 50_000
+MOST_CONNECTS, MOST_CONNECTS_IN_TOTAL = 5000, 50_000
 MOST_GAPS = 20_000
 LONGEST = (1 << 31) - 1
 
 
 class Latencies:
-    """A histogram for each second, linear in sixteen steps within an octave as HdrHistogram's are.
+    """One histogram per second, with sixteen linear steps per power of two, as in HdrHistogram. Not thread-safe.
 
-    A value is told as the middle of its step: at most 3.2 % off, exact below 32 µs, 36 minutes at most. A second that is
-    over is packed, six bytes a step, so that 40 minutes at 600 messages a second stay below 10 MB. Not thread-safe.
+    A value is reported as the middle of its step: accurate to 3.2 %, exact below 32 µs, and capped at 36 minutes. Completed
+    seconds are packed into six bytes per step, so that 40 minutes at 600 messages per second stay below 10 MB.
     """
 
     def __init__(self) -> None:
@@ -29,7 +29,7 @@ class Latencies:
         self._packed: list[tuple[int, bytes]] = []
 
     def add(self, at: float, seconds: float) -> None:
-        """``at`` (monotonic seconds) is when the wait of ``seconds`` was over; it never goes back by more than its second."""
+        """Record a wait of ``seconds`` that ended ``at`` (monotonic), which must not be in an earlier second than the last."""
         second = int(at)
         if second > self._second:
             self._pack()
@@ -45,25 +45,25 @@ class Latencies:
             self._open.clear()
 
     def dump(self) -> list[tuple[int, list[tuple[int, int]]]]:
-        """(second, (µs, count) of each step) in the order of time."""
+        """Return (second, pairs of µs and count) in chronological order."""
         self._pack()
-        return [(second, _unpacked(packed)) for second, packed in self._packed]
+        return [(second, _unpack(packed)) for second, packed in self._packed]
 
 
-def _unpacked(packed: bytes) -> list[tuple[int, int]]:
+def _unpack(packed: bytes) -> list[tuple[int, int]]:
     length = len(packed) // 6
     numbers = struct.unpack(f"<{length}H{length}I", packed)
     return [(_middle(step), count) for step, count in zip(numbers[:length], numbers[length:], strict=True)]
 
 
 def _middle(step: int) -> int:
-    """µs; the inverse of what ``add`` makes of them."""
+    """Return the middle of a step in µs. This is the inverse of the mapping in ``add``."""
     shift = max((step >> 4) - 1, 0)
     return ((step - (shift << 4)) << shift) + (1 << shift) // 2
 
 
 class Meter:
-    """Thread-safe. ``kind`` is ``publish`` or ``deliver``; roles are the publishers' streams and the consumers."""
+    """A thread-safe recorder. ``kind`` is ``publish`` or ``deliver``; a role is a publisher's stream or a consumer."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -75,7 +75,7 @@ class Meter:
         self.latencies = {"publish": Latencies(), "deliver": Latencies()}
         self.connects: list[dict[str, Any]] = []
         self.unwritten = 0
-        self._tries: Counter[str] = Counter()
+        self._attempts: Counter[str] = Counter()
         self.started: float | None = None
         self.ended: float | None = None
 
@@ -88,9 +88,7 @@ class Meter:
             self.started = now if self.started is None else self.started
 
     def moved(self, role: str, kind: str, count: int = 1, waits: Iterable[float] = ()) -> None:
-        """``waits``: seconds, one for each message whose wait for a confirm (``publish``), or from sending to its first arrival
-        (``deliver``), is over just now.
-        """
+        """Record ``count`` confirms or deliveries. ``waits`` are their latencies in seconds, measured from sending."""
         now = time.monotonic()
         with self._lock:
             for seconds in waits:
@@ -102,7 +100,7 @@ class Meter:
             self.rates[kind][int(now / BUCKET)] += count
 
     def end(self, role: str, kind: str, at: float | None = None) -> None:
-        """An open gap counts up to ``at`` (now); what comes later is after the load. A role that has ended stays so."""
+        """Stop measuring a role, closing any open gap ``at`` the given time (default: now). Later calls have no effect."""
         at = time.monotonic() if at is None else at
         with self._lock:
             if span := self._open_spans.pop((role, kind), None):
@@ -115,13 +113,13 @@ class Meter:
             self.ended = max(at, last, self.ended or 0.0)
 
     def settle(self, kind: str) -> None:
-        """All there was has moved: the silence since then is nobody's stall."""
+        """Record that no messages are outstanding, so that the time since the last one is not a stall."""
         with self._lock:
             for key in [key for key in self._last if key[1] == kind]:
                 self.ended = max(self._last.pop(key), self.ended or 0.0)
 
     def took(self, kind: str, waits: Iterable[float]) -> None:
-        """As the ``waits`` of ``moved``, without a move."""
+        """Record latencies without counting them as progress."""
         now = time.monotonic()
         with self._lock:
             for seconds in waits:
@@ -129,8 +127,8 @@ class Meter:
 
     def connected(self, role: str, at: float, ok: bool, error: str, peer: str) -> None:
         with self._lock:
-            self._tries[role] += 1
-            if self._tries[role] <= MOST_CONNECTS and len(self.connects) < MOST_OF_ALL:
+            self._attempts[role] += 1
+            if self._attempts[role] <= MOST_CONNECTS and len(self.connects) < MOST_CONNECTS_IN_TOTAL:
                 self.connects.append(
                     {"role": role, "at": at, "seconds": time.monotonic() - at, "ok": ok, "error": error, "peer": peer}
                 )

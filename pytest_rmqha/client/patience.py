@@ -1,12 +1,12 @@
-"""Connections that do nothing for minutes, in a process of their own: what becomes of them is written line by line.
+"""The idle connection test: a separate process that keeps connections without traffic open and logs how they end.
 
-``python3 -m rmqha_client.patience ASKED TOLD``: ASKED is a file of JSON (host, port, tls, user, password, vhost, idle, silent:
-how many of each, give_up: seconds after which a silent one ends itself). An *idle* client accepts the heartbeat that the broker offers and sends its own at half of it. A *silent*
-one opens a connection the same way and never says another word, as a host does that has lost its power. Either is opened
-anew when it is cut. TOLD gets a JSON line per connection: kind, name, opened, cut (monotonic seconds, cut null while it
-lives), heartbeat, why.
+Run it as ``python3 -m rmqha_client.patience SETTINGS LOG``. SETTINGS is a JSON file with host, port, tls, user, password,
+vhost, the numbers of ``idle`` and ``silent`` clients, and ``give_up``, the seconds after which a silent client disconnects.
+LOG receives JSON lines with kind, name, opened, cut (monotonic seconds, or null while open), heartbeat and why.
 
-AMQP by hand instead of a library: a library answers heartbeats for a client that is meant to be dead.
+An idle client accepts the broker's heartbeat timeout and sends heartbeats at half that interval. A silent client sends
+nothing after the handshake, like a host that has lost power. Both reconnect when they are disconnected. AMQP is implemented
+by hand, because a library would send heartbeats for the silent client.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ METHOD, START, START_OK, TUNE, TUNE_OK, OPEN, OPEN_OK = 1, 10, 11, 30, 31, 40, 4
 
 
 class Refused(Exception):
-    """The connection could not be opened; its text says how far it came."""
+    """The AMQP handshake failed."""
 
 
 def frame(method: int, arguments: bytes) -> bytes:
-    """A method of class 10 (connection) on channel 0."""
+    """Encode a method of class 10 (connection) on channel 0."""
     payload = struct.pack(">HH", 10, method) + arguments
     return struct.pack(">BHI", METHOD, 0, len(payload)) + payload + END
 
@@ -50,13 +50,15 @@ def long(raw: bytes) -> bytes:
 
 
 def start_ok(name: str, user: str, password: str) -> bytes:
-    """With the capability to be told why a login failed: without it a broker closes the connection and says nothing."""
-    can = short("authentication_failure_close") + b"t\x01"
-    properties = short("capabilities") + b"F" + long(can) + short("connection_name") + b"S" + long(name.encode())
+    """Encode connection.start-ok with the capability without which the broker gives no reason for a failed login."""
+    capabilities = short("authentication_failure_close") + b"t\x01"
+    properties = (
+        short("capabilities") + b"F" + long(capabilities) + short("connection_name") + b"S" + long(name.encode())
+    )
     return long(properties) + short("PLAIN") + long(f"\0{user}\0{password}".encode()) + short("en_US")
 
 
-def exactly(wire: socket.socket, size: int) -> bytes:
+def read_exactly(wire: socket.socket, size: int) -> bytes:
     data = b""
     while len(data) < size:
         part = wire.recv(size - len(data))
@@ -66,43 +68,40 @@ def exactly(wire: socket.socket, size: int) -> bytes:
     return data
 
 
-def method_of(wire: socket.socket, wanted: int) -> bytes:
-    """The arguments of the wanted method, which has to come next."""
-    kind, _, size = struct.unpack(">BHI", exactly(wire, 7))
-    payload = exactly(wire, size + 1)[:-1]
+def read_method(wire: socket.socket, wanted: int) -> bytes:
+    """Read the next frame, which must be the ``wanted`` method, and return its arguments."""
+    kind, _, size = struct.unpack(">BHI", read_exactly(wire, 7))
+    payload = read_exactly(wire, size + 1)[:-1]
     got = struct.unpack(">HH", payload[:4]) if kind == METHOD else (kind, 0)
     if got != (10, wanted):
         raise Refused(f"expected method 10.{wanted}, got {got[0]}.{got[1]} {payload[4:80]!r}")
     return payload[4:]
 
 
-def opened(asked: dict[str, Any], name: str) -> tuple[socket.socket, int]:
-    """An open connection and the heartbeat in seconds that the broker offered and the client took.
-
-    ``host`` may be several with commas between them, of which each has its turn.
-    """
-    hosts = asked["host"].split(",")
-    wire = socket.create_connection((hosts[next(TURNS) % len(hosts)], asked["port"]), timeout=HANDSHAKE)
+def opened(settings: dict[str, Any], name: str) -> tuple[socket.socket, int]:
+    """Open a connection, and return it with the heartbeat timeout. Comma-separated hosts are used in turn."""
+    hosts = settings["host"].split(",")
+    wire = socket.create_connection((hosts[next(TURNS) % len(hosts)], settings["port"]), timeout=HANDSHAKE)
     try:
-        if asked.get("tls"):
+        if settings.get("tls"):
             wire = unverified().wrap_socket(wire)
         wire.sendall(HEADER)
-        method_of(wire, START)
-        wire.sendall(frame(START_OK, start_ok(name, asked["user"], asked["password"])))
-        channels, size, heartbeat = struct.unpack(">HIH", method_of(wire, TUNE)[:8])
+        read_method(wire, START)
+        wire.sendall(frame(START_OK, start_ok(name, settings["user"], settings["password"])))
+        channels, size, heartbeat = struct.unpack(">HIH", read_method(wire, TUNE)[:8])
         wire.sendall(frame(TUNE_OK, struct.pack(">HIH", channels, size, heartbeat)))
-        wire.sendall(frame(OPEN, short(asked["vhost"]) + b"\0\0"))
-        method_of(wire, OPEN_OK)
+        wire.sendall(frame(OPEN, short(settings["vhost"]) + b"\0\0"))
+        read_method(wire, OPEN_OK)
     except BaseException:
         wire.close()
         raise
     return wire, int(heartbeat)
 
 
-def stays(wire: socket.socket, every: float | None, at_most: float | None = None) -> str:
-    """Read until the connection ends, sending a heartbeat ``every`` seconds (None: never); returns how it ended.
+def read_until_closed(wire: socket.socket, every: float | None, at_most: float | None = None) -> str:
+    """Read until the connection ends, and return how it ended. Send a heartbeat at intervals of ``every`` seconds, if given.
 
-    ``at_most`` seconds: who never sends is not told that the VIP has moved away from its balancer, so it has to end itself.
+    Give up after ``at_most`` seconds, because a client that never sends does not notice that the VIP has moved.
     """
     wire.settimeout(0.2)
     until = time.monotonic() + at_most if at_most else None
@@ -114,7 +113,7 @@ def stays(wire: socket.socket, every: float | None, at_most: float | None = None
                 due += every
             try:
                 if not wire.recv(4096):
-                    return "closed by the other side"
+                    return "closed by the peer"
             except TimeoutError:
                 continue
         return GAVE_UP
@@ -124,46 +123,46 @@ def stays(wire: socket.socket, every: float | None, at_most: float | None = None
         wire.close()
 
 
-class Book:
-    """The lines told so far; a connection's line is written when it opens and again when it is cut."""
+class Log:
+    """The log file. A connection is logged when it opens and again when it closes."""
 
-    def __init__(self, place: Path) -> None:
-        self._place, self._lock = place, threading.Lock()
-        self._place.write_text("", encoding="utf-8")
+    def __init__(self, path: Path) -> None:
+        self._path, self._lock = path, threading.Lock()
+        self._path.write_text("", encoding="utf-8")
 
-    def tell(self, **line: Any) -> None:
-        with self._lock, self._place.open("a", encoding="utf-8") as file:
+    def write(self, **line: Any) -> None:
+        with self._lock, self._path.open("a", encoding="utf-8") as file:
             file.write(json.dumps(line) + "\n")
 
 
-def wait(kind: str, number: int, asked: dict[str, Any], book: Book) -> None:
-    """One client after the other in the same place, for ever: the process is ended with its container."""
-    life = 0
+def wait(kind: str, number: int, settings: dict[str, Any], log: Log) -> None:
+    """Run one client, reconnecting until the process is terminated."""
+    generation = 0
     while True:
-        name = f"patience.{kind}.{number}.{life}"
+        name = f"patience.{kind}.{number}.{generation}"
         try:
-            wire, heartbeat = opened(asked, name)
+            wire, heartbeat = opened(settings, name)
         except (OSError, Refused, struct.error):
             time.sleep(BACK_OFF)
             continue
-        life += 1
+        generation += 1
         began = time.monotonic()
         about = {"kind": kind, "name": name, "opened": began, "heartbeat": heartbeat}
-        book.tell(**about, cut=None, why="")
+        log.write(**about, cut=None, why="")
         every = heartbeat / 2 if kind == "idle" and heartbeat else None
-        why = stays(wire, every, float(asked["give_up"]) if kind == "silent" else None)
-        book.tell(**about, cut=time.monotonic(), why=why)
+        why = read_until_closed(wire, every, float(settings["give_up"]) if kind == "silent" else None)
+        log.write(**about, cut=time.monotonic(), why=why)
         time.sleep(BACK_OFF)
 
 
-def main(asked_at: str, told_at: str) -> None:
-    place = Path(asked_at)
-    asked = json.loads(place.read_text(encoding="utf-8"))
-    place.unlink()
-    book = Book(Path(told_at))
+def main(settings_path: str, log_path: str) -> None:
+    path = Path(settings_path)
+    settings = json.loads(path.read_text(encoding="utf-8"))
+    path.unlink()
+    log = Log(Path(log_path))
     for kind in ("idle", "silent"):
-        for number in range(int(asked[kind])):
-            threading.Thread(target=wait, args=(kind, number, asked, book), daemon=True).start()
+        for number in range(int(settings[kind])):
+            threading.Thread(target=wait, args=(kind, number, settings, log), daemon=True).start()
     while True:
         time.sleep(60)
 

@@ -1,4 +1,4 @@
-"""The prober: what a client that starts just now would see, again and again."""
+"""The prober, which repeatedly measures what a newly started client would experience."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from .meter import Meter
 
 
 class Prober(threading.Thread):
-    """A new connection every so often, opened and closed; each try is in the meter with its time.
+    """Opens and closes a connection at regular intervals, and records each attempt in the meter.
 
-    Closing is left to a thread of its own: a broker that freezes just then must not keep the next tries from failing.
+    Closing happens in a separate thread, so that a broker freezing at that moment cannot block the next attempts.
     """
 
     def __init__(self, role: str, target: Target, meter: Meter, every: float, timeout: float) -> None:

@@ -1,6 +1,6 @@
-"""One publisher: persistent, numbered, mandatory messages with pipelined confirms in a bounded window.
+"""A publisher of persistent, numbered, mandatory messages, with pipelined confirms in a bounded window.
 
-A message whose connection died before its answer is left unanswered: *unknown*. It is never published again by itself.
+A message whose connection closes before it is answered remains unknown. It is never republished automatically.
 """
 
 from __future__ import annotations
@@ -17,22 +17,22 @@ from typing import Any
 import pika
 
 from . import message, sabotage
-from .connection import Target, back_off, told
+from .connection import Target, back_off, format_error
 from .ledger import StreamLedger
 from .meter import Meter
 from .wire import event
 
 TICK = 0.02
 CONFIRM_TIMEOUT = 8.0
-FAREWELL = 2.0  # seconds for the broker to answer a close
+CLOSE_TIMEOUT = 2.0  # seconds for the broker to answer a close
 LONGEST, GRACE = 900.0, 30.0
 MOST = 2_000_000
 
 
 class Publisher(threading.Thread):
-    """``rate`` in messages per second (0: as fast as the window lets it), ``limit`` in messages, ``window`` unanswered ones.
+    """Publishes ``limit`` messages at ``rate`` per second (0 is unlimited), with at most ``window`` unanswered.
 
-    It connects anew when a confirm is ``patience`` seconds late; after ``longest`` seconds it ends by itself, answered or not.
+    It reconnects when a confirm is ``patience`` seconds overdue, and stops after ``longest`` seconds in any case.
     """
 
     def __init__(self, ledger: StreamLedger, target: Target, meter: Meter, options: dict[str, Any]) -> None:
@@ -72,7 +72,7 @@ class Publisher(threading.Thread):
         self._first_confirm_due = False
         self._gave_up = False
         self._refused_since: float | None = None
-        """Since when every answer has been a refusal; None after a confirm."""
+        """The time since which every answer has been a nack, or None after a confirm."""
 
     @property
     def unanswered(self) -> int:
@@ -87,7 +87,7 @@ class Publisher(threading.Thread):
         tries = 0
         answered = True
         while not self.stopping.is_set() and time.monotonic() < self._deadline:
-            came_up = self._one_connection()
+            came_up = self._run_connection()
             self.connected = False
             answered = not self._waiting
             self._waiting.clear()
@@ -100,12 +100,12 @@ class Publisher(threading.Thread):
         self.meter.end(self.name, "publish", self._stopped_at if answered else None)
 
     def cease(self) -> None:
-        """No more attempts."""
+        """Stop publishing."""
         self._stopped_at = self._stopped_at or time.monotonic()
         self.stopping.set()
 
     def settle(self, within: float) -> bool:
-        """Wait for the answers that are due, then close. False if some never came; the thread ends soon after."""
+        """Wait for the outstanding answers, then close the connection. Return whether all of them arrived."""
         until = time.monotonic() + within
         while self.is_alive() and self.connected and self._waiting and time.monotonic() < until:
             time.sleep(0.02)
@@ -121,23 +121,25 @@ class Publisher(threading.Thread):
 
     @staticmethod
     def _close_inside(connection: Any) -> None:
-        """Of one that is closing already the loop goes on for 2 s: a loop that ends before leaves its session to the broker."""
+        """Close from within the I/O loop. If already closing, run the loop for 2 s more, or the broker would keep the
+        session.
+        """
         if connection.is_closing:
-            connection.ioloop.call_later(FAREWELL, connection.ioloop.stop)
+            connection.ioloop.call_later(CLOSE_TIMEOUT, connection.ioloop.stop)
             return
         try:
             connection.close()
-        except Exception:  # a connection that is past closing: the loop ends all the same
+        except Exception:  # already closed, but the loop must still stop
             connection.ioloop.stop()
 
-    def _one_connection(self) -> bool:
+    def _run_connection(self) -> bool:
         began, target = time.monotonic(), self.target.next()
         self._channel, self._tag = None, 0
-        self._blocked = False  # a new connection is told anew, and the alarm may have gone with the old one
+        self._blocked = False  # the broker notifies a new connection again if the alarm is still set
         opened = threading.Event()
 
         def failed(connection: Any, error: Any) -> None:
-            self.meter.connected(self.name, began, False, told(error), target.peer)
+            self.meter.connected(self.name, began, False, format_error(error), target.peer)
             connection.ioloop.stop()
 
         def up(connection: Any) -> None:
@@ -160,7 +162,7 @@ class Publisher(threading.Thread):
             )
             self._connection.ioloop.start()
         except Exception as error:
-            self.meter.connected(self.name, began, False, told(error), target.peer)
+            self.meter.connected(self.name, began, False, format_error(error), target.peer)
         with contextlib.suppress(Exception):
             self._connection.ioloop.close()
         return opened.is_set()
@@ -186,11 +188,11 @@ class Publisher(threading.Thread):
     def _tick(self) -> None:
         over = time.monotonic() - self._deadline
         if over >= 0 and not self.stopping.is_set():
-            print(f"{self.name}: ended by itself after {self._longest:.0f} s", file=sys.stderr, flush=True)
+            print(f"{self.name}: stopped at its time limit of {self._longest:.0f} s", file=sys.stderr, flush=True)
             self._stopped_at = time.monotonic()
             self.stopping.set()
         self._pump()
-        if self._is_kept_waiting():
+        if self._is_confirm_overdue():
             self._give_up()
         if self._connection is not None and self._connection.is_open:
             if over >= GRACE or (not self._waiting and (self.stopping.is_set() or self.finished)):
@@ -198,8 +200,8 @@ class Publisher(threading.Thread):
             else:
                 self._connection.ioloop.call_later(TICK, self._tick)
 
-    def _is_kept_waiting(self) -> bool:
-        """A careful client does not wait for ever for a confirm: the oldest one is too late, or all were refused for so long."""
+    def _is_confirm_overdue(self) -> bool:
+        """Return whether the oldest confirm is overdue, or every message has been nacked for that long."""
         if self._blocked or self._gave_up or not self.reconnect:
             return False
         since = [sent for _, sent in list(self._waiting.values())[:1]]
@@ -207,11 +209,11 @@ class Publisher(threading.Thread):
         return bool(since) and time.monotonic() - min(since) > self.patience
 
     def _give_up(self) -> None:
-        """Connect anew; what is unanswered stays unknown. A broker that does not even close is left after 2 s."""
+        """Reconnect, leaving unanswered messages unknown. Abandon the connection if the broker does not close it in 2 s."""
         self._gave_up = True
         event("confirm_timeout", self.name, unanswered=len(self._waiting))
         connection = self._connection
-        connection.ioloop.call_later(FAREWELL, connection.ioloop.stop)
+        connection.ioloop.call_later(CLOSE_TIMEOUT, connection.ioloop.stop)
         self._close_inside(connection)
 
     def _block(self, on: bool) -> None:
@@ -255,9 +257,9 @@ class Publisher(threading.Thread):
         )
 
     def _answered(self, frame: Any) -> None:
-        """An ack of what came back as unroutable is an answer, and serves nobody: neither meter nor event takes it for a confirm."""
+        """Record acks and nacks. The ack of a returned message is an answer, but does not count as a confirm."""
         method = frame.method
-        good = isinstance(method, pika.spec.Basic.Ack)
+        is_ack = isinstance(method, pika.spec.Basic.Ack)
         tags = self._up_to(method.delivery_tag) if method.multiple else (method.delivery_tag,)
         now = time.monotonic()
         waits = []
@@ -265,7 +267,7 @@ class Publisher(threading.Thread):
             number, sent = self._waiting.pop(tag, (-1, 0.0))
             if number < 0:
                 continue
-            if not good:
+            if not is_ack:
                 self.ledger.nack(number)
                 self._refused_since = now if self._refused_since is None else self._refused_since
             elif self.ledger.confirm(number):
@@ -281,8 +283,8 @@ class Publisher(threading.Thread):
             self._pump()
 
     def _up_to(self, last: int) -> Sequence[int]:
-        """The tags that wait, in the order in which they were sent."""
+        """Return the outstanding delivery tags up to ``last``, in the order sent."""
         return tuple(itertools.takewhile(lambda tag: tag <= last, self._waiting))
 
     def _returned(self, _channel: Any, _method: Any, _properties: Any, body: bytes) -> None:
-        self.ledger.give_back(message.parsed(body).number)
+        self.ledger.give_back(message.parse(body).number)

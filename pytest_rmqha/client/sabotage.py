@@ -1,7 +1,7 @@
-"""Planted defects for the project's own tests, at the wire boundary, where the real thing would break.
+"""Deliberate defects for the project's own tests, injected where messages enter and leave the client.
 
-The file /run/rmqha/sabotage names one, read when a load begins; without it nothing here does anything. What strikes says so:
-a load that ended before would prove nothing.
+The file /run/rmqha/sabotage names them and is read when a workload begins; without it, this module does nothing. A defect
+reports when it triggers, because a workload that ended earlier would prove nothing.
 """
 
 from __future__ import annotations
@@ -26,21 +26,21 @@ PLACE = Path("/run/rmqha/sabotage")
 ON: set[str] = set()
 STRUCK = "planted defect struck"
 AT = 300
-"""The arrival, or the confirm, with which those strike that let a load begin."""
+"""The number of the delivery or confirm at which a mid-run defect triggers."""
 
 
 def begin() -> None:
-    """A new load: what is planted now."""
+    """Load the enabled defects for a new workload."""
     ON.clear()
-    _told.clear()
-    _kept.clear()
+    _reported.clear()
+    _delayed.clear()
     if PLACE.exists():
         ON.update(set(PLACE.read_text().split()) & set(KNOWN))
         _count.restart()
 
 
 class _Count:
-    """Arrivals since the load began."""
+    """The number of deliveries since the workload began."""
 
     def __init__(self) -> None:
         self.restart()
@@ -53,22 +53,22 @@ class _Count:
 
 
 _count = _Count()
-_kept: list[tuple[bytes, bool]] = []
-_told: set[str] = set()
+_delayed: list[tuple[bytes, bool]] = []
+_reported: set[str] = set()
 
 
 def strikes(name: str) -> bool:
-    """Asked where it would strike, and only then. If it is planted it does, which is told once a load."""
+    """Return whether the defect is enabled, and report its first use. Call this only where the defect takes effect."""
     if name not in ON:
         return False
-    if name not in _told:
-        _told.add(name)
+    if name not in _reported:
+        _reported.add(name)
         event(STRUCK, "client", defect=name)
     return True
 
 
 def arrivals(body: bytes, redelivered: bool) -> list[tuple[bytes, bool]]:
-    """What the ledger is told of one arrival: normally just that arrival."""
+    """Return the deliveries to record for one real delivery."""
     if not ON:
         return [(body, redelivered)]
     seen = _count.next()
@@ -86,12 +86,12 @@ def arrivals(body: bytes, redelivered: bool) -> list[tuple[bytes, bool]]:
 
 
 def _reordered(body: bytes, redelivered: bool, seen: int) -> list[tuple[bytes, bool]]:
-    """One arrival is told after the next one of its stream."""
+    """Delay one delivery until after the next one of its stream."""
     if seen == AT:
-        _kept.append((body, redelivered))
+        _delayed.append((body, redelivered))
         return []
-    if _kept and _kept[0][0].split(b":", 1)[0] == body.split(b":", 1)[0] and strikes("reorder-one"):
-        return [(body, redelivered), _kept.pop()]
+    if _delayed and _delayed[0][0].split(b":", 1)[0] == body.split(b":", 1)[0] and strikes("reorder-one"):
+        return [(body, redelivered), _delayed.pop()]
     return [(body, redelivered)]
 
 

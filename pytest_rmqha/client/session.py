@@ -1,4 +1,4 @@
-"""Verbs to roles: what the load client does when it is asked."""
+"""The commands of the load client, which start, stop and query its publishers and consumers."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from .publisher import Publisher
 
 PROTOCOL, CLOSING = 1, 10.0
 REPEATS = 0.3
-NEEDED = {
+REQUIRED_FIELDS = {
     "open": ("host", "user", "password", "vhost"),
     "declare": ("queues",),
     "publish": ("stream", "queue"),
@@ -38,11 +38,11 @@ Role = Consumer | Idle | Prober
 
 
 class Refused(Exception):
-    """The request can't be done as asked; its text goes back."""
+    """The request is invalid. The message is returned to the caller."""
 
 
 class Session:
-    """One load at a time: ``reset`` ends it and begins an empty one."""
+    """Runs one workload at a time. ``reset`` ends it and starts an empty one."""
 
     def __init__(self) -> None:
         self.target: Target | None = None
@@ -76,15 +76,15 @@ class Session:
             "reset": lambda _r: self._reset(),
         }
         if verb not in verbs:
-            raise Refused(f"unknown verb {verb!r}; there are {', '.join(verbs)}, bye")
-        missing = [name for name in NEEDED.get(verb, ()) if name not in request]
+            raise Refused(f"unknown verb {verb!r}; expected one of {', '.join(verbs)}, bye")
+        missing = [name for name in REQUIRED_FIELDS.get(verb, ()) if name not in request]
         if missing:
             raise Refused(f"{verb} needs {', '.join(missing)}")
         return verbs[verb](request)
 
     def _at(self, request: dict[str, Any]) -> Target:
         if self.target is None:
-            raise Refused("nothing is opened yet: ask 'open' first")
+            raise Refused("no endpoint is set; send 'open' first")
         return replace(self.target.at(request.get("host")), vhost=request.get("vhost", self.target.vhost))
 
     def _open(self, r: dict[str, Any]) -> Answer:
@@ -115,7 +115,7 @@ class Session:
         name = str(r["stream"])
         old = self.publishers.get(name)
         if old is not None and old.is_alive():
-            raise Refused(f"stream {name} is being published already")
+            raise Refused(f"stream {name} already has a publisher")
         self._start_publisher(Publisher(self.ledger.stream(name, str(r["queue"])), self._at(r), self.meter, r))
         return {}
 
@@ -124,7 +124,7 @@ class Session:
         publisher.start()
 
     def _republish(self, r: dict[str, Any]) -> Answer:
-        """Publish what is unknown of a stream once more, through ``host``; answered when every one has its answer."""
+        """Publish the unanswered messages of a stream again through ``host``, and wait for the answers."""
         name = str(r["stream"])
         self._end([self._publisher(name)], [], 5)
         ledger = self.ledger.streams[name]
@@ -143,7 +143,7 @@ class Session:
     def _release(self, r: dict[str, Any]) -> Answer:
         consumer = self.roles.get(str(r["role"]))
         if not isinstance(consumer, Consumer):
-            raise Refused(f"no consumer {r['role']!r}; there are {', '.join(self.roles) or 'none'}")
+            raise Refused(f"no consumer {r['role']!r}; known roles: {', '.join(self.roles) or 'none'}")
         return {"released": consumer.release()}
 
     def _idle(self, r: dict[str, Any]) -> Answer:
@@ -159,12 +159,12 @@ class Session:
     def _start(self, role: Role) -> None:
         old = self.roles.get(role.name)
         if old is not None and old.is_alive():
-            raise Refused(f"role {role.name} is running already")
+            raise Refused(f"role {role.name} is already running")
         self.roles[role.name] = role
         role.start()
 
     def _stop(self, r: dict[str, Any]) -> Answer:
-        """``stream`` (``*``: all) waits for the answers that are due, ``within`` s; ``role`` "*" is everything."""
+        """Stop a ``stream``, waiting ``within`` seconds for outstanding answers, or a ``role``. ``*`` selects all."""
         if "stream" in r:
             streams = list(self.publishers) if r["stream"] == "*" else [str(r["stream"])]
             return {"answered": self._end([self._publisher(n) for n in streams], [], float(r.get("within", 10)))}
@@ -173,7 +173,7 @@ class Session:
         names = list(self.roles) if r["role"] == "*" else [str(r["role"])]
         for name in names:
             if name not in self.roles:
-                raise Refused(f"no role {name!r}; there are {', '.join(self.roles) or 'none'}")
+                raise Refused(f"no role {name!r}; known roles: {', '.join(self.roles) or 'none'}")
         is_over = r["role"] == "*"
         publishers = list(self.publishers.values()) if is_over else []
         self._end(publishers, [self.roles[name] for name in names], 1, is_over)
@@ -181,9 +181,9 @@ class Session:
 
     @staticmethod
     def _end(publishers: Sequence[Publisher], roles: Sequence[Role], within: float, is_over: bool = False) -> bool:
-        """All at the same time, so that a frozen broker costs ``within`` and CLOSING once. False if answers are missing.
+        """Stop all clients together, so that a frozen broker delays this only once. Return False if answers are missing.
 
-        ``is_over``: the load is; what a consumer holds is nobody's then.
+        With ``is_over``, the workload has ended and the messages that consumers hold are not counted as owed.
         """
         threads: list[Publisher | Role] = [*publishers, *roles]
         for thread in threads:
@@ -200,7 +200,7 @@ class Session:
 
     def _publisher(self, name: str) -> Publisher:
         if name not in self.publishers:
-            raise Refused(f"no stream {name!r}; there are {', '.join(self.publishers) or 'none'}")
+            raise Refused(f"no stream {name!r}; known streams: {', '.join(self.publishers) or 'none'}")
         return self.publishers[name]
 
     def _progress(self) -> Answer:
@@ -208,7 +208,7 @@ class Session:
             name: {
                 **s.counts,
                 "attempted": s.attempted,
-                **_standing(self.publishers.get(name)),
+                **_publisher_status(self.publishers.get(name)),
             }
             for name, s in list(self.ledger.streams.items())
         }
@@ -219,9 +219,9 @@ class Session:
         return {"streams": streams, "roles": roles}
 
     def _drain(self, r: dict[str, Any]) -> Answer:
-        """Let consumers go on until nothing came for ``quiet`` s, ``for`` s at most. ``missing``: confirmed and not arrived.
+        """Let the consumers run until nothing has arrived for ``quiet`` seconds, or ``for`` seconds have passed.
 
-        Once nothing is missing that anybody consumes, only repeats can still be on their way: they are given ``REPEATS`` s.
+        Once no consumed queue is missing a message, only duplicates can still arrive, and they are given ``REPEATS`` seconds.
         """
         until, quiet = time.monotonic() + float(r.get("for", 15)), float(r.get("quiet", 1.0))
         began = time.monotonic()
@@ -238,11 +238,11 @@ class Session:
         return {"missing": sum(missing.values()), "queues": sorted(alive & missing.keys())}
 
     def _consumed(self) -> set[str]:
-        """Queues that were given a consumer, whether it lives or not: what a dead one did not get is a stall."""
+        """Return the queues that were given a consumer. Dead consumers are included, because what they missed is a stall."""
         return {c.queue for c in self.roles.values() if isinstance(c, Consumer)}
 
     def _missing(self) -> dict[str, int]:
-        """queue -> messages that were confirmed and have not arrived."""
+        """Return the number of confirmed but undelivered messages per queue."""
         with self.lock:
             found: Counter[str] = Counter()
             for stream in self.ledger.streams.values():
@@ -250,13 +250,15 @@ class Session:
         return dict(+found)
 
     def _get(self, r: dict[str, Any]) -> Answer:
-        """basic.get until the queue is empty, ``limit`` is reached or ``within`` s are over; each is ledgered as *late*, then acked."""
+        """Fetch messages until the queue is empty or ``limit`` or ``within`` is reached. Record each as late, then
+        acknowledge it.
+        """
         connection = open_blocking(self._at(r), "getter", self.meter)
         until = time.monotonic() + float(r.get("within", 60))
         found, is_empty = 0, False
         try:
             channel = connection.channel()
-            method: Any  # pika says of each field of a method that it may be None
+            method: Any  # pika types every field of a method as optional
             body: Any
             for _ in range(int(r.get("limit", 10_000))):
                 method, _, body = channel.basic_get(r["queue"])
@@ -264,7 +266,7 @@ class Session:
                 if is_empty or time.monotonic() > until:
                     break
                 found += 1
-                stream, number, load, _ = message.parsed(body)
+                stream, number, load, _ = message.parse(body)
                 with self.lock:
                     self.ledger.swept(stream, number, body, load)
                 channel.basic_ack(method.delivery_tag)
@@ -279,8 +281,8 @@ class Session:
         return {}
 
 
-def _standing(publisher: Publisher | None) -> dict[str, Any]:
-    """Of a stream's publisher now: is it there and connected, and how many of its messages wait for an answer."""
+def _publisher_status(publisher: Publisher | None) -> dict[str, Any]:
+    """Return whether a stream's publisher is alive and connected, and how many of its messages are unanswered."""
     if publisher is None:
         return {"connected": False, "alive": False, "waiting": 0}
     return {"connected": publisher.connected, "alive": publisher.is_alive(), "waiting": publisher.unanswered}

@@ -1,4 +1,4 @@
-"""TLS as the clients of a run speak it."""
+"""The TLS settings of the test clients."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import ssl
 
 
 def unverified() -> ssl.SSLContext:
-    """Takes whatever certificate the other side has: it is made for the names of real hosts, or for this run."""
+    """Return a context that accepts any certificate, because it is issued for production host names or for this run only."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context

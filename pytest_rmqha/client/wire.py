@@ -1,4 +1,4 @@
-"""JSON lines: requests from standard input, answers and events on standard output; one writer at a time."""
+"""The JSON lines protocol: requests on standard input, and answers and events on standard output."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def event(kind: str, role: str, **data: Any) -> None:
 
 
 def requests() -> Iterator[dict[str, Any]]:
-    """Each request in turn; ends with the stream. A line that is not a JSON object is answered and passed over."""
+    """Yield each request until the input ends. An invalid line is answered with an error and skipped."""
     for line in sys.stdin:
         if not line.strip():
             continue

@@ -1,4 +1,4 @@
-"""What a line must do, with reason and source. An expectation says how a promise is kept; it never excuses a loss."""
+"""The expected behaviour of each RabbitMQ release series, with reasons and sources. It never excuses a lost message."""
 
 from pytest_rmqha.expectations.line import Expectation, Fact, Line
 from pytest_rmqha.expectations.partitions import PartitionOutcome, expect_partial_partition, expect_partition

@@ -1,7 +1,6 @@
-"""What a RabbitMQ line is: which there are, and what is true of each, with the source of each fact. Everybody asks here.
+"""The supported RabbitMQ release series, and the facts about each with their sources.
 
-Facts follow from the version and the metadata store. Only lines somebody has looked at are accepted: a guess about an
-unknown version would be an expectation without a source.
+The facts follow from the version and the metadata store. An unknown series is rejected, because its facts would be guesses.
 """
 
 from __future__ import annotations
@@ -14,10 +13,10 @@ from pytest_rmqha.errors import UserInputError
 
 MNESIA, KHEPRI = STORES = ("mnesia", "khepri")
 KHEPRI_FLAG = "khepri_db"
-"""The feature flag that a cluster is on Khepri by. It is never disabled again."""
+"""The feature flag that moves a cluster to Khepri. It cannot be disabled again."""
 LINES = ("3.8", "3.9", "3.10", "3.11", "3.12", "3.13", "4.0", "4.1", "4.2", "4.3")
 REFERENCE = "3.10"
-"""The line that a run takes unless it is told another, and whose configuration is the reference."""
+"""The default release series, whose configuration is the reference."""
 
 NOTES = "https://github.com/rabbitmq/rabbitmq-server/blob/main/release-notes/"
 NOTES_4_0 = NOTES + "4.0.1.md"
@@ -27,52 +26,49 @@ KHEPRI_FAQ = "https://www.rabbitmq.com/docs/metadata-store/khepri-faq"
 MIRRORING = "https://www.rabbitmq.com/docs/3.13/ha"
 CLUSTERING = "https://www.rabbitmq.com/docs/3.13/clustering"
 PARTITIONS = "https://www.rabbitmq.com/docs/4.2/partitions"
-INFERRED = "inferred from the source, said by no document: to be calibrated on a real broker"
-STRANDED = "measured, said by no document: a publisher of 3.10.8 stayed without confirms after its quorum queue's leader died, none of 4.3.6"
+INFERRED = "inferred from the source code; undocumented and not yet verified on a broker"
+STRANDED = "measured, undocumented: after a quorum queue's leader died, confirms to one publisher stopped on 3.10.8; this was not seen on 4.3.6"
 QUORUM = "https://www.rabbitmq.com/docs/quorum-queues"
 SOURCE = "https://github.com/rabbitmq/rabbitmq-server/blob/"
 DEAD_HOMES = SOURCE + "v3.11.0/deps/rabbit/src/rabbit_amqqueue.erl"
-"""``queues_to_delete_when_node_down/1``: durable classic queues stay listed as if they lived, so whoever asks for one waits."""
+"""See ``queues_to_delete_when_node_down/1``: durable classic queues stay listed as alive, so requests for them hang."""
 LOCATORS = SOURCE + "v4.0.1/deps/rabbit/src/rabbit_classic_queue.erl"
-"""``capabilities/0``: what a classic queue may be declared with. 4.3 refuses the old word (rabbit_queue_location.erl)."""
+"""See ``capabilities/0`` for the arguments of a classic queue. 4.3 rejects the old name (rabbit_queue_location.erl)."""
 RECOVERED = SOURCE + "v4.3.0/deps/rabbit/src/rabbit_db_exchange.erl"
 DISCONNECTED = SOURCE + "v4.3.0/deps/rabbit/src/rabbit_fifo.erl"
-"""What ``{down, Pid, noconnection}`` does to a consumer: until 4.2 its messages go back into the queue at once."""
+"""See the handling of ``{down, Pid, noconnection}``: up to 4.2, the consumer's messages are requeued at once."""
 DISCOVERY = SOURCE + "v3.13.0/deps/rabbit/src/rabbit_peer_discovery.erl"
-"""A blank broker looks for its peers ten times in 5 s; from 3.13 on thirty times, a second and each try's time-out apart."""
+"""A blank node tries peer discovery ten times in 5 s; from 3.13 on, thirty times with a second and a timeout in between."""
 FORMATION = SOURCE + "v3.9.0/deps/rabbit/src/rabbit_peer_discovery_classic_config.erl"
-"""``lock/1``, which 3.8 answers with ``not_supported``."""
+"""See ``lock/1``, which returns ``not_supported`` in 3.8."""
 FLAGS = SOURCE + "v4.2.0/deps/rabbit/src/rabbit_core_ff.erl"
-"""``khepri_db``: experimental in 4.0 and 4.1, stable in 4.2, and so enabled on a blank node; required from 4.3 on."""
+"""``khepri_db`` is experimental in 4.0 and 4.1, stable (so enabled on a blank node) in 4.2, and required from 4.3 on."""
 
 QUORUM_MEMBERS = 3
-"""What a quorum queue begins with, on however many brokers (``quorum_cluster_size`` in rabbit_quorum_queue.erl, v3.9.0 to
-v4.3.0). 3.8 begins with one on every broker, which is no fewer.
+"""The initial size of a quorum queue (``quorum_cluster_size`` in rabbit_quorum_queue.erl, v3.9.0 to v4.3.0). 3.8 uses all
+nodes.
 """
 
 
 def numbered(version: str) -> tuple[int, ...]:
-    """Major and minor of a version, for comparing; empty where there are none."""
+    """Return (major, minor) of a version for comparison, or an empty tuple if it has none."""
     parts = version.split(".")[:2]
     return tuple(int(part) for part in parts) if len(parts) == 2 and all(part.isdecimal() for part in parts) else ()
 
 
 def newest_of(names: Iterable[str], version: str) -> str | None:
-    """The newest of these lines that is not newer than ``version``; None if there is none."""
+    """Return the newest of these series that is not newer than ``version``, or None."""
     number = numbered(version)
     return max((name for name in names if number and numbered(name) <= number), key=numbered, default=None)
 
 
 def line_for(version: str) -> str | None:
-    """The line that a RabbitMQ version is judged as: its own, and the newest we know where it is newer than all of them.
-
-    None: older than all, or no version.
-    """
+    """Return the series that a version is tested as: its own, or the newest known one. None if it is too old or invalid."""
     return newest_of(LINES, version)
 
 
 def stretches(lines: Sequence[str]) -> str:
-    """``3.8 to 3.13, 4.3``: lines that follow one another are told by the first and the last."""
+    """Format series as ranges, such as ``3.8 to 3.13, 4.3``."""
     found: list[list[str]] = []
     for name in (name for name in LINES if name in lines):
         if found and LINES.index(name) == LINES.index(found[-1][-1]) + 1:
@@ -84,7 +80,7 @@ def stretches(lines: Sequence[str]) -> str:
 
 @dataclass(frozen=True)
 class Fact:
-    """A value and where it is said."""
+    """A value and its source."""
 
     value: object
     source: str
@@ -92,7 +88,7 @@ class Fact:
 
 @dataclass(frozen=True)
 class Expectation:
-    """What must be seen, why, and where that is said. ``outcome`` is a member of the asking module's StrEnum."""
+    """An expected outcome with its reason and source. ``outcome`` is a ``QueueOutcome`` or a ``PartitionOutcome``."""
 
     outcome: str
     reason: str
@@ -101,10 +97,10 @@ class Expectation:
 
 @dataclass(frozen=True)
 class Line:
-    """``Line("3.10")``, or a full version such as ``Line("3.10.8")``.
+    """A RabbitMQ release series, given as ``Line("3.10")`` or by a full version such as ``Line("3.10.8")``.
 
-    ``store`` is the line's own default unless given; only 4.0 to 4.2 have a choice (Khepri on 3.13 is unsupported and
-    excludes mirrored queues, so it is refused).
+    ``store`` defaults to the series' own metadata store. Only 4.0 to 4.2 offer a choice: Khepri on 3.13 is unsupported and
+    excludes mirrored queues.
     """
 
     version: str
@@ -115,22 +111,22 @@ class Line:
             raise UserInputError(
                 "RabbitMQ version",
                 self.version,
-                f"one of the lines {', '.join(LINES)}",
-                "choose one of these; a new line is added in expectations/line.py, with its sources",
+                f"one of the release series {', '.join(LINES)}",
+                "choose one of these, or add the series with its sources to expectations/line.py",
             )
         default, choice = self._default_store()
         if not self.store:
             object.__setattr__(self, "store", default)
         elif self.store not in choice:
             what = f"metadata store of RabbitMQ {self.name}"
-            raise UserInputError(what, self.store, " or ".join(choice), "leave it out to take the default")
+            raise UserInputError(what, self.store, " or ".join(choice), "omit it to use the default")
 
     def __str__(self) -> str:
         return f"{self.name} ({self.store})"
 
     @cached_property
     def name(self) -> str:
-        """``major.minor``."""
+        """Return ``major.minor``."""
         return ".".join(self.version.split(".")[:2])
 
     @cached_property
@@ -139,7 +135,7 @@ class Line:
 
     @property
     def stores(self) -> tuple[str, ...]:
-        """The metadata stores that it can run on."""
+        """Return the metadata stores that the series supports."""
         return self._default_store()[1]
 
     def _default_store(self) -> tuple[str, tuple[str, ...]]:
@@ -151,7 +147,7 @@ class Line:
 
     @cached_property
     def facts(self) -> dict[str, Fact]:
-        """Every fact by name; the properties below are short for ``facts[name].value``."""
+        """Return every fact by name. The properties below are shortcuts for ``facts[name].value``."""
         number = self._number
         khepri = self.store == KHEPRI
         return {
@@ -174,7 +170,7 @@ class Line:
         }
 
     def _configured_like(self) -> str:
-        """3.8 forms a cluster without a lock, 4.0 has no mirrors, Khepri no partition strategy; nothing else differs."""
+        """Group the series by configuration: 3.8 has no formation lock, 4.0 no mirrors, and Khepri no partition handling."""
         if self.store == KHEPRI:
             return "4.3"
         if self._number >= (4, 0):
@@ -186,7 +182,7 @@ class Line:
 
     @property
     def has_mirrors(self) -> bool:
-        """Classic mirrored queues: ``ha-*`` policy keys have an effect."""
+        """Whether classic queues can be mirrored with the ``ha-*`` policy keys."""
         return self._is("has_mirrors")
 
     @property
@@ -195,17 +191,17 @@ class Line:
 
     @property
     def has_partition_strategies(self) -> bool:
-        """``cluster_partition_handling`` decides what an isolated node does."""
+        """Whether ``cluster_partition_handling`` decides what an isolated node does."""
         return self._is("has_partition_strategies")
 
     @property
     def withholds_confirms_in_minority(self) -> bool:
-        """Khepri with ``pause_minority`` configured: nodes stay up, confirms are withheld."""
+        """Whether ``pause_minority`` on Khepri keeps the nodes of a minority up and withholds confirms."""
         return self._is("withholds_confirms_in_minority")
 
     @property
     def allows_transient_queues(self) -> bool:
-        """Queues that are neither durable nor exclusive may be declared without an opt-in."""
+        """Whether queues that are neither durable nor exclusive can be declared without an opt-in."""
         return self._is("allows_transient_queues")
 
     @property
@@ -214,46 +210,46 @@ class Line:
 
     @property
     def keeps_every_exchange(self) -> bool:
-        """An exchange that is not durable outlives a restart of the cluster."""
+        """Whether a transient exchange survives a cluster restart."""
         return self._is("keeps_every_exchange")
 
     @property
     def delivery_limit(self) -> int | None:
-        """Default delivery limit of quorum queues; None: unlimited."""
+        """The default delivery limit of quorum queues, or None if there is none."""
         value = self.facts["delivery_limit"].value
         return value if isinstance(value, int) else None
 
     @property
     def strands_publishers(self) -> bool:
-        """A client that publishes on as soon as its quorum queue's leader is dead may get no confirm until it connects anew."""
+        """Whether a client that publishes just after a quorum queue's leader died may get no confirms until it reconnects."""
         return self._is("strands_publishers")
 
     @property
     def answers_for_dead_homes(self) -> bool:
-        """Who declares a queue whose only broker is dead is refused; elsewhere nobody answers for as long as a client waits."""
+        """Whether declaring a queue whose only node is down is refused. Otherwise the request hangs."""
         return self._is("answers_for_dead_homes")
 
     @property
     def waits_for_disconnected(self) -> bool:
-        """A quorum queue keeps what a consumer on a lost broker holds for ``consumer_disconnected_timeout``."""
+        """Whether a quorum queue waits ``consumer_disconnected_timeout`` before requeueing a lost node's deliveries."""
         return self._is("waits_for_disconnected")
 
     @property
     def store_is_by_default(self) -> bool:
-        """Whether a blank node takes this store by itself."""
+        """Whether a blank node uses this metadata store by default."""
         return self._is("store_is_by_default")
 
     @property
     def home_argument(self) -> str:
-        """The argument by which a classic queue says where its leader goes."""
+        """The queue argument that sets where the leader of a classic queue is placed."""
         return str(self.facts["home_argument"].value)
 
     @property
     def forms_alone_in_time(self) -> bool:
-        """A blank broker that reaches none of its peers forms a cluster of its own within seconds, not minutes."""
+        """Whether a blank node that reaches no peer forms its own cluster within seconds rather than minutes."""
         return self._is("forms_alone_in_time")
 
     @property
     def configured_like(self) -> str:
-        """The line whose shipped configuration is right for this one."""
+        """The series whose shipped configuration also suits this one."""
         return str(self.facts["configured_like"].value)

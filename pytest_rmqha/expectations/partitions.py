@@ -1,8 +1,7 @@
-"""What a node does while it is cut off, from the line, the partition strategy and the node's position."""
+"""The expected behaviour of a partitioned node, by release series, partition handling strategy and size of its side."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from enum import StrEnum
 
 from pytest_rmqha.errors import UserInputError
@@ -14,68 +13,59 @@ NO_PAUSE_ON_KHEPRI = "https://www.rabbitmq.com/docs/metadata-store"
 
 
 class PartitionOutcome(StrEnum):
-    SPLITS = "splits"
-    PAUSES = "pauses"
-    SERVES = "serves"
-    SERVES_UNTIL_HEALED = "serves_until_healed"
-    WITHOUT_MAJORITY = "without_majority"
-    PARTIAL_BECOMES_FULL = "partial_becomes_full"
-
-
-MEANING: Mapping[PartitionOutcome, str] = {
-    PartitionOutcome.SPLITS: "serves on, each side with its own leaders; still divided after healing, until a restart",
-    PartitionOutcome.PAUSES: "stops its listeners and waits; comes back by itself after healing",
-    PartitionOutcome.SERVES: "serves on, as the side that counts",
-    PartitionOutcome.SERVES_UNTIL_HEALED: "serves on; after healing the losing side restarts and loses its own writes",
-    PartitionOutcome.WITHOUT_MAJORITY: "stays up with open listeners; quorum queues and metadata changes stand still",
-    PartitionOutcome.PARTIAL_BECOMES_FULL: "a partial partition is upgraded to a full one, then as the strategy says",
-}
+    SPLITS = "splits"  # each side serves with its own leaders, also after the heal, until a restart
+    PAUSES = "pauses"  # closes its listeners, and resumes automatically after the heal
+    SERVES = "serves"  # keeps serving as part of the surviving side
+    SERVES_UNTIL_HEALED = "serves_until_healed"  # then the losing side restarts and loses its writes
+    WITHOUT_MAJORITY = "without_majority"  # stays up, but quorum queues and metadata changes are blocked
+    PARTIAL_BECOMES_FULL = "partial_becomes_full"  # the strategy then applies to the full partition
 
 
 def expect_partition(line: Line, strategy: str, position: str, *, sees_listed: bool = True) -> Expectation:
-    """What a node in a full partition does, once the partition is noticed (a silent one: after the tick time).
+    """Return what a node does once it has detected a full partition (a silent one after the net tick time).
 
-    ``position``: its side is a minority, exactly half or a majority of the *cluster*. ``sees_listed``: under
-    ``pause_if_all_down``, a listed node is up on its side. Not for a suspended node: nothing helps against that.
+    ``position`` is its side's share of the cluster: a minority, half or a majority. ``sees_listed`` says whether a node
+    listed in ``pause_if_all_down`` is up on its side. This does not apply to a suspended node, which no strategy protects
+    against.
     """
     _validate(strategy, position)
     if not line.has_partition_strategies:
-        return _khepri(line, strategy, position)
+        return _expect_on_khepri(line, strategy, position)
     if strategy == "ignore":
-        return Expectation(PartitionOutcome.SPLITS, "ignore: nobody acts on the partition", PARTITIONS)
+        return Expectation(PartitionOutcome.SPLITS, "ignore: no node reacts to the partition", PARTITIONS)
     if strategy == "autoheal":
-        reason = "autoheal acts when the partition ends; most client connections win, then most nodes"
+        reason = "autoheal acts when the partition ends; the side with the most client connections wins, then the one with the most nodes"
         return Expectation(PartitionOutcome.SERVES_UNTIL_HEALED, reason, PARTITIONS)
     if strategy == "pause_minority":
         if position == "majority":
-            return Expectation(PartitionOutcome.SERVES, "pause_minority: more than half is on its side", PARTITIONS)
-        return Expectation(PartitionOutcome.PAUSES, f"pause_minority: a {position} is not more than half", PARTITIONS)
+            return Expectation(PartitionOutcome.SERVES, "pause_minority: its side has a majority", PARTITIONS)
+        return Expectation(PartitionOutcome.PAUSES, "pause_minority: its side has no majority", PARTITIONS)
     if sees_listed:
         return Expectation(PartitionOutcome.SERVES, "pause_if_all_down: a listed node is up on its side", PARTITIONS)
     return Expectation(PartitionOutcome.PAUSES, "pause_if_all_down: no listed node can be reached", PARTITIONS)
 
 
 def expect_partial_partition(line: Line, strategy: str) -> Expectation:
-    """What the *two* nodes do that don't reach each other while both reach the rest."""
+    """Return what two nodes do when they cannot reach each other but can both reach the rest."""
     _validate(strategy, "minority")
     if not line.has_partition_strategies:
-        reason = f"{line}: each of the two still reaches a majority; leaders may move"
+        reason = f"{line}: each of the two nodes still reaches a majority; leaders may move"
         return Expectation(PartitionOutcome.SERVES, reason, NO_PAUSE_ON_KHEPRI)
     if strategy == "pause_minority":
-        reason = "pause_minority: both of the two pause, the rest stays and may be too small for quorum queues"
+        reason = "pause_minority: both nodes pause; the others keep running, but may be too few for quorum queues"
         return Expectation(PartitionOutcome.PAUSES, reason, f"{PARTITIONS}; measured on 3.10.8")
-    reason = f"{strategy}: a partial partition is made a full one"
+    reason = f"{strategy}: a partial partition is turned into a full one"
     return Expectation(PartitionOutcome.PARTIAL_BECOMES_FULL, reason, PARTITIONS)
 
 
-def _khepri(line: Line, strategy: str, position: str) -> Expectation:
+def _expect_on_khepri(line: Line, strategy: str, position: str) -> Expectation:
     source = NO_PAUSE_ON_KHEPRI if len(line.stores) > 1 else NOTES_4_3
     if position == "majority":
         reason = f"{line}: {strategy} has no effect, and its side has the majority"
         return Expectation(PartitionOutcome.SERVES, reason, source)
-    reason = f"{line}: {strategy} has no effect; a {position} keeps its listeners and gets no majority"
+    reason = f"{line}: {strategy} has no effect; its side keeps its listeners open but has no majority"
     if strategy == "pause_minority" and line.withholds_confirms_in_minority:
-        reason += "; confirms are withheld for classic queues too (inferred, to be calibrated)"
+        reason += "; confirms are withheld for classic queues too (inferred, not yet verified)"
     return Expectation(PartitionOutcome.WITHOUT_MAJORITY, reason, source)
 
 

@@ -1,4 +1,4 @@
-"""What becomes of a queue whose leader's node goes away, from the line, the queue's type and its *effective* policy."""
+"""The expected fate of a queue that loses its leader, by release series, queue type and effective policy."""
 
 from __future__ import annotations
 
@@ -17,22 +17,12 @@ PROMOTION_VALUES = ("always", "when-synced")
 
 
 class QueueOutcome(StrEnum):
-    ELECTED = "elected"
-    PROMOTED = "promoted"
-    PROMOTED_UNSYNCED = "promoted_unsynced"
-    UNAVAILABLE = "unavailable"
-    GONE = "gone"
-    NO_MAJORITY = "no_majority"
-
-
-MEANING: Mapping[QueueOutcome, str] = {
-    QueueOutcome.ELECTED: "another member leads after a Raft election; nothing is lost",
-    QueueOutcome.PROMOTED: "a mirror in sync leads; nothing is lost",
-    QueueOutcome.PROMOTED_UNSYNCED: "a mirror that is not in sync leads; what it never got is lost",
-    QueueOutcome.UNAVAILABLE: "nobody leads (404) until the home node is back, then all durable content is there",
-    QueueOutcome.GONE: "the queue is deleted and may be declared elsewhere; its content is lost",
-    QueueOutcome.NO_MAJORITY: "no leader can be elected: publishes are not confirmed until a majority is back",
-}
+    ELECTED = "elected"  # another member is elected leader; nothing is lost
+    PROMOTED = "promoted"  # a synchronised mirror is promoted; nothing is lost
+    PROMOTED_UNSYNCED = "promoted_unsynced"  # the messages that the promoted mirror lacks are lost
+    UNAVAILABLE = "unavailable"  # the queue is unavailable (404) until its node returns; durable messages are kept
+    GONE = "gone"  # the queue is deleted and may be declared elsewhere; its content is lost
+    NO_MAJORITY = "no_majority"  # there is no leader and no confirm until a majority is back
 
 
 def expect_promotion(
@@ -45,30 +35,30 @@ def expect_promotion(
     durable: bool = True,
     majority: bool = True,
 ) -> Expectation:
-    """What follows when the leader's node ends by a ``crash`` or a ``shutdown``.
+    """Return what happens to a queue when its leader's node ``ends`` with a ``crash`` or a ``shutdown``.
 
-    ``policy``: the effective definition (``{}`` where no pattern matches). ``synced``: at least one mirror was in sync.
-    ``majority``: a majority of a quorum queue's members is still up. ``ha-mode: nodes`` is taken to name at least one
-    other live node. Where the queue has mirrors, one of them is taken to be alive.
+    ``policy`` is the effective definition, empty if no pattern matches. ``synced`` means that at least one mirror was
+    synchronised, and ``majority`` that most members of a quorum queue are still up. A mirrored queue is assumed to have a
+    mirror on a running node, also with ``ha-mode: nodes``.
     """
     _validate(queue_type, ends, policy)
     if queue_type == "quorum":
         if majority:
             return Expectation(QueueOutcome.ELECTED, "quorum queue with a majority of its members up", QUORUM)
         return Expectation(QueueOutcome.NO_MAJORITY, "quorum queue without a majority of its members", QUORUM)
-    why = _unmirrored(line, policy)
+    why = _why_unmirrored(line, policy)
     if why:
         source = NOTES_4_0 if "ha-mode" in policy and not line.has_mirrors else CLASSIC_QUEUES
         if durable:
-            return Expectation(QueueOutcome.UNAVAILABLE, f"{why}: one copy, on the node that went away", source)
+            return Expectation(QueueOutcome.UNAVAILABLE, f"{why}: the only replica is on the lost node", source)
         return Expectation(QueueOutcome.GONE, f"{why}, and the queue is not durable", QUEUES)
     if synced:
-        return Expectation(QueueOutcome.PROMOTED, "mirrored, with a mirror in sync", MIRRORING)
-    return _unsynced(policy, ends)
+        return Expectation(QueueOutcome.PROMOTED, "mirrored, with a synchronised mirror", MIRRORING)
+    return _expect_unsynchronised(policy, ends)
 
 
-def _unmirrored(line: Line, policy: Mapping[str, object]) -> str:
-    """Why this classic queue has no mirrors; empty if it has."""
+def _why_unmirrored(line: Line, policy: Mapping[str, object]) -> str:
+    """Return why this classic queue has no mirrors, or an empty string if it has some."""
     mode = policy.get("ha-mode")
     if mode is None:
         return "no ha-mode in the effective policy"
@@ -79,25 +69,29 @@ def _unmirrored(line: Line, policy: Mapping[str, object]) -> str:
     return ""
 
 
-def _unsynced(policy: Mapping[str, object], ends: str) -> Expectation:
+def _expect_unsynchronised(policy: Mapping[str, object], ends: str) -> Expectation:
     on_shutdown = policy.get("ha-promote-on-shutdown", "when-synced")
     on_failure = policy.get("ha-promote-on-failure", "always")
     if on_failure == "when-synced":
-        reason = "no mirror in sync and ha-promote-on-failure is when-synced, which also overrides the shutdown key"
+        reason = (
+            "no mirror is synchronised and ha-promote-on-failure is when-synced, which overrides ha-promote-on-shutdown"
+        )
         return Expectation(QueueOutcome.UNAVAILABLE, reason, MIRRORING)
     if ends == "shutdown" and on_shutdown == "when-synced":
-        reason = "no mirror in sync and ha-promote-on-shutdown is when-synced (the default)"
+        reason = "no mirror is synchronised and ha-promote-on-shutdown is when-synced (the default)"
         return Expectation(QueueOutcome.UNAVAILABLE, reason, MIRRORING)
     key = "ha-promote-on-failure" if ends == "crash" else "ha-promote-on-shutdown"
     default = " (the default)" if key not in policy else ""
-    return Expectation(QueueOutcome.PROMOTED_UNSYNCED, f"no mirror in sync and {key} is always{default}", MIRRORING)
+    return Expectation(
+        QueueOutcome.PROMOTED_UNSYNCED, f"no mirror is synchronised and {key} is always{default}", MIRRORING
+    )
 
 
 def _validate(queue_type: str, ends: str, policy: Mapping[str, object]) -> None:
     if queue_type not in TYPES:
-        raise UserInputError("queue type", queue_type, " or ".join(TYPES), "name one of these")
+        raise UserInputError("queue type", queue_type, " or ".join(TYPES), "use one of these types")
     if ends not in ENDS:
-        remedy = "take crash for SIGKILL, shutdown for SIGTERM and stop_app"
+        remedy = "use crash for SIGKILL, and shutdown for SIGTERM and stop_app"
         raise UserInputError("how the leader's node ends", ends, " or ".join(ENDS), remedy)
     for key in PROMOTION_KEYS:
         if policy.get(key, "always") not in PROMOTION_VALUES:

@@ -1,7 +1,7 @@
-"""What a scenario must see on this line, for the plan: the test's own sentence, and what the line makes of its fault.
+"""The expected outcome of each scenario on a release series, as shown by ``--rmq-plan``.
 
-The second is computed by ``expectations`` from what the scenario sets itself; it holds for the reference stack, because the
-settings of another one are read when it stands.
+It is derived from the scenario's own settings and holds for the reference stack. A user's settings are only read once their
+stack is running.
 """
 
 from __future__ import annotations
@@ -21,33 +21,33 @@ TO_UNSYNCED: Mapping[str, tuple[Mapping[str, object], str]] = {
     "S7": ({**PLAIN, "ha-promote-on-shutdown": "always"}, "shutdown"),
     "S8": ({**PLAIN, "ha-promote-on-shutdown": "always", "ha-promote-on-failure": "when-synced"}, "shutdown"),
 }
-See = Callable[[Line], Mapping[str, Expectation]]
+Expect = Callable[[Line], Mapping[str, Expectation]]
 
 
-def _leader_ends(how: str) -> See:
-    def see(line: Line) -> Mapping[str, Expectation]:
+def _leader_ends(how: str) -> Expect:
+    def expect(line: Line) -> Mapping[str, Expectation]:
         mirrored = {"mirrored": expect_promotion(line, "classic", MIRRORED, ends=how)} if line.has_mirrors else {}
         return {**mirrored, "quorum": expect_promotion(line, "quorum", {}, ends=how)}
 
-    return see
+    return expect
 
 
-def _unsynced(policy: Mapping[str, object], how: str) -> See:
+def _unsynced(policy: Mapping[str, object], how: str) -> Expect:
     return lambda line: {"unsynced": expect_promotion(line, "classic", policy, ends=how, synced=False)}
 
 
-def _partition(strategy: str) -> See:
+def _partition(strategy: str) -> Expect:
     return lambda line: {f"the {side}": expect_partition(line, strategy, side) for side in ("minority", "majority")}
 
 
 def _unmirrored(line: Line) -> Mapping[str, Expectation]:
-    fleeting = (
+    transient = (
         {"not durable": expect_promotion(line, "classic", {}, durable=False)} if line.allows_transient_queues else {}
     )
-    return {"durable": expect_promotion(line, "classic", {}), **fleeting}
+    return {"durable": expect_promotion(line, "classic", {}), **transient}
 
 
-KNOWN: Mapping[str, See] = {
+EXPECTATIONS: Mapping[str, Expect] = {
     **{name: _leader_ends("crash") for name in ("N1", "N4", "N5", "N7")},
     **{name: _leader_ends("shutdown") for name in ("N2", "N14")},
     **{name: _unsynced(policy, how) for name, (policy, how) in TO_UNSYNCED.items()},
@@ -64,13 +64,15 @@ KNOWN: Mapping[str, See] = {
 
 
 def sentence(nodeid: str) -> str:
-    """A test's name read as what it is, with its parameters."""
+    """Return a test's name as a sentence, followed by its parameters."""
     name, _, parameters = nodeid.rpartition("::")[2].partition("[")
     return name.removeprefix("test_").replace("_", " ") + (f" [{parameters}" if parameters else "")
 
 
 def on_line(name: str, line: Line) -> list[str]:
-    """For one id, what each part of it comes to on this line and why; nothing for an id that no expectation covers."""
-    if name not in KNOWN:
+    """Return the expected outcome and reason for each part of a scenario, or nothing if it has no expectation."""
+    if name not in EXPECTATIONS:
         return []
-    return [f"{part}: {seen.outcome.replace('_', ' ')} ({seen.reason})" for part, seen in KNOWN[name](line).items()]
+    return [
+        f"{part}: {seen.outcome.replace('_', ' ')} ({seen.reason})" for part, seen in EXPECTATIONS[name](line).items()
+    ]

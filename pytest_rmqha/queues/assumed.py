@@ -37,24 +37,24 @@ def assumed_definitions(
     bound = {(one["vhost"], one["source"]) for one in bindings}
     unbound = []
     for policy in {json.dumps([p["definition"], p.get("apply-to")], sort_keys=True): p for p in policies}.values():
-        its, definition = policy["vhost"], policy["definition"]
+        policy_vhost, definition = policy["vhost"], policy["definition"]
         is_mirrored = "ha-mode" in definition
         types = ("all", "queues", "classic_queues" if is_mirrored else "quorum_queues")
         if policy.get("apply-to", "all") in types and (name := example_name(policy["pattern"])):
-            queues[its, name] = {} if is_mirrored else queues.get((its, name), QUORUM)
+            queues[policy_vhost, name] = {} if is_mirrored else queues.get((policy_vhost, name), QUORUM)
             exchange, key = definition.get("dead-letter-exchange"), definition.get("dead-letter-routing-key", name)
             if exchange == "":
-                queues.setdefault((its, key), QUORUM)
-            elif exchange and (its, exchange) not in bound:
-                unbound.append({"vhost": its, "source": exchange, "routing_key": key})
-                queues[its, DEAD_LETTERS] = QUORUM
+                queues.setdefault((policy_vhost, key), QUORUM)
+            elif exchange and (policy_vhost, exchange) not in bound:
+                unbound.append({"vhost": policy_vhost, "source": exchange, "routing_key": key})
+                queues[policy_vhost, DEAD_LETTERS] = QUORUM
     if vhost is not None and all(queues.values()):
         queues[vhost, NAME] = QUORUM
     missing = {(one["vhost"], one["source"]) for one in unbound} - {(one["vhost"], one["name"]) for one in exchanges}
     durable = {"durable": True, "auto_delete": False, "arguments": {}}
     return {
-        "queues": [{**durable, "vhost": its, "name": name, "arguments": a} for (its, name), a in queues.items()],
-        "exchanges": [{**durable, "vhost": its, "name": name, "type": "fanout"} for its, name in sorted(missing)],
+        "queues": [{**durable, "vhost": host, "name": name, "arguments": a} for (host, name), a in queues.items()],
+        "exchanges": [{**durable, "vhost": host, "name": name, "type": "fanout"} for host, name in sorted(missing)],
         "bindings": [
             {**one, "destination": DEAD_LETTERS, "destination_type": "queue", "arguments": {}} for one in unbound
         ],

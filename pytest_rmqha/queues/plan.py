@@ -16,9 +16,9 @@ from pytest_rmqha.queues.routing import BUILT_IN, Entry, Route, Router
 MAX_KINDS = 40
 MAX_FAN_OUT = 10
 ABSENCE = delivery_after(RECONNECT)
-"""Seconds without consumers: as long as the fail-over of a broker may take by default."""
+"""Seconds without consumers, equal to the default time allowed for a broker failover."""
 BACKLOG, MAX_BACKLOG = 100, 3000
-"""Messages that wait during the absence. A length limit gets up to what 150 messages a second come to in that time."""
+"""Messages that accumulate during the absence. A length limit is filled up to what 150 messages per second amount to."""
 MESSAGE_BYTES = 64
 REDELIVERIES = 2
 """How often the experiment can return one message to its queue."""
@@ -30,7 +30,7 @@ MESSAGE_MOVERS = ("shovel", "federation-upstream")
 
 @dataclass(frozen=True)
 class Inventory:
-    """What the broker has in the user's vhosts. ``consumed``: queues that a shovel or federation link reads now."""
+    """The contents of the user's vhosts. ``consumed`` are the queues that a shovel or federation link currently reads."""
 
     queues: Sequence[Queue]
     exchanges: Sequence[Entry] = ()
@@ -54,7 +54,7 @@ class Target:
 
     @property
     def affected_queues(self) -> set[Queue]:
-        """Every queue that can get a copy of its messages."""
+        """Return every queue that can receive a copy of its messages."""
         direct = self.router.reach(self.route).queues
         return {*direct, *(other for queue in direct for other in self.router.dead_letter_queues(queue, self.route))}
 
@@ -70,7 +70,7 @@ class Target:
 
     @property
     def forwards(self) -> bool:
-        """Whether a fail-over alone can make it dead-letter messages, as a delay or retry queue does."""
+        """Whether a failover alone can make it dead-letter messages, as a delay or retry queue does."""
         is_early = self.queue.limit("message-ttl") < ABSENCE * 1000 or self.queue.limit("delivery-limit") < REDELIVERIES
         return (is_early or _capacity(self.queue) < BACKLOG) and bool(self.dead_letter_queues)
 
@@ -80,7 +80,7 @@ class Target:
 
 @dataclass(frozen=True)
 class Plan:
-    """``kinds``: groups of queues that behave alike, of which one each is loaded. ``excess``: queues of further kinds."""
+    """``kinds`` are groups of equivalent queues, of which one each is loaded. ``excess`` are the queues beyond ``MAX_KINDS``."""
 
     inventory: Inventory
     kinds: tuple[tuple[Target, ...], ...]
@@ -123,6 +123,7 @@ class Plan:
 
 
 def make_plan(inventory: Inventory, lossy: Sequence[LossyQueues] = ()) -> Plan:
+    """Group the queues into kinds, and note why each remaining queue is not loaded."""
     routers = _routers(inventory)
     kinds: dict[str, list[Target]] = defaultdict(list)
     notes = []
@@ -172,7 +173,7 @@ def _routers(inventory: Inventory) -> Mapping[str, Router]:
         parts[exchange["vhost"]][1].append({**exchange, "arguments": arguments})
     for binding in inventory.bindings:
         parts[binding["vhost"]][2].append(binding)
-    return {vhost: Router(*its) for vhost, its in parts.items()}
+    return {vhost: Router(*entries) for vhost, entries in parts.items()}
 
 
 def _choose_route(queue: Queue, router: Router) -> Route:
@@ -198,9 +199,9 @@ def _obstacle(target: Target, consumed: Collection[Queue]) -> str:
     """Return why the queue cannot be judged, or an empty string."""
     queue, router = target.queue, target.router
     if not queue.durable:
-        return "not durable, so its messages are not meant to survive a broker"
+        return "not durable, so its messages are not expected to survive a broker failure"
     if queue.type not in ("classic", "quorum"):
-        return f"the load cannot consume from a queue of type {queue.type}; only its replicas are checked"
+        return f"the workload cannot consume from a queue of type {queue.type}; only its replicas are checked"
     if queue in consumed:
         return "a shovel or federation link consumes from it"
     limits = {*limits_in_reach(queue, Objectives().longest_absence[0])}
@@ -210,7 +211,7 @@ def _obstacle(target: Target, consumed: Collection[Queue]) -> str:
         return "it dead-letters to a stream or a shovel, where messages cannot be counted"
     is_guess = not target.route.exchange and router.is_bound(queue) and router.dead_letters_by_published_key(queue)
     if is_guess and not target.dead_letter_queues:
-        return "its dead-letter route depends on a routing key that the load cannot publish with"
+        return "its dead-letter route depends on a routing key that the workload cannot publish with"
     return ""
 
 
@@ -239,8 +240,8 @@ def _coverage_of_kind(target: Target, names: tuple[str, ...], has_moved: bool) -
         text = f'publishers use keys that its dead-letter exchange routes, such as "{route.key}"; other dead letters are dropped'
         yield Note(ASSUMPTION, text, (str(queue),))
     if queue.setting("dead-letter-exchange") is not None and not has_moved:
-        found = "no message took it" if target.dead_letter_queues else "it leads to no durable queue"
+        found = "no message was dead-lettered" if target.dead_letter_queues else "it leads to no durable queue"
         yield Note(NOT_TESTED, f"the dead-letter route: {found}", names)
     for key in COUNT_LIMITS:
         if math.isfinite(queue.limit(key)) and key not in limits_in_reach(queue):
-            yield Note(NOT_TESTED, f"what happens at its {key}, which the load does not reach", names)
+            yield Note(NOT_TESTED, f"what happens at its {key}, which the workload does not reach", names)

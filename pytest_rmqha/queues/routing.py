@@ -129,11 +129,11 @@ class Router:
         An expiring queue dead-letters nothing, and the broker drops a message that expires back into an earlier queue.
         """
         longest, arrivals, visited = 0.0, [(queue, route, 0.0)], {queue}
-        for current, its_route, arrived in arrivals:
+        for current, current_route, arrived in arrivals:
             deleted, expired = current.limit("expires") / 1000, arrived + current.limit("message-ttl") / 1000
             longest = max(longest, min(deleted, expired))
             if expired < min(deleted, horizon):
-                hops = self.dead_letter_hops(current, its_route)
+                hops = self.dead_letter_hops(current, current_route)
                 arrivals += [(other, onward, expired) for other, onward in hops.items() if other not in visited]
                 visited |= hops.keys()
         return min(longest, horizon)

@@ -1,4 +1,4 @@
-"""What a load came to, frozen: the ledger's streams and the meter's gaps, tries and rates. Checkers are functions of it."""
+"""The immutable record of a workload, which checkers evaluate: messages, stalls, connection attempts and rates."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from typing import Any
 from pytest_rmqha.client.ledger import Bitmap
 
 MOST_GAPS = 20_000
-"""The load client's meter keeps no more."""
+"""The number of gaps at which the load client stops recording them."""
 MOST_NAMED = 3
-"""Queues in a sentence."""
+"""The number of queues that a message names."""
 
 
 @dataclass(frozen=True)
@@ -29,7 +29,7 @@ class Sample:
 
 @dataclass(frozen=True)
 class Stream:
-    """One publisher's messages, numbered 0..attempted-1. *Confirmed* excludes what came back as unroutable."""
+    """One publisher's messages, numbered from 0. ``confirmed`` excludes messages that were returned as unroutable."""
 
     name: str
     queue: str
@@ -45,18 +45,18 @@ class Stream:
     unflagged: Sample = Sample()
     out_of_order: Sample = Sample()
     unseen: Bitmap = field(default_factory=Bitmap)
-    """Confirmed, not delivered, and perhaps among what its queue still has: nobody read all of that. Undecided, not lost."""
+    """Confirmed but undelivered messages that may still be in a queue that was not drained. They do not count as lost."""
 
     @property
     def unknown(self) -> Bitmap:
-        """Attempted, and the connection died before an answer."""
+        """Return the messages whose connection closed before the broker answered."""
         return Bitmap.first(self.attempted) - self.confirmed - self.nacked - self.returned
 
     @property
     def lost(self) -> Bitmap:
-        """Confirmed, and neither delivered nor found *late* by a sweep of the queue.
+        """Return the confirmed messages that were neither delivered nor found ``late`` by a sweep of the queue.
 
-        *Owed* is lost as well: it arrived where it was kept unacknowledged, its session died, and it never came again.
+        This includes ``owed`` messages: delivered to a consumer that died without acknowledging them, and never redelivered.
         """
         return self.confirmed - (self.delivered - self.owed) - self.late - self.unseen
 
@@ -84,7 +84,7 @@ class Stream:
 
 @dataclass(frozen=True)
 class Gap:
-    """A stretch of at least 0.25 s without a confirm (``publish``) or a delivery (``deliver``), monotonic seconds."""
+    """An interval of at least 0.25 s without a confirm (``publish``) or a delivery (``deliver``), in monotonic seconds."""
 
     role: str
     kind: str
@@ -108,12 +108,12 @@ class Interval:
 
 IDLE, HELD, PROBER = "idle", "held", "prober"
 QUIET_CLIENTS = (IDLE, HELD, PROBER)
-"""Roles of those that stand beside every load of ``Workload.running``."""
+"""The roles of the background clients that ``Workload.running`` starts."""
 
 
 @dataclass(frozen=True)
 class Connect:
-    """One try to connect: began ``at``, took ``seconds``."""
+    """One connection attempt, which began ``at`` and took ``seconds``."""
 
     role: str
     at: float
@@ -125,11 +125,11 @@ class Connect:
 
 @dataclass(frozen=True)
 class History:
-    """Immutable. ``rates``: kind -> (bucket start, count) by 0.2 s. ``connects_unwritten``: tries beyond what is kept.
-    ``left_over``: arrivals of what an earlier load on the same queues had published.
+    """The record of one workload.
 
-    ``latencies``: kind -> (second in which the wait ended, ((µs, count), …)); µs are at most 3.2 % off. A message that
-    was never answered, or never arrived, has none.
+    ``rates`` maps a kind to (start, count) for buckets of 0.2 s. ``latencies`` maps a kind to (second in which the wait
+    ended, pairs of µs and count), accurate to 3.2 %; messages without a confirm or delivery have none. ``connects_unwritten``
+    counts the attempts that were not recorded, and ``left_over`` the deliveries of messages from an earlier workload.
     """
 
     streams: tuple[Stream, ...]
@@ -142,21 +142,21 @@ class History:
     window: tuple[float, float] = (0.0, 0.0)
     latencies: Mapping[str, tuple[tuple[int, tuple[tuple[int, int], ...]], ...]] = field(default_factory=dict)
     is_broken_off: bool = False
-    """Whoever ran the load ended it in the middle: nobody looked for what had not arrived by then."""
+    """Whether the workload was aborted, so that the queues were not searched for missing messages."""
     activity: tuple[Interval, ...] = ()
     faults: tuple[Interval, ...] = ()
-    """The faults that this load has to have witnessed for its stalls to mean anything."""
+    """The faults during which this workload must have been active for its stalls to be meaningful."""
 
     @property
     def why_undecided(self) -> str:
-        """Why nobody can say what became of the *unseen* messages; empty without any."""
+        """Return why the fate of the ``unseen`` messages is unknown, or an empty string if there are none."""
         queues = sorted({stream.queue for stream in self.streams if stream.unseen.count()})
         if not queues:
             return ""
         if self.is_broken_off:
-            return "the play was broken off"
+            return "the experiment was aborted"
         more = f" and {len(queues) - MOST_NAMED} more" if len(queues) > MOST_NAMED else ""
-        return f"{', '.join(queues[:MOST_NAMED])}{more} could not be read to the end"
+        return f"{', '.join(queues[:MOST_NAMED])}{more} could not be drained"
 
     @staticmethod
     def from_dump(dump: Mapping[str, Any]) -> History:
@@ -177,12 +177,12 @@ class History:
         )
 
     def with_more_in(self, queues: Collection[str]) -> History:
-        """For queues that have more messages than were read after the load: what is missing of them may be there."""
+        """Mark the missing messages of these queues as ``unseen``, because the queues were not drained."""
         found = (dataclasses.replace(s, unseen=s.lost) if s.queue in queues else s for s in self.streams)
         return dataclasses.replace(self, streams=tuple(found))
 
     def broken_off(self) -> History:
-        """For a load that ended in the middle: what did not arrive may still be on its way, or parked on purpose."""
+        """Mark all missing messages as ``unseen``, because the workload was aborted while they may have been in transit."""
         found = (dataclasses.replace(s, unseen=s.unseen | s.lost) for s in self.streams)
         return dataclasses.replace(self, streams=tuple(found), is_broken_off=True)
 
@@ -192,7 +192,7 @@ class History:
         return dataclasses.replace(others, streams=tuple(stream for stream in self.streams if wanted(stream.name)))
 
     def without_waits_of(self, *roles: str) -> History:
-        """For clients that a scenario makes wait and judges by themselves; their messages stay."""
+        """Return the history without the stalls and connection attempts of these clients. Their messages are kept."""
         return dataclasses.replace(
             self,
             gaps=tuple(gap for gap in self.gaps if gap.role not in roles),

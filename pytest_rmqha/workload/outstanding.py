@@ -1,4 +1,4 @@
-"""The end of a load: what was confirmed and has not arrived yet is waited for, and looked for where it should be."""
+"""The end of a workload: waiting for confirmed messages that have not arrived, and searching their queues for them."""
 
 from __future__ import annotations
 
@@ -13,18 +13,17 @@ from pytest_rmqha.waiting import Budget, await_match, seconds
 LATE = seconds(75)
 MOST_SWEPT = 100_000
 GONE = "NOT_FOUND - no queue"
-"""Of one whose home is down, or whose process is stopped, a broker says NOT_FOUND in other words."""
+"""The error for a deleted queue. A queue whose node is down or whose process has stopped gets a different NOT_FOUND text."""
 Queues = Sequence[str]
 
 
-def drained(wire: ClientWire, timeline: Timeline, holds: Callable[[Queues], bool], settle: Budget) -> Queues:
-    """Let the consumers finish; returns the queues that still owe something.
+def await_outstanding(wire: ClientWire, timeline: Timeline, holds: Callable[[Queues], bool], settle: Budget) -> Queues:
+    """Let the consumers finish, and return the queues from which confirmed messages are still missing.
 
-    What a dead session holds unacknowledged is *late*, not lost: it is waited for. A VIP that moves away from a living haproxy
-    leaves such sessions: nobody tells the broker, which holds their prefetched messages until two heartbeats (20 s each) have
-    failed to come.
+    Messages that a dead session holds unacknowledged are late, not lost, so they are waited for. Such sessions remain when
+    the VIP leaves a running HAProxy: the broker keeps their prefetched messages until two heartbeats (20 s each) are missed.
     """
-    with timeline.waiting("what is on its way to the consumers"):
+    with timeline.waiting("messages in transit to the consumers"):
         answer = wire.ask("drain", within=settle.seconds + 15, quiet=1.0, **{"for": settle.seconds})
     if not answer["queues"]:
         return ()
@@ -35,15 +34,15 @@ def drained(wire: ClientWire, timeline: Timeline, holds: Callable[[Queues], bool
         answer = wire.ask("drain", within=30, quiet=0.5, **{"for": 10.0})
         return int(answer["missing"]) if is_held else 0
 
-    with timeline.waiting("messages that a dead session holds"), contextlib.suppress(BudgetSpent):
-        await_match(held, lambda n: n == 0, what="messages that a dead session holds", within=LATE, every=0.5)
+    with timeline.waiting("messages held by a dead session"), contextlib.suppress(BudgetSpent):
+        await_match(held, lambda n: n == 0, what="messages held by a dead session", within=LATE, every=0.5)
     return tuple(answer["queues"]) if int(answer["missing"]) else ()
 
 
 def sweep(wire: ClientWire, queues: Queues, broker: Callable[[], str]) -> frozenset[str]:
-    """Nothing is lost that is still in its queue. No consumer got to it, so a broker is asked past the balancers.
+    """Fetch the remaining messages directly from a broker, because a message that is still queued is not lost.
 
-    Returns the queues that nobody has seen empty or gone: they had more than could be taken out, or were out of reach.
+    Return the queues that were not seen empty or deleted: they held too many messages or were unreachable.
     """
     return frozenset(queue for queue in queues if not _is_emptied(wire, queue, broker))
 
@@ -53,5 +52,5 @@ def _is_emptied(wire: ClientWire, queue: str, broker: Callable[[], str]) -> bool
         answer = wire.ask("get", queue=queue, host=broker(), limit=MOST_SWEPT, within=60)
     except HarnessError as error:
         return GONE in str(error)
-    # The client of a kept stack may be an older one, which says nothing of it.
+    # A stack that was kept from an earlier run may have an older client, which does not report is_empty.
     return bool(answer.get("is_empty", True))

@@ -1,7 +1,7 @@
-"""The standard load W of a scenario: publishers, consumers and three quiet clients, all through the VIP.
+"""The standard workload of a scenario: publishers, consumers and three background clients, all connected through the VIP.
 
-Beside the load stand an *idle* client, a *held* consumer (keeps what it gets unacknowledged) and a *prober* that makes a
-new connection twice a second: each of the three notices different faults.
+Each background client detects different faults: one is idle, one consumes without acknowledging, and a prober opens a new
+connection twice a second.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from pytest_rmqha.outside import ClientWire
 from pytest_rmqha.timeline import Event, Timeline
 from pytest_rmqha.topology import Way
 from pytest_rmqha.waiting import Budget, await_match, seconds, with_grace
-from pytest_rmqha.workload.failed_connections import unserved
+from pytest_rmqha.workload.failed_connections import find_unserved_clients
 from pytest_rmqha.workload.history import HELD, IDLE, PROBER, History, Interval
-from pytest_rmqha.workload.outstanding import drained, sweep
+from pytest_rmqha.workload.outstanding import await_outstanding, sweep
 
 Counters = Mapping[str, tuple[int, int]]
 RATE = 150
@@ -30,7 +30,7 @@ HOLDS = 5
 
 @dataclass(frozen=True)
 class Access:
-    """How the load client reaches the stack: ``host`` and ``port`` by TLS or not, and ``direct`` for a broker's own address."""
+    """The endpoint and credentials of the load client. ``direct`` applies to connections to a broker's own address."""
 
     host: str
     user: str
@@ -44,18 +44,14 @@ class Access:
 
 @dataclass
 class Workload:
-    """``queues``: names of declared queues, one publisher and one consumer each. ``rate`` in messages per second and queue.
+    """One publisher and one consumer for each of the declared ``queues``, at ``rate`` messages per second and queue.
 
-    ``pending(more)``: messages that wait in the queues, and in ``more``, as the statistics say, which lag.
+    A publisher reconnects when its oldest confirm is ``patience`` seconds overdue (default: 8). ``history`` is available once
+    the workload has ended.
 
-    ``holds(queues)``: has the broker still messages for consumers of these queues, ready or with a session that is dead?
-
-    ``broker()``: the address of one that answers, for what the balancers kept consumers from.
-
-    A publisher connects anew when its oldest confirm is ``patience`` seconds late (None: as the client has it, 8 s).
-
-    ``running()`` refuses to begin without a first confirm and a first delivery on each queue, and to end without progress
-    after the faults. ``history`` is there once it has ended.
+    ``pending(more)`` returns the number of messages in ``queues`` and ``more``, from statistics that lag. ``holds(queues)``
+    returns whether the broker still has messages for their consumers, ready or held by a dead session. ``broker()`` returns
+    the address of a running broker, for bypassing the balancers.
     """
 
     wire: ClientWire
@@ -73,7 +69,7 @@ class Workload:
     _prepared: bool = False
     _was_served: bool = False
     _holds: bool = False
-    _lasting: set[str] = field(default_factory=set)
+    _continuous: set[str] = field(default_factory=set)
     _prepared_at: float = field(default_factory=now)
 
     @property
@@ -83,7 +79,7 @@ class Workload:
     @property
     def history(self) -> History:
         if self._history is None:
-            raise NoVerdict("the load has not ended yet (or never ran): there is no history to judge")
+            raise NoVerdict("there is no history yet: the workload is still running or was never started")
         return self._history
 
     @staticmethod
@@ -92,12 +88,15 @@ class Workload:
 
     @contextlib.contextmanager
     def running(self, *, consume: bool = True, progress_within: Budget = seconds(40)) -> Iterator[Workload]:
-        """Begin (first confirms and deliveries seen), do the body, see progress again, end and collect the history."""
+        """Run the workload during the block, then collect the history. Every queue must make progress before and after the
+        block.
+        """
         if not self._prepared:
             self.prepare()
         self._prepared = False
         if self.quiet_clients:
-            self._start_quiet_clients()
+            self.idle(IDLE)
+            self.probe(PROBER)
         if consume:
             for queue in self.queues:
                 self.consume(queue)
@@ -123,16 +122,16 @@ class Workload:
         self._history = self._end(consume, settle=seconds(20))
 
     def prepare(self) -> None:
-        """A new, empty ledger and the target of everything that follows; done by ``running`` unless something is published before."""
+        """Reset the ledger and set the endpoint. ``running`` does this itself; call it only to publish before ``running``."""
         self._history = None
         self._prepared, self._was_served = True, False
         self._prepared_at = now()
-        self._lasting.clear()
+        self._continuous.clear()
         self.wire.ask("reset", within=30)
         self.open()
 
     def open(self, *, vhost: str | None = None) -> None:
-        """Whoever connects from now on does so to this workload's address, in ``vhost``."""
+        """Direct all later connections to this workload's endpoint and ``vhost``."""
         a = self.access
         more: dict[str, Any] = {"tls": True} if a.tls else {}
         if a.direct and (a.direct.port, a.direct.tls) != (a.port, a.tls):
@@ -149,96 +148,99 @@ class Workload:
         )
 
     def publish(self, queue: str, *, stream: str | None = None, **options: Any) -> None:
-        """Begin a publisher; returns at once. ``options``: ``rate`` (a second, 0: as fast as it can), ``limit``, ``window``,
-        ``host`` instead of the workload's, ``persistent``, ``confirms``, ``reconnect``, ``patience``, ``vhost``,
-        and ``exchange``, ``routing_key`` and ``headers`` instead of the default exchange.
+        """Start a publisher and return at once.
+
+        ``options`` are ``rate`` (per second; 0 is unlimited), ``limit``, ``window``, ``host``, ``persistent``, ``confirms``,
+        ``reconnect``, ``patience``, ``vhost``, and ``exchange``, ``routing_key`` and ``headers`` instead of the default
+        exchange.
         """
         name = stream or self.stream_of(queue)
         self.wire.ask("publish", stream=name, queue=queue, **options)
-        (self._lasting.discard if options.get("limit") or not options.get("reconnect", True) else self._lasting.add)(
-            name
-        )
+        if options.get("limit") or not options.get("reconnect", True):
+            self._continuous.discard(name)
+        else:
+            self._continuous.add(name)
 
     def republish(self, stream: str, *, host: str | None = None) -> None:
-        """Send every message of a stream that got no answer once more, and wait for their answers."""
+        """Publish the unanswered messages of a stream again, and wait for the answers."""
         self.wire.ask("republish", stream=stream, host=host or self.access.host)
-        self._lasting.discard(stream)
+        self._continuous.discard(stream)
 
     def consume(self, queue: str, *, role: str | None = None, **options: Any) -> None:
-        """Begin a consumer. ``options``: ``host``, ``prefetch``, ``ack``, ``hold`` (acknowledge nothing), ``reconnect``,
-        ``exclusive``, ``arguments`` (of its subscription), ``vhost``.
+        """Start a consumer.
+
+        ``options`` are ``host``, ``prefetch``, ``ack``, ``hold`` (never acknowledge), ``reconnect``, ``exclusive``, ``vhost``
+        and the subscription's ``arguments``.
         """
         self.wire.ask("consume", role=role or f"c.{queue}", queue=queue, **options)
 
     def idle(self, role: str) -> None:
-        """Begin a client that connects and does nothing."""
+        """Start a client that connects and sends only heartbeats."""
         self.wire.ask("idle", role=role)
 
     def probe(self, role: str, *, every: float = 0.5, timeout: float = 5) -> None:
-        """Begin a client that makes a new connection every so many seconds."""
+        """Start a client that opens a new connection at intervals of ``every`` seconds."""
         self.wire.ask("probe", role=role, every=every, timeout=timeout)
 
     def stop(self, *, within: float = 30, **who: str) -> None:
-        """End ``stream=`` (a publisher, once its messages have their answers) or ``role=`` (``*``: everybody)."""
+        """Stop the publisher ``stream=`` once its messages are answered, or the client ``role=`` (``*`` for all)."""
         self.wire.ask("stop", within=within, **who)
-        self._lasting -= self._lasting if "*" in who.values() else {*who.values()}
+        self._continuous -= self._continuous if "*" in who.values() else {*who.values()}
 
     def declare(self, queues: Sequence[Mapping[str, Any]], *, within: float = 20) -> None:
-        """As a client does, through the VIP: name, durable, arguments, passive. ToolFailed with what the broker refuses."""
+        """Declare queues (name, durable, arguments, passive) through the VIP. Raise ToolFailed if the broker refuses."""
         self.wire.ask("declare", queues=queues, within=within)
 
     def get(self, queue: str, *, limit: int) -> int:
-        """Take and acknowledge up to ``limit`` messages one by one; returns how many there were."""
+        """Fetch and acknowledge up to ``limit`` messages, and return their number."""
         return int(self.wire.ask("get", queue=queue, limit=limit, within=30)["found"])
 
     def status(self) -> Mapping[str, Any]:
-        """``streams``: name -> its counts, and how its publisher stands. ``roles``: name -> alive, connected."""
+        """Return the counts and publisher state of each of the ``streams``, and the state of each of the ``roles``."""
         return self.wire.ask("progress", within=10)
 
     def ledger(self) -> Mapping[str, Any]:
-        """The record so far, while the load goes on."""
+        """Return the record so far, without stopping the workload."""
         return self.wire.ask("dump", within=60)["dump"]  # type: ignore[no-any-return]
 
     def progress(self) -> Counters:
-        """stream -> (confirmed, delivered) so far."""
+        """Return (confirmed, delivered) for each stream."""
         return _counters(self.status()["streams"])
 
     def await_progress(self, *, within: Budget, deliveries: bool = True, streams: Sequence[str] | None = None) -> None:
-        """Wait until each stream has new confirms (and deliveries) since now.
+        """Wait until every stream has new confirms and, with ``deliveries``, new deliveries.
 
-        In vain: InvariantNotUpheld when a load that was served before tries and gets no confirm, for then the stack does
-        not serve its clients within the budget; NoProgress (no verdict) when it is the load itself that stands still.
+        On timeout, raise InvariantNotUpheld if clients that were served before are trying without success. Raise NoProgress,
+        which is undecided, if the workload itself has stopped.
         """
-        at_first = self.status()["streams"]
-        before = _counters(at_first)
+        initial = self.status()["streams"]
+        before = _counters(initial)
         wanted = [self.stream_of(q) for q in self.queues] if streams is None else streams
         if not wanted:
-            raise NoProgress("the load has no publisher, so there is nothing whose progress could be seen")
+            raise NoProgress("cannot wait for progress: the workload has no publisher")
 
-        def idle() -> list[str]:
+        def describe_stalled() -> str:
             current = self.progress()
             still = []
             for name in wanted:
-                (confirmed, delivered), (was_confirmed, was_delivered) = (
-                    current.get(name, (0, 0)),
-                    before.get(name, (0, 0)),
-                )
+                confirmed, delivered = current.get(name, (0, 0))
+                was_confirmed, was_delivered = before.get(name, (0, 0))
                 if confirmed <= was_confirmed or (deliveries and delivered <= was_delivered):
-                    new = f"{confirmed - was_confirmed} new confirms, {delivered - was_delivered} new deliveries"
+                    new = f"{confirmed - was_confirmed} confirmed and {delivered - was_delivered} delivered"
                     still.append(f"{name}: {new}")
-            return still
+            return "; ".join(still)
 
         try:
-            with self.timeline.waiting("progress of the load"):
+            with self.timeline.waiting("progress of the workload"):
                 await_match(
-                    idle,
-                    lambda names: not names,
+                    describe_stalled,
+                    lambda stalled: not stalled,
                     what="progress (new confirms and deliveries) on every queue",
                     within=with_grace(within),
                     error=NoProgress,
                 )
         except NoProgress as stalled:
-            refused = unserved(wanted, at_first, self.status(), self.queues) if self._was_served else []
+            refused = find_unserved_clients(wanted, initial, self.status(), self.queues) if self._was_served else []
             if refused:
                 raise InvariantNotUpheld(f"clients are not served: {'; '.join(refused)}; {stalled}") from stalled
             raise
@@ -253,42 +255,42 @@ class Workload:
         within: Budget = seconds(30),
         **options: Any,
     ) -> None:
-        """Publish exactly ``count`` messages more and wait until each has its answer."""
+        """Publish exactly ``count`` more messages, and wait until the broker has answered each."""
         name = stream or self.stream_of(queue)
 
         def answered() -> int:
             s = self.status()["streams"].get(name, {})
             return int(s.get("confirmed", 0)) + int(s.get("nacked", 0)) + int(s.get("returned", 0))
 
-        before = answered()
+        before, messages = answered(), f"{count} message{'' if count == 1 else 's'}"
         at = host or self.access.host
         self.publish(queue, stream=name, limit=count, host=at, window=self.window, rate=0, **options)
 
-        with self.timeline.waiting(f"answers to {count} messages for {queue}"):
+        with self.timeline.waiting(f"answers to {messages} for {queue}"):
             await_match(
                 answered,
                 lambda n: n >= before + count,
-                what=f"{count} answered publishes to {queue}",
+                what=f"the broker to answer {messages} published to {queue}",
                 within=within,
                 error=NoProgress,
             )
 
     def collect(self, *, settle: Budget = seconds(20)) -> History:
-        """Stop the publishers, let the consumers finish what is there, and take the ledger.
+        """Stop the publishers, let the consumers finish, and return the history.
 
-        NoProgress when a publisher that nobody stopped had ended before, as each does after 15 minutes: there was no load then.
+        Raise NoProgress if a publisher had already stopped by itself, as each does after 15 minutes.
         """
-        streams = self.status()["streams"] if self._lasting else {}
-        ended = sorted(name for name in self._lasting if not streams.get(name, {}).get("alive"))
+        streams = self.status()["streams"] if self._continuous else {}
+        ended = sorted(name for name in self._continuous if not streams.get(name, {}).get("alive"))
         self._history = self._end(True, settle=settle)
         if ended:
             raise NoProgress(
-                f"{', '.join(ended)} had ended by itself before the load did: it saw nothing of what came then"
+                f"{', '.join(ended)} stopped publishing before the workload ended, so later events were not observed"
             )
         return self._history
 
     def leave_out(self, which: Callable[[str], bool]) -> None:
-        """Take streams out of the history that no promise covers (transient messages), by stream name."""
+        """Remove from the history the streams, chosen by name, that no promise covers (transient messages)."""
         self._history = dataclasses.replace(
             self.history, streams=tuple(s for s in self.history.streams if not which(s.name))
         )
@@ -297,24 +299,20 @@ class Workload:
         """Record that these queues could not be read to the end: what is missing from them is undecided, not lost."""
         self._history = self.history.with_more_in(queues)
 
-    def _start_quiet_clients(self) -> None:
-        self.idle(IDLE)
-        self.probe(PROBER)
-
     def _end(self, drain: bool, *, settle: Budget) -> History:
         if self._holds:
             self.wire.ask("release", role=HELD, within=10)
             self._holds = False
         self.wire.ask("stop", stream="*", within=settle.seconds + 15)
-        owing = drained(self.wire, self.timeline, self.holds, settle) if drain else ()
+        incomplete = await_outstanding(self.wire, self.timeline, self.holds, settle) if drain else ()
         self.wire.ask("stop", role="*", within=30)
-        fuller = sweep(self.wire, owing, self.broker) if owing and self.broker is not None else ()
-        history = History.from_dump(self.wire.ask("dump", within=60)["dump"]).with_more_in(fuller)
+        undrained = sweep(self.wire, incomplete, self.broker) if incomplete and self.broker is not None else ()
+        history = History.from_dump(self.wire.ask("dump", within=60)["dump"]).with_more_in(undrained)
         return dataclasses.replace(history, faults=_faults_since(self._prepared_at, self.timeline.events))
 
 
 def _faults_since(start: float, events: Sequence[Event]) -> tuple[Interval, ...]:
-    """Return the scenario's faults that were in effect after ``start``; for a load that began too late, all of them."""
+    """Return the scenario's faults that were in effect after ``start``; for a workload that began too late, all of them."""
     faults: list[Interval] = []
     for event in events:
         if event.kind == "scenario.begin":
@@ -333,4 +331,4 @@ def _counters(streams: Mapping[str, Mapping[str, Any]]) -> Counters:
 
 
 class NoProgress(NoVerdict):
-    """The load stood still when it had to move: without load there is no verdict."""
+    """The workload made no progress when it had to, so the scenario is undecided."""

@@ -19,7 +19,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
-SILENCES = re.compile(r"^what is on its way to the consumers$|in the API$|messages in \S+$")
+SILENCES = re.compile(r"^messages in transit to the consumers$|in the API$|messages in \S+$")
 """Waits on the timeline that are ours all the same."""
 LISTED, WATCHED = 5, ("backend", "vip", "client", "leader", "peer")
 HOLD, ACT, MOST = "a fault in effect", "a fault being injected or healed", 10.0
@@ -38,7 +38,7 @@ LABELS: tuple[tuple[re.Pattern[str], str], ...] = (
     (re.compile(r"^bring-up: (?!" + "|".join(OURS_OF_BRING_UP) + r")"), BOOT),
     (re.compile(r"” gone$"), GONE),
     (re.compile(r"” in effect$"), HOLD),
-    (re.compile(r"^messages that a dead session holds$"), HELD),
+    (re.compile(r"^messages held by a dead session$"), HELD),
     (re.compile(r" queues deleted$"), DELETED),
     (re.compile(r"^restart of "), RESTART),
 )

@@ -7,7 +7,7 @@ from typing import Any
 
 from pytest_rmqha.client.ledger import Ledger
 from pytest_rmqha.client.meter import Meter
-from pytest_rmqha.client.session import NEEDED, PROTOCOL
+from pytest_rmqha.client.session import PROTOCOL, REQUIRED_FIELDS
 from pytest_rmqha.errors import ToolFailed
 
 VERBS = ("hello", "open", "reset", "stop", "progress", "drain", "dump", "release")
@@ -61,7 +61,7 @@ class FakeClient:
             raise ToolFailed(f"the load client is gone; asked for {verb!r}")
         if verb in self.fails:
             raise self.fails[verb]
-        lacks = [name for name in NEEDED.get(verb, ()) if name not in arguments]
+        lacks = [name for name in REQUIRED_FIELDS.get(verb, ()) if name not in arguments]
         if verb not in (*VERBS, *CONNECTING) or lacks or (verb in CONNECTING and not self.opened):
             raise ToolFailed(f"the load client refused {verb!r}: unknown, not opened, or without {lacks}")
         if verb == "hello":

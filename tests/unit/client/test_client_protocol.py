@@ -17,8 +17,8 @@ import pytest
 from pika.adapters.utils.connection_workflow import AMQPConnectorSocketConnectError
 
 from pytest_rmqha.client import message, sabotage, wire
-from pytest_rmqha.client.connection import BACK_OFF, Target, back_off, told
-from pytest_rmqha.client.consumer import Consumer, Drought
+from pytest_rmqha.client.connection import BACK_OFF, Target, back_off, format_error
+from pytest_rmqha.client.consumer import Consumer, Starvation
 from pytest_rmqha.client.ledger import Ledger, StreamLedger
 from pytest_rmqha.client.meter import Meter
 from pytest_rmqha.client.publisher import Publisher
@@ -49,8 +49,8 @@ def planted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
 def test_a_message_says_whose_it_is(stream: str) -> None:
     header = message.header_of(stream)
 
-    assert message.parsed(message.body(header, 42, 1.5, 64)) == (stream, 42, "", 1_500_000)
-    assert message.parsed(message.body(header, 42, 1.5, 64, b"0af3")) == (stream, 42, "0af3", 1_500_000)
+    assert message.parse(message.body(header, 42, 1.5, 64)) == (stream, 42, "", 1_500_000)
+    assert message.parse(message.body(header, 42, 1.5, 64, b"0af3")) == (stream, 42, "0af3", 1_500_000)
 
 
 def test_a_message_has_the_wanted_size() -> None:
@@ -60,7 +60,7 @@ def test_a_message_has_the_wanted_size() -> None:
 
 @pytest.mark.parametrize("body", [b"", b"hello", b"p:", b"p:1", b"p:1:2", b"p:-1:2:", b"p:x:2:", b"\xff:1:2:"])
 def test_a_strangers_message_is_nobodys(body: bytes) -> None:
-    assert message.parsed(body) == message.STRANGER
+    assert message.parse(body) == message.FOREIGN
 
 
 # lines
@@ -91,15 +91,15 @@ def test_an_event_says_when_and_who(capsys: pytest.CaptureFixture[str]) -> None:
 @pytest.mark.parametrize(
     ("verb", "request_", "said"),
     [
-        ("dance", {}, "unknown verb 'dance'; there are hello, open, "),
+        ("dance", {}, "unknown verb 'dance'; expected one of hello, open, "),
         ("publish", {"stream": "p"}, "publish needs queue"),
         ("open", {}, "open needs host, user, password, vhost"),
-        ("publish", {"stream": "p", "queue": "q"}, "ask 'open' first"),
+        ("publish", {"stream": "p", "queue": "q"}, "send 'open' first"),
         ("stop", {}, "stop needs stream or role"),
-        ("stop", {"stream": "p"}, "no stream 'p'; there are none"),
-        ("stop", {"role": "c"}, "no role 'c'; there are none"),
-        ("republish", {"stream": "p"}, "no stream 'p'; there are none"),
-        ("release", {"role": "c"}, "no consumer 'c'; there are none"),
+        ("stop", {"stream": "p"}, "no stream 'p'; known streams: none"),
+        ("stop", {"role": "c"}, "no role 'c'; known roles: none"),
+        ("republish", {"stream": "p"}, "no stream 'p'; known streams: none"),
+        ("release", {"role": "c"}, "no consumer 'c'; known roles: none"),
     ],
 )
 def test_what_cannot_be_done_is_refused_with_a_reason(verb: str, request_: dict[str, Any], said: str) -> None:
@@ -141,9 +141,11 @@ def test_an_error_without_a_text_of_its_own_tells_its_cause() -> None:
     refused = AMQPConnectorSocketConnectError(ConnectionRefusedError(111, "Connection refused"))
     error = pika.exceptions.AMQPConnectionError(refused)
 
-    assert told(error).startswith("AMQPConnectionError AMQPConnectorSocketConnectError: ConnectionRefusedError(111")
-    assert told(ValueError("x" * 500)) == ("ValueError " + "x" * 500)[:120]
-    assert told(TimeoutError()) == "TimeoutError"
+    assert format_error(error).startswith(
+        "AMQPConnectionError AMQPConnectorSocketConnectError: ConnectionRefusedError(111"
+    )
+    assert format_error(ValueError("x" * 500)) == ("ValueError " + "x" * 500)[:120]
+    assert format_error(TimeoutError()) == "TimeoutError"
 
 
 def test_another_host_keeps_the_rest_of_the_target() -> None:
@@ -208,7 +210,7 @@ def test_messages_are_persistent_mandatory_and_numbered() -> None:
     publisher._pump()
     exchange, queue, body, properties, mandatory = publisher._channel.sent[1]
 
-    assert (exchange, queue, message.parsed(body)[:3], mandatory) == ("", "q", ("p", 1, ""), True)
+    assert (exchange, queue, message.parse(body)[:3], mandatory) == ("", "q", ("p", 1, ""), True)
     assert properties.delivery_mode == 2
 
 
@@ -302,7 +304,7 @@ def test_a_delivery_is_in_the_ledger_before_its_ack() -> None:
             seen.append((tag, multiple, stream.delivered.test(0)))
 
     consumer = a_consumer(ledger)
-    consumer._arrive(Watching(), _Method(), None, b"p:0:1:")
+    consumer._on_message(Watching(), _Method(), None, b"p:0:1:")
     assert seen == []
     consumer._acknowledge_arrived(Watching())
     consumer._acknowledge_arrived(Watching())
@@ -313,7 +315,7 @@ def test_a_delivery_is_in_the_ledger_before_its_ack() -> None:
 @pytest.mark.parametrize(("options", "acked"), [({}, [(7, True)]), ({"hold": True}, []), ({"ack": False}, [])])
 def test_what_is_held_or_needs_no_ack_gets_none(options: dict[str, Any], acked: list[int]) -> None:
     channel, consumer = _Subscribed(), a_consumer(Ledger(), **options)
-    consumer._arrive(channel, _Method(), None, b"a stranger")
+    consumer._on_message(channel, _Method(), None, b"a stranger")
     consumer._acknowledge_arrived(channel)
 
     assert channel.acked == acked
@@ -359,7 +361,11 @@ def a_holder(count: int = 2) -> tuple[Consumer, StreamLedger, Callable[[int], No
         stream.attempt()
         stream.confirm(number)
     consumer = a_consumer(ledger, hold=True)
-    return consumer, stream, lambda number: consumer._arrive(_Subscribed(), _Method(), None, b"p:%d:1:now:" % number)
+    return (
+        consumer,
+        stream,
+        lambda number: consumer._on_message(_Subscribed(), _Method(), None, b"p:%d:1:now:" % number),
+    )
 
 
 def raised(error: Exception) -> Callable[[], None]:
@@ -381,7 +387,7 @@ def test_what_a_dead_session_held_is_owed_until_it_comes_again() -> None:
 def test_what_came_to_another_before_the_death_was_noticed_is_not_owed() -> None:
     consumer, stream, get = a_holder()
     other = Consumer("other", consumer.ledger, consumer.lock, TARGET, Meter(), {"queue": "q"})
-    again = [lambda: other._arrive(_Subscribed(), _Again(), None, b"p:0:1:now:"), raised(ConnectionResetError())]
+    again = [lambda: other._on_message(_Subscribed(), _Again(), None, b"p:0:1:now:"), raised(ConnectionResetError())]
     consumer._serve(_Connection(_Subscribed(), lambda: get(0), lambda: get(1), *again))
 
     assert list(stream.missing().ones()) == [1]
@@ -392,7 +398,7 @@ def test_a_cancelled_session_owes_and_one_that_is_stopped_and_none_that_ends_wit
     how: str, owed: list[int]
 ) -> None:
     consumer, stream, get = a_holder()
-    steps = [lambda: get(0), lambda: consumer._cancelled(None), lambda: get(1), getattr(consumer, how)]
+    steps = [lambda: get(0), lambda: consumer._on_cancel(None), lambda: get(1), getattr(consumer, how)]
     consumer._serve(_Connection(_Subscribed(), *steps))
 
     assert list(stream.missing().ones()) == owed
@@ -485,9 +491,9 @@ def test_a_consumer_that_stalls_says_so(planted: Any, capsys: pytest.CaptureFixt
     planted("stall-consumer")
     consumer = a_consumer(Ledger())
     for _ in range(51):
-        consumer._arrive(_Subscribed(), _Method(), None, b"a stranger")
+        consumer._on_message(_Subscribed(), _Method(), None, b"a stranger")
     assert struck(capsys) == []
-    consumer._arrive(_Subscribed(), _Method(), None, b"a stranger")
+    consumer._on_message(_Subscribed(), _Method(), None, b"a stranger")
 
     assert consumer.arrived == 51
     assert struck(capsys) == ["stall-consumer"]
@@ -529,13 +535,13 @@ def test_who_is_refused_for_eight_seconds_connects_anew(monkeypatch: pytest.Monk
 
     at[0] += 7
     publisher._pump()
-    assert not publisher._is_kept_waiting()
+    assert not publisher._is_confirm_overdue()
     answer(publisher, 3, good=False)
     at[0] += 1.5
-    assert publisher._is_kept_waiting(), "every answer was a refusal since then"
+    assert publisher._is_confirm_overdue(), "every answer was a refusal since then"
 
     answer(publisher, 4)
-    assert not publisher._is_kept_waiting(), "a confirm ends it"
+    assert not publisher._is_confirm_overdue(), "a confirm ends it"
 
 
 @pytest.mark.parametrize(("options", "patience"), [({}, 8.0), ({"patience": None}, 8.0), ({"patience": 12.0}, 12.0)])
@@ -548,13 +554,13 @@ def test_a_confirm_is_waited_for_as_long_as_was_asked(
     publisher._pump()
 
     at[0] += patience - 0.1
-    assert not publisher._is_kept_waiting()
+    assert not publisher._is_confirm_overdue()
     at[0] += 0.2
-    assert publisher._is_kept_waiting()
+    assert publisher._is_confirm_overdue()
 
 
 def test_a_consumer_leaves_a_queue_that_confirms_and_gives_nothing_out() -> None:
-    drought = Drought()
+    drought = Starvation()
     assert not any(drought.lasts(confirmed, 500, confirmed / 10) for confirmed in range(150))
     assert drought.lasts(200, 500, 18)
     assert not drought.lasts(210, 501, 19), "one delivery ends it"
@@ -569,5 +575,5 @@ def test_a_consumer_leaves_a_queue_that_confirms_and_gives_nothing_out() -> None
     ],
 )
 def test_a_consumer_stays_where_nothing_is_due(counts: list[tuple[int, int]]) -> None:
-    drought = Drought()
+    drought = Starvation()
     assert not any(drought.lasts(*now, at / 10) for at, now in enumerate(counts))

@@ -26,6 +26,6 @@ def test_where_a_message_of_orders_counts_as_kept(found_in, died_in, missing):
     properties = SimpleNamespace(headers={"x-first-death-queue": died_in} if died_in else None)
     body = message.body(message.header_of("live"), 0, 1.0, 64, b"load")
 
-    consumer._arrive(Mock(), SimpleNamespace(redelivered=False, delivery_tag=1), properties, body)
+    consumer._on_message(Mock(), SimpleNamespace(redelivered=False, delivery_tag=1), properties, body)
 
     assert (stream.missing().count(), ledger.unexpected.count) == (missing, 0)

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.client.publisher import FAREWELL, Publisher
+from pytest_rmqha.client.publisher import CLOSE_TIMEOUT, Publisher
 
 
 class Connection:
@@ -32,7 +32,7 @@ class Connection:
     ("connection", "done"),
     [
         (Connection(), ["close"]),
-        (Connection(is_closing=True), [(FAREWELL, "stop")]),
+        (Connection(is_closing=True), [(CLOSE_TIMEOUT, "stop")]),
         (Connection(raises=True), ["stop"]),
     ],
 )

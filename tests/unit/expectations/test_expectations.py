@@ -13,8 +13,6 @@ from pytest_rmqha.expectations import (
     expect_partition,
     expect_promotion,
 )
-from pytest_rmqha.expectations import partitions as partition_facts
-from pytest_rmqha.expectations import queues as queue_facts
 from pytest_rmqha.expectations.line import LINES, line_for
 from pytest_rmqha.expectations.scenarios import on_line
 
@@ -105,10 +103,10 @@ def test_khepri_is_a_choice_from_4_0_to_4_2_and_takes_ram_nodes_and_strategies_a
 @pytest.mark.parametrize(
     ("version", "store", "message"),
     [
-        ("4.9", "", "RabbitMQ version: got 4.9; expected one of the lines 3.8, "),
+        ("4.9", "", "RabbitMQ version: got 4.9; expected one of the release series 3.8, "),
         ("latest", "", "RabbitMQ version: got latest"),
         ("3.13", "khepri", "metadata store of RabbitMQ 3.13: got khepri; expected mnesia"),
-        ("4.3", "mnesia", "expected khepri. To do: leave it out to take the default."),
+        ("4.3", "mnesia", "expected khepri. To do: omit it to use the default."),
     ],
 )
 def test_an_unknown_line_or_store_is_refused(version: str, store: str, message: str) -> None:
@@ -147,7 +145,7 @@ def test_mirroring_policies_mean_nothing_from_4_0() -> None:
     expected = expect_promotion(Line("4.0"), "classic", ALL)
 
     assert expected.outcome == QueueOutcome.UNAVAILABLE
-    assert expected.reason == "4.0 ignores ha-mode: one copy, on the node that went away"
+    assert expected.reason == "4.0 ignores ha-mode: the only replica is on the lost node"
     assert expected.source.endswith("4.0.1.md")
 
 
@@ -198,7 +196,7 @@ def test_partial_partitions() -> None:
 
 
 def test_khepri_with_pause_minority_says_what_nobody_has_confirmed() -> None:
-    assert "to be calibrated" in expect_partition(Line("4.0", "khepri"), "pause_minority", "minority").reason
+    assert "not yet verified" in expect_partition(Line("4.0", "khepri"), "pause_minority", "minority").reason
     assert "to be calibrated" not in expect_partition(Line("4.3"), "pause_minority", "minority").reason
 
 
@@ -212,8 +210,3 @@ def test_what_is_not_known_about_partitions_is_refused() -> None:
 @pytest.mark.parametrize(("line", "told"), [("4.2", ["durable", "not durable"]), ("4.3", ["durable"])])
 def test_nothing_is_expected_of_a_queue_that_the_line_refuses(line: str, told: list[str]) -> None:
     assert [text.partition(":")[0] for text in on_line("N15", Line(line))] == told
-
-
-def test_every_outcome_has_a_meaning() -> None:
-    assert set(queue_facts.MEANING) == set(QueueOutcome)
-    assert set(partition_facts.MEANING) == set(PartitionOutcome)

@@ -66,11 +66,11 @@ def test_one_series_after_the_other_and_any_later_patch_release(running: str, wi
 @pytest.mark.parametrize(
     ("running", "wished", "said"),
     [
-        ("3.10", "3.13", r"got 3.13, from 3.10; expected 3.11\. .*a run for each: 3.11, then 3.12, then 3.13"),
+        ("3.10", "3.13", r"got 3.13, from 3.10; expected 3.11\. .*one run for each: 3.11, then 3.12, then 3.13"),
         ("3.12.13", "4.0", r"expected 3.13\. .*: 3.13, then 4.0"),
         ("4.1", "4.3", r"expected 4.2\. .*: 4.2, then 4.3"),
-        ("4.1.3", "3.13.7", "there is no way back"),
-        ("4.3", "4.2", "none: 4.3 is the newest series.*there is no way back"),
+        ("4.1.3", "3.13.7", "downgrades are not supported"),
+        ("4.3", "4.2", "none: 4.3 is the newest supported series.*downgrades are not supported"),
         ("4.2.5", "4.2.5", "a later release than 4.2.5"),
         ("4.2.5", "4.2.1", "a later release than 4.2.5"),
         ("4.2.5", "4.9.1", "upgrade to one of the series 3.8, "),
@@ -85,7 +85,7 @@ def test_the_option_takes_a_line_or_an_image() -> None:
     assert asked().upgrade_to is None
     assert asked(upgrade_to="4.3").upgrade_to == "4.3"
     assert asked(upgrade_to=OFFICIAL.format("4.2")).upgrade_to == "rabbitmq:4.2-management"
-    with pytest.raises(UserInputError, match=r"--rmq-upgrade-to: got 4.4; expected one of the lines 3.8, "):
+    with pytest.raises(UserInputError, match=r"--rmq-upgrade-to: got 4.4; expected one of the release series 3.8, "):
         asked(upgrade_to="4.4")
 
 

@@ -225,7 +225,7 @@ def test_a_moment_of_several_waits_is_counted_once() -> None:
     found = of(
         event(0, "fault.injected", "a"),
         event(10, "fault.injected", "b"),
-        *wait(10, 50, "messages that a dead session holds", 1),
+        *wait(10, 50, "messages held by a dead session", 1),
         event(40, "fault.healed", "b"),
         event(80, "fault.healed", "a"),
     )
@@ -243,7 +243,7 @@ def test_restarts_and_waits_that_a_scenario_names_are_the_stacks(label: str) -> 
 
 
 @pytest.mark.parametrize(
-    "label", ["what is on its way to the consumers", "100 messages in q", "the connection of p in the API"]
+    "label", ["messages in transit to the consumers", "100 messages in q", "the connection of p in the API"]
 )
 def test_a_silence_and_a_number_that_lags_are_ours(label: str) -> None:
     assert share._wait(label, 0.0, 9.0) == []

@@ -81,9 +81,9 @@ def test_without_consumers_nothing_is_consumed_awaited_or_drained(client: FakeCl
 def test_there_is_no_history_before_the_end(client: FakeClient, hands: Hands) -> None:
     workload = load(client)
 
-    with pytest.raises(NoVerdict, match="the load has not ended yet"):
+    with pytest.raises(NoVerdict, match="there is no history yet"):
         _ = workload.history
-    with workload.running(), pytest.raises(NoVerdict, match="the load has not ended yet"):
+    with workload.running(), pytest.raises(NoVerdict, match="there is no history yet"):
         _ = workload.history
 
 
@@ -112,9 +112,7 @@ def test_what_was_published_before_stays_in_the_ledger(client: FakeClient, hands
 # no progress
 
 
-@pytest.mark.parametrize(
-    ("steps", "told"), [((0, 0), "0 new confirms, 0 new deliveries"), ((1, 0), "0 new deliveries")]
-)
+@pytest.mark.parametrize(("steps", "told"), [((0, 0), "0 confirmed and 0 delivered"), ((1, 0), "and 0 delivered")])
 def test_a_load_that_does_not_move_does_not_begin(
     client: FakeClient, hands: Hands, steps: tuple[int, int], told: str
 ) -> None:
@@ -162,7 +160,7 @@ def test_progress_can_be_asked_of_some_streams(client: FakeClient, hands: Hands)
         workload.await_progress(within=seconds(5), streams=["p.q"])
         with pytest.raises(NoProgress, match=r"p\.r"):
             workload.await_progress(within=seconds(5), streams=["p.r"])
-        with pytest.raises(NoProgress, match=r"p\.unknown: 0 new confirms"):
+        with pytest.raises(NoProgress, match=r"p\.unknown: 0 confirmed"):
             workload.await_progress(within=seconds(5), streams=["p.unknown"])
         client.steps.clear()
 
@@ -179,7 +177,7 @@ def test_a_load_that_tries_and_gets_no_confirm_is_a_broken_promise(client: FakeC
     workload = load(client)
 
     with (
-        pytest.raises(InvariantNotUpheld, match=r"clients are not served: p\.q has 7 messages without an answer"),
+        pytest.raises(InvariantNotUpheld, match=r"clients are not served: p\.q gets no confirms \(7 outstanding\)"),
         workload.running(),
     ):
         client.steps["p.q"], client.unanswered["p.q"] = (0, 0), 7
@@ -193,9 +191,7 @@ def test_a_load_whose_messages_are_all_refused_is_a_broken_promise(client: FakeC
         client.counts["p.q"]["nacked"] = client.counts["p.q"].get("nacked", 0) + 1
 
     with (
-        pytest.raises(
-            InvariantNotUpheld, match=r"clients are not served: p\.q had \d+ messages refused and none confirmed"
-        ),
+        pytest.raises(InvariantNotUpheld, match=r"clients are not served: p\.q gets no confirms \(\d+ rejected\)"),
         workload.running(),
     ):
         client.steps["p.q"] = (0, 0)
@@ -205,7 +201,7 @@ def test_a_load_whose_messages_are_all_refused_is_a_broken_promise(client: FakeC
 
 def test_a_load_that_gets_no_connection_is_a_broken_promise_at_the_end_too(client: FakeClient, hands: Hands) -> None:
     with (
-        pytest.raises(InvariantNotUpheld, match=r"clients are not served: p\.q gets no connection"),
+        pytest.raises(InvariantNotUpheld, match=r"clients are not served: p\.q cannot connect"),
         load(client).running(progress_within=seconds(5)),
     ):
         client.steps["p.q"] = (0, 0)
@@ -222,14 +218,14 @@ def test_a_load_that_was_never_served_proves_nothing_about_the_stack(client: Fak
 
 
 def test_a_publisher_that_ended_by_itself_is_ours(client: FakeClient, hands: Hands) -> None:
-    with pytest.raises(NoProgress, match="0 new confirms"), load(client).running(progress_within=seconds(5)):
+    with pytest.raises(NoProgress, match="0 confirmed"), load(client).running(progress_within=seconds(5)):
         client.steps["p.q"] = (0, 0)
         client.disconnected.add("p.q")
         client.ended.add("p.q")
 
 
 def test_deliveries_that_stop_while_confirms_go_on_are_no_verdict(client: FakeClient, hands: Hands) -> None:
-    with pytest.raises(NoProgress, match="0 new deliveries"), load(client).running(progress_within=seconds(5)):
+    with pytest.raises(NoProgress, match="and 0 delivered"), load(client).running(progress_within=seconds(5)):
         client.steps["p.q"], client.unanswered["p.q"] = (1, 0), 3
 
 
@@ -258,7 +254,7 @@ def test_what_a_broken_off_load_has_not_delivered_is_undecided(client: FakeClien
     assert (seen.lost.count(), seen.unseen.count()) == (0, 1)
     verdict = nothing_confirmed_is_lost(workload.history)
     assert verdict.outcome is Outcome.UNDECIDED
-    assert verdict.reason == "1 of 1 confirmed messages did not arrive, and the play was broken off"
+    assert verdict.reason == "1 of 1 confirmed messages did not arrive, and the experiment was aborted"
 
 
 def test_a_client_that_is_gone_hides_no_error_of_the_body(client: FakeClient, hands: Hands) -> None:
@@ -287,7 +283,7 @@ def test_nothing_missing_is_drained_once(client: FakeClient, hands: Hands) -> No
         pass
 
     assert client.verbs.count("drain") == 1
-    assert workload.timeline.last("wait.begin", "messages that a dead session holds") is None
+    assert workload.timeline.last("wait.begin", "messages held by a dead session") is None
 
 
 def test_what_a_dead_session_holds_is_waited_for(client: FakeClient, hands: Hands) -> None:
@@ -299,7 +295,7 @@ def test_what_a_dead_session_holds_is_waited_for(client: FakeClient, hands: Hand
 
     assert client.verbs.count("drain") == 4
     assert [d["for"] for d in client.arguments("drain")] == [20, 10, 10, 10]
-    assert workload.timeline.last("wait.begin", "messages that a dead session holds") is not None
+    assert workload.timeline.last("wait.begin", "messages held by a dead session") is not None
 
 
 def test_what_nobody_holds_gets_one_more_look_and_no_wait(client: FakeClient, hands: Hands) -> None:
@@ -372,7 +368,7 @@ def test_some_are_published_and_each_answer_counts(client: FakeClient, hands: Ha
 def test_some_that_get_no_answer_are_no_verdict(client: FakeClient, hands: Hands) -> None:
     client.steps["s"] = (0, 0)
 
-    with pytest.raises(NoProgress, match=r"5 answered publishes to q.*last seen: 0"):
+    with pytest.raises(NoProgress, match=r"to answer 5 messages published to q.*last seen: 0"):
         load(client).publish_some("q", 5, stream="s", host="192.0.2.1")
     assert client.arguments("publish")[0]["host"] == "192.0.2.1"
 
@@ -404,7 +400,7 @@ def test_where_nobody_publishes_there_is_no_progress(
     workload = load(client)
     workload.queues = () if streams is None else workload.queues
 
-    with pytest.raises(NoProgress, match="the load has no publisher"):
+    with pytest.raises(NoProgress, match="the workload has no publisher"):
         workload.await_progress(within=seconds(5), streams=streams)
 
 
@@ -422,6 +418,6 @@ def test_a_publisher_that_ended_before_the_load_did_saw_too_little(client: FakeC
     workload.prepare()
     workload.publish("q", rate=10)
     client.ended = {"p.q"}
-    with pytest.raises(NoProgress, match=r"p\.q had ended by itself before the load did"):
+    with pytest.raises(NoProgress, match=r"p\.q stopped publishing before the workload ended"):
         workload.collect()
     assert workload.history.streams, "there is a report all the same"

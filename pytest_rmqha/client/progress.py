@@ -1,4 +1,4 @@
-"""Says once a second how far the load has come: for a status line, never for a verdict."""
+"""Reports the workload's progress once a second. This feeds the status line and never a verdict."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ from .wire import event
 EVERY = 1.0
 
 
-def told(ledger: Ledger) -> tuple[int, int]:
-    """(confirmed, delivered) of all streams."""
+def count_totals(ledger: Ledger) -> tuple[int, int]:
+    """Return (confirmed, delivered), summed over all streams."""
     streams = list(ledger.streams.values())
     return sum(s.counts["confirmed"] for s in streams), sum(s.counts["delivered"] for s in streams)
 
 
 def start(ledger: Callable[[], Ledger]) -> None:
-    """``ledger`` gives the one of the load that runs now; nothing is said while it has no stream. Ends with the process."""
+    """Start reporting in a daemon thread. ``ledger`` returns the current ledger; nothing is reported while it is empty."""
     done = threading.Event()
 
-    def tell() -> None:
+    def report() -> None:
         while not done.wait(EVERY):
             if ledger().streams:
-                confirmed, delivered = told(ledger())
+                confirmed, delivered = count_totals(ledger())
                 event("load", "load", confirmed=confirmed, delivered=delivered)
 
-    threading.Thread(target=tell, name="teller", daemon=True).start()
+    threading.Thread(target=report, name="progress", daemon=True).start()

@@ -76,8 +76,7 @@ def new_connections_are_served_within(budget: Budget) -> Checker:
 
     An outage lasts from the first failed attempt to the end of the first successful one that is followed by 5 s without a
     failure. Earlier successes do not end it: if one of three brokers hangs, so does every third attempt. Outside an outage,
-    each attempt counts with its own duration. The result is undecided if no attempt succeeded, because the harness may have
-    no route to the stack.
+    each attempt counts with its own duration. Undecided if no attempt succeeded, because the harness may lack a route.
     """
     name = f"new_connections_are_served_within({budget})"
 
@@ -113,11 +112,8 @@ def quiet_clients_are_served_within(budget: Budget) -> Checker:
         began, ended = [t.at for t in attempts[1:]] + [history.window[1]], [_end(t) for t in attempts]
         silent = max(later - earlier for earlier, later in zip(ended, began, strict=True))
         if silent > budget.seconds:
-            return Verdict(
-                Outcome.UNDECIDED,
-                name,
-                f"not measured: the connection prober made no attempt for {silent:.1f} s (limit {budget})",
-            )
+            reason = f"not measured: the connection prober made no attempt for {silent:.1f} s (limit {budget})"
+            return Verdict(Outcome.UNDECIDED, name, reason)
         return dataclasses.replace(check_all(dataclasses.replace(history, connects=quiet)), checker=name)
 
     return _with_name(check, name)

@@ -26,9 +26,8 @@ def nothing_confirmed_is_lost(history: History) -> Verdict:
     if not attempted:
         return Verdict(Outcome.UNDECIDED, LOSS, "not measured: no message was published")
     if not confirmed:
-        return Verdict(
-            Outcome.UNDECIDED, LOSS, f"not measured: {format_count(attempted, 'message')} published, none confirmed"
-        )
+        reason = f"not measured: {format_count(attempted, 'message')} published, none confirmed"
+        return Verdict(Outcome.UNDECIDED, LOSS, reason)
     lost = 0
     evidence = []
     for stream in history.streams:
@@ -88,9 +87,8 @@ def repeats_say_so(history: History) -> Verdict:
         reason = f"{format_count(unflagged, 'duplicate')} arrived without the redelivered flag; {format_count(repeated, 'message')} arrived more than once"
         return Verdict(Outcome.BROKEN, REPEAT, reason, evidence, unflagged, 0, unit="messages")
     found = "every duplicate had the redelivered flag" if repeated else "no message arrived more than once"
-    return Verdict(
-        Outcome.HELD, REPEAT, f"{found} ({delivered} delivered, {repeated} duplicated)", (), 0, 0, unit="messages"
-    )
+    reason = f"{found} ({delivered} delivered, {repeated} duplicated)"
+    return Verdict(Outcome.HELD, REPEAT, reason, (), 0, 0, unit="messages")
 
 
 def _summarise(history: History) -> str:

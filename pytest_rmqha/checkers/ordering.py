@@ -17,11 +17,9 @@ def order_is_kept(history: History) -> Verdict:
     """Check that no message arrives after a later one of its stream. Undecided with fewer than two deliveries."""
     delivered = [stream.delivered.count() for stream in history.streams]
     if max(delivered, default=0) < 2:
-        return Verdict(
-            Outcome.UNDECIDED,
-            ORDER,
-            f"not measured: no publisher had two messages delivered ({format_count(sum(delivered), 'message')} in total)",
-        )
+        total = format_count(sum(delivered), "message")
+        reason = f"not measured: no publisher had two messages delivered ({total} in total)"
+        return Verdict(Outcome.UNDECIDED, ORDER, reason)
     wrong = sum(stream.out_of_order.count for stream in history.streams)
     if not wrong:
         reason = f"all {sum(delivered)} messages arrived in publishing order"

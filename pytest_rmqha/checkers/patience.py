@@ -69,16 +69,8 @@ def idle_client_survives(waits: Sequence[Wait], faults: Sequence[FaultInterval],
             f"{worst.lasted(now):.1f} s (required {budget}, heartbeat {worst.heartbeat} s): {worst.why}; {len(early)} of {len(idle)} affected"
         )
         evidence = tuple(f"{w.name}: disconnected after {w.lasted(now):.1f} s ({w.why})" for w in early)
-        return Verdict(
-            Outcome.BROKEN,
-            SURVIVES,
-            reason,
-            evidence,
-            round(worst.lasted(now), 1),
-            budget.seconds,
-            unit="s",
-            is_minimum=True,
-        )
+        shortest = round(worst.lasted(now), 1)
+        return Verdict(Outcome.BROKEN, SURVIVES, reason, evidence, shortest, budget.seconds, unit="s", is_minimum=True)
     longest = max(wait.lasted(now) for wait in idle)
     outcome = Outcome.HELD if longest >= budget.seconds else Outcome.UNDECIDED
     reason = f"the longest idle connection lasted {longest:.1f} s (required {budget}); none was closed early except by a fault"
@@ -137,7 +129,6 @@ def _heartbeat_deadline(wait: Wait) -> float:
 
 
 def _matches_heartbeat(wait: Wait, lasted: float) -> bool:
-    """Return whether it lasted two to three heartbeat intervals."""
     return wait.heartbeat > 0 and 2 * wait.heartbeat - 1 <= lasted <= _heartbeat_deadline(wait)
 
 
@@ -152,7 +143,5 @@ def _closed_by_fault(wait: Wait, faults: Sequence[FaultInterval]) -> bool:
 
 
 def _overlaps_fault(wait: Wait, budget: Budget, faults: Sequence[FaultInterval]) -> bool:
-    """Return whether a fault overlapped the budget, which may have left the session on a balancer that cannot reach the
-    client.
-    """
+    """Return whether a fault overlapped the budget. It may have left the session on a balancer that has lost the client."""
     return any(begin - BEFORE <= wait.opened + budget.seconds and wait.opened <= end + AFTER for begin, end in faults)

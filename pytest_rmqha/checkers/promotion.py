@@ -48,9 +48,8 @@ def election(
     if after_leader is None:
         return Verdict(Outcome.BROKEN, ELECTION, f"no leader replaced {before_leader} (other members: {voters})")
     if after_leader not in members:
-        return Verdict(
-            Outcome.BROKEN, ELECTION, f"the new leader {after_leader} is not a member (other members: {voters})"
-        )
+        reason = f"the new leader {after_leader} is not a member (other members: {voters})"
+        return Verdict(Outcome.BROKEN, ELECTION, reason)
     elected = f"{after_leader} was elected to replace {before_leader}"
     if within is None:
         return Verdict(Outcome.HELD, ELECTION, elected, measured=took, unit="s")

@@ -75,8 +75,7 @@ def stretches(events: Iterable[Event], address: str, window: Window | None = Non
 def interruptions(found: Sequence[Stretch]) -> int:
     """Count how often clients lost the address: once for each change of the sole holder or interval without one.
 
-    The time before the first sole holder is ignored. An interval in which a member did not answer counts only if the holder
-    is different afterwards.
+    Counting starts at the first sole holder. A member that does not answer counts only if the holder then changes.
     """
     count = 0
     before: str | None = None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import time
 from collections.abc import Iterator
@@ -75,6 +76,11 @@ def open_blocking(target: Target, role: str, meter: Meter, handshake: float = HA
         raise
     meter.connected(role, began, True, "", target.peer)
     return connection
+
+
+def close_quietly(connection: pika.BlockingConnection) -> None:
+    with contextlib.suppress(Exception):
+        connection.close()
 
 
 def format_error(error: BaseException) -> str:

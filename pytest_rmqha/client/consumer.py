@@ -10,7 +10,7 @@ from typing import Any
 import pika
 
 from . import message, sabotage
-from .connection import Target, back_off, format_error, open_blocking
+from .connection import Target, back_off, close_quietly, format_error, open_blocking
 from .ledger import Ledger
 from .meter import Meter
 from .wire import event
@@ -43,11 +43,9 @@ class Starvation:
 class Consumer(threading.Thread):
     """A consumer that records each delivery in the ledger before acknowledging it, in one batch per poll.
 
-    It reconnects if its queue confirms messages for 15 s without delivering any, because the broker may wrongly consider it
-    served.
-
-    With ``hold``, it acknowledges nothing until ``release``. With ``follow``, its queue may also receive messages that were
-    published to other queues. ``timed`` says whether its waits count as stalls.
+    It reconnects if its queue confirms messages for 15 s but delivers none, because the broker may consider it served. With
+    ``hold``, it acknowledges nothing until ``release``. With ``follow``, its queue may also receive messages that were
+    published to other queues. With ``timed``, its waits count as stalls.
     """
 
     def __init__(
@@ -93,8 +91,7 @@ class Consumer(threading.Thread):
             tries = 0
             self._serve(connection)
             self.connected = False
-            with contextlib.suppress(Exception):
-                connection.close()
+            close_quietly(connection)
             if not self.reconnect:
                 break
             self.stopping.wait(0.2)
@@ -149,13 +146,8 @@ class Consumer(threading.Thread):
                 self._release_due = False
                 channel.basic_qos(prefetch_count=self.prefetch)
                 channel.add_on_cancel_callback(self._on_cancel)
-                channel.basic_consume(
-                    self.queue,
-                    self._on_message,
-                    auto_ack=not self.ack,
-                    exclusive=self.exclusive,
-                    arguments=self.arguments,
-                )
+                options: dict[str, Any] = {"exclusive": self.exclusive, "arguments": self.arguments}
+                channel.basic_consume(self.queue, self._on_message, auto_ack=not self.ack, **options)
                 self._resubscribe = False
                 self._starvation = Starvation()
                 self.connected = True
@@ -163,7 +155,7 @@ class Consumer(threading.Thread):
                 self._again = self._first_due = True
                 while self._should_run() and not self._resubscribe:
                     connection.process_data_events(time_limit=POLL_INTERVAL)
-                    self._acknowledge_arrived(channel)
+                    self._acknowledge_batch(channel)
                     if self._release_due:
                         self._acknowledge_held(channel)
                     if self._is_starved():
@@ -235,15 +227,13 @@ class Consumer(threading.Thread):
                 self.ledger.swept(name, number, body, load)
         return origin is not None or stream.queue != self.queue
 
-    def _acknowledge_arrived(self, channel: Any) -> None:
-        """Acknowledge the whole batch at once, which saves a packet per message."""
+    def _acknowledge_batch(self, channel: Any) -> None:
         if self._to_ack:
             channel.basic_ack(self._to_ack, multiple=True)
             self._to_ack = 0
 
     def _record(self, body: bytes, redelivered: bool, hold: bool) -> float | None:
-        """Record a delivery and return its latency in seconds, or None for a duplicate. All containers share the host's
-        clock.
+        """Record a delivery and return its latency in seconds (containers share the host's clock), or None for a duplicate.
 
         A late copy of a message that another consumer has received is held but not owed.
         """

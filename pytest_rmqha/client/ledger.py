@@ -163,7 +163,6 @@ class StreamLedger:
         self.republished.set(number)
 
     def new_channel(self) -> None:
-        """Record that later messages are published on a new channel."""
         self._channels.append(self.attempted)
 
     def deliver(self, number: int, redelivered: bool, consumer: str = "") -> bool | None:
@@ -239,8 +238,7 @@ class Ledger:
     def hold(self, stream: str, number: int, session: str, *, is_first: bool = True) -> None:
         """Record that this session holds the message unacknowledged, so that it is owed if the session dies.
 
-        This does not apply if another consumer has taken it: a busy client may read a copy after the broker has redelivered
-        it.
+        A message that another consumer has taken is exempt: a busy client may read its copy after the redelivery.
         """
         if is_first:
             self._only_kept.add((stream, number))
@@ -248,7 +246,6 @@ class Ledger:
             self._held[stream, number] = session
 
     def take(self, stream: str, number: int) -> None:
-        """Record that the consumer which received the message acknowledges it."""
         self._only_kept.discard((stream, number))
 
     def owe(self, session: str) -> None:
@@ -278,8 +275,8 @@ class Ledger:
     def arrive(
         self, stream: str, number: int, redelivered: bool, text: bytes, consumer: str = "", load: str = ""
     ) -> bool:
-        """Record a delivery, and return whether it is the first of a published message. ``text`` is shown if it is
-        unexpected.
+        """Record a delivery, and return whether it is the first of a published message. ``text`` identifies an unexpected
+        one.
         """
         if load != self.load and self._is_of_an_earlier_load(load):
             return False

@@ -138,15 +138,13 @@ class Meter:
     def dump(self) -> dict[str, Any]:
         with self._lock:
             start = self.started or 0.0
+            end = self.ended if self.ended is not None else time.monotonic() if self.started else start
             return {
                 "gaps": [list(g) for g in self.gaps],
-                "activity": [[role, kind, began, end or time.monotonic()] for role, kind, began, end in self._spans],
+                "activity": [[role, kind, began, last or time.monotonic()] for role, kind, began, last in self._spans],
                 "connects": list(self.connects),
                 "connects_unwritten": self.unwritten,
                 "rates": {k: [[round(b * BUCKET, 3), n] for b, n in sorted(c.items())] for k, c in self.rates.items()},
                 "latencies": {kind: found.dump() for kind, found in self.latencies.items()},
-                "window": [
-                    start,
-                    self.ended if self.ended is not None else time.monotonic() if self.started else start,
-                ],
+                "window": [start, end],
             }

@@ -6,9 +6,7 @@ import contextlib
 import threading
 import time
 
-import pika
-
-from .connection import Target, open_blocking
+from .connection import Target, close_quietly, open_blocking
 from .consumer import LONGEST
 from .meter import Meter
 
@@ -30,13 +28,8 @@ class Prober(threading.Thread):
             began = time.monotonic()
             with contextlib.suppress(Exception):
                 connection = open_blocking(self.target, self.name, self.meter, handshake=self.timeout)
-                threading.Thread(target=_close, args=(connection,), daemon=True).start()
+                threading.Thread(target=close_quietly, args=(connection,), daemon=True).start()
             self.stopping.wait(max(0.05, self.every - (time.monotonic() - began)))
 
     def cease(self) -> None:
         self.stopping.set()
-
-
-def _close(connection: pika.BlockingConnection) -> None:
-    with contextlib.suppress(Exception):
-        connection.close()

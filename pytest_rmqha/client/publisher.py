@@ -100,7 +100,6 @@ class Publisher(threading.Thread):
         self.meter.end(self.name, "publish", self._stopped_at if answered else None)
 
     def cease(self) -> None:
-        """Stop publishing."""
         self._stopped_at = self._stopped_at or time.monotonic()
         self.stopping.set()
 
@@ -121,9 +120,7 @@ class Publisher(threading.Thread):
 
     @staticmethod
     def _close_inside(connection: Any) -> None:
-        """Close from within the I/O loop. If already closing, run the loop for 2 s more, or the broker would keep the
-        session.
-        """
+        """Close from within the I/O loop. If already closing, wait 2 s more, or the broker would keep the session."""
         if connection.is_closing:
             connection.ioloop.call_later(CLOSE_TIMEOUT, connection.ioloop.stop)
             return

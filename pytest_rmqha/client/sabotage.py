@@ -31,28 +31,16 @@ AT = 300
 
 def begin() -> None:
     """Load the enabled defects for a new workload."""
+    global _deliveries  # noqa: PLW0603
     ON.clear()
     _reported.clear()
     _delayed.clear()
     if PLACE.exists():
         ON.update(set(PLACE.read_text().split()) & set(KNOWN))
-        _count.restart()
+        _deliveries = itertools.count(1)
 
 
-class _Count:
-    """The number of deliveries since the workload began."""
-
-    def __init__(self) -> None:
-        self.restart()
-
-    def restart(self) -> None:
-        self._numbers = itertools.count(1)
-
-    def next(self) -> int:
-        return next(self._numbers)
-
-
-_count = _Count()
+_deliveries = itertools.count(1)
 _delayed: list[tuple[bytes, bool]] = []
 _reported: set[str] = set()
 
@@ -71,7 +59,7 @@ def arrivals(body: bytes, redelivered: bool) -> list[tuple[bytes, bool]]:
     """Return the deliveries to record for one real delivery."""
     if not ON:
         return [(body, redelivered)]
-    seen = _count.next()
+    seen = next(_deliveries)
     if strikes("deaf-ledger"):
         return []
     if seen == AT and strikes("lose-one"):

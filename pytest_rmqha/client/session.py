@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import secrets
 import threading
 import time
@@ -12,7 +11,7 @@ from dataclasses import replace
 from typing import Any
 
 from . import message, sabotage
-from .connection import Target, open_blocking
+from .connection import Target, close_quietly, open_blocking
 from .consumer import Consumer
 from .idle import Idle
 from .ledger import Ledger
@@ -107,8 +106,7 @@ class Session:
                     passive=queue.get("passive", False),
                 )
         finally:
-            with contextlib.suppress(Exception):
-                connection.close()
+            close_quietly(connection)
         return {}
 
     def _publish(self, r: dict[str, Any]) -> Answer:
@@ -151,9 +149,8 @@ class Session:
         return {}
 
     def _probe(self, r: dict[str, Any]) -> Answer:
-        self._start(
-            Prober(str(r["role"]), self._at(r), self.meter, float(r.get("every", 0.5)), float(r.get("timeout", 5)))
-        )
+        every, timeout = float(r.get("every", 0.5)), float(r.get("timeout", 5))
+        self._start(Prober(str(r["role"]), self._at(r), self.meter, every, timeout))
         return {}
 
     def _start(self, role: Role) -> None:
@@ -205,11 +202,7 @@ class Session:
 
     def _progress(self) -> Answer:
         streams = {
-            name: {
-                **s.counts,
-                "attempted": s.attempted,
-                **_publisher_status(self.publishers.get(name)),
-            }
+            name: {**s.counts, "attempted": s.attempted, **_publisher_status(self.publishers.get(name))}
             for name, s in list(self.ledger.streams.items())
         }
         roles = {
@@ -250,9 +243,7 @@ class Session:
         return dict(+found)
 
     def _get(self, r: dict[str, Any]) -> Answer:
-        """Fetch messages until the queue is empty or ``limit`` or ``within`` is reached. Record each as late, then
-        acknowledge it.
-        """
+        """Fetch, record as late and acknowledge messages until the queue is empty or ``limit`` or ``within`` is reached."""
         connection = open_blocking(self._at(r), "getter", self.meter)
         until = time.monotonic() + float(r.get("within", 60))
         found, is_empty = 0, False
@@ -271,8 +262,7 @@ class Session:
                     self.ledger.swept(stream, number, body, load)
                 channel.basic_ack(method.delivery_tag)
         finally:
-            with contextlib.suppress(Exception):
-                connection.close()
+            close_quietly(connection)
         return {"found": found, "is_empty": is_empty}
 
     def _reset(self) -> Answer:
@@ -282,7 +272,6 @@ class Session:
 
 
 def _publisher_status(publisher: Publisher | None) -> dict[str, Any]:
-    """Return whether a stream's publisher is alive and connected, and how many of its messages are unanswered."""
     if publisher is None:
         return {"connected": False, "alive": False, "waiting": 0}
     return {"connected": publisher.connected, "alive": publisher.is_alive(), "waiting": publisher.unanswered}

@@ -45,9 +45,7 @@ FLAGS = SOURCE + "v4.2.0/deps/rabbit/src/rabbit_core_ff.erl"
 """``khepri_db`` is experimental in 4.0 and 4.1, stable (so enabled on a blank node) in 4.2, and required from 4.3 on."""
 
 QUORUM_MEMBERS = 3
-"""The initial size of a quorum queue (``quorum_cluster_size`` in rabbit_quorum_queue.erl, v3.9.0 to v4.3.0). 3.8 uses all
-nodes.
-"""
+"""A quorum queue's initial size (``quorum_cluster_size`` in rabbit_quorum_queue.erl, 3.9 to 4.3). 3.8 uses all nodes."""
 
 
 def numbered(version: str) -> tuple[int, ...]:
@@ -95,6 +93,16 @@ class Expectation:
     source: str
 
 
+class _Flag:
+    """A read-only attribute of ``Line`` that returns the boolean fact of the same name."""
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self._name = name
+
+    def __get__(self, line: Line | None, owner: type) -> bool:
+        return line is not None and line.facts[self._name].value is True
+
+
 @dataclass(frozen=True)
 class Line:
     """A RabbitMQ release series, given as ``Line("3.10")`` or by a full version such as ``Line("3.10.8")``.
@@ -105,6 +113,29 @@ class Line:
 
     version: str
     store: str = ""
+
+    has_mirrors = _Flag()
+    """Whether classic queues can be mirrored with the ``ha-*`` policy keys."""
+    has_ram_nodes = _Flag()
+    has_partition_strategies = _Flag()
+    """Whether ``cluster_partition_handling`` decides what an isolated node does."""
+    withholds_confirms_in_minority = _Flag()
+    """Whether ``pause_minority`` on Khepri keeps the nodes of a minority up and withholds confirms."""
+    allows_transient_queues = _Flag()
+    """Whether queues that are neither durable nor exclusive can be declared without an opt-in."""
+    metadata_needs_majority = _Flag()
+    keeps_every_exchange = _Flag()
+    """Whether a transient exchange survives a cluster restart."""
+    strands_publishers = _Flag()
+    """Whether a client that publishes just after a quorum queue's leader died may get no confirms until it reconnects."""
+    answers_for_dead_homes = _Flag()
+    """Whether declaring a queue whose only node is down is refused. Otherwise the request hangs."""
+    waits_for_disconnected = _Flag()
+    """Whether a quorum queue waits ``consumer_disconnected_timeout`` before requeueing a lost node's deliveries."""
+    store_is_by_default = _Flag()
+    """Whether a blank node uses this metadata store by default."""
+    forms_alone_in_time = _Flag()
+    """Whether a blank node that reaches no peer forms its own cluster within seconds rather than minutes."""
 
     def __post_init__(self) -> None:
         if self.name not in LINES:
@@ -147,7 +178,7 @@ class Line:
 
     @cached_property
     def facts(self) -> dict[str, Fact]:
-        """Return every fact by name. The properties below are shortcuts for ``facts[name].value``."""
+        """Return every fact by name. The other attributes are shortcuts for ``facts[name].value``."""
         number = self._number
         khepri = self.store == KHEPRI
         return {
@@ -177,42 +208,6 @@ class Line:
             return "4.0"
         return "3.8" if self._number < (3, 9) else REFERENCE
 
-    def _is(self, name: str) -> bool:
-        return self.facts[name].value is True
-
-    @property
-    def has_mirrors(self) -> bool:
-        """Whether classic queues can be mirrored with the ``ha-*`` policy keys."""
-        return self._is("has_mirrors")
-
-    @property
-    def has_ram_nodes(self) -> bool:
-        return self._is("has_ram_nodes")
-
-    @property
-    def has_partition_strategies(self) -> bool:
-        """Whether ``cluster_partition_handling`` decides what an isolated node does."""
-        return self._is("has_partition_strategies")
-
-    @property
-    def withholds_confirms_in_minority(self) -> bool:
-        """Whether ``pause_minority`` on Khepri keeps the nodes of a minority up and withholds confirms."""
-        return self._is("withholds_confirms_in_minority")
-
-    @property
-    def allows_transient_queues(self) -> bool:
-        """Whether queues that are neither durable nor exclusive can be declared without an opt-in."""
-        return self._is("allows_transient_queues")
-
-    @property
-    def metadata_needs_majority(self) -> bool:
-        return self._is("metadata_needs_majority")
-
-    @property
-    def keeps_every_exchange(self) -> bool:
-        """Whether a transient exchange survives a cluster restart."""
-        return self._is("keeps_every_exchange")
-
     @property
     def delivery_limit(self) -> int | None:
         """The default delivery limit of quorum queues, or None if there is none."""
@@ -220,34 +215,9 @@ class Line:
         return value if isinstance(value, int) else None
 
     @property
-    def strands_publishers(self) -> bool:
-        """Whether a client that publishes just after a quorum queue's leader died may get no confirms until it reconnects."""
-        return self._is("strands_publishers")
-
-    @property
-    def answers_for_dead_homes(self) -> bool:
-        """Whether declaring a queue whose only node is down is refused. Otherwise the request hangs."""
-        return self._is("answers_for_dead_homes")
-
-    @property
-    def waits_for_disconnected(self) -> bool:
-        """Whether a quorum queue waits ``consumer_disconnected_timeout`` before requeueing a lost node's deliveries."""
-        return self._is("waits_for_disconnected")
-
-    @property
-    def store_is_by_default(self) -> bool:
-        """Whether a blank node uses this metadata store by default."""
-        return self._is("store_is_by_default")
-
-    @property
     def home_argument(self) -> str:
         """The queue argument that sets where the leader of a classic queue is placed."""
         return str(self.facts["home_argument"].value)
-
-    @property
-    def forms_alone_in_time(self) -> bool:
-        """Whether a blank node that reaches no peer forms its own cluster within seconds rather than minutes."""
-        return self._is("forms_alone_in_time")
 
     @property
     def configured_like(self) -> str:

@@ -25,8 +25,7 @@ def expect_partition(line: Line, strategy: str, position: str, *, sees_listed: b
     """Return what a node does once it has detected a full partition (a silent one after the net tick time).
 
     ``position`` is its side's share of the cluster: a minority, half or a majority. ``sees_listed`` says whether a node
-    listed in ``pause_if_all_down`` is up on its side. This does not apply to a suspended node, which no strategy protects
-    against.
+    listed in ``pause_if_all_down`` is up on its side. No strategy protects against a suspended node.
     """
     _validate(strategy, position)
     if not line.has_partition_strategies:

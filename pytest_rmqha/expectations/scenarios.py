@@ -1,7 +1,6 @@
 """The expected outcome of each scenario on a release series, as shown by ``--rmq-plan``.
 
-It is derived from the scenario's own settings and holds for the reference stack. A user's settings are only read once their
-stack is running.
+It holds for the reference stack, because a user's settings are only read once their stack is running.
 """
 
 from __future__ import annotations

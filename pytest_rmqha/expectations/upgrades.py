@@ -39,11 +39,9 @@ def way(running: str, target: str) -> tuple[str, ...]:
 
 
 def refuse_upgrade(running: str, wished: str) -> None:
-    """Raise UserInputError unless a rolling upgrade is supported. Each argument is a series (``4.2``) or a version
-    (``4.2.5``).
+    """Raise UserInputError unless a rolling upgrade is supported between two series (``4.2``) or versions (``4.2.5``).
 
-    Within a series, any later patch release is allowed. If either patch level is missing, the running brokers are checked
-    later.
+    Within a series, any later patch release is allowed. If a patch level is missing, the brokers are checked later.
     """
     current, target_series = series(running), series(wished)
     both = f"{wished}, from {running}"
@@ -56,11 +54,8 @@ def refuse_upgrade(running: str, wished: str) -> None:
         return
     following = " or ".join(PATHS.get(current, ())) or f"none: {current} is the newest supported series"
     if numbered(wished) < numbered(running):
-        raise _make_error(
-            both,
-            following,
-            "downgrades are not supported: keep a copy of each broker's data folder, or build a second cluster and move the messages",
-        )
+        remedy = "keep a copy of each broker's data folder, or build a second cluster and move the messages"
+        raise _make_error(both, following, f"downgrades are not supported: {remedy}")
     steps = way(current, target_series)
     if not steps:
         raise _make_error(both, following, f"upgrade to one of the series {', '.join(LINES)}")

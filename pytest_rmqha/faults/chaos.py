@@ -116,9 +116,8 @@ class Chaos:
                 self._forget(fault)
                 self.stayed_down = True
                 with blaming(fault.measures):
-                    raise InvariantNotUpheld(
-                        f"the stack did not recover after the fault was removed: {error}"
-                    ) from error
+                    message = f"the stack did not recover after the fault was removed: {error}"
+                    raise InvariantNotUpheld(message) from error
             if isinstance(error, NotHealed | InvariantNotUpheld) or not isinstance(error, Exception):
                 raise
             raise NotHealed(f"healing “{fault}” failed: {type(error).__name__}: {error}") from error

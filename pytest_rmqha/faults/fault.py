@@ -44,6 +44,4 @@ class Fault:
         except Exception:  # the probe may depend on state that ``inject`` sets
             return
         if is_there:
-            raise FaultNotInjected(
-                f"“{self}” was already in effect before it was injected, so the injection cannot be confirmed"
-            )
+            raise FaultNotInjected(f"“{self}” was already in effect before it was injected, so it cannot be confirmed")

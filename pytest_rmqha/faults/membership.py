@@ -82,15 +82,14 @@ def join_by_hand(links: Links, node: Node, *, through: Node, node_type: str = "d
     for command in (("stop_app",), join, ("start_app",)):
         if command[0] == "join_cluster":
             links.open_again(links.around(node))
+        what = f"rabbitmqctl {' '.join(command)} on {node}"
         try:
             result = node.containers.exec(node.service, "rabbitmqctl", *command)
         except ToolFailed as error:
-            raise InvariantNotUpheld(f"rabbitmqctl {' '.join(command)} on {node} did not finish: {error}") from error
+            raise InvariantNotUpheld(f"{what} did not finish: {error}") from error
         if result.code != 0:
             why = (result.err or result.out).strip()
-            raise InvariantNotUpheld(
-                f"rabbitmqctl {' '.join(command)} on {node} exited with code {result.code}: {shortened(why)}"
-            )
+            raise InvariantNotUpheld(f"{what} exited with code {result.code}: {shortened(why)}")
 
 
 def grow_replicas(node: Node, through: Node, *, error: type[Exception] = InvariantNotUpheld) -> None:
@@ -112,9 +111,8 @@ def running_by_itself(node: Node) -> frozenset[str]:
     try:
         return frozenset(str(name) for name in json.loads(output)["running_nodes"])
     except (ValueError, KeyError) as error:
-        raise ToolFailed(
-            f"rabbitmqctl cluster_status on {node} did not list the running nodes: {shortened(output.strip(), 100)}"
-        ) from error
+        found = shortened(output.strip(), 100)
+        raise ToolFailed(f"rabbitmqctl cluster_status on {node} did not list the running nodes: {found}") from error
 
 
 def another_cookie(cluster: Cluster, node: Node) -> Fault:

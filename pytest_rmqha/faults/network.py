@@ -190,8 +190,7 @@ def packets_dropped(
 ) -> Fault:
     """Add drop rules in a member's network namespace. The fault is in effect once they have dropped a packet.
 
-    ``alive`` reports whether the affected program still runs. The rules also count packets on a frozen member, which would be
-    a different fault.
+    ``alive`` reports whether the affected program still runs, because the rules also drop packets of a frozen member.
     """
     return Fault(
         title=title,

@@ -93,13 +93,9 @@ def app_stopped(cluster: Cluster, node: Node) -> Fault:
 
     def in_effect() -> bool:
         try:
-            return (
-                not node.answers()
-                and node.state() == "running"
-                and (
-                    len(cluster.nodes) == 1 or node.name not in cluster.any_answering(excluded=(node,)).running_peers()
-                )
-            )
+            if node.answers() or node.state() != "running":
+                return False
+            return len(cluster.nodes) == 1 or node.name not in cluster.any_answering(excluded=(node,)).running_peers()
         except HarnessError:
             return False
 

@@ -131,26 +131,22 @@ def keepalived_killed(balancer: Balancer, vip: Vip) -> Fault:
     return _signal_keepalived(balancer, vip, "KILL", f"keepalived killed on {balancer}")
 
 
-def vrrp_dropped(balancer: Balancer, vip: Vip) -> Fault:
-    """Drop VRRP (protocol 112) in both directions at one balancer, so that each balancer considers itself alone."""
-    rules = (("input", "meta l4proto 112"), ("output", "meta l4proto 112"))
+def _drop_vrrp(balancer: Balancer, vip: Vip, title: str, *chains: str) -> Fault:
     return packets_dropped(
         balancer.service,
         balancer.filter,
-        rules,
-        title=f"VRRP dropped both ways at {balancer}",
+        tuple((chain, "meta l4proto 112") for chain in chains),
+        title=title,
         gone=lambda: _is_healthy(balancer, vip),
         alive=lambda: balancer.runs("keepalived"),
     )
+
+
+def vrrp_dropped(balancer: Balancer, vip: Vip) -> Fault:
+    """Drop VRRP (protocol 112) in both directions at one balancer, so that each balancer considers itself alone."""
+    return _drop_vrrp(balancer, vip, f"VRRP dropped both ways at {balancer}", "input", "output")
 
 
 def vrrp_deaf(balancer: Balancer, vip: Vip) -> Fault:
     """Drop incoming VRRP at one balancer, so that it receives no advertisements from its peer."""
-    return packets_dropped(
-        balancer.service,
-        balancer.filter,
-        (("input", "meta l4proto 112"),),
-        title=f"incoming VRRP dropped at {balancer}",
-        gone=lambda: _is_healthy(balancer, vip),
-        alive=lambda: balancer.runs("keepalived"),
-    )
+    return _drop_vrrp(balancer, vip, f"incoming VRRP dropped at {balancer}", "input")

@@ -88,9 +88,7 @@ class Workload:
 
     @contextlib.contextmanager
     def running(self, *, consume: bool = True, progress_within: Budget = seconds(40)) -> Iterator[Workload]:
-        """Run the workload during the block, then collect the history. Every queue must make progress before and after the
-        block.
-        """
+        """Run the workload during the block, then collect the history. Every queue must make progress before and after."""
         if not self._prepared:
             self.prepare()
         self._prepared = False
@@ -150,9 +148,9 @@ class Workload:
     def publish(self, queue: str, *, stream: str | None = None, **options: Any) -> None:
         """Start a publisher and return at once.
 
-        ``options`` are ``rate`` (per second; 0 is unlimited), ``limit``, ``window``, ``host``, ``persistent``, ``confirms``,
-        ``reconnect``, ``patience``, ``vhost``, and ``exchange``, ``routing_key`` and ``headers`` instead of the default
-        exchange.
+        ``options`` are ``rate`` (per second; 0 is unlimited), ``limit``, ``window``, ``host``, ``vhost``, ``persistent``,
+        ``confirms``, ``reconnect``, ``patience``, ``exchange`` (default: the default exchange), ``routing_key`` and
+        ``headers``.
         """
         name = stream or self.stream_of(queue)
         self.wire.ask("publish", stream=name, queue=queue, **options)
@@ -284,9 +282,7 @@ class Workload:
         ended = sorted(name for name in self._continuous if not streams.get(name, {}).get("alive"))
         self._history = self._end(True, settle=settle)
         if ended:
-            raise NoProgress(
-                f"{', '.join(ended)} stopped publishing before the workload ended, so later events were not observed"
-            )
+            raise NoProgress(f"{', '.join(ended)} stopped publishing before the workload ended and missed later events")
         return self._history
 
     def leave_out(self, which: Callable[[str], bool]) -> None:

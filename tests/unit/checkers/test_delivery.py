@@ -157,7 +157,7 @@ def test_repeats_with_and_without_the_flag() -> None:
         "no message arrived more than once (9 delivered, 0 duplicated)",
     )
     assert (unflagged.outcome, unflagged.measured) == (Outcome.BROKEN, 2)
-    assert unflagged.evidence == ("p.q (queue q): 2, of messages 3–4",)
+    assert unflagged.evidence == ("p.q (queue q): 2 without the flag, including 3–4",)
 
 
 @pytest.mark.parametrize(

@@ -306,8 +306,8 @@ def test_a_delivery_is_in_the_ledger_before_its_ack() -> None:
     consumer = a_consumer(ledger)
     consumer._on_message(Watching(), _Method(), None, b"p:0:1:")
     assert seen == []
-    consumer._acknowledge_arrived(Watching())
-    consumer._acknowledge_arrived(Watching())
+    consumer._acknowledge_batch(Watching())
+    consumer._acknowledge_batch(Watching())
 
     assert seen == [(7, True, True)]
 
@@ -316,7 +316,7 @@ def test_a_delivery_is_in_the_ledger_before_its_ack() -> None:
 def test_what_is_held_or_needs_no_ack_gets_none(options: dict[str, Any], acked: list[int]) -> None:
     channel, consumer = _Subscribed(), a_consumer(Ledger(), **options)
     consumer._on_message(channel, _Method(), None, b"a stranger")
-    consumer._acknowledge_arrived(channel)
+    consumer._acknowledge_batch(channel)
 
     assert channel.acked == acked
 

@@ -231,7 +231,7 @@ def test_a_fault_that_an_interrupt_leaves_is_noted_on_it(world: World, stack: Fa
         raise KeyboardInterrupt
 
     (note,) = caught.value.__notes__
-    assert note.startswith("The stack was also unhealthy afterwards: NotHealed: waited in vain for “cut” gone")
+    assert note.startswith("The stack was also unhealthy afterwards: NotHealed: waited in vain for “cut” to be gone")
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
 
 

@@ -244,9 +244,9 @@ def test_what_nobody_read_is_undecided_in_every_report(tmp_path: Path) -> None:
 
     found = present(observed(history), tmp_path)
 
-    assert (found.lost, found.undecided, found.why_undecided) == (0, 1, "q could not be read to the end")
-    assert "lost 0, undecided 1 (q could not be read to the end)" in (tmp_path / "scenarios" / "p.txt").read_text()
-    assert "1 undecided, q could not be read to the end" in (tmp_path / "scenarios" / "p.svg").read_text()
+    assert (found.lost, found.undecided, found.why_undecided) == (0, 1, "q could not be drained")
+    assert "lost 0, undecided 1 (q could not be drained)" in (tmp_path / "scenarios" / "p.txt").read_text()
+    assert "1 undecided, q could not be drained" in (tmp_path / "scenarios" / "p.svg").read_text()
 
 
 @pytest.mark.parametrize(("breaks", "lost", "undecided"), [(True, 0, 1), (False, 1, 0)])
@@ -263,7 +263,7 @@ def test_a_play_that_is_broken_off_decides_nothing_and_a_stack_that_stays_broken
     found = present(Observations().of(play, leases.open), tmp_path)
 
     assert (found.lost, found.undecided) == (lost, undecided)
-    assert found.why_undecided == ("the play was broken off" if breaks else "")
+    assert found.why_undecided == ("the experiment was aborted" if breaks else "")
 
 
 def test_what_an_earlier_load_of_the_play_lost_is_lost(leases: Leases, tmp_path: Path) -> None:

@@ -77,7 +77,7 @@ def test_a_loss_and_a_stall_end_with_the_lines_that_govern_them_and_nothing_else
     assert reasons["nothing_confirmed_is_lost"].endswith("; see a.conf:1: loss")
     assert reasons["publishing_stalls_for_at_most(2 s)"].endswith("; see a.conf:1: stall")
     assert reasons["delivery_stalls_for_at_most(2 s)"].endswith("; see a.conf:1: stall")
-    assert reasons["quiet_clients_are_served_within(15 s)"].endswith("nothing happened: no prober was there")
+    assert reasons["quiet_clients_are_served_within(15 s)"].endswith("not measured: the connection prober did not run")
     assert reasons["nothing_comes_from_nowhere"] and sum("; see" in reason for reason in reasons.values()) == 3
     assert named(oracle.keeping()) == named(oracle.UNIVERSAL)
 

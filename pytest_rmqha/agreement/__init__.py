@@ -1,1 +1,1 @@
-"""What a team has agreed with whoever depends on its stack: own objectives, and accepted deviations with an end."""
+"""The agreement file: a team's own objectives, time-limited deviations and queues that may lose messages."""

@@ -1,4 +1,4 @@
-"""What an agreement's file may say: one table of fields for its reader, its JSON schema and the manual."""
+"""The fields of an agreement file, shared by its reader, its JSON schema and the manual."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ from pytest_rmqha.budgets import BUDGETS
 from pytest_rmqha.objectives import SITUATIONS
 
 OBJECTIVES, DEVIATIONS, LOSSY_QUEUES = "objectives", "deviations", "lossy_queues"
-SAFETY = "a lost message, a second leader and a second holder of the VIP have no exception"
+SAFETY = "no exception is possible for a lost message, a second leader or a second VIP holder"
 
 FIELDS: Mapping[str, Mapping[str, str]] = {
     OBJECTIVES: {
         "situation": "what happens to the stack",
-        "measure": "what is measured then",
-        "seconds": "how long it may take, instead of the default",
+        "measure": "the metric that the objective limits",
+        "seconds": "the limit, which replaces the default",
     },
     DEVIATIONS: {
-        "scenario": "id of the scenario whose promise is not kept",
-        "measure": "what is measured there",
+        "scenario": "id of the scenario whose failure is accepted",
+        "measure": "the metric that exceeds its limit",
         "seconds": "the worst value that is accepted",
-        "owner": "who answers for it",
+        "owner": "who is responsible for it",
         "reason": "why it is accepted",
-        "expires": "the last day on which it counts, as 2027-03-31",
+        "expires": "the last day on which it applies, such as 2027-03-31",
     },
     LOSSY_QUEUES: {
         "pattern": "a regular expression for queue names, as in a policy",
@@ -33,9 +33,9 @@ FIELDS: Mapping[str, Mapping[str, str]] = {
 }
 OPTIONAL = frozenset({"vhost"})
 LISTS: Mapping[str, str] = {
-    OBJECTIVES: "service levels of your own, instead of the defaults",
-    DEVIATIONS: f"broken promises that are accepted for a while; {SAFETY}",
-    LOSSY_QUEUES: "queues that lose messages by design; they are listed in the report instead of judged",
+    OBJECTIVES: "your own service levels, which replace the defaults",
+    DEVIATIONS: f"failures that are accepted for a limited time; {SAFETY}",
+    LOSSY_QUEUES: "queues that lose messages by design; the report lists them, but they are not tested",
 }
 SHAPES: Mapping[str, Mapping[str, Any]] = {
     "situation": {"enum": [*SITUATIONS]},
@@ -47,10 +47,10 @@ TEXT: Mapping[str, Any] = {"type": "string", "minLength": 1}
 
 
 def schema() -> dict[str, Any]:
-    """For editors and other programs. The reader takes more: any case, blanks for ``_``, numbers as text."""
+    """Return the JSON schema for editors. The reader also accepts any case, spaces for ``_`` and quoted numbers."""
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
-        "title": "What a team has agreed for its RabbitMQ stack (pytest --rmq-agreement)",
+        "title": "Objectives and deviations agreed for a RabbitMQ stack (pytest --rmq-agreement)",
         "type": "object",
         "additionalProperties": False,
         "minProperties": 1,
@@ -64,6 +64,6 @@ def _list(name: str) -> dict[str, Any]:
         "type": "object",
         "additionalProperties": False,
         "required": [field for field in fields if field not in OPTIONAL],
-        "properties": {field: {"description": said, **SHAPES.get(field, TEXT)} for field, said in fields.items()},
+        "properties": {field: {"description": text, **SHAPES.get(field, TEXT)} for field, text in fields.items()},
     }
     return {"description": LISTS[name], "type": "array", "items": entry}

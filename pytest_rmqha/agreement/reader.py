@@ -1,7 +1,7 @@
-"""An agreement's file, read as people save it. What is wrong is a UserInputError with file and line.
+"""Reads an agreement file, and reports each mistake as a UserInputError with file and line.
 
-A byte order mark, UTF-16, CRLF and blanks that only look like blanks are taken as what was meant, and so is any case. The
-text of a value counts, not the type that YAML sees in it: a date may stand in quotes, and ``010`` is ten.
+The reader tolerates a byte order mark, UTF-16, CRLF, Unicode spaces and any letter case. It uses the text of a value
+rather than its YAML type, so a date may be quoted and ``010`` is ten.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ LONGEST = 60
 
 
 def read_agreement(file: Path, scenarios: Collection[str]) -> Agreement:
-    """``scenarios``: every id that there is."""
+    """Read an agreement file. ``scenarios`` holds all valid scenario ids."""
     try:
         raw = file.read_bytes()
     except OSError as error:
@@ -50,142 +50,145 @@ class _Reader:
     scenarios: Collection[str]
 
     def read(self, raw: bytes) -> Agreement:
-        root = self._parsed(self._text(raw))
+        root = self._parse_yaml(self._decode(raw))
         if root is None:
-            raise self._wrong(
-                1, "the file", "nothing", _either(FIELDS), "write what was agreed, or leave the option out"
-            )
-        lists = self._mapping(root, FIELDS, "the file")
+            raise self._make_error(1, "the file", "nothing", ", ".join(FIELDS), "add an entry, or omit --rmq-agreement")
+        lists = self._read_mapping(root, FIELDS, "the file")
         objectives: dict[tuple[str, str], float] = {}
-        for line, entry in self._entries(lists, OBJECTIVES):
-            key, seconds = self._objective(entry)
+        for line, entry in self._read_entries(lists, OBJECTIVES):
+            key, seconds = self._read_objective(entry)
             if key in objectives:
-                raise self._wrong(line, "objective", ", ".join(key), "each once", "take one of them out")
+                raise self._make_error(line, "objective", f"{', '.join(key)} twice", "no duplicates", "remove one")
             objectives[key] = seconds
         deviations: dict[tuple[str, str], Deviation] = {}
-        for line, entry in self._entries(lists, DEVIATIONS):
-            found = self._deviation(entry)
+        for line, entry in self._read_entries(lists, DEVIATIONS):
+            found = self._read_deviation(entry)
             if (found.scenario, found.measure) in deviations:
-                got = f"{found.scenario}, {found.measure}"
-                raise self._wrong(line, "deviation", f"{got} a second time", "each once", "take one of them out")
+                got = f"{found.scenario}, {found.measure} twice"
+                raise self._make_error(line, "deviation", got, "no duplicates", "remove one")
             deviations[found.scenario, found.measure] = found
-        lossy = tuple(self._lossy_queues(entry) for _, entry in self._entries(lists, LOSSY_QUEUES))
+        lossy = tuple(self._read_lossy_queues(entry) for _, entry in self._read_entries(lists, LOSSY_QUEUES))
         return Agreement(objectives, tuple(deviations.values()), hashlib.sha256(raw).hexdigest(), lossy)
 
-    def _wrong(self, line: int, what: str, got: str, allowed: str, remedy: str) -> UserInputError:
-        shown = got if len(got) <= LONGEST else f"{got[:LONGEST]}…"
+    def _make_error(self, line: int, what: str, got: str, allowed: str, remedy: str) -> UserInputError:
+        shown = got if len(got) <= LONGEST else f"{got[:LONGEST]} (first {LONGEST} of {len(got)} characters)"
         return UserInputError(f"agreement {self.name}:{line}: {what}", shown, allowed, remedy)
 
-    def _text(self, raw: bytes) -> str:
-        wide = raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    def _decode(self, raw: bytes) -> str:
+        is_utf16 = raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
         try:
-            return raw.decode("utf-16" if wide else "utf-8-sig").translate(LIKE_BLANKS)
+            return raw.decode("utf-16" if is_utf16 else "utf-8-sig").translate(LIKE_BLANKS)
         except UnicodeDecodeError as error:
             line = raw[: error.start].count(b"\n") + 1
-            got = f"the byte {raw[error.start : error.start + 1]!r}"
-            raise self._wrong(line, "text", got, "UTF-8", "save the file as UTF-8") from None
+            got = f"the byte 0x{raw[error.start]:02X}"
+            raise self._make_error(line, "text", got, "UTF-8", "save the file as UTF-8") from None
 
-    def _parsed(self, text: str) -> yaml.Node | None:
+    def _parse_yaml(self, text: str) -> yaml.Node | None:
         try:
             found: yaml.Node | None = yaml.compose(text, Loader=TabTolerantLoader)
         except yaml.reader.ReaderError as error:
             line = text[: error.position].count("\n") + 1
             got = f"the character U+{ord(text[error.position]):04X}"
-            raise self._wrong(line, "text", got, "text that can be printed", "delete it") from None
+            raise self._make_error(line, "text", got, "printable text", "delete it") from None
         except yaml.MarkedYAMLError as error:
             mark = error.problem_mark or error.context_mark
             line = mark.line + 1 if mark else 1
             lines = text.splitlines()
-            if tabbed := next((n for n, told in enumerate(lines[:line], 1) if TABBED.match(told)), 0):
-                remedy = "put blanks in its place: YAML allows no tab there"
-                raise self._wrong(tabbed, "indentation", "a tab", "blanks", remedy) from None
-            shown = lines[line - 1].strip() if line <= len(lines) else "its end"
-            raise self._wrong(
-                line, "YAML", repr(shown), "YAML", f"correct it: {error.problem or error.context}"
-            ) from None
+            if tabbed := next((n for n, source_line in enumerate(lines[:line], 1) if TABBED.match(source_line)), 0):
+                raise self._make_error(
+                    tabbed, "indentation", "a tab", "spaces", "replace the tab with spaces"
+                ) from None
+            shown = f"'{lines[line - 1].strip()}'" if line <= len(lines) else "the end of the file"
+            remedy = f"correct the syntax ({error.problem or error.context})"
+            raise self._make_error(line, "YAML", shown, "valid YAML", remedy) from None
         return None if found is None or _is_nothing(found) else found
 
-    def _mapping(self, node: yaml.Node, known: Collection[str], what: str) -> dict[str, yaml.Node]:
-        """Keys in any case, each known and there once."""
+    def _read_mapping(self, node: yaml.Node, known: Collection[str], what: str) -> dict[str, yaml.Node]:
+        """Return a mapping's values by canonical key, rejecting unknown and duplicate keys."""
         if not isinstance(node, yaml.MappingNode):
-            remedy = f"write e.g. {next(iter(known))}: and its value (a blank after the colon)"
-            raise self._wrong(_line(node), what, _shown(node), _either(known), remedy)
+            remedy = f"write a key such as '{next(iter(known))}:', followed by a space and its value"
+            raise self._make_error(_line(node), what, _shown(node), ", ".join(known), remedy)
         found: dict[str, yaml.Node] = {}
         for key, value in node.value:
-            name = self._one_of(key, known, "key")
+            name = self._read_choice(key, known, "key")
             if name in found:
-                raise self._wrong(_line(key), "key", f"{name} a second time", "each once", "put both into one")
+                raise self._make_error(_line(key), "key", f"{name} twice", "no duplicates", "merge the two")
             found[name] = value
         return found
 
-    def _entries(self, lists: Mapping[str, yaml.Node], name: str) -> Iterator[tuple[int, dict[str, yaml.Node]]]:
+    def _read_entries(self, lists: Mapping[str, yaml.Node], name: str) -> Iterator[tuple[int, dict[str, yaml.Node]]]:
         node = lists.get(name)
         if node is None or _is_nothing(node):
             return
         if not isinstance(node, yaml.SequenceNode):
-            raise self._wrong(_line(node), name, _shown(node), "a list", "begin each entry with a dash and a blank")
+            raise self._make_error(
+                _line(node), name, _shown(node), "a list", "begin each entry with a dash and a space"
+            )
         for one in node.value:
-            entry = self._mapping(one, FIELDS[name], f"entry of {name}")
+            entry = self._read_mapping(one, FIELDS[name], f"entry of {name}")
             required = (field for field in FIELDS[name] if field not in OPTIONAL)
-            if lacking := [field for field in required if field not in entry or _is_nothing(entry[field])]:
-                said = f"{lacking[0]}: {FIELDS[name][lacking[0]]}"
-                raise self._wrong(_line(one), f"entry of {name}", f"no {', no '.join(lacking)}", said, "add it")
+            if missing := [field for field in required if field not in entry or _is_nothing(entry[field])]:
+                expected = f"{missing[0]}: {FIELDS[name][missing[0]]}"
+                raise self._make_error(
+                    _line(one), f"entry of {name}", f"no {', no '.join(missing)}", expected, "add it"
+                )
             yield _line(one), entry
 
-    def _objective(self, entry: Mapping[str, yaml.Node]) -> tuple[tuple[str, str], float]:
-        situation = self._one_of(entry["situation"], SITUATIONS, "situation")
-        measure = self._measure(entry["measure"], measures_of(situation), f" of {situation}")
-        return (situation, measure), self._seconds(entry["seconds"])
+    def _read_objective(self, entry: Mapping[str, yaml.Node]) -> tuple[tuple[str, str], float]:
+        situation = self._read_choice(entry["situation"], SITUATIONS, "situation")
+        measure = self._read_metric(entry["measure"], measures_of(situation), f" of {situation}")
+        return (situation, measure), self._read_seconds(entry["seconds"])
 
-    def _deviation(self, entry: Mapping[str, yaml.Node]) -> Deviation:
+    def _read_deviation(self, entry: Mapping[str, yaml.Node]) -> Deviation:
         return Deviation(
-            self._one_of(entry["scenario"], self.scenarios, "scenario"),
-            self._measure(entry["measure"], BUDGETS),
-            self._seconds(entry["seconds"]),
-            self._words(entry["owner"], "owner"),
-            self._words(entry["reason"], "reason"),
-            self._date(entry["expires"]),
+            self._read_choice(entry["scenario"], self.scenarios, "scenario"),
+            self._read_metric(entry["measure"], BUDGETS),
+            self._read_seconds(entry["seconds"]),
+            self._read_text(entry["owner"], "owner"),
+            self._read_text(entry["reason"], "reason"),
+            self._read_date(entry["expires"]),
         )
 
-    def _lossy_queues(self, entry: Mapping[str, yaml.Node]) -> LossyQueues:
-        pattern = self._words(entry["pattern"], "pattern")
+    def _read_lossy_queues(self, entry: Mapping[str, yaml.Node]) -> LossyQueues:
+        pattern = self._read_text(entry["pattern"], "pattern")
         if of_policy(pattern) is None:
             remedy = r"write it as in a policy, for example '^metrics\.' in single quotes"
-            raise self._wrong(_line(entry["pattern"]), "pattern", pattern, "a regular expression", remedy)
-        vhost = self._words(entry["vhost"], "vhost") if "vhost" in entry else ""
-        return LossyQueues(pattern, self._words(entry["reason"], "reason"), vhost)
+            raise self._make_error(_line(entry["pattern"]), "pattern", pattern, "a regular expression", remedy)
+        vhost = self._read_text(entry["vhost"], "vhost") if "vhost" in entry else ""
+        return LossyQueues(pattern, self._read_text(entry["reason"], "reason"), vhost)
 
-    def _words(self, node: yaml.Node, what: str) -> str:
+    def _read_text(self, node: yaml.Node, what: str) -> str:
         if not isinstance(node, yaml.ScalarNode) or not node.value.strip():
-            raise self._wrong(
-                _line(node), what, _shown(node), "text", "write it in one value, in quotes if it has a colon"
-            )
+            remedy = "write a single value, in quotes if it contains a colon"
+            raise self._make_error(_line(node), what, _shown(node), "text", remedy)
         return " ".join(node.value.split())
 
-    def _one_of(self, node: yaml.Node, known: Collection[str], what: str, allowed: str = "") -> str:
-        text = self._words(node, what)
+    def _read_choice(self, node: yaml.Node, known: Collection[str], what: str, allowed: str = "") -> str:
+        text = self._read_text(node, what)
         by_key = {_key(name): name for name in known}
         if _key(text) in by_key:
             return by_key[_key(text)]
         close = difflib.get_close_matches(_key(text), by_key, n=1, cutoff=0.5)
         remedy = f"write {by_key[close[0]]}" if close else "use one of these"
-        allowed = allowed or ("an id of the catalogue, G1 to L10" if what == "scenario" else _either(known))
-        raise self._wrong(_line(node), what, repr(text), allowed, remedy)
+        allowed = allowed or ("a scenario id from G1 to L10" if what == "scenario" else ", ".join(known))
+        raise self._make_error(_line(node), what, f"'{text}'", allowed, remedy)
 
-    def _measure(self, node: yaml.Node, known: Collection[str], of: str = "") -> str:
-        return self._one_of(node, known, "measure", f"{_either(known)}{of}; {SAFETY}")
+    def _read_metric(self, node: yaml.Node, known: Collection[str], suffix: str = "") -> str:
+        return self._read_choice(node, known, "measure", f"{', '.join(known)}{suffix}; {SAFETY}")
 
-    def _seconds(self, node: yaml.Node) -> float:
-        text = self._words(node, "seconds")
+    def _read_seconds(self, node: yaml.Node) -> float:
+        text = self._read_text(node, "seconds")
         if re.fullmatch(r"\d{1,6}(\.\d+)?", text) and float(text) > 0:
             return float(text)
         number = re.match(r"(\d+)(?:[.,](\d+))?\s*(s|sec|secs|seconds?)?$", text, re.IGNORECASE)
-        meant = f"{number[1]}.{number[2]}" if number and number[2] else number[1] if number else ""
-        remedy = f"write {meant}" if meant.strip("0.") else "write e.g. 90 for a minute and a half"
-        raise self._wrong(_line(node), "seconds", repr(text), "a number above 0, up to 999999, without a unit", remedy)
+        suggestion = f"{number[1]}.{number[2]}" if number and number[2] else number[1] if number else ""
+        remedy = f"write {suggestion}" if suggestion.strip("0.") else "write, for example, 90 for a minute and a half"
+        raise self._make_error(
+            _line(node), "seconds", f"'{text}'", "a number above 0, up to 999999, without a unit", remedy
+        )
 
-    def _date(self, node: yaml.Node) -> date:
-        text = self._words(node, "expires")
+    def _read_date(self, node: yaml.Node) -> date:
+        text = self._read_text(node, "expires")
         try:
             dates = parse_dates(text)
         except ValueError:
@@ -196,16 +199,12 @@ class _Reader:
             if dates:
                 expected, remedy = "a date whose day and month cannot be swapped", f"write {dates[0]} or {dates[1]}"
             else:
-                expected, remedy = "a date with a four-digit year", "write year, month and day, as 2027-03-31"
-        raise self._wrong(_line(node), "expires", repr(text), expected, remedy)
+                expected, remedy = "a date with a four-digit year", "write year, month and day, such as 2027-03-31"
+        raise self._make_error(_line(node), "expires", f"'{text}'", expected, remedy)
 
 
 def _key(text: str) -> str:
     return SEPARATED.sub("_", text.strip().casefold())
-
-
-def _either(names: Collection[str]) -> str:
-    return ", ".join(names)
 
 
 def _line(node: yaml.Node) -> int:
@@ -218,5 +217,5 @@ def _is_nothing(node: yaml.Node) -> bool:
 
 def _shown(node: yaml.Node) -> str:
     if isinstance(node, yaml.ScalarNode):
-        return repr(node.value) if node.value else "nothing"
-    return "a list" if isinstance(node, yaml.SequenceNode) else "keys and values"
+        return f"'{node.value}'" if node.value else "nothing"
+    return "a list" if isinstance(node, yaml.SequenceNode) else "a mapping"

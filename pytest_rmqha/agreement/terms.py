@@ -1,4 +1,4 @@
-"""An agreement as data, and its answer to a service level that was not kept. Safety is never asked about."""
+"""The contents of an agreement, and whether it accepts a missed service level. Safety failures are never accepted."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pytest_rmqha.waiting import Budget
 
 @dataclass(frozen=True)
 class Deviation:
-    """A broken promise that somebody answers for: up to ``seconds``, until ``expires`` is over."""
+    """A failure that ``owner`` accepts, up to ``seconds`` and through the day ``expires``."""
 
     scenario: str
     measure: str
@@ -29,7 +29,7 @@ class Deviation:
 
 @dataclass(frozen=True)
 class Agreement:
-    """``objectives``: (situation, measure) -> seconds. ``sha256``: of the file, empty without one."""
+    """An agreement. ``objectives`` maps (situation, metric) to seconds; ``sha256`` is empty if there is no file."""
 
     objectives: Mapping[tuple[str, str], float] = field(default_factory=dict)
     deviations: tuple[Deviation, ...] = ()
@@ -41,13 +41,13 @@ class Agreement:
 
     @property
     def grace(self) -> float:
-        """The most seconds that it allows beyond a default. A deviation names no situation, so all of its seconds count."""
-        usual = Objectives()
-        more = [agreed - usual(*what) for what, agreed in self.objectives.items() if what[0] != SILENT_CLIENT]
+        """Return the most seconds allowed beyond a default. A deviation has no situation, so it counts in full."""
+        defaults = Objectives()
+        more = [agreed - defaults(*what) for what, agreed in self.objectives.items() if what[0] != SILENT_CLIENT]
         return max([0.0, *more, *(one.seconds for one in self.deviations)])
 
     def as_dict(self, objectives: Objectives) -> dict[str, object]:
-        """For the manifest, with the ``objectives`` that count. Which deviations were applied stands with the scenarios."""
+        """Return the manifest entry, with the effective ``objectives``. Applied deviations are stored per scenario."""
         return {
             "sha256": self.sha256,
             "objectives": objectives.rows(),
@@ -56,7 +56,7 @@ class Agreement:
 
 
 def answer(agreement: Agreement, scenarios: Sequence[str], verdict: Verdict, day: date) -> Answer:
-    """Accepted is what each scenario of the test has a deviation for that lives on that day and covers the value."""
+    """Accept a failure only if every scenario of the test has an unexpired deviation that covers the measured value."""
     assert verdict.measured is not None
     found = {name: agreement.covering(name, verdict.measure) for name in scenarios}
     known = [deviation for deviation in found.values() if deviation is not None]
@@ -64,10 +64,10 @@ def answer(agreement: Agreement, scenarios: Sequence[str], verdict: Verdict, day
         return Answer()
     if without := [name for name, deviation in found.items() if deviation is None]:
         also = ", ".join(without)
-        return Answer(False, f"accepted for {known[0].scenario} and not for {also}, which the same test answers")
+        return Answer(False, f"accepted for {known[0].scenario} but not for {also}, which the same test covers")
     for deviation in known:
         if day > deviation.expires:
-            return Answer(False, f"it was accepted until {deviation.expires}, which is over")
+            return Answer(False, f"the deviation expired after {deviation.expires}")
         if verdict.measured > Budget(deviation.seconds).seconds:
-            return Answer(False, f"worse than the {Budget(deviation.seconds)} that are accepted")
+            return Answer(False, f"exceeds the accepted {Budget(deviation.seconds)}")
     return Answer(True, "; ".join(dict.fromkeys(str(deviation) for deviation in known)))

@@ -1,4 +1,4 @@
-"""``rmqha config``: ``export`` writes the reference to start from, ``check`` looks at a folder without starting a stack."""
+"""``rmqha config``: exports the reference configuration, or checks a folder without starting a stack."""
 
 from __future__ import annotations
 
@@ -6,17 +6,16 @@ import argparse
 import os
 import secrets
 import sys
-from collections.abc import Iterable
 from pathlib import Path
 
 from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.adapters.compose import read_config
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.lint.definitions import importable
 from pytest_rmqha.config.lint.peers import of_two_said
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.folder import TOPOLOGY_FILE
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, lines
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import LINES, REFERENCE
@@ -31,34 +30,40 @@ ROLES = ("broker", "balancer")
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = subparsers.add_parser("config", help="export the reference configuration, or check a folder of your own")
-    acts = parser.add_subparsers(required=True, metavar="ACT")
-    export = acts.add_parser("export", help="write the reference configuration into a new or empty folder")
+    actions = parser.add_subparsers(required=True, metavar="ACTION")
+    export = actions.add_parser("export", help="write the reference configuration into a new or empty folder")
     export.add_argument("folder", metavar="DIR")
     export.set_defaults(run=run_export)
-    check = acts.add_parser("check", help="let each program check its files; nothing of the stack is started")
+    check = actions.add_parser(
+        "check", help="check the files with RabbitMQ, HAProxy and keepalived, without starting a stack"
+    )
     check.add_argument("folder", metavar="DIR")
-    check.add_argument("--topology", "--rmq-topology", metavar="NAME|FILE", help="a shipped one or a compose file")
+    check.add_argument("--topology", "--rmq-topology", metavar="NAME|FILE", help="shipped topology or Compose file")
     for role, alias in (("broker", "--rmq-image"), ("balancer", "--rmq-balancer-image")):
-        check.add_argument(f"--{role}-image", alias, metavar="IMAGE", help="taken as it is instead of ours")
+        check.add_argument(
+            f"--{role}-image", alias, metavar="IMAGE", help=f"{role} image to use instead of the default"
+        )
     check.set_defaults(run=run_check)
-    for act in (export, check):
-        act.add_argument(
+    for action in (export, check):
+        action.add_argument(
             "--version",
             "--rmq-version",
-            metavar="LINE",
-            help=f"RabbitMQ line: {', '.join(LINES)} (default: RMQ_VERSION or {REFERENCE})",
+            metavar="SERIES",
+            help=f"RabbitMQ release series: {', '.join(LINES)} (default: RMQ_VERSION or {REFERENCE})",
         )
-        act.add_argument(
-            "--store", "--rmq-store", metavar="STORE", help="mnesia or khepri, where the line has both (4.0 to 4.2)"
+        action.add_argument(
+            "--store", "--rmq-store", metavar="STORE", help="metadata store: mnesia or khepri (RabbitMQ 4.0 to 4.2)"
         )
 
 
 def run_export(arguments: argparse.Namespace) -> int:
-    """Always of topology 3node. What members differ in stands in a sub-folder each."""
+    """Export the reference configuration of the 3node topology."""
     settings = _settings(version=arguments.version, store=arguments.store)
     target = Path(arguments.folder).expanduser()
     if target.exists() and (not target.is_dir() or any(target.iterdir())):
-        raise UserInputError("DIR", target, "a new or an empty folder", "name another place: nothing is overwritten")
+        raise UserInputError(
+            "DIR", target, "a new or an empty folder", "choose another folder; existing files are never overwritten"
+        )
     topology = declared_topology(settings, with_docker=False)
     written = exported(configuration(settings, topology))
     try:
@@ -68,9 +73,8 @@ def run_export(arguments: argparse.Namespace) -> int:
             place.write_bytes(file.read_bytes())
             place.chmod(0o755 if file.stat().st_mode & 0o100 else 0o644)
     except OSError as error:
-        got = f"{target}, where nothing can be written ({error.strerror})"
-        remedy = "give this user the right to write there, or name another place"
-        raise UserInputError("DIR", got, "a folder that can be written", remedy) from None
+        got = f"{target}, which is not writable ({error.strerror})"
+        raise UserInputError("DIR", got, "a writable folder", "grant write access, or choose another folder") from None
     for name in written:
         print(target / name)
     store = f" --store {settings.store}" if settings.store else ""
@@ -79,24 +83,25 @@ def run_export(arguments: argparse.Namespace) -> int:
 
 
 def exported(files: Configuration) -> dict[str, Path]:
-    """Where each file goes -> where it is read: at the top if all who have it have the same, else in each one's folder."""
+    """Map export paths to source files. A file goes at the top level if it is identical on all members of its role."""
     found: dict[str, Path] = {}
     for members in (files.brokers, files.balancers):
-        for name in sorted({file.name for its in members.values() for file in its}):
-            have = {service: file for service, its in members.items() if (file := _of_name(its, name)) is not None}
-            if len(have) == len(members) and len({(f.sha256, f.mode) for f in have.values()}) == 1:
-                found[name] = next(iter(have.values())).origin
+        for name in sorted({file.name for member_files in members.values() for file in member_files}):
+            copies = {
+                service: file
+                for service, member_files in members.items()
+                for file in reversed(member_files)
+                if file.name == name
+            }
+            if len(copies) == len(members) and len({(f.sha256, f.mode) for f in copies.values()}) == 1:
+                found[name] = next(iter(copies.values())).origin
             else:
-                found |= {f"{service}/{name}": file.origin for service, file in have.items()}
+                found |= {f"{service}/{name}": file.origin for service, file in copies.items()}
     return found | ({TOPOLOGY_FILE: files.imported.origin} if files.imported is not None else {})
 
 
-def _of_name(files: Iterable[ConfigFile], name: str) -> ConfigFile | None:
-    return next((file for file in files if file.name == name), None)
-
-
 def run_check(arguments: argparse.Namespace) -> int:
-    """0: nothing to say, or warnings only; 1: a program refuses its file; 2: something could not be checked."""
+    """Check a folder. Return 1 if there are errors, 2 if something could not be checked, and otherwise 0."""
     given = {role: getattr(arguments, f"{role}_image") for role in ROLES}
     settings = _settings(
         version=arguments.version,
@@ -125,17 +130,13 @@ def run_check(arguments: argparse.Namespace) -> int:
     for text in lines(found, most=200):
         print(text)
     count = {severity: sum(f.severity == severity for f in found) for severity in (ERROR, WARNING, UNCHECKED)}
-    print(
-        ", ".join(
-            f"{number} {severity}{'s' if number != 1 and severity != UNCHECKED else ''}"
-            for severity, number in count.items()
-        )
-    )
+    totals = ", ".join(format_count(count[severity], severity) for severity in (ERROR, WARNING))
+    print(f"{totals}, {count[UNCHECKED]} {UNCHECKED}")
     return 1 if count[ERROR] else 2 if count[UNCHECKED] else 0
 
 
 def _in_own_words(error: UserInputError) -> UserInputError:
-    known = {knob.option: "DIR" if knob.name == "config" else f"--{knob.name}" for knob in KNOBS}
+    known = {option.option: "DIR" if option.name == "config" else f"--{option.name}" for option in KNOBS}
     remedy = error.remedy.replace("--rmq-version", "--version")
     return UserInputError(known.get(error.what, error.what), error.got, error.allowed, remedy)
 
@@ -145,9 +146,13 @@ def _settings(**given: str | None) -> Settings:
     if given.get("config") == "":
         raise UserInputError("DIR", "nothing", "a folder", "name the folder with your files")
     here = Path.cwd()
-    environment = {knob.environment: os.environ.get(knob.environment, "") for knob in KNOBS if knob.name in given}
+    environment = {
+        option.environment: os.environ.get(option.environment, "") for option in KNOBS if option.name in given
+    }
     try:
-        settings = resolve(lambda knob: given.get(knob.name), environment, lambda _: None, here=here, beside_ini=here)
+        settings = resolve(
+            lambda option: given.get(option.name), environment, lambda _: None, here=here, beside_ini=here
+        )
         if settings.image is None:
             settings.refuse_other_store()
         return settings

@@ -11,8 +11,9 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.config.loading.folder import BALANCER_TARGETS, BROKER_TARGETS, configuration_in, unread
+from pytest_rmqha.config.loading.folder import configuration_in, unread
 from pytest_rmqha.config.source import shipped
+from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS
 from pytest_rmqha.errors import UserInputError
 
 ALLOWED = "the name of a run in the reports folder, or the path of a run's folder, with its manifest.json"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 
-from pytest_rmqha.config.loading.folder import TOPOLOGY_FILE
+from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.source.config_file import DROP_INS, ConfigFile, is_drop_in, named
 from pytest_rmqha.masking.words import veiled
 

@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha.adapters.engine import FileToPut
 from pytest_rmqha.adapters.management import Management
 from pytest_rmqha.clock import now
-from pytest_rmqha.config.loading.folder import layered
+from pytest_rmqha.config.loading.member_files import layered
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.node import connected

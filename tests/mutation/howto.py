@@ -105,7 +105,7 @@ MISTAKES: Mapping[str, Mistake] = {
         "a blank in the address of the statistics page: it is at / instead",
         (Replaced(HAPROXY, "stats uri /haproxy-stats", "stats uri / haproxy-stats"),),
         CHECK,
-        r"haproxy\.cfg:46: warning: the page is at /: haproxy leaves haproxy-stats aside",
+        r"haproxy\.cfg:46: warning: the stats URI is /, and HAProxy ignores haproxy-stats",
     ),
     "http-options": Mistake(
         "options for HTTP on AMQP do nothing",
@@ -135,7 +135,7 @@ MISTAKES: Mapping[str, Mistake] = {
             Replaced(BROKER, CONF, "heartbeat = 60\n"),
         ),
         CHECK,
-        r"haproxy\.cfg:16: warning: timeout client of 60 s against a heartbeat of 60 s",
+        r"haproxy\.cfg:16: warning: timeout client of 60 s is shorter than two heartbeats of 60 s",
     ),
     "open-statistics": Mistake(
         "everybody reads the statistics page",
@@ -154,7 +154,7 @@ MISTAKES: Mapping[str, Mistake] = {
         "the mirroring policy matches no queue: each has one copy",
         (Replaced(OBJECTS, '"pattern": ".*"', '"pattern": "^ha\\\\."'),),
         CHECK,
-        r"definitions\.json:\d+: warning: policy copies: \^ha\\\. matches none of the queues of vhost hrsystem",
+        r"definitions\.json:\d+: warning: policy copies: \^ha\\\. matches no queue defined in vhost hrsystem",
         ("G3",),
     ),
     "fleeting-queue": Mistake(

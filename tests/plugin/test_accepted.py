@@ -122,7 +122,7 @@ def test_an_expired_deviation_is_red_and_says_so(agreed: Agreed) -> None:
     result = agreed(scenario("slow()"), expires="2020-01-31")
 
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    result.stdout.fnmatch_lines(["*it was accepted until 2020-01-31, which is over*"])
+    result.stdout.fnmatch_lines(["*the deviation expired after 2020-01-31*"])
 
 
 def test_a_scenario_that_there_is_not_ends_the_session_before_anything_starts(agreed: Agreed) -> None:

@@ -6,7 +6,7 @@ import random
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from pytest_rmqha.config.loading.folder import ConfigFile
+from pytest_rmqha.config.source.config_file import ConfigFile
 
 TIMES = 60
 Blocks = Sequence[tuple[str, Sequence[str]]]

@@ -1,12 +1,7 @@
-"""What the services of a compose file may mount: nothing that a run could change and that was there before it or outlives it.
+"""Reads and validates the mounts, variables and known hosts of Compose services.
 
-A plain volume of the compose file belongs to the run's own project: it is made for the run and removed with it.
-
-What a swarm alone makes of a compose file, refused by name: a run starts one container for each service. Pure.
-
-Images and variables by which a member would run on other files than those that are judged. Pure.
-
-What a compose file puts around a member's program: variables, files of the host, and names of other hosts. Pure.
+A service must not be able to change data that exists outside the run. A plain volume is safe, because it is created and
+removed with the run's Compose project.
 """
 
 from __future__ import annotations
@@ -22,19 +17,18 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import Pairs
 
 PROJECT = "rmqha-reading"
-"""The project name under which compose files are read. A volume that is not called after it has a name of its own, which it
-keeps when the project gets the run's name."""
+"""The project name used to read Compose files. A volume without this prefix has a fixed name and outlives the run."""
 CONFIGURATION = (*BROKER_TARGETS.values(), *BALANCER_TARGETS.values())
 FOLDERS = tuple(str(PurePosixPath(pattern).parent) for pattern in DROP_INS.values())
-"""Whatever is in there is read, so a mount within them counts, too."""
+"""Folders from which every file is read, so a mount inside them also changes the configuration."""
 OF_EACH_RUN = ("/var/lib/rabbitmq/mnesia", "/var/lib/rabbitmq/.erlang.cookie")
 ENGINES = ("docker.sock", "podman.sock", "containerd.sock")
-"""Whoever can talk to an engine can change everything on it, also through a mount that is read-only."""
+"""Access to an engine socket allows any change on the engine, even through a read-only mount."""
 
 
 @dataclass(frozen=True)
 class Mount:
-    """One mount of a service. ``kind``: compose's word; ``source``: a path, a volume's key, or empty for an anonymous volume."""
+    """A mount. ``kind`` is Compose's type; ``source`` is a path, a volume key, or empty for an anonymous volume."""
 
     kind: str
     source: str
@@ -43,9 +37,7 @@ class Mount:
 
 
 def refuse_foreign(name: str, config: Mapping[str, Any], members: Collection[str]) -> None:
-    """UserInputError for the first mount of topology ``name`` by which a run could harm what is not its own, and for one of a
-    member (broker or balancer) that hides the files and data which each run puts there.
-    """
+    """Raise UserInputError if a mount exposes data outside the run to writes, or hides a member's files or data."""
     services: Mapping[str, Any] = config.get("services") or {}
     volumes: Mapping[str, Any] = config.get("volumes") or {}
     for service in services:
@@ -57,22 +49,22 @@ def refuse_foreign(name: str, config: Mapping[str, Any], members: Collection[str
                 raise UserInputError(
                     what,
                     f"{foreign}, writable at {mount.target}",
-                    "nothing that was there before the run, or outlives it, where a service can write",
-                    "take the mount out, or make it read-only (:ro), or a plain volume of the compose file without 'name:', "
-                    "'external:' and 'driver_opts:': that is made for the run and removed with it",
+                    "no writable mount of data that exists outside the run",
+                    "remove the mount, make it read-only (:ro), or use a plain volume without 'name:', 'external:' "
+                    "or 'driver_opts:', which is created and removed with the run",
                 )
 
 
 def read_only_of_host(config: Mapping[str, Any], service: str) -> tuple[tuple[str, str], ...]:
-    """(source, target) of what a service reads of the host: files and folders, and the files of ``configs`` and ``secrets``."""
+    """Return (source, target) for a service's read-only bind mounts and its ``configs`` and ``secrets`` files."""
     found = []
     for mount in _mounts(config.get("services") or {}, service, frozenset()):
         if mount.kind == "bind" and mount.read_only:
             found.append((mount.source, mount.target))
         elif mount.kind in ("configs", "secrets"):
-            stated = (config.get(mount.kind) or {}).get(mount.source) or {}
+            declared = (config.get(mount.kind) or {}).get(mount.source) or {}
             place = mount.target if mount.target.startswith("/") else f"/run/secrets/{mount.target}"
-            found += [(str(stated["file"]), place)] if stated.get("file") else []
+            found += [(str(declared["file"]), place)] if declared.get("file") else []
     return tuple(found)
 
 
@@ -84,42 +76,42 @@ def _refuse_hidden(what: str, mount: Mount) -> None:
         raise UserInputError(
             what,
             mount.target,
-            f"none that holds {', '.join(hidden[:3])}" if hidden else f"none within {around[0]}",
-            "give these files by --rmq-config, and take the mount out",
+            f"no mount that hides {', '.join(hidden[:3])}" if hidden else f"no mount inside {around[0]}",
+            "supply these files with --rmq-config, and remove the mount",
         )
     if mount.kind == "bind" and any(
         PurePosixPath(place).is_relative_to(target) or target.is_relative_to(place) for place in OF_EACH_RUN
     ):
         raise UserInputError(
             what,
-            f"{mount.source} of the host at {mount.target}",
-            "nothing of the host there: each run begins with empty disks and a cookie of its own",
-            "take the mount out; for a disk of its own give the broker a plain volume of the compose file",
+            f"host path {mount.source} mounted at {mount.target}",
+            "no host path there, because each run starts with empty disks and a new Erlang cookie",
+            "remove the mount, or use a plain volume if the broker needs a separate disk",
         )
 
 
 def _foreign(mount: Mount, volumes: Mapping[str, Any]) -> str:
-    """What of others the mount could change; empty where there is nothing."""
+    """Describe the data outside the run that the mount could change, or return ""."""
     if mount.kind == "bind" and mount.source.endswith(ENGINES):
-        return f"the engine itself ({mount.source})"
+        return f"the container engine's socket ({mount.source})"
     if mount.read_only or mount.kind in ("tmpfs", "image", "configs", "secrets"):
         return ""
     if mount.kind != "volume":
-        return f"{mount.source or mount.kind} of the host"
+        return f"{mount.source or mount.kind} on the host"
     volume = volumes.get(mount.source) or {}
     if volume.get("external"):
         return f"external volume {volume.get('name') or mount.source}"
     if volume.get("name") not in (None, f"{PROJECT}_{mount.source}"):
-        return f"volume {volume['name']}, which has a name of its own"
+        return f"volume {volume['name']}, which has a fixed name"
     options = volume.get("driver_opts") or {}
     if volume.get("driver") not in (None, "local") or (options and options.get("type") != "tmpfs"):
         place = options.get("device") or f"driver {volume.get('driver')}"
-        return f"volume {mount.source}, whose data is elsewhere ({place})"
+        return f"volume {mount.source}, whose data is stored elsewhere ({place})"
     return ""
 
 
 def _mounts(services: Mapping[str, Any], service: str, seen: frozenset[str]) -> Iterator[Mount]:
-    """A service's own mounts, and those that it takes from other services and containers."""
+    """Yield a service's mounts, including those inherited through ``volumes_from``."""
     body = services.get(service) or {}
     for key in ("volumes", "configs", "secrets"):
         for mount in body.get(key) or ():
@@ -138,7 +130,7 @@ def _mounts(services: Mapping[str, Any], service: str, seen: frozenset[str]) -> 
             yield Mount(
                 "volumes",
                 f"volumes of container {rest.partition(':')[0]}",
-                "the places that they have there",
+                "their original paths",
                 read_only,
             )
         elif kind not in seen:
@@ -147,7 +139,7 @@ def _mounts(services: Mapping[str, Any], service: str, seen: frozenset[str]) -> 
 
 
 def _short(text: str) -> Mount:
-    """``/there``, ``here:/there`` or ``here:/there:ro,z``."""
+    """Parse the short syntax: ``TARGET``, ``SOURCE:TARGET`` or ``SOURCE:TARGET:ro,z``."""
     if ":" not in text:
         return Mount("volume", "", text)
     source, target, *options = text.split(":")
@@ -157,61 +149,59 @@ def _short(text: str) -> Mount:
 
 
 def refuse_swarm(name: str, config: Mapping[str, Any], services: Mapping[str, Any], members: Iterable[str]) -> None:
-    """One service for all brokers: its members would have neither names nor addresses of their own. A network across hosts."""
+    """Raise UserInputError for Swarm features: replicas, host name templates and overlay networks."""
     for service in members:
         body = services[service]
         deploy, hostname = body.get("deploy"), str(body.get("hostname"))
-        stated = body.get("scale"), deploy.get("replicas") if isinstance(deploy, Mapping) else None
-        scale = next((str(one) for one in stated if one is not None), "1")
+        declared = body.get("scale"), deploy.get("replicas") if isinstance(deploy, Mapping) else None
+        scale = next((str(one) for one in declared if one is not None), "1")
         if scale != "1" or "{{" in hostname:
             raise UserInputError(
                 f"service {service} in topology {name}",
-                f"{scale} containers of it" if scale != "1" else f"host name {hostname}, which a swarm alone fills in",
-                "one container, with a host name and an address of its own",
-                "write a service for each member",
+                f"{scale} replicas" if scale != "1" else f"host name {hostname}, a template that only Swarm expands",
+                "one container with its own host name and address",
+                "define a separate service for each broker and balancer",
             )
     networks = config.get("networks")
-    for network, stated in networks.items() if isinstance(networks, Mapping) else ():
-        if isinstance(stated, Mapping) and stated.get("driver") == "overlay":
+    for network, declared in networks.items() if isinstance(networks, Mapping) else ():
+        if isinstance(declared, Mapping) and declared.get("driver") == "overlay":
             what = f"driver of network {network} in topology {name}"
-            raise UserInputError(
-                what, "overlay", "bridge, the usual one: all members are on this machine", "leave it out"
-            )
+            raise UserInputError(what, "overlay", "bridge, because all services run on one machine", "remove it")
 
 
 ANOTHER_FILE = re.compile(r"RABBITMQ_(CONFIG|ADVANCED_CONFIG|CONF_ENV|ENABLED_PLUGINS)_FILES?")
 USUAL_FILES = (*CONFIGURATION, DROP_INS["broker"], DROP_INS["broker"].rpartition("/")[0])
 RETIRED = re.compile(r"RABBITMQ_((MANAGEMENT_)?SSL_[A-Z_]+|DEFAULT_(USER|PASS)_FILE|VM_MEMORY_HIGH_WATERMARK)")
-"""RabbitMQ reads none of them. Official images up to 3.8 write them into rabbitmq.conf, later ones end (docker-entrypoint.sh)."""
+"""Ignored by RabbitMQ. Official images up to 3.8 copy them to rabbitmq.conf; later ones exit (docker-entrypoint.sh)."""
 BITNAMI = re.compile(r"(^|/)bitnami[a-z]*/rabbitmq\b")
-"""It is configured by variables, and reads its files below /opt/bitnami (rabbitmq-env.sh)."""
+"""These images are configured by variables and read their files from /opt/bitnami (rabbitmq-env.sh)."""
 
 
 def refuse_other_files(name: str, services: Mapping[str, Any], members: Iterable[str]) -> None:
-    """Configuration comes out of a folder and is copied in: whatever names other files, or writes them, would run these instead."""
+    """Raise UserInputError if an image or a variable would make a broker ignore the configuration under test."""
     for service in members:
         image = str(services[service].get("image") or "")
         if BITNAMI.search(image):
             raise UserInputError(
                 f"image of service {service} in topology {name}",
                 image,
-                "one that reads its configuration in /etc/rabbitmq; Bitnami's does not",
-                "take the official image, as rabbitmq:4.2-management, and write what the variables say into rabbitmq.conf",
+                "an image that reads its configuration from /etc/rabbitmq, which Bitnami's does not",
+                "use an official image such as rabbitmq:4.2-management, and set its options in rabbitmq.conf",
             )
         for variable, value in environment_of(services[service]):
             if ANOTHER_FILE.fullmatch(variable) and value and not _is_usual(value):
                 raise UserInputError(
                     f"environment of service {service} in topology {name}",
                     variable,
-                    "none that makes the broker read other files than those of /etc/rabbitmq",
-                    "give the file by --rmq-config, and take the variable out",
+                    "no variable that makes the broker read configuration files other than the standard ones",
+                    "supply the file with --rmq-config, and remove the variable",
                 )
             if RETIRED.fullmatch(variable) and value:
                 raise UserInputError(
                     f"environment of service {service} in topology {name}",
                     variable,
-                    "none that only old images know: RabbitMQ does not read it, and official images since 3.9 end over it",
-                    "write the setting into rabbitmq.conf, and take the variable out",
+                    "no obsolete variable: RabbitMQ ignores this one, and official images since 3.9 exit if it is set",
+                    "move the setting to rabbitmq.conf, and remove the variable",
                 )
 
 
@@ -220,15 +210,17 @@ def _is_usual(place: str) -> bool:
 
 
 SOMEWHERE = "192.0.2.1"
-"""Stands for an address that the engine has yet to choose (RFC 5737): a check of files asks whether a name has any."""
+"""A placeholder (RFC 5737) for an address not assigned yet. File checks only need the name to resolve."""
 
 
 def surroundings(config: Mapping[str, Any], service: str, dns: Pairs = ()) -> tuple[Pairs, Pairs, Pairs]:
-    """Its variables, its read-only mounts, and name and address of the hosts that it knows: by ``extra_hosts`` and ``dns``."""
+    """Return a service's variables, its read-only mounts, and the hosts it knows from ``extra_hosts`` and ``dns``."""
     body = (config.get("services") or {}).get(service) or {}
-    stated = body.get("extra_hosts") or {}
+    declared = body.get("extra_hosts") or {}
     pairs = (
-        stated.items() if isinstance(stated, Mapping) else (re.split("[=:]", str(one), maxsplit=1) for one in stated)
+        declared.items()
+        if isinstance(declared, Mapping)
+        else (re.split("[=:]", str(one), maxsplit=1) for one in declared)
     )
     known = ((str(name), str(address).strip("[]")) for name, address in pairs)
     hosts = tuple(one for one in known if one[1] != "host-gateway")
@@ -236,7 +228,7 @@ def surroundings(config: Mapping[str, Any], service: str, dns: Pairs = ()) -> tu
 
 
 def names_by_dns(config: Mapping[str, Any], network: str, members: Collection[str]) -> Pairs:
-    """(name, address) of what the engine's own DNS tells on a network beside the members' names: other services, and aliases."""
+    """Return (name, address) for the aliases and non-member services that the engine's DNS resolves on a network."""
     found: dict[str, str] = {}
     for service, body in (config.get("services") or {}).items():
         networks = (body or {}).get("networks") or {}
@@ -249,7 +241,9 @@ def names_by_dns(config: Mapping[str, Any], network: str, members: Collection[st
 
 
 def environment_of(service: Mapping[str, Any]) -> Pairs:
-    """(name, value); empty where it takes the value of ours, or none."""
-    stated = service.get("environment") or {}
-    pairs = stated.items() if isinstance(stated, Mapping) else (str(entry).partition("=")[::2] for entry in stated)
+    """Return a service's variables. One without a value is returned as empty."""
+    declared = service.get("environment") or {}
+    pairs = (
+        declared.items() if isinstance(declared, Mapping) else (str(entry).partition("=")[::2] for entry in declared)
+    )
     return tuple((str(key), "" if value is None else str(value)) for key, value in pairs)

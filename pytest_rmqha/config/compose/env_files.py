@@ -1,7 +1,7 @@
-"""The variables that compose knows when it reads a compose file: the environment's, and those of its ``.env`` files.
+"""Reads the variables available to a Compose file, from the environment and from ``.env`` files.
 
-The files are read as compose reads them, which is not as a shell or python-dotenv does: ``$NAME`` and ``$$`` count, nothing
-is filled in between single quotes, and ``NAME: value`` is an assignment, too.
+Compose's syntax differs from that of a shell and of python-dotenv: ``$NAME`` and ``$$`` are expanded, except in single
+quotes, and ``NAME: value`` is also an assignment.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ TRUE = ("1", "t", "T", "true", "TRUE", "True")
 BLANKS = r"[^\S\n]*"
 GAP = re.compile(r"(?:\s+|#.*)*")
 KEY = re.compile(rf"(?:export[^\S\n]+)?(?P<key>[\w.\-\[\]]+){BLANKS}(?:(?P<sign>[=:]){BLANKS}|\n)")
-"""Compose refuses a name alone that ends the file."""
+"""Compose rejects a name without a value at the very end of the file."""
 QUOTED = re.compile(r"""(?P<quote>["'])(?P<text>(?:\\.|(?!(?P=quote))[^\\])*)(?P=quote)""", re.DOTALL)
 ESCAPE = re.compile(r'\\(?:([abfnrtv$"\\])|0([0-3][0-7]{2}))')
 ESCAPED = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "$": "$$"}
 
 
 def env_files(compose_file: Path, environment: Mapping[str, str], here: Path) -> tuple[Path, ...]:
-    """Those that COMPOSE_ENV_FILES names from ``here``, else the ``.env`` beside the compose file if there is one."""
+    """Return the files in COMPOSE_ENV_FILES, relative to ``here``, or else the ``.env`` beside the Compose file."""
     if named := environment.get(FILES):
         return tuple(Path(os.path.normpath(here / name)) for name in named.split(","))
     beside = compose_file.parent / ".env"
@@ -34,7 +34,7 @@ def env_files(compose_file: Path, environment: Mapping[str, str], here: Path) ->
 
 
 def known_variables(compose_file: Path, environment: Mapping[str, str], here: Path) -> dict[str, str]:
-    """The environment wins over every file, a later file over an earlier one. UserInputError when one can't be read."""
+    """Return all variables. The environment overrides the files, and a later file overrides an earlier one."""
     known: dict[str, str] = {}
     for file in env_files(compose_file, environment, here):
         known = assigned_in(file, known, environment)
@@ -42,34 +42,34 @@ def known_variables(compose_file: Path, environment: Mapping[str, str], here: Pa
 
 
 def assigned_in(file: Path, before: Mapping[str, str], environment: Mapping[str, str]) -> dict[str, str]:
-    """``before`` with what a file assigns. Its values may name variables of both; the environment's win."""
+    """Return ``before`` plus the file's assignments, whose values may use ``environment`` and then ``before``."""
     known = dict(before)
     try:
         text = file.read_bytes().decode("utf-8-sig", "surrogateescape")
     except OSError as error:
         remedy = f"correct {FILES}, or make it readable ({error.strerror})"
-        raise UserInputError("env file of compose", file, "a file that can be read", remedy) from None
+        raise UserInputError("Compose env file", file, "a readable file", remedy) from None
     _read(text, known, environment, file)
     return known
 
 
-def project_name(compose_file: Path, stated: object) -> str:
-    """What COMPOSE_PROJECT_NAME is where nobody set it: the file's ``name``, or its folder's, as far as compose allows."""
-    for name in (str(stated or ""), compose_file.absolute().parent.name):
+def project_name(compose_file: Path, declared: object) -> str:
+    """Return the default of COMPOSE_PROJECT_NAME: the normalised ``name`` of the file, or else of its folder."""
+    for name in (str(declared or ""), compose_file.absolute().parent.name):
         if allowed := re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-"):
             return allowed
     return ""
 
 
 def _read(text: str, known: dict[str, str], environment: Mapping[str, str], file: Path) -> None:
-    """Adds to ``known`` what a file assigns; a name alone takes the environment's value, if that has one."""
+    """Add a file's assignments to ``known``. A name without a value takes the environment's value, if any."""
     at = _statement(text, 0)
     while at < len(text):
         place = f"line {text.count(chr(10), 0, at) + 1} of env file {file}"
         found = KEY.match(text, at)
         if found is None:
-            name = re.split("[=\n]", text[at:])[0].strip()  # not the value, which may be a password
-            raise UserInputError(place, name, "NAME=value", "correct the line, or put # before it")
+            name = re.split("[=\n]", text[at:])[0].strip()  # omit the value, which may be a password
+            raise UserInputError(place, name, "NAME=value", "correct the line, or comment it out with #")
         at = found.end()
         if found["sign"]:
             try:
@@ -82,19 +82,19 @@ def _read(text: str, known: dict[str, str], environment: Mapping[str, str], file
 
 
 def _statement(text: str, at: int) -> int:
-    """Where the next one begins, behind blanks and comments."""
+    """Return the position of the next statement, skipping white space and comments."""
     found = GAP.match(text, at)
     return found.end() if found else at
 
 
 def _value(text: str, at: int, known: Mapping[str, str]) -> tuple[str, int]:
-    """What stands behind the sign, and where it ends."""
+    """Return the value that starts at ``at``, and the position of its end."""
     if text[at : at + 1] not in ("'", '"'):
         line = text[at:].partition("\n")[0]
         return filled_in(line.partition(" #")[0].rstrip(), known), at + len(line)
     found = QUOTED.match(text, at)
     if found is None:
-        raise Refused("a quote that nothing closes", "one at the end of the value, too", "add it")
+        raise Refused("an unterminated quote", "a closing quote at the end of the value", "add it")
     quote = found["quote"]
     value = found["text"].replace("\\" + quote, quote) if quote == "'" else found["text"]
     return (value if quote == "'" else filled_in(_unescaped(value), known)), found.end()

@@ -1,6 +1,6 @@
-"""What compose fills the variables of a compose file in with, as ``docker compose config`` does, without docker.
+"""Interpolates variables in a Compose file as ``docker compose config`` does, without Docker.
 
-It works on values after YAML is read: a filled-in text can't become another structure, and keys stay as they are.
+Only values are interpolated, after parsing, so a variable cannot change the structure or the keys.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from pytest_rmqha.errors import UserInputError
 NAME = "[A-Za-z_][A-Za-z0-9_]*"
 VARIABLE = re.compile(rf"\$(?:(?P<dollar>\$)|(?P<plain>{NAME})|(?P<open>\{{))")
 BRACED = re.compile(rf"(?P<name>{NAME})(?:(?P<sign>:?[-+?])(?P<word>.*))?\}}")
-"""What follows ``${``. The word reaches to the last brace of the line; ``_end`` finds the one that closes it."""
+"""The text after ``${``. The word extends to the last brace of the line, and is trimmed to the matching one later."""
 
 
 class Refused(Exception):
-    """Why a text can't be filled in: what was found, what is expected, what to do."""
+    """A text cannot be interpolated."""
 
     def __init__(self, found: str, expected: str, remedy: str) -> None:
         super().__init__(found, expected, remedy)
@@ -25,7 +25,7 @@ class Refused(Exception):
 
 
 def interpolated(value: object, environment: Mapping[str, str], file: object, at: str = "") -> object:
-    """A tree of YAML with every text filled in. UserInputError names ``file`` and the value's place in it."""
+    """Interpolate every string in a YAML tree. A UserInputError names ``file`` and the path of the value."""
     if isinstance(value, dict):
         prefix = f"{at}." if at else ""
         return {key: interpolated(one, environment, file, f"{prefix}{key}") for key, one in value.items()}
@@ -36,11 +36,11 @@ def interpolated(value: object, environment: Mapping[str, str], file: object, at
     try:
         return filled_in(value, environment)
     except Refused as why:
-        raise UserInputError(f"{at} in compose file {file}", why.found, why.expected, why.remedy) from None
+        raise UserInputError(f"{at} in Compose file {file}", why.found, why.expected, why.remedy) from None
 
 
 def filled_in(text: str, environment: Mapping[str, str]) -> str:
-    """``text`` with its variables replaced; one that is not set is empty. Raises Refused."""
+    """Replace the variables in ``text``. An unset variable is empty."""
     done, rest = "", text
     while found := VARIABLE.search(rest):
         done += rest[: found.start()]
@@ -53,31 +53,32 @@ def filled_in(text: str, environment: Mapping[str, str]) -> str:
 
 
 def _braced(text: str, environment: Mapping[str, str]) -> tuple[str, str]:
-    """The value of the variable that ``text`` begins with, and what follows it."""
+    """Return the value of the ``${...}`` at the start of ``text``, and the remaining text."""
     found = BRACED.match(text, 2)
     if found is not None and (end := _end(text[: found.end()])) is not None:
         found = BRACED.fullmatch(text, 2, end)
     if found is None:
-        begun = re.split(r"(?<=\})|\n", text)[0]  # no more: a password may follow
-        raise Refused(begun, "$NAME, ${NAME} or ${NAME:-default}", "correct it, or write $$ for a dollar sign")
+        fragment = re.split(r"(?<=\})|\n", text)[0]  # cut here, because a password may follow
+        raise Refused(fragment, "$NAME, ${NAME} or ${NAME:-default}", "correct it, or write $$ for a dollar sign")
     name, sign, word = found["name"], found["sign"] or "", found["word"] or ""
     value = environment.get(name)
-    is_there = bool(value) if sign.startswith(":") else value is not None
-    if sign.endswith("?") and not is_there:
+    is_set = bool(value) if sign.startswith(":") else value is not None
+    if sign.endswith("?") and not is_set:
         reason = filled_in(word, environment)
         raise Refused(
             f"no value for the variable {name}" + (f" ({reason})" if reason else ""),
-            "one, for the file requires it",
-            f"set {name} in the environment, or in the file .env beside the compose file",
+            "a value, because the file marks it as required",
+            f"set {name} in the environment, or in the .env file beside the Compose file",
         )
-    if (sign.endswith("-") and not is_there) or (sign.endswith("+") and is_there):
+    if (sign.endswith("-") and not is_set) or (sign.endswith("+") and is_set):
         value = filled_in(word, environment)
     return value or "", text[found.end() :]
 
 
 def _end(text: str) -> int | None:
-    """Behind the brace that closes the first one. Compose overlooks what stands right behind an opening one, so ``{}`` in a
-    default opens and never closes; None then, and the last brace of the line counts.
+    """Return the position after the brace that closes the first one, or None.
+
+    Compose skips the character after an opening brace, so ``{}`` in a default never closes.
     """
     depth, at = 0, 0
     while at < len(text):

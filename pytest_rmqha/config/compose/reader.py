@@ -1,7 +1,4 @@
-"""Reads a topology out of its compose file, and refuses what it cannot be sure about, each in one sentence.
-
-It takes what ``docker compose config --format json`` makes of the file; labels may be a mapping or a list of ``key=value``.
-"""
+"""Builds a topology from the output of ``docker compose config --format json``, and rejects anything ambiguous."""
 
 from __future__ import annotations
 
@@ -26,7 +23,7 @@ OURS = "rmqha/"
 
 
 def from_compose(config: Mapping[str, Any], name: str) -> Topology:
-    """The topology ``name`` in ``config``; UserInputError where a label, name or address is missing or contradicts."""
+    """Return the topology in ``config``. Raise UserInputError if a label, name or address is missing or conflicts."""
     services = _services(name, config)
     labels = {service: _labels(body) for service, body in services.items()}
     roles = {service: _role(name, service, labels[service]) for service in services}
@@ -37,21 +34,22 @@ def from_compose(config: Mapping[str, Any], name: str) -> Topology:
             f"brokers of topology {name}",
             f"none among {_listed(services)}",
             "at least one service with the label rmqha.role: broker",
-            "put the label on each service that runs RabbitMQ",
+            "add the label to each service that runs RabbitMQ",
         )
-    refuse_swarm(name, config, services, (*brokers, *balancers))
-    network = _network(name, services, (*brokers, *balancers))
+    members = (*brokers, *balancers)
+    refuse_swarm(name, config, services, members)
+    network = _network(name, services, members)
     _refuse_forgotten(name, services, roles, network)
     subnet, gateway = _subnet(name, network, config)
-    addresses = {s: _address(name, s, services[s], network, subnet) for s in (*brokers, *balancers)}
+    addresses = {s: _address(name, s, services[s], network, subnet) for s in members}
     vip = _vip(name, {s: labels[s] for s in balancers}, subnet)
     others = _addresses_of_others(services, roles, network)
     _all_different(name, [("the gateway", gateway), *addresses.items(), *others, *([("the VIP", vip)] if vip else [])])
-    refuse_foreign(name, config, (*brokers, *balancers))
-    refuse_other_files(name, services, (*brokers, *balancers))
-    names = {s: _hostname(name, s, services[s]) for s in (*brokers, *balancers)}
+    refuse_foreign(name, config, members)
+    refuse_other_files(name, services, members)
+    names = {s: _hostname(name, s, services[s]) for s in members}
     _all_different(name, list(names.items()), "host name")
-    dns = names_by_dns(config, network, (*brokers, *balancers))
+    dns = names_by_dns(config, network, members)
     return Topology(
         name=name,
         brokers=tuple(
@@ -73,27 +71,27 @@ def from_compose(config: Mapping[str, Any], name: str) -> Topology:
 def _images(
     name: str, services: Mapping[str, Any], roles: Iterable[tuple[str, Sequence[str]]]
 ) -> tuple[tuple[str, str], ...]:
-    """The image of each role that is not one of ours: it is run, as an image option is. One for all members of a role."""
+    """Return (role, image) for user-supplied images. All members of a role must use the same image."""
     found = []
     for role, members in roles:
-        stated = {str(services[s]["image"]): s for s in members if services[s].get("image")}
-        if len({image if not image.startswith(OURS) else OURS for image in stated}) > 1:
+        declared = {str(services[s]["image"]): s for s in members if services[s].get("image")}
+        if len({image if not image.startswith(OURS) else OURS for image in declared}) > 1:
             raise UserInputError(
                 f"images of the {role}s of topology {name}",
-                _listed(f"{image} ({service})" for image, service in stated.items()),
+                _listed(f"{image} ({service})" for image, service in declared.items()),
                 f"one image for all {role}s",
-                "name the same image in each: members of several versions are judged by the expectations of none",
+                "use the same image in each service; mixed versions are not supported",
             )
-        found += [(role, image) for image in stated if not image.startswith(OURS)]
+        found += [(role, image) for image in declared if not image.startswith(OURS)]
     return tuple(found)
 
 
 def _nofile(service: Mapping[str, Any]) -> tuple[int, int] | None:
-    """Of what ``docker compose config`` has found to be well-formed: one number, or a soft and a hard one."""
-    stated = (service.get("ulimits") or {}).get("nofile")
-    if isinstance(stated, Mapping):
-        return int(stated["soft"]), int(stated["hard"])
-    return None if stated is None else (int(stated), int(stated))
+    """Return the soft and hard limit of open files. Compose has already validated the value."""
+    declared = (service.get("ulimits") or {}).get("nofile")
+    if isinstance(declared, Mapping):
+        return int(declared["soft"]), int(declared["hard"])
+    return None if declared is None else (int(declared), int(declared))
 
 
 def _listed(names: Iterable[str]) -> str:
@@ -105,24 +103,24 @@ def _services(name: str, config: Mapping[str, Any]) -> Mapping[str, Mapping[str,
     if not isinstance(services, Mapping) or not all(isinstance(body or {}, Mapping) for body in services.values()):
         raise UserInputError(
             f"services of topology {name}",
-            repr(services)[:80],
-            "names, each with a mapping of image, hostname, labels and networks",
-            "correct the compose file",
+            "something other than a mapping of services",
+            "service names, each with a mapping of image, hostname, labels and networks",
+            "correct the Compose file",
         )
     return {str(service): body or {} for service, body in services.items()}
 
 
 def _refuse_forgotten(name: str, services: Mapping[str, Any], roles: Mapping[str, str | None], network: str) -> None:
-    """A service like a member (same image, same network) without a role: it would run, and nothing would look at it."""
-    of_image = {services[s].get("image"): s for s, role in roles.items() if role in ("broker", "balancer")}
+    """Raise UserInputError for a service with a member's image and network but no role: it would run untested."""
+    by_image = {services[s].get("image"): s for s, role in roles.items() if role in ("broker", "balancer")}
     for service, body in services.items():
-        like = of_image.get(body.get("image")) if body.get("image") else None
-        if roles[service] is None and like is not None and network in (body.get("networks") or {}):
+        similar = by_image.get(body.get("image")) if body.get("image") else None
+        if roles[service] is None and similar is not None and network in (body.get("networks") or {}):
             raise UserInputError(
                 f"label rmqha.role of service {service} in topology {name}",
                 "none",
-                f"{roles[like]}, as {like} with the same image has it",
-                f"put the label on it, or take it off network {network} if it is no member",
+                f"{roles[similar]}, as on {similar}, which uses the same image",
+                f"add the label, or remove the service from network {network} if it is not part of the stack",
             )
 
 
@@ -140,7 +138,7 @@ def _role(name: str, service: str, labels: Mapping[str, str]) -> str | None:
             f"label rmqha.role of service {service} in topology {name}",
             role,
             ", ".join(ROLES),
-            f"{_near(role, ROLES)}, or remove the label if the service is no member",
+            f"{_near(role, ROLES)}, or remove the label if the service is not part of the stack",
         )
     return role
 
@@ -168,7 +166,7 @@ def _hostname(name: str, service: str, body: Mapping[str, Any]) -> str:
         raise UserInputError(
             f"host name of service {service} in topology {name}",
             "none",
-            "a host name: brokers and balancers know each other by it",
+            "a host name, which brokers and balancers use to find each other",
             f"add 'hostname: {service}' to the service",
         )
     return str(hostname)
@@ -183,7 +181,7 @@ def _network(name: str, services: Mapping[str, Any], members: Iterable[str]) -> 
                 f"networks of service {service} in topology {name}",
                 _listed(networks) if networks else "none",
                 "exactly one",
-                "leave one network, with an ipv4_address: faults cut it, and a second one would be a way around them",
+                "keep one network, with an ipv4_address; a second one would bypass network faults",
             )
         if first is None:
             first = (service, networks[0])
@@ -191,7 +189,7 @@ def _network(name: str, services: Mapping[str, Any], members: Iterable[str]) -> 
             raise UserInputError(
                 f"network of service {service} in topology {name}",
                 networks[0],
-                f"{first[1]}, where service {first[0]} is",
+                f"{first[1]}, the network of service {first[0]}",
                 "put all brokers and balancers on one network",
             )
     assert first is not None, "there is at least one member"
@@ -223,7 +221,9 @@ def _inside(what: str, address: str, subnet: ipaddress.IPv4Network) -> str:
             what, address, f"an address in {subnet}", "correct the address or the subnet of the network"
         )
     if parsed in (subnet.network_address, subnet.broadcast_address):
-        raise UserInputError(what, address, f"neither the first nor the last address of {subnet}", "take another one")
+        raise UserInputError(
+            what, address, f"neither the first nor the last address of {subnet}", "choose another address"
+        )
     return address
 
 
@@ -237,13 +237,13 @@ def _address(name: str, service: str, body: Mapping[str, Any], network: str, sub
             what,
             "none",
             f"an address in {subnet}",
-            f"add 'networks: {{{network}: {{ipv4_address: ...}}}}': configuration files hold it",
+            f"add 'networks: {{{network}: {{ipv4_address: ...}}}}', because configuration files refer to fixed addresses",
         )
     return _inside(what, str(address), subnet)
 
 
 def _vip(name: str, labels: Mapping[str, Mapping[str, str]], subnet: ipaddress.IPv4Network) -> str | None:
-    """The VIP that all balancers agree on, if there are any balancers. A second one is refused: nobody would look at it."""
+    """Return the VIP that all balancers name, or None if there are no balancers."""
     agreed: tuple[str, str] | None = None
     for service, found in labels.items():
         label = found.get("rmqha.vip", "").replace(" ", "")
@@ -252,20 +252,20 @@ def _vip(name: str, labels: Mapping[str, Mapping[str, str]], subnet: ipaddress.I
                 f"label rmqha.vip of balancer {service} in topology {name}",
                 "none",
                 f"an address in {subnet}",
-                "name the VIP that keepalived holds, the same on each balancer",
+                "set the label to the VIP that keepalived manages, the same on each balancer",
             )
         if agreed is not None and label != agreed[1]:
             raise UserInputError(
                 f"label rmqha.vip of balancer {service} in topology {name}",
                 label,
-                f"{agreed[1]}, as balancer {agreed[0]} says",
+                f"{agreed[1]}, as on balancer {agreed[0]}",
                 "name the same VIP on each balancer",
             )
         agreed = (service, label)
     what = f"label rmqha.vip of topology {name}"
     if agreed is not None and "," in agreed[1]:
-        expected = "one address: one VIP is watched, and nobody would see what becomes of another"
-        raise UserInputError(what, agreed[1], expected, "name the one by which clients reach the brokers")
+        remedy = "name the address that clients use to reach the brokers"
+        raise UserInputError(what, agreed[1], "one address, because only one VIP can be tested", remedy)
     return _inside(what, agreed[1], subnet) if agreed else None
 
 
@@ -286,7 +286,7 @@ def _all_different(name: str, owners: Iterable[tuple[str, str]], what: str = "ad
             raise UserInputError(
                 f"{what} of {owner} in topology {name}",
                 value,
-                f"one that is not taken; {seen[value]} has it",
-                f"give each its own {what}",
+                f"a unique {what}, but {seen[value]} already uses this one",
+                f"give each service its own {what}",
             )
         seen[value] = owner

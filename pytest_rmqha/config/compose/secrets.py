@@ -1,4 +1,4 @@
-"""The secrets of a compose project, known before anybody reads its files: a message about them may quote a line."""
+"""Registers a Compose project's secrets before its files are parsed, because a parse error may quote a line."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pytest_rmqha.masking.words import stated_under
 
 
 def learn_project(file: Path) -> None:
-    """What the compose file and its env files state. Who reads them says what is wrong with them."""
+    """Register the secrets in the Compose file and its env files. Read errors are reported later, by the parser."""
     for path in (file, *env_files(file, os.environ, Path.cwd())):
         with contextlib.suppress(OSError):
             learn(stated_under(path.read_text(encoding="utf-8", errors="replace").splitlines()))

@@ -1,6 +1,4 @@
-"""What ``docker compose config`` makes of each service besides filling in variables, without docker: its env files are read,
-and those of other profiles are left out.
-"""
+"""Applies ``env_file`` and ``profiles`` to services as ``docker compose config`` does, without Docker."""
 
 from __future__ import annotations
 
@@ -15,9 +13,10 @@ PROFILES = "COMPOSE_PROFILES"
 
 
 def as_composed(config: Mapping[str, Any], file: Path, known: Mapping[str, str]) -> dict[str, Any]:
-    """``config`` with these services. ``known``: the variables that compose reads the file with.
+    """Return ``config`` with only the active services, and with their env files merged into their environment.
 
-    UserInputError where an env file is missing or can't be read. What has another shape than compose takes stays as it is.
+    ``known`` holds the variables available to the Compose file. Malformed entries are left unchanged. Raise
+    UserInputError if a required env file is missing or unreadable.
     """
     services = config.get("services")
     if not isinstance(services, Mapping):
@@ -36,27 +35,27 @@ def _is_active(profiles: object, active: set[str]) -> bool:
 
 
 def _with_environment(service: Mapping[str, Any], name: str, file: Path, known: Mapping[str, str]) -> dict[str, Any]:
-    """What it states itself wins over its env files, and of these the later one. A name alone takes the value that is known."""
-    stated = service.get("environment") or {}
-    if not isinstance(stated, Mapping):
-        texts = [str(entry) for entry in stated]
-        stated = {key: value if sign else None for key, sign, value in (text.partition("=") for text in texts)}
-    own = {str(key): known.get(str(key)) if value is None else _text(value) for key, value in stated.items()}
+    """Merge the env files in order, then ``environment``. A name without a value takes its value from ``known``."""
+    declared = service.get("environment") or {}
+    if not isinstance(declared, Mapping):
+        texts = [str(entry) for entry in declared]
+        declared = {key: value if sign else None for key, sign, value in (text.partition("=") for text in texts)}
+    own = {str(key): known.get(str(key)) if value is None else _text(value) for key, value in declared.items()}
     set_here = {key: value for key, value in own.items() if value is not None}
-    of_files: dict[str, str] = {}
+    from_files: dict[str, str] = {}
     for path, is_required in _env_files(service.get("env_file"), file.parent):
         if path.is_file():
-            of_files |= assigned_in(path, of_files, {**set_here, **known})
+            from_files |= assigned_in(path, from_files, {**set_here, **known})
         elif is_required:
             raise UserInputError(
-                f"env_file of service {name} in compose file {file}", path, "a file", "write it, or take the entry out"
+                f"env_file of service {name} in Compose file {file}", path, "a file", "create it, or remove the entry"
             )
-    return {**service, "environment": {**of_files, **set_here}}
+    return {**service, "environment": {**from_files, **set_here}}
 
 
-def _env_files(stated: object, folder: Path) -> Iterator[tuple[Path, bool]]:
-    """Each with whether it has to be there."""
-    for entry in stated if isinstance(stated, list) else [stated] if stated else []:
+def _env_files(declared: object, folder: Path) -> Iterator[tuple[Path, bool]]:
+    """Yield each env file and whether it is required."""
+    for entry in declared if isinstance(declared, list) else [declared] if declared else []:
         if isinstance(entry, Mapping):
             yield folder / str(entry.get("path")), entry.get("required") is not False
         else:
@@ -64,5 +63,5 @@ def _env_files(stated: object, folder: Path) -> Iterator[tuple[Path, bool]]:
 
 
 def _text(value: object) -> str:
-    """As compose writes what YAML takes for something else than text."""
+    """Format a YAML scalar as Compose does."""
     return str(value).lower() if isinstance(value, bool) else str(value)

@@ -1,7 +1,4 @@
-"""The addresses that one haproxy binds, each with the servers that its clients come to. Pure.
-
-The ports that haproxy listens on, as its files say. Pure.
-"""
+"""Finds the addresses and ports that HAProxy binds, and the servers behind each of them."""
 
 from __future__ import annotations
 
@@ -16,19 +13,26 @@ from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.config.source.config_file import ConfigFile, haproxy_text, haproxy_texts
 from pytest_rmqha.topology import AMQP, MANAGEMENT, Way
 
-EVERYWHERE = ("", "*", "0.0.0.0", "::", "[::]")  # noqa: S104 - what somebody else binds to
+EVERYWHERE = ("", "*", "0.0.0.0", "::", "[::]")  # noqa: S104 - only compared, never bound
 USUAL_AMQP, USUAL_MANAGEMENT = (AMQP.port, 5671), (MANAGEMENT.port, 15671)
 _TO_TLS = re.compile(r"\bredirect\s+(?:scheme\s+https\b|(?:prefix|location)\s+https://)")
 _SOCKET = re.compile(r"(?:stream\+)?(?:(abnsz?@)|unix@|uxst@|(?=/))(.+)")
+PORT = re.compile(r".*:(\d+)(?:-(\d+))?")
+NO_TCP_PORT = re.compile(
+    r"/|(?:stream\+|dgram\+|quic\+)?(?:unix|uxst|uxdg|abnsz?|fd|sockpair|rhttp)@|(?:dgram|quic)\+|(?:udp|quic)[46]?@"
+)
+"""Socket, reverse connection and UDP addresses (HAProxy manual, "Address formats")."""
+FAMILY = re.compile(r"^(?:stream\+)?(?:ipv|tcp)[46]?@")
+MOST_OF_A_RANGE = 100
+MANAGEMENT_PORT = 15672
 
 
 @dataclass(frozen=True)
 class Bound:
-    """An address that a haproxy binds, with what it says besides (``options``), and its servers: port and whether haproxy
-    speaks TLS to them. A port is None where it can't be told.
+    """An address that HAProxy binds. ``servers`` holds (port, uses TLS); a port is None if it is unknown.
 
-    ``by_request``: it has more servers for requests of a certain host or path, which those of the run are not; ``redirects``:
-    it answers them with an address of ``https``.
+    ``by_request`` is set if more servers are selected by a host name or path that the test clients do not use.
+    ``redirects`` is set if the test clients are redirected to HTTPS.
     """
 
     file: ConfigFile
@@ -46,34 +50,33 @@ class Bound:
 
     @property
     def is_open(self) -> bool:
-        """Others than the balancer itself find a server here, on a port that can be told."""
+        """Return whether other hosts can reach a server here, on a known port."""
         is_used = bool(self.servers) or self.by_request
         return is_used and self.port is not None and not self.host.startswith(LOOPBACK)
 
     @property
     def asks_certificate(self) -> bool:
-        """Of each client."""
         return ("verify", "required") in itertools.pairwise(self.options)
 
     @property
     def expects_proxy(self) -> bool:
-        """The PROXY protocol, which speaks who stands before the balancers, and no client."""
+        """Return whether the PROXY protocol is required. Upstream proxies send it, but clients do not."""
         return "accept-proxy" in self.options
 
-    def way_to(self, ways: Sequence[Way], usual: Sequence[int]) -> Way | None:
-        """How a client comes to a service of the brokers here; None where this leads elsewhere.
+    def way_to(self, ways: Sequence[Way], default_ports: Sequence[int]) -> Way | None:
+        """Return how a client reaches a broker service through this address, or None if it leads elsewhere.
 
-        A usual port, here or of a server, counts for its service even where no broker has it: the mistake is to be judged.
+        A default port counts for its service even if no broker listens on it, so that the scenarios find the mistake.
         """
         if self.port is None or (self.redirects and "ssl" not in self.options):
             return None
         ends = {way.port: way for way in ways}
-        for port, by_tls in self.servers:
+        for port, uses_tls in self.servers:
             if (end := ends.get(port if port is not None else self.port)) is not None:
-                return Way(self.port, "ssl" in self.options or (end.tls and not by_tls), end.prefix)
-        others = {*USUAL_AMQP, *USUAL_MANAGEMENT} - {*usual}
+                return Way(self.port, "ssl" in self.options or (end.tls and not uses_tls), end.prefix)
+        others = {*USUAL_AMQP, *USUAL_MANAGEMENT} - {*default_ports}
         known = {self.port, *(port for port, _ in self.servers)}
-        if not known.isdisjoint(usual) and not any(port in others for port, _ in self.servers):
+        if not known.isdisjoint(default_ports) and not any(port in others for port, _ in self.servers):
             return Way(self.port, "ssl" in self.options, ways[0].prefix)
         return None
 
@@ -88,7 +91,7 @@ class _Bind:
 
 @dataclass
 class _Chain:
-    """What is behind a front end, as ``Bound`` has it; each server with the options of an inner bind that ends the client's TLS."""
+    """What lies behind a frontend, as in ``Bind``. Each server has the options of any inner bind that ends TLS."""
 
     servers: list[tuple[int | None, bool, tuple[str, ...]]]
     by_request: bool
@@ -96,7 +99,7 @@ class _Chain:
 
 
 def bound_by(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[Bound]:
-    """Every address that the haproxy of one balancer binds."""
+    """Yield every TCP address that one balancer's HAProxy binds."""
     haproxy = haproxy_text(files)
     if haproxy is None:
         return
@@ -104,13 +107,13 @@ def bound_by(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Ite
     for bind in (bind for bind in _binds(sections) if not NO_TCP_PORT.match(bind.address)):
         host, port = bind.address.rpartition(":")[0], _port(bind.address)
         chain = _chain(bind.section, port, sections)
-        servers = tuple((at, by_tls) for at, by_tls, _ in chain.servers)
-        inner = min((options for _, _, options in chain.servers), key=len, default=())  # in the clear, if any is
+        servers = tuple((at, uses_tls) for at, uses_tls, _ in chain.servers)
+        inner = min((options for _, _, options in chain.servers), key=len, default=())  # prefer one without TLS
         yield Bound(haproxy, bind.line, host, port, bind.options + inner, servers, chain.by_request, chain.redirects)
 
 
 def _reached(section: Section, port: int | None) -> frozenset[str]:
-    """The backends that it may use for clients who come by address to that port: in its order, up to one that is used for sure."""
+    """Return the backends that may serve test clients on this port, up to the first rule that is certain to match."""
     found = set()
     for _, words in section.all_stated("use_backend"):
         is_used = is_met(words, section, Client(port=port)) if len(words) > 1 else False
@@ -122,36 +125,36 @@ def _reached(section: Section, port: int | None) -> frozenset[str]:
 
 
 def _redirects(section: Section, port: int | None) -> bool:
-    """Whether it sends the run's clients from the clear to ``https``."""
-    stated = [*section.all_stated("redirect"), *section.all_stated("http-request", "redirect")]
-    to_tls = [words for _, words in stated if _TO_TLS.search(" ".join(words))]
+    """Return whether the section may redirect the test clients from HTTP to HTTPS."""
+    rules = [*section.all_stated("redirect"), *section.all_stated("http-request", "redirect")]
+    to_tls = [words for _, words in rules if _TO_TLS.search(" ".join(words))]
     return any(is_met(words, section, Client(tls=False, port=port)) is not False for words in to_tls)
 
 
 def _chain(front: Section, port: int | None, sections: Sequence[Section]) -> _Chain:
-    """A server at an address that the same haproxy binds stands for the servers behind that address."""
-    usual = _reached(front, port)
-    ends = [front, *(s for s in sections if s.kind in ("backend", "listen") and s.name in usual)]
-    found = _Chain([], usual != {*backends_of(front)}, any(end.is_http and _redirects(end, port) for end in ends))
-    rest = [section for section in sections if section is not front]  # so that a ring ends
+    """Collect the servers behind a frontend, following those that point to another bind of the same HAProxy."""
+    reachable = _reached(front, port)
+    ends = [front, *(s for s in sections if s.kind in ("backend", "listen") and s.name in reachable)]
+    found = _Chain([], reachable != {*backends_of(front)}, any(end.is_http and _redirects(end, port) for end in ends))
+    rest = [section for section in sections if section is not front]  # prevents endless loops
     for server in (server for end in ends for server in end.servers):
-        by_tls = server.last_of("ssl", "no-ssl") == "ssl"
+        uses_tls = server.last_of("ssl", "no-ssl") == "ssl"
         link = _link(server.address, rest)
         if link is None:
-            found.servers.append((_port(server.address), by_tls, ()))
+            found.servers.append((_port(server.address), uses_tls, ()))
             continue
         inner = _chain(link.section, _port(link.address) or port, rest)
         ends_tls = "ssl" in link.options
         own = tuple(word for word in link.options if ends_tls and word != "accept-proxy")
         for at, tls, options in inner.servers:
-            found.servers.append((at, tls or (by_tls and not ends_tls), () if by_tls else own or options))
+            found.servers.append((at, tls or (uses_tls and not ends_tls), () if uses_tls else own or options))
         found.by_request |= inner.by_request
         found.redirects |= inner.redirects and not ends_tls
     return found
 
 
 def unchecked_links(sections: Sequence[Section]) -> Iterator[str]:
-    """ "backend/server" of those without a check that are the next proxy of a chain. They need none: it is the same process."""
+    """Yield "backend/server" for unchecked servers that point to the same HAProxy process, and so need no check."""
     for section in sections:
         for server in section.servers:
             if server.last_of("check", "no-check") != "check" and _link(server.address, sections):
@@ -166,12 +169,12 @@ def _link(server: str, sections: Sequence[Section]) -> _Bind | None:
 
 def _binds(sections: Sequence[Section]) -> Iterator[_Bind]:
     for section in (s for s in sections if s.kind in ("frontend", "listen") and not s.is_disabled):
-        words = {number: tuple(of_line[1:]) for number, _, of_line in section.lines}
+        words = {number: tuple(line_words[1:]) for number, _, line_words in section.lines}
         yield from (_Bind(section, number, address, words[number]) for number, _, address in addresses_of(section))
 
 
 def _leads_to(server: str, bound: str) -> bool:
-    """By a socket or the loopback. ``abns@`` pads its name and ``abnsz@`` does not, so they never meet (the manual, "bind")."""
+    """Return whether a socket or loopback server reaches a bind. ``abns@`` pads its name, so never matches ``abnsz@``."""
     if socket := _SOCKET.fullmatch(server):
         return (other := _SOCKET.fullmatch(bound)) is not None and socket.groups() == other.groups()
     host, _, port = FAMILY.sub("", server).rpartition(":")
@@ -179,26 +182,17 @@ def _leads_to(server: str, bound: str) -> bool:
 
 
 def _port(address: str) -> int | None:
-    """A server without one gets its client's."""
-    stated = PORT.fullmatch(address)
-    return int(stated[1]) if stated else None
-
-
-PORT = re.compile(r".*:(\d+)(?:-(\d+))?")
-NO_TCP_PORT = re.compile(
-    r"/|(?:stream\+|dgram\+|quic\+)?(?:unix|uxst|uxdg|abnsz?|fd|sockpair|rhttp)@|(?:dgram|quic)\+|(?:udp|quic)[46]?@"
-)
-"""Addresses that are a socket's, a reversed connection's, or UDP's (haproxy's manual, "Address formats")."""
-FAMILY = re.compile(r"^(?:stream\+)?(?:ipv|tcp)[46]?@")
-MOST_OF_A_RANGE = 100
-MANAGEMENT_PORT = 15672
+    """Return the port, or None. A server without a port uses the port that the client connected to."""
+    match = PORT.fullmatch(address)
+    return int(match[1]) if match else None
 
 
 @dataclass(frozen=True)
 class Listens:
-    """``unread``: ``FILE:LINE: TEXT`` of lines whose port can't be told (a variable). ``ranges``: first and last of each.
+    """The ports that HAProxy listens on.
 
-    ``ports`` has the first hundred of a range only: whoever knocks at each port has to come to an end.
+    ``ports`` holds only the first 100 ports of each of the ``ranges``, to limit probing. ``unread`` holds ``FILE:LINE:
+    TEXT`` for lines whose port is unknown, for example because of a variable.
     """
 
     ports: frozenset[int]
@@ -206,16 +200,16 @@ class Listens:
     ranges: tuple[tuple[int, int], ...] = ()
 
     def lacks(self, port: int) -> bool:
-        """Whether nothing listens there for sure: a line that can't be read may be the one."""
-        is_there = port in self.ports or any(first <= port <= last for first, last in self.ranges)
-        return not is_there and not self.unread
+        """Return whether the port is certainly unused. Any unparsed line might bind it."""
+        is_bound = port in self.ports or any(first <= port <= last for first, last in self.ranges)
+        return not is_bound and not self.unread
 
 
 def listens(files: Iterable[ConfigFile], environment: Mapping[str, str] | None = None) -> Listens:
-    """Every TCP port of the ``bind`` lines (and of the old ``listen NAME ADDRESS:PORT``) of each ``haproxy.cfg``.
+    """Return the TCP ports that the enabled proxies in each haproxy.cfg bind.
 
-    One line may name several addresses, separated by commas, and ranges of ports. A proxy that is ``disabled`` listens
-    nowhere. ``environment``: the balancers' variables.
+    Address lists, port ranges and the legacy ``listen NAME ADDRESS:PORT`` are supported. ``environment`` holds the
+    balancers' variables.
     """
     ranges: list[tuple[int, int]] = []
     unread: list[str] = []
@@ -227,35 +221,33 @@ def listens(files: Iterable[ConfigFile], environment: Mapping[str, str] | None =
                 if port := PORT.fullmatch(address):
                     ranges.append((int(port[1]), int(port[2] or port[1])))
                 else:
-                    its, line = file.place(number)
-                    unread.append(f"{'/'.join(its.origin.parts[-2:])}:{line}: {text.strip()}")
+                    source, line = file.place(number)
+                    unread.append(f"{'/'.join(source.origin.parts[-2:])}:{line}: {text.strip()}")
     ports = {port for first, last in ranges for port in range(first, min(last, first + MOST_OF_A_RANGE - 1) + 1)}
     return Listens(frozenset(ports), tuple(dict.fromkeys(unread)), tuple(dict.fromkeys(ranges)))
 
 
 def is_open(section: Section) -> bool:
-    """Whether others than the balancer itself find it: not the next proxy of a chain."""
+    """Return whether other hosts can reach the section, unlike an inner proxy of a chain."""
     return any(
         not (address.startswith(LOOPBACK) or NO_TCP_PORT.match(address)) for _, _, address in addresses_of(section)
     )
 
 
 def binds(section: Section, port: int | None) -> bool:
-    """Whether it listens on that TCP port for sure."""
+    """Return whether the section certainly listens on this TCP port."""
     found = [PORT.fullmatch(address) for _, _, address in addresses_of(section) if not NO_TCP_PORT.match(address)]
     return port is not None and any(one and int(one[1]) <= port <= int(one[2] or one[1]) for one in found)
 
 
 def _is_a_way_in(words: Sequence[str]) -> bool:
-    """``listen NAME ADDRESS:PORT``, as haproxy before 1.6 takes it, and so a ``frontend``."""
+    """Return whether this may be ``listen NAME ADDRESS:PORT`` or its ``frontend`` form, as before HAProxy 1.6."""
     return words[:1] in (["listen"], ["frontend"]) and words[2:3] != ["from"]
 
 
 def addresses_of(section: Section) -> Iterator[tuple[int, str, str]]:
-    """(line, text, address) of everything that the section binds to, without the family before an address of TCP."""
+    """Yield (line, text, address) for each address that the section binds, without a TCP family prefix."""
     for number, text, words in section.lines:
         at = 1 if words[:1] == ["bind"] else 2 if _is_a_way_in(words) else 0
-        yield from (
-            (number, text, FAMILY.sub("", address))
-            for address in (words[at].split(",") if at and len(words) > at else ())
-        )
+        for address in words[at].split(",") if at and len(words) > at else ():
+            yield number, text, FAMILY.sub("", address)

@@ -1,4 +1,4 @@
-"""Whether a condition in a haproxy.cfg holds for the run's clients, who come by the VIP's address and under no name. Pure."""
+"""Evaluates HAProxy conditions for the test clients, which connect to the VIP by address and send no host name."""
 
 from __future__ import annotations
 
@@ -12,25 +12,15 @@ from pytest_rmqha.config.haproxy.parser import Section
 
 _OF_A_NAME = re.compile(r"(?:req\.|req_|s)?(?:f?hdr|path|url|base|query|cook)|req[._]ssl_sni|ssl_fc_sni")
 _KNOWN = {"TRUE": True, "FALSE": False, "LOCALHOST": False, "always_true": True, "always_false": False}
-
-
 _COUNTS_CLIENTS = re.compile(r"(?:src|sc\d?)_(?:conn|sess)_(?:rate|cur|cnt)")
 MANY = 1000
-"""More connections than a run opens in any time that such a counter is about."""
-_COMPARED = {
-    "eq": operator.eq,
-    "ge": operator.ge,
-    "gt": operator.gt,
-    "le": operator.le,
-    "lt": operator.lt,
-}
+"""More connections than a run opens within the period of any connection counter."""
+_COMPARED = {"eq": operator.eq, "ge": operator.ge, "gt": operator.gt, "le": operator.le, "lt": operator.lt}
 
 
 @dataclass(frozen=True)
 class Client:
-    """What is known of the run's clients. ``address``: one of the network that they are in; ``tls``: whether they come by it;
-    ``port``: the one that they come to.
-    """
+    """What is known about the test clients: an address in their network, their use of TLS, and the port they use."""
 
     address: str = ""
     tls: bool | None = None
@@ -38,17 +28,17 @@ class Client:
 
 
 def is_met(words: Sequence[str], section: Section, client: Client) -> bool | None:
-    """Of a line that may end with ``if`` or ``unless``; None where only a try could tell."""
+    """Return whether a line's ``if`` or ``unless`` condition holds: True if it has none, None if it is unknown."""
     at = next((number for number, word in enumerate(words) if word in ("if", "unless")), None)
     if at is None:
         return True
-    either = [_all(_terms(group, section, client)) for group in _split(words[at + 1 :])]
-    found = _any(either)
+    alternatives = [_all(_terms(group, section, client)) for group in _split(words[at + 1 :])]
+    found = _any(alternatives)
     return found if words[at] == "if" or found is None else not found
 
 
 def _split(words: Iterable[str]) -> list[list[str]]:
-    """The groups between ``||``."""
+    """Split a condition into its alternatives."""
     groups: list[list[str]] = [[]]
     for word in words:
         if word in ("||", "or"):
@@ -76,9 +66,9 @@ def _terms(words: Sequence[str], section: Section, client: Client) -> Iterator[b
 
 
 def _named(name: str, section: Section, client: Client) -> bool | None:
-    """An ``acl``: one of its lines is enough."""
-    stated = [words[2:] for _, words in section.all_stated("acl", name)]
-    return _any(_holds(test, client) for test in stated) if stated else _KNOWN.get(name)
+    """Evaluate a named ACL, which matches if any of its lines does."""
+    patterns = [words[2:] for _, words in section.all_stated("acl", name)]
+    return _any(_holds(test, client) for test in patterns) if patterns else _KNOWN.get(name)
 
 
 def _holds(test: Sequence[str], client: Client) -> bool | None:
@@ -95,7 +85,7 @@ def _holds(test: Sequence[str], client: Client) -> bool | None:
 
 
 def _is_within(address: str, networks: Iterable[str]) -> bool | None:
-    """A network of one host is somebody else's."""
+    """Return whether the address is in one of the networks. A single-host network never denotes a test client."""
     try:
         known = [ipaddress.ip_network(one, strict=False) for one in networks]
     except ValueError:
@@ -103,10 +93,10 @@ def _is_within(address: str, networks: Iterable[str]) -> bool | None:
     return any(ipaddress.ip_address(address) in one and one.num_addresses > 1 for one in known)
 
 
-def _is_one_of(port: int, stated: Sequence[str]) -> bool | None:
-    """Numbers, ranges and comparisons (haproxy's manual, 7.1.2)."""
-    compared = _COMPARED.get(stated[0]) if stated else None
-    ranges = [re.fullmatch(r"(\d*)(:?)(\d*)", one) for one in (stated[1:] if compared else stated)]
+def _is_one_of(port: int, patterns: Sequence[str]) -> bool | None:
+    """Match a port against numbers, ranges and comparisons (HAProxy manual, 7.1.2)."""
+    compared = _COMPARED.get(patterns[0]) if patterns else None
+    ranges = [re.fullmatch(r"(\d*)(:?)(\d*)", one) for one in (patterns[1:] if compared else patterns)]
     found: list[bool | None] = []
     for one in ranges:
         if one is None or not (one[1] or one[3]):

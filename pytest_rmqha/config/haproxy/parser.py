@@ -1,8 +1,6 @@
-"""A line of a haproxy.cfg as haproxy splits it: quotes, escapes, variables and the older names of keywords. Pure.
+"""Parses haproxy.cfg into words and sections, with quoting, variables, legacy keywords and inherited defaults.
 
-Rules: haproxy's manual, 2.2 and 2.3, and parse_line in its src/tools.c.
-
-A haproxy.cfg as haproxy takes it: its words, its sections, and what each of them inherits. Pure.
+The rules follow the HAProxy manual (2.2 and 2.3) and parse_line in src/tools.c.
 """
 
 from __future__ import annotations
@@ -22,7 +20,7 @@ _ESCAPED = re.compile(r"\\(x[0-9A-Fa-f]{2}|[\\\"'$# nrt])")
 _CONTROL = {"n": "\n", "r": "\r", "t": "\t"}
 _ESCAPES = {"\\": r"\\", '"': r"\"", "\n": r"\n", "\r": r"\r", "\t": r"\t"}
 _PLAIN_DOLLAR = "\ue000"
-"""One that begins a variable in an address only: it stands outside of double quotes, or behind a backslash."""
+"""A placeholder for a ``$`` that is escaped or outside double quotes. It starts a variable only in an address."""
 _LEFT = re.compile(_PLAIN_DOLLAR + r"\{\w+(?:-[^}]*)?\}")
 _NEEDS_QUOTES = re.compile(r"[\s\"'#\\]|^$")
 _VARIABLE = re.compile(r"\$(?:\{(\w+)(?:\[\*\])?(?:-([^}]*))?\}|(\w+))")
@@ -35,15 +33,37 @@ _OLD_NAMES: Mapping[str, tuple[str, ...]] = {
     "redisp": ("option", "redispatch"),
     "redispatch": ("option", "redispatch"),
 }
-"""What haproxy before 2.1 takes, too."""
+"""Legacy keywords that HAProxy accepts before 2.1."""
+Lines = Sequence[tuple[int, str]]
+SECONDS = {"us": 1e-6, "ms": 1e-3, "": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
+USUAL_AMQP = (5671, 5672)
+PROXIES = ("frontend", "backend", "listen")
+_HEADING = re.compile(
+    r"global|defaults|frontend|backend|listen|userlist|peers|resolvers|mailers|cache|program|ring|http-errors"
+    r"|log-forward|log-profile|fcgi-app|crt-store|traces|acme|healthcheck|namespace_list"
+)
+_LIMIT = re.compile(r"(\d+)(us|ms|s|m|h|d|)")
+_SERVER_ADDRESS_AT = {"server": 2, "server-template": 3}
+MOST_OF_A_TEMPLATE = 10_000
+_SWITCHES = ("no", "default")
+_NAMED = ("timeout", "option")
+"""Keywords whose setting is identified by the next word."""
+_MEANS_NOTHING_TO: Mapping[tuple[str, ...], str] = {
+    **{("timeout", side): "backend" for side in ("client", "client-fin", "client-hs")},
+    **{("timeout", side): "frontend" for side in ("server", "server-fin", "connect", "check", "queue", "tunnel")},
+    **{("option", name): "frontend" for name in ("redispatch", "httpchk", "tcp-check")},
+    **{(word,): "frontend" for word in ("balance", "retries", "fullconn")},
+    ("maxconn",): "backend",
+}
+"""The side of a proxy that ignores each of these defaults (HAProxy manual, 4.1)."""
 
 
 def words_of(line: str) -> list[str]:
-    """The words of a line without quotes, escapes and comment; an old name of a keyword as today's."""
+    """Split a line into words, removing quotes, escapes and the comment, and translating legacy keywords."""
     return [word.replace(_PLAIN_DOLLAR, "$") for word in _split(line)]
 
 
-@lru_cache(4096)  # each question about a stack reads its files anew
+@lru_cache(4096)  # the same files are parsed for every query
 def _split(line: str) -> tuple[str, ...]:
     found = [_PIECE.sub(_bare, word) for word in _WORD.findall(of_haproxy(line))]
     return (*_OLD_NAMES.get(found[0], found[:1]), *found[1:]) if found else ()
@@ -59,15 +79,15 @@ def _bare(piece: re.Match[str]) -> str:
 
 
 def _meant(escaped: re.Match[str]) -> str:
-    """Any other character behind a backslash keeps it, as in a regular expression."""
-    said = escaped[1]
-    if len(said) > 1:
-        return chr(int(said[1:], 16))
-    return _PLAIN_DOLLAR if said == "$" else _CONTROL.get(said, said)
+    """Decode an escape. Unknown escapes never get here: they keep their backslash."""
+    code = escaped[1]
+    if len(code) > 1:
+        return chr(int(code[1:], 16))
+    return _PLAIN_DOLLAR if code == "$" else _CONTROL.get(code, code)
 
 
 def typed(words: Iterable[str]) -> str:
-    """A line that has these words, with quotes where one needs them only: what patterns are held against."""
+    """Join words into a normalised line for pattern matching, with quotes only where needed."""
     return " ".join(
         '"' + "".join(_ESCAPES.get(character, character) for character in word) + '"'
         if _NEEDS_QUOTES.search(word)
@@ -77,7 +97,7 @@ def typed(words: Iterable[str]) -> str:
 
 
 def filled(word: str, environment: Mapping[str, str]) -> str:
-    """With the variables that are known; of another one with what ``${NAME-THIS}`` says, if it does."""
+    """Expand known variables, and use the default in ``${NAME-DEFAULT}`` for unknown ones."""
 
     def value(found: re.Match[str]) -> str:
         return environment.get(found[1] or found[3], found[0] if found[2] is None else found[2])
@@ -86,15 +106,15 @@ def filled(word: str, environment: Mapping[str, str]) -> str:
 
 
 def has_unfilled(line: str) -> bool:
-    """Whether a ``${NAME}`` stays as it is, for it is neither in double quotes nor an address."""
+    """Return whether a ``${NAME}`` stays unexpanded because it is neither in double quotes nor in an address."""
     words = _split(line)
     return any(_LEFT.search(word) and not _is_address(words, at) for at, word in enumerate(words))
 
 
 def words_with(line: str, environment: Mapping[str, str]) -> list[str]:
-    """The words of a line as haproxy takes them where it is started with these variables. ``"${NAME[*]}"`` may be several.
+    """Split a line into words and expand its variables. ``"${NAME[*]}"`` may yield several words.
 
-    Variables count in double quotes, and in an address however it is written (env_expand in src/tools.c).
+    Variables are expanded in double quotes, and always in an address (env_expand in src/tools.c).
     """
     found: list[str] = []
     words = _split(line)
@@ -109,48 +129,22 @@ def _is_address(words: Sequence[str], at: int) -> bool:
     return at == _ADDRESS_AT.get(words[0]) or words[max(at - 1, 0)] in _BEFORE_AN_ADDRESS
 
 
-Lines = Sequence[tuple[int, str]]
-"""(number, text) of a file's lines."""
-SECONDS = {"us": 1e-6, "ms": 1e-3, "": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
-USUAL_AMQP = (5671, 5672)
-PROXIES = ("frontend", "backend", "listen")
-_HEADING = re.compile(
-    r"global|defaults|frontend|backend|listen|userlist|peers|resolvers|mailers|cache|program|ring|http-errors"
-    r"|log-forward|log-profile|fcgi-app|crt-store|traces|acme|healthcheck|namespace_list"
-)
-_LIMIT = re.compile(r"(\d+)(us|ms|s|m|h|d|)")
-_SERVER_ADDRESS_AT = {"server": 2, "server-template": 3}
-"""Which word of the line it is."""
-MOST_OF_A_TEMPLATE = 10_000
-_SWITCHES = ("no", "default")
-_NAMED = ("timeout", "option")
-"""Keywords that set something else for each word that follows them."""
-_MEANS_NOTHING_TO: Mapping[tuple[str, ...], str] = {
-    **{("timeout", side): "backend" for side in ("client", "client-fin", "client-hs")},
-    **{("timeout", side): "frontend" for side in ("server", "server-fin", "connect", "check", "queue", "tunnel")},
-    **{("option", name): "frontend" for name in ("redispatch", "httpchk", "tcp-check")},
-    **{(word,): "frontend" for word in ("balance", "retries", "fullconn")},
-    ("maxconn",): "backend",
-}
-"""What defaults set for one side of a proxy only (the manual's table in 4.1)."""
-
-
 def seconds_of(word: str) -> float | None:
-    """Of a time as haproxy writes it; None where it is no such time."""
+    """Convert an HAProxy duration to seconds, or return None if it is invalid."""
     found = _LIMIT.fullmatch(word)
     return int(found[1]) * SECONDS[found[2]] if found else None
 
 
 @dataclass(frozen=True)
 class Server:
-    """A ``server`` or ``server-template``. ``options``: what ``default-server`` lines before it say, then its own."""
+    """A ``server`` or ``server-template``. ``options`` starts with those of preceding ``default-server`` lines."""
 
     words: list[str]
     address: str
     options: list[str]
 
     def last_of(self, *words: str) -> str:
-        """Which of the words counts, as of ``check`` and ``no-check``; nothing where none is stated."""
+        """Return whichever of the words, such as ``check`` and ``no-check``, comes last, or "" if there is none."""
         return next((word for word in reversed(self.options) if word in words), "")
 
     def value_of(self, key: str) -> str:
@@ -158,7 +152,7 @@ class Server:
 
     @property
     def names(self) -> list[str]:
-        """``server-template PREFIX 3`` makes PREFIX1 to PREFIX3."""
+        """Return the server names. ``server-template PREFIX 3`` creates PREFIX1 to PREFIX3."""
         if self.words[0] == "server":
             return [self.words[1]]
         first, _, last = self.words[2].rpartition("-")
@@ -173,13 +167,13 @@ class Server:
 
     @property
     def waits(self) -> bool:
-        """It gets a client only when every other server is down."""
+        """Return whether this is a backup server, which is used only when all others are down."""
         return self.last_of("backup", "no-backup") == "backup"
 
 
 @dataclass(eq=False)
 class Section:
-    """``lines``: (number, text, words), its heading first, variables replaced in the words. ``inherits``: the defaults that it begins with, if any."""
+    """A section. ``lines`` holds (number, text, expanded words), heading first; ``inherits`` is its defaults."""
 
     kind: str = ""
     name: str = ""
@@ -187,12 +181,11 @@ class Section:
     lines: list[tuple[int, str, list[str]]] = field(default_factory=list)
 
     def stated(self, *key: str) -> tuple[int, list[str]] | None:
-        """(line, words) of what is in force: the last such line here, or else in the defaults that it inherits."""
-        own = [(number, words) for number, _, words in self.lines if tuple(words[: len(key)]) == key]
-        return own[-1] if own else self.inherits.stated(*key) if self.inherits else None
+        """Return (line, words) for the last line that starts with ``key``, here or else in the inherited defaults."""
+        return next(reversed(self.all_stated(*key)), None)
 
     def all_stated(self, *key: str) -> list[tuple[int, list[str]]]:
-        """Every such line that is in force, those of its defaults first."""
+        """Return (line, words) for every line that starts with ``key``, inherited ones first."""
         above = self.inherits.all_stated(*key) if self.inherits else []
         return above + [(number, words) for number, _, words in self.lines if tuple(words[: len(key)]) == key]
 
@@ -204,20 +197,20 @@ class Section:
     @property
     def servers(self) -> list[Server]:
         above = self.inherits.all_stated("default-server") if self.inherits else []
-        usual, found = [word for _, words in above for word in words[1:]], []
+        default_options, found = [word for _, words in above for word in words[1:]], []
         for words in (words for _, _, words in self.lines if words):
             at = _SERVER_ADDRESS_AT.get(words[0])
             if words[0] == "default-server":
-                usual = usual + words[1:]
+                default_options = default_options + words[1:]
             elif at and len(words) > at:
-                found.append(Server(words, words[at], usual + words[at + 1 :]))
+                found.append(Server(words, words[at], default_options + words[at + 1 :]))
         return found
 
     @property
     def side(self) -> str:
-        """Its kind; "frontend" also of a ``listen`` that hands every client to a backend: its own servers' side is idle."""
-        hands_on = self.stated("default_backend") or (self.stated("use_backend") and not self.servers)
-        return "frontend" if self.kind == "listen" and hands_on else self.kind
+        """Return the kind, but "frontend" for a ``listen`` section that passes every client to a backend."""
+        forwards = self.stated("default_backend") or (self.stated("use_backend") and not self.servers)
+        return "frontend" if self.kind == "listen" and forwards else self.kind
 
     @property
     def is_http(self) -> bool:
@@ -231,10 +224,10 @@ class Section:
 
 
 def sections_of(lines: Lines, environment: Mapping[str, str] | None = None) -> list[Section]:
-    """In the order of the file; the first has what stands before any heading.
+    """Return the sections in file order. The first one holds any lines before the first heading.
 
-    A proxy and a ``defaults`` inherit from the defaults that they name with ``from``; a proxy that names none from the
-    last ones before it (haproxy's manual, 4). ``environment``: the variables that haproxy is started with.
+    A section inherits from the defaults that it names with ``from``; a proxy otherwise inherits from the preceding
+    defaults (HAProxy manual, 4). ``environment`` holds the variables that HAProxy is started with.
     """
     known = dict(environment or {})
     found, last, by_name = [Section()], None, dict[str, Section]()
@@ -253,7 +246,7 @@ def sections_of(lines: Lines, environment: Mapping[str, str] | None = None) -> l
 
 
 def _set_variables(words: Sequence[str], known: dict[str, str]) -> None:
-    """What a line says of variables holds from the next one on (haproxy's manual, 3.1)."""
+    """Apply a directive that changes variables for the following lines (HAProxy manual, 3.1)."""
     match words:
         case ["setenv", name, value, *_]:
             known[name] = value
@@ -276,9 +269,9 @@ def words_by_line(sections: Iterable[Section]) -> Mapping[int, list[str]]:
 
 
 def serving_amqp(sections: Iterable[Section], ports: Collection[int] = USUAL_AMQP) -> list[Section]:
-    """Proxies with a port of AMQP, the backends that they use and the front ends that use them; none where no line has one.
+    """Return the proxies with an AMQP port, their backends and their frontends.
 
-    ``ports``: the brokers' own, beside the usual ones.
+    ``ports`` holds the brokers' ports; the default AMQP ports always count.
     """
     everything, port = list(sections), re.compile(rf"\b({'|'.join(map(str, {*ports, *USUAL_AMQP}))})\b")
     idle = {id(section) for section in unused_backends(everything)}
@@ -287,7 +280,7 @@ def serving_amqp(sections: Iterable[Section], ports: Collection[int] = USUAL_AMQ
         s for s in known if s.kind != "defaults" and any(port.search(" ".join(words)) for _, _, words in s.lines)
     ]
     names = {section.name for section in serving if section.kind in ("backend", "listen")}
-    # One front end may have AMQP's port and the management's: then its backend with AMQP's port is told from the others.
+    # If one frontend serves both AMQP and the management API, keep only its backends with an AMQP port.
     leads_to = [backends_of(section) for section in serving]
     used = {name for backends in leads_to for name in names.intersection(backends) or backends}
     checks = {other for section in serving for other in _checks_of(section)}
@@ -302,7 +295,7 @@ def serving_amqp(sections: Iterable[Section], ports: Collection[int] = USUAL_AMQ
 
 
 def unused_backends(sections: Sequence[Section]) -> list[Section]:
-    """Those that no front end names: of a move to another cluster, say. None where a name is found by a request only."""
+    """Return the backends that no frontend refers to, or nothing if a backend is chosen dynamically."""
     fronts = [section for section in sections if section.kind in ("frontend", "listen")]
     named = {name for section in fronts for name in backends_of(section)}
     if not fronts or any(name.startswith(("%[", "$")) for name in named):
@@ -311,50 +304,47 @@ def unused_backends(sections: Sequence[Section]) -> list[Section]:
 
 
 def _checks_of(section: Section) -> Iterator[str]:
-    """The sections ``healthcheck`` that its servers name (haproxy 3.4 and later)."""
+    """Yield the names of the ``healthcheck`` sections that the servers use (HAProxy 3.4 and later)."""
     for _, words in (*section.all_stated("default-server"), *section.all_stated("server")):
         yield from (name for key, name in itertools.pairwise(words) if key == "healthcheck")
 
 
 def backends_of(section: Section) -> list[str]:
-    """The backends that a front end may send a client to."""
+    """Return the backends to which a frontend may send a client."""
     default = section.stated("default_backend")
     chosen = [words for _, words in section.all_stated("use_backend")] + ([default[1]] if default else [])
     return [words[1] for words in chosen if len(words) > 1]
 
 
 def of_amqp(lines: Lines, ports: Collection[int] = USUAL_AMQP, environment: Mapping[str, str] | None = None) -> Lines:
-    """The lines of sections that serve AMQP and of the defaults that they inherit, without what all of them override.
-
-    All of them where no section has AMQP's port: then nobody can tell which ones are AMQP's.
-    """
+    """Return the lines that apply to AMQP, or all lines if no section has an AMQP port."""
     sections = sections_of(lines, environment)
     serving = serving_amqp(sections, ports)
     return lines_for(serving, sections) if serving else lines
 
 
 def lines_for(serving: Sequence[Section], sections: Iterable[Section]) -> Lines:
-    """The lines of some of the sections, and of the defaults that they inherit, without what all of them override."""
+    """Return the lines of the ``serving`` sections and of their defaults, except defaults that all of them override."""
     kept = [(number, text) for section in serving for number, text, _ in section.lines]
     for defaults in (section for section in sections if section.kind == "defaults"):
-        heirs = [section for section in serving if defaults in section.ancestors()]
-        for number, text, words in defaults.lines if heirs else ():
-            if not all(_overrides(heir, words, defaults) for heir in heirs):
+        children = [section for section in serving if defaults in section.ancestors()]
+        for number, text, words in defaults.lines if children else ():
+            if not all(_overrides(child, words, defaults) for child in children):
                 kept.append((number, text))
     return sorted(kept)
 
 
-def _overrides(heir: Section, words: Sequence[str], defaults: Section) -> bool:
-    """Whether the heir, or defaults between the two, states the same again, or it means nothing to the heir."""
-    if heir.side == _MEANS_NOTHING_TO.get(_key(words)):
+def _overrides(child: Section, words: Sequence[str], defaults: Section) -> bool:
+    """Return whether a default is irrelevant to the section, or is overridden by it or by intermediate defaults."""
+    if child.side == _MEANS_NOTHING_TO.get(_key(words)):
         return True
-    between = [heir, *heir.ancestors()]
+    between = [child, *child.ancestors()]
     key = _key(words)
     return bool(key) and any(_key(own) == key for s in between[: between.index(defaults)] for _, _, own in s.lines)
 
 
 def _key(words: Sequence[str]) -> tuple[str, ...]:
-    """What a line sets, for lines of which one replaces the other; () for others."""
+    """Return the setting that a line assigns, or () if such lines do not override each other."""
     bare = words[1:] if words[:1] and words[0] in _SWITCHES else words
     if bare[:1] and bare[0] in _NAMED:
         return tuple(bare[:2])
@@ -364,30 +354,30 @@ def _key(words: Sequence[str]) -> tuple[str, ...]:
 def idle_limits(
     haproxy: ConfigFile, ports: Collection[int] = USUAL_AMQP, environment: Mapping[str, str] | None = None
 ) -> list[tuple[int, str, float]]:
-    """(line, "client", "server" or "tunnel", seconds) of what cuts an idle AMQP client, each line once.
+    """Return (line, "client", "server" or "tunnel", seconds) for each timeout that closes an idle AMQP connection.
 
-    ``timeout tunnel`` replaces the other two once a TCP connection is established, and 0 is for ever (haproxy's manual).
+    ``timeout tunnel`` replaces the other two on an established TCP connection, and 0 means no limit (HAProxy manual).
     """
     sections = sections_in(haproxy, environment)
     proxies = [section for section in sections if section.kind in PROXIES]
-    judged = [s for s in serving_amqp(sections, ports) if s.kind in PROXIES] or proxies
-    judged = judged or [section for section in sections if section.kind == "defaults"]
+    relevant = [s for s in serving_amqp(sections, ports) if s.kind in PROXIES] or proxies
+    relevant = relevant or [section for section in sections if section.kind == "defaults"]
     found: dict[int, tuple[int, str, float]] = {}
-    for section in (section for section in judged if not section.is_http):
-        behind = [s for s in judged if s.kind in ("backend", "listen") and s.name in backends_of(section)]
-        ends = behind if section.side == "frontend" and behind else [section]
+    for section in (section for section in relevant if not section.is_http):
+        backends = [s for s in relevant if s.kind in ("backend", "listen") and s.name in backends_of(section)]
+        ends = backends if section.side == "frontend" and backends else [section]
         is_tunnel = all(end.stated("timeout", "tunnel") for end in ends)
         sides = {"frontend": ("client",), "backend": ("server",)}.get(section.side, ("client", "server"))
         for end, side in [(e, "tunnel") for e in ends] if is_tunnel else [(section, side) for side in sides]:
-            stated = end.stated("timeout", side)
-            limit = seconds_of(stated[1][2]) if stated and len(stated[1]) > 2 else None
-            if stated and limit:
-                found[stated[0]] = (stated[0], side, limit)
+            directive = end.stated("timeout", side)
+            limit = seconds_of(directive[1][2]) if directive and len(directive[1]) > 2 else None
+            if directive and limit:
+                found[directive[0]] = (directive[0], side, limit)
     return [found[number] for number in sorted(found)]
 
 
 def waiting_servers(haproxy: ConfigFile) -> frozenset[str]:
-    """ "backend/server" of those that get a client only when every other server is down (``backup``)."""
+    """Return "backend/server" for each backup server."""
     return frozenset(
         f"{section.name}/{name}"
         for section in sections_in(haproxy)

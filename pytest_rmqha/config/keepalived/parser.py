@@ -1,6 +1,6 @@
-"""A keepalived.conf as keepalived takes it on one host: conditions, parameters, included files and blocks. Pure.
+"""Parses keepalived.conf for one host: conditions, parameters, includes and blocks.
 
-Rules: keepalived.conf(5), sections "CONFIGURATION PARSER" to "Sequence blocks", and read_line in its lib/parser.c.
+The rules follow keepalived.conf(5), "CONFIGURATION PARSER" to "Sequence blocks", and read_line in lib/parser.c.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pytest_rmqha.config.source.patterns import WILD, matches, without_braces
 from pytest_rmqha.config.source.references import KEEPALIVED_INCLUDE, WITH_PARAMETER, paths_in, resolved
 
 DEEPEST = 10
-"""Files that include one another, and parameters that name one another, are followed so far."""
+"""The nesting limit for includes and for parameters that refer to other parameters."""
 _CONDITION = re.compile(r"@(\^?)(\S*)[ \t]+(.*)", re.DOTALL)
 _DEFINES = re.compile(r"\$([A-Za-z_]\w*)=[ \t]*(.*)", re.DOTALL | re.ASCII)
 _USES = re.compile(r"\$(?:\{([A-Za-z_]\w*)\}|([A-Za-z_]\w*)(?=[ \t,)]|$))", re.ASCII)
@@ -24,7 +24,7 @@ _WORDS = re.compile(r"\"[^\"]*\"|[{}]|[^\s{}\"]+")
 
 @dataclass(frozen=True)
 class ReadLine:
-    """``text``: what keepalived reads there, without comment and condition, parameters replaced."""
+    """A line as keepalived reads it: without comment and condition, and with parameters expanded."""
 
     file: ConfigFile
     number: int
@@ -33,8 +33,9 @@ class ReadLine:
 
 @dataclass(frozen=True)
 class Statement:
-    """``block``: the headings around it, as ``("vrrp_instance VI_1", "virtual_ipaddress")``; ``heading``: the line of the
-    outermost one, or its own.
+    """A statement inside the blocks ``block``, such as ``("vrrp_instance VI_1", "virtual_ipaddress")``.
+
+    ``heading`` is the first line of the outermost block, or the statement's own line.
     """
 
     line: ReadLine
@@ -45,9 +46,10 @@ class Statement:
 
 @dataclass
 class Reading:
-    """``files`` in the order in which they are read; ``unread``: lines that are not understood here;
-    ``passed_over``: lines whose files keepalived does not read, and why; ``elsewhere``: includes that are none of the files;
-    ``included``: each include with an absolute path or pattern that it asks for.
+    """The files and lines that keepalived reads, in order.
+
+    ``unread`` holds lines that could not be parsed, ``passed_over`` the includes that keepalived ignores (with the
+    reason), ``elsewhere`` the includes that are not in the folder, and ``included`` each include with its path.
     """
 
     files: list[ConfigFile] = field(default_factory=list)
@@ -59,14 +61,14 @@ class Reading:
 
     @property
     def is_whole(self) -> bool:
-        """Whether all that keepalived reads is here and understood."""
+        """Return whether every line that keepalived reads is available and was parsed."""
         return not self.unread and not self.elsewhere
 
 
 def read(files: Sequence[ConfigFile], host: str | None = None) -> Reading:
-    """A balancer's keepalived.conf and what it includes of ``files``.
+    """Read a balancer's keepalived.conf and the files that it includes.
 
-    ``host`` is its name up to the first dot, which ``@host`` lines are compared with; without one every such line counts.
+    ``@host`` conditions are compared with the short name ``host``. Without a host, all of them match.
     """
     reader = _Reader({file.target: file for file in files}, host)
     if main := named(files, "keepalived.conf"):
@@ -75,9 +77,9 @@ def read(files: Sequence[ConfigFile], host: str | None = None) -> Reading:
 
 
 def paths_read(files: Sequence[ConfigFile], host: str = "") -> Iterator[tuple[ConfigFile, str]]:
-    """(file, path or pattern) of what is named once conditions and parameters are applied, includes first.
+    """Yield (file, path or pattern) for each reference after conditions and parameters are applied, includes first.
 
-    Without a host: on each one that a condition names, and on any other.
+    Without a host, do so for every host that a condition names, and for any other host.
     """
     conditions = (_CONDITION.match(line.strip()) for file in files for line in file.lines)
     for name in [host] if host else sorted({"*", *(found[2] for found in conditions if found)}):
@@ -93,7 +95,7 @@ class _Reader:
     found: Reading = field(default_factory=Reading)
     parameters: dict[str, str] = field(default_factory=dict)
     unfinished: str = ""
-    """The parameter whose value goes on in the next line."""
+    """The parameter whose value continues on the next line."""
 
     def __post_init__(self) -> None:
         self.parameters |= {"_INSTANCE": self.host} if self.host else {}
@@ -106,10 +108,10 @@ class _Reader:
                 self.parameters[self.unfinished] += "\n" + text.removesuffix("\\").rstrip(" \t")
                 self.unfinished = self.unfinished if text.endswith("\\") else ""
             elif text:
-                self._take(ReadLine(file, number, text), depth)
+                self._process_line(ReadLine(file, number, text), depth)
 
     def _include(self, line: ReadLine, pattern: str, depth: int) -> None:
-        """What a pattern finds, in glob's order. Files that may be executed are passed over (check_glob_file in lib/parser.c)."""
+        """Read the matching files in glob order, skipping executable ones (check_glob_file in lib/parser.c)."""
         try:
             wanted = without_braces(resolved(line.file, pattern))
         except ValueError:
@@ -119,24 +121,24 @@ class _Reader:
             return
         self.found.included += [(line, one) for one in wanted if "$" not in one]
         found = [other for one in wanted for target, other in sorted(self.places.items()) if matches(target, one)]
-        if not found and not WILD.search(pattern) and pattern.startswith("/"):  # it is looked for in the image
+        if not found and not WILD.search(pattern) and pattern.startswith("/"):  # it may be in the image
             self.found.elsewhere.append(line)
         elif not found:
-            self.found.passed_over.append((line, f"the folder has no file that is {pattern}, so nothing is included"))
+            self.found.passed_over.append((line, f"no file in the folder matches {pattern}, so nothing is included"))
         for other in found:
             if other.mode & 0o111:
-                why = f"{other.target} may be executed, and keepalived reads no such file: chmod -x {other.name}"
-                self.found.passed_over.append((line, why))
+                reason = f"keepalived ignores {other.target} because it is executable; run chmod -x {other.name}"
+                self.found.passed_over.append((line, reason))
             else:
                 self.read(other, depth + 1)
 
-    def _take(self, line: ReadLine, depth: int, turns: int = 0) -> None:
-        """A line's conditions and parameters, until there is nothing left to replace; only then is it seen to be an include."""
+    def _process_line(self, line: ReadLine, depth: int, expansions: int = 0) -> None:
+        """Apply conditions and expand parameters repeatedly. Only the final text can be recognised as an include."""
         self.parameters["_PWD"] = resolved(line.file, ".")
         text = line.text
         if text.startswith("@"):
             condition = _CONDITION.fullmatch(text)
-            if condition is None or not self._is_meant(condition[2], bool(condition[1])):
+            if condition is None or not self._matches_host(condition[2], bool(condition[1])):
                 return
             text = condition[3]
         if text.startswith("$") and (defines := _DEFINES.fullmatch(text)):
@@ -145,45 +147,45 @@ class _Reader:
             self.unfinished = name if value.endswith("\\") else ""
         elif text.startswith("~"):
             self.found.unread.append(line)
-        elif turns < DEEPEST and (replaced := _USES.sub(self._value, text)) != text:
+        elif expansions < DEEPEST and (replaced := _USES.sub(self._get_parameter, text)) != text:
             for part in filter(None, (of_keepalived(part).strip(" \t") for part in replaced.split("\n"))):
-                self._take(ReadLine(line.file, line.number, part), depth, turns + 1)
+                self._process_line(ReadLine(line.file, line.number, part), depth, expansions + 1)
         elif include := KEEPALIVED_INCLUDE.fullmatch(text):
             self._include(ReadLine(line.file, line.number, text), include[1].strip("\"' \t"), depth)
         else:
             self.found.lines.append(ReadLine(line.file, line.number, text))
 
-    def _is_meant(self, name: str, is_other: bool) -> bool:
-        return self.host is None or (name == self.host) != is_other
+    def _matches_host(self, name: str, is_negated: bool) -> bool:
+        return self.host is None or (name == self.host) != is_negated
 
-    def _value(self, use: re.Match[str]) -> str:
-        """What is not defined stays as it is."""
+    def _get_parameter(self, use: re.Match[str]) -> str:
+        """Return a parameter's value. An undefined parameter is left as written."""
         return self.parameters.get(use[1] or use[2], use[0])
 
 
 def statements(lines: Iterable[ReadLine]) -> Iterator[Statement]:
-    """Each with the blocks around it. A block's brace may stand on the next line."""
+    """Yield each statement with its enclosing blocks. An opening brace may be on the line after its heading."""
     block: list[str] = []
     heading: ReadLine | None = None
-    waiting: Statement | None = None
+    pending: Statement | None = None
     for line in lines:
         words: list[str] = []
         for word in _WORDS.findall(line.text):
             if word == "{":
-                begins = Statement(line, (), tuple(words), line) if words or waiting is None else waiting
-                if words and waiting:
-                    yield waiting
+                begins = Statement(line, (), tuple(words), line) if words or pending is None else pending
+                if words and pending:
+                    yield pending
                 heading = heading if block and heading else begins.line
                 block.append(" ".join(begins.words))
             elif word == "}":
-                yield from [waiting] if waiting else []
+                yield from [pending] if pending else []
                 yield from [Statement(line, tuple(block), tuple(words), heading or line)] if words else []
                 del block[-1:]
             else:
                 words.append(word.strip('"'))
                 continue
-            words, waiting = [], None
+            words, pending = [], None
         if words:
-            yield from [waiting] if waiting else []
-            waiting = Statement(line, tuple(block), tuple(words), heading if block and heading else line)
-    yield from [waiting] if waiting else []
+            yield from [pending] if pending else []
+            pending = Statement(line, tuple(block), tuple(words), heading if block and heading else line)
+    yield from [pending] if pending else []

@@ -1,4 +1,4 @@
-"""Certificates that a member's files name and do not bring: people rarely keep private keys beside a configuration. Pure."""
+"""Finds certificates that a member's files refer to but the folder lacks, as is usual for private keys."""
 
 from __future__ import annotations
 
@@ -7,17 +7,17 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 
 from pytest_rmqha.config.haproxy.parser import filled
+from pytest_rmqha.config.loading.haproxy_paths import haproxy_paths, listed_in
 from pytest_rmqha.config.rabbitmq.broker_settings import settings_of
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import Finding, about
-from pytest_rmqha.config.source.references import haproxy_paths, listed_in
 
 _OF_BROKER = ("certfile", "keyfile", "cacertfile")
 
 
 @dataclass(frozen=True)
 class Lacking:
-    """``path``: what ``file`` names in ``line``, a file or a folder."""
+    """A missing certificate file or folder, with the file and line that refer to it."""
 
     file: ConfigFile
     line: int
@@ -26,32 +26,35 @@ class Lacking:
 
     @property
     def place(self) -> str:
-        """Where a certificate has to stand, so that it is found."""
+        """Return the path at which to put a generated certificate."""
         return f"{self.path}/rmqha.pem" if self.is_folder else self.path
 
     @property
     def said(self) -> Finding:
-        text = f"neither the folder nor the image has {self.path}: the run makes a certificate, and judges no name or date of it"
-        return about(self.file, self.line, text, "a look into the image")
+        text = f"{self.path} is in neither the folder nor the image; the run generates a certificate instead"
+        return about(
+            self.file, self.line, f"{text}, so your certificate's names and dates are not tested", "image inspection"
+        )
 
 
 def lacking(
     files: Sequence[ConfigFile], mounted: Collection[str] = (), environment: Mapping[str, str] | None = None
 ) -> tuple[Lacking, ...]:
-    """Each path once. ``mounted``: places where the member has something of its host; what lacks there can't be put there.
+    """Return each missing path once.
 
-    ``environment``: the member's variables; a path with another one is left to its program.
+    Paths under the host mounts ``mounted`` cannot be written, and paths with a variable that is not in ``environment``
+    cannot be resolved, so both are skipped.
     """
-    brought = [PurePosixPath(file.target) for file in files]
+    supplied = [PurePosixPath(file.target) for file in files]
     found: dict[str, Lacking] = {}
-    for file, line, stated, may_be_folder in _named(files, environment or {}):
-        name = filled(stated, environment or {})
+    for file, line, raw, may_be_folder in _named(files, environment or {}):
+        name = filled(raw, environment or {})
         path = PurePosixPath(name)
-        is_there = any(own == path or path in own.parents for own in brought)
+        is_supplied = any(own == path or path in own.parents for own in supplied)
         if (
             path.is_absolute()
             and "$" not in name
-            and not is_there
+            and not is_supplied
             and not any(path.is_relative_to(place) for place in mounted)
         ):
             is_folder = may_be_folder and (name.endswith("/") or path.suffix in ("", ".d"))
@@ -60,7 +63,7 @@ def lacking(
 
 
 def _named(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[tuple[ConfigFile, int, str, bool]]:
-    """File, line, path, and whether a folder would do there."""
+    """Yield (file, line, path, whether a folder is allowed) for each certificate reference."""
     haproxy = haproxy_paths(files, environment)
     yield from ((*one, True) for one in haproxy.certificates)
     for file in (file for file in files if file.target in haproxy.lists):

@@ -1,4 +1,4 @@
-"""The configuration that a run stands on, read once: what is edited afterwards is the next run's."""
+"""The configuration of a run. It is read once, so later edits affect only the next run."""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ Files = Mapping[str, list[ConfigFile]]
 
 @dataclass(frozen=True)
 class Configuration:
-    """``folders``: where it was read, a later one winning; ``own``: the one that is judged, None of the reference itself.
+    """The files of all members, by service, brokers first.
 
-    ``members``: service -> the files that stand in its container, brokers first. ``imported``: the queues that are imported
-    once the cluster has formed.
+    ``folders`` are the layers that were read; a later one wins. ``own`` is the user's folder, or None for the
+    reference. ``imported`` holds the definitions to import once the cluster has formed.
     """
 
     topology: Topology
@@ -44,7 +44,7 @@ class Configuration:
 
     @classmethod
     def read(cls, topology: Topology, folders: Sequence[Path], own: Path | None) -> Configuration:
-        """UserInputError when a file can't be read."""
+        """Read the folders. Raise UserInputError if a file is unreadable."""
         members = files_of_members(topology, folders, own)
         brokers = [members[broker.service] for broker in topology.brokers]
         if own is not None:
@@ -52,7 +52,7 @@ class Configuration:
         return cls(topology, tuple(folders), own, members, imported_file(folders, own, brokers))
 
     def with_folder(self, folder: Path) -> Configuration:
-        """The same with one more folder on top: a variant."""
+        """Return this configuration with a variant folder layered on top."""
         return Configuration.read(self.topology, [*self.folders, folder], self.own)
 
     @property
@@ -65,8 +65,10 @@ class Configuration:
 
     @property
     def definitions(self) -> list[ConfigFile]:
-        """Every file of definitions that reaches the cluster, once each, in the order of import."""
-        files = {file.origin: file for its in self.brokers.values() for file in imported_definitions(its)}
+        """Return each definitions file that reaches the cluster, in import order."""
+        files = {
+            file.origin: file for member_files in self.brokers.values() for file in imported_definitions(member_files)
+        }
         return [*files.values(), *([self.imported] if self.imported is not None else [])]
 
     @cached_property
@@ -80,14 +82,14 @@ class Configuration:
 
     @cached_property
     def services(self) -> Services:
-        """Where clients find AMQP and the management. UserInputError where the run could not come in as they do."""
+        """Return the AMQP and management endpoints. Raise UserInputError if the test clients cannot use them."""
         environments = {b.service: dict(b.environment) for b in self.topology.members}
         vip, balancers = self.topology.vip, self.topology.balancers
         moved = vips_beside(vip or "", self.balancers, {b.service: b.hostname for b in balancers})
         return services_of(self.brokers, self.balancers, vip, environments, {*moved} - {b.address for b in balancers})
 
     def servers_elsewhere(self, balancer: str) -> frozenset[str]:
-        """ "backend/server" of what a balancer's haproxy has besides for services that are none of the brokers'."""
+        """Return "backend/server" for a balancer's HAProxy servers that do not stand for a broker."""
         brokers = self.topology.brokers
         hosts = {name for b in brokers for name in (b.service, b.hostname, b.address)}
         ports = {*amqp_ports(self.brokers.values()), *management_ports(self.brokers.values())}
@@ -97,16 +99,15 @@ class Configuration:
 
     @cached_property
     def node_names(self) -> Mapping[str, str]:
-        """service -> the name of its Erlang node."""
         return node_names(self.topology, self.members)
 
     def origin(self) -> list[str]:
-        """For the header: which files are somebody's own, what is filled in or left out, unusual ways in, and what nobody judges."""
+        """Return the header lines: where each file comes from, non-default endpoints, and what is not tested."""
         if self.own is None:
             return []
         later = {"cluster": [self.imported]} if self.imported is not None and is_own(self.imported, self.own) else {}
         lines = [*origin_lines(self.own, {**self.members, **later}), *left_out(self.folders, self.own, self.brokers)]
         if self.export is not None:
             lines.append(f"{self.export.name} is imported after the cluster has formed: none of your settings loads it")
-        ways = header_lines(self.services) if self.topology.vip else []
-        return [*lines, *ways, *not_judged(self.own, self.topology)]
+        endpoints = header_lines(self.services) if self.topology.vip else []
+        return [*lines, *endpoints, *not_judged(self.own, self.topology)]

@@ -1,10 +1,11 @@
-"""Which services of the brokers clients find behind the VIP, and how: as haproxy's and the brokers' files say. Pure."""
+"""Derives from the HAProxy and broker files which services clients reach through the VIP, and how."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 
+from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.haproxy.binds import (
     EVERYWHERE,
     FAMILY,
@@ -31,9 +32,9 @@ def services_of(
     environments: Mapping[str, Mapping[str, str]] | None = None,
     other_vips: Collection[str] = (),
 ) -> Services:
-    """UserInputError where the run could not come in the way that clients do. ``environments``: member -> its variables.
+    """Return the endpoints of the brokers and of the VIP. Raise UserInputError if the test clients cannot use them.
 
-    ``other_vips``: what keepalived moves besides. No client of the run comes there.
+    ``environments`` holds each member's variables. ``other_vips`` are further VIPs, which the test clients do not use.
     """
     known = environments or {}
     refuse_own_hosts_alone([(files, known.get(name, {})) for name, files in brokers.items()])
@@ -42,40 +43,40 @@ def services_of(
     if not balancers:
         return Services(amqp[0], management[0], None, None)
     bound = [list(bound_by(files, known.get(name, {}))) for name, files in balancers.items()]
-    aside = [one for of_one in bound for one in of_one if one.host in other_vips]
+    aside = [one for binds in bound for one in binds if one.host in other_vips]
     amqp_at_vip = _behind_the_vip(bound, amqp, USUAL_AMQP, vip or "", aside)
     management_at_vip = _behind_the_vip(bound, management, USUAL_MANAGEMENT, vip or "", aside)
     if amqp_at_vip is None and (other := next((one for one in aside if one.way_to(amqp, USUAL_AMQP)), None)):
         raise UserInputError(
             f"AMQP in {other.file.where(other.line)}",
-            f"{other.host}:{other.port}, at another VIP only",
-            f"AMQP at {vip}, the VIP that the run's clients come through",
-            f"give each balancer the label rmqha.vip: {other.host} in the compose file (--rmq-topology)",
+            f"{other.host}:{other.port}, which is on a different VIP",
+            f"AMQP on {vip}, the VIP that the test clients use",
+            f"give each balancer the label rmqha.vip: {other.host} in the Compose file (--rmq-topology)",
         )
     if amqp_at_vip is None and management_at_vip is None:
-        amqp_at_vip = AMQP  # a VIP that leads to no broker is a mistake, and its clients have to feel it
+        amqp_at_vip = AMQP  # a VIP that leads to no broker is a mistake that the scenarios must expose
     taken = {way.port for way in (amqp_at_vip, management_at_vip) if way}
-    left = [one for of_one in bound for one in of_one if one.is_open and (one in aside or one.port not in taken)]
+    left = [one for binds in bound for one in binds if one.is_open and (one in aside or one.port not in taken)]
     others = tuple(dict.fromkeys(one.shown(with_host=one in aside) for one in left))
     return Services(amqp[0], management[0], amqp_at_vip, management_at_vip, others)
 
 
 def header_lines(services: Services) -> list[str]:
-    """For the header: where clients come in, if that is not where they usually do, and where nobody will."""
-    behind = (("AMQP", services.amqp_at_vip, AMQP), ("the management", services.management_at_vip, MANAGEMENT))
-    others = [f"{name} on {way}" for name, way, usual in behind if way is not None and way != usual]
+    """Return header lines for non-default and untested endpoints."""
+    behind = (("AMQP", services.amqp_at_vip, AMQP), ("the management API", services.management_at_vip, MANAGEMENT))
+    others = [f"{name} on {way}" for name, way, default in behind if way is not None and way != default]
     found = [f"at the VIP: {', '.join(others)}"] if others else []
     if services.amqp_at_vip is None:
-        found.append("AMQP is not behind the VIP: clients of the run know the brokers, and try one after the other")
+        found.append(
+            "AMQP is not behind the VIP: the test clients connect to the brokers directly, trying each in turn"
+        )
     if services.others:
-        more = len(services.others) - MOST
-        shown = ", ".join(services.others[:MOST]) + (f" and {more} more" if more > 0 else "")
-        found.append(f"behind the VIP and not judged: {shown}")
+        found.append(f"behind the VIP but not tested: {format_list(services.others, MOST)}")
     return found
 
 
 def _of_most(ways: Sequence[tuple[Way, ...]]) -> tuple[Way, ...]:
-    """What most brokers have: one that differs is a mistake, and nobody reaches it where the others are reached."""
+    """Return the listeners that most brokers have. A broker that differs is misconfigured and will be unreachable."""
     return Counter(ways).most_common(1)[0][0]
 
 
@@ -86,12 +87,11 @@ def servers_elsewhere(
     ports: Collection[int],
     of_plugins: Collection[int] = OF_PLUGINS,
 ) -> frozenset[str]:
-    """ "backend/server" of those that a haproxy has for nobody, and for other services: neither at one of a broker's ports nor, for
-    AMQP, at its host. The unchecked links of a chain are among them.
+    """Return "backend/server" for servers that need not be up during a run.
 
-    Beside a broker's server such an address is a mistake, and to be judged, unless it waits for all others to die (``backup``).
-    ``hosts``: names and addresses of the brokers, where a database and others may be, too; ``ports``: where they serve AMQP and
-    the management, ``of_plugins``: where they may serve more. Nobody else has to be there in a run.
+    These are servers of unused backends, servers of other services, and unchecked links of a proxy chain. A foreign
+    address in a backend of brokers is a mistake and is not returned, unless it is a ``backup``. ``hosts`` holds the
+    brokers' names and addresses, ``ports`` their AMQP and management ports, and ``of_plugins`` their other ports.
     """
     haproxy, found = haproxy_text(files), set()
     known = {*ports, *USUAL_AMQP, *USUAL_MANAGEMENT}
@@ -102,9 +102,9 @@ def servers_elsewhere(
     for section in (section for section in sections if section not in idle):
         more = None if section in serving else of_plugins
         servers = [(server, _is_a_brokers(server.address, hosts, known, more)) for server in section.servers]
-        has_brokers = any(is_a_brokers for _, is_a_brokers in servers)
-        for server, is_a_brokers in servers:
-            if is_a_brokers is False and (not has_brokers or "backup" in server.options):
+        has_brokers = any(is_broker for _, is_broker in servers)
+        for server, is_broker in servers:
+            if is_broker is False and (not has_brokers or "backup" in server.options):
                 found |= {f"{section.name}/{name}" for name in server.names}
     return frozenset(found).union(unchecked_links(sections))
 
@@ -112,64 +112,61 @@ def servers_elsewhere(
 def _is_a_brokers(
     address: str, hosts: Collection[str], ports: Collection[int], of_plugins: Collection[int] | None
 ) -> bool | None:
-    """Whether a server is at a port where brokers serve, or at a broker's host; None where it can't be told.
+    """Return whether a server has a broker's port or host, or None if that is unknown.
 
-    ``of_plugins``: the ports at that host that are a broker's, None for all of them.
+    A broker's host counts only with a port in ``of_plugins``, or with any port if that is None.
     """
     host, _, port = FAMILY.sub("", address).rpartition(":")
     number = int(port) if port.isdecimal() else None
-    is_its_host = host in hosts or host.partition(".")[0] in hosts
-    if number in ports or (is_its_host and (of_plugins is None or number is None or number in of_plugins)):
+    is_broker_host = host in hosts or host.partition(".")[0] in hosts
+    if number in ports or (is_broker_host and (of_plugins is None or number is None or number in of_plugins)):
         return True
     return False if number is not None and "$" not in host else None
 
 
 def _behind_the_vip(
-    balancers: Sequence[Sequence[Bound]], ways: Sequence[Way], usual: Sequence[int], vip: str, aside: Sequence[Bound]
+    balancers: Sequence[Sequence[Bound]], ways: Sequence[Way], default: Sequence[int], vip: str, aside: Sequence[Bound]
 ) -> Way | None:
-    """The way that clients of the VIP have on every balancer; in the clear and on the usual port where there are several.
+    """Return the endpoint at the VIP, preferring one that all balancers have, without TLS and on the default port.
 
-    The usual port where a line can't be read: it may be the one. ``aside``: what is bound at other VIPs; any other
-    address that misses the VIP is a mistake, and to be judged.
+    If a bind cannot be parsed, the default port is assumed. ``aside`` holds the binds on other VIPs. Any other address
+    that misses the VIP is a mistake for the scenarios to find.
     """
-    local = LOOPBACK if any(one.way_to(ways, usual) for one in aside) else ()
-    balancers = [[one for one in its if one not in aside and not one.host.startswith(local)] for its in balancers]
-    found = [{way: one for one in of_one if (way := one.way_to(ways, usual))} for of_one in balancers]
-    everywhere = [way for way in found[0] if all(way in other for other in found)] or [w for of in found for w in of]
+    local = LOOPBACK if any(one.way_to(ways, default) for one in aside) else ()
+    balancers = [[one for one in binds if one not in aside and not one.host.startswith(local)] for binds in balancers]
+    found = [{way: one for one in binds if (way := one.way_to(ways, default))} for binds in balancers]
+    everywhere = [way for way in found[0] if all(way in other for other in found)] or [
+        w for by_way in found for w in by_way
+    ]
     if not everywhere:
-        unread = any(one.port is None for of_one in balancers for one in of_one)
-        return Way(usual[0], prefix=ways[0].prefix) if unread else None
-    places = {way: one for of_one in reversed(found) for way, one in of_one.items()}
+        unread = any(one.port is None for binds in balancers for one in binds)
+        return Way(default[0], prefix=ways[0].prefix) if unread else None
+    places = {way: one for binds in reversed(found) for way, one in binds.items()}
 
-    def turn(way: Way) -> tuple[bool, ...]:
-        its = places[way]
-        return (
-            its.expects_proxy,
-            its.asks_certificate,
-            its.host not in (*EVERYWHERE, vip),
-            way.tls,
-            way.port not in usual,
-        )
+    def rank(way: Way) -> tuple[bool, ...]:
+        bind = places[way]
+        misses_vip = bind.host not in (*EVERYWHERE, vip)
+        return bind.expects_proxy, bind.asks_certificate, misses_vip, way.tls, way.port not in default
 
-    best = min(everywhere, key=turn)
+    best = min(everywhere, key=rank)
     _refuse_others_ways(places[best])
     return best
 
 
 def _refuse_others_ways(bound: Bound) -> None:
-    """Those that the run's clients can't take."""
-    its, line = bound.file.place(bound.line)
+    """Raise UserInputError if the test clients cannot connect to this bind."""
+    what = f"service behind the VIP in {bound.file.where(bound.line)}"
     if bound.expects_proxy:
         raise UserInputError(
-            f"service behind the VIP in {its.origin}:{line}",
-            "accept-proxy: each client has to begin with the PROXY protocol",
-            "a way in for clients themselves: in a run nobody stands before the balancers",
-            "take accept-proxy out for this run, or add a bind without it",
+            what,
+            "accept-proxy, which requires the PROXY protocol from every client",
+            "a bind that accepts clients directly, because a run has no proxy in front of the balancers",
+            "remove accept-proxy for this run, or add a bind without it",
         )
     if bound.asks_certificate:
         raise UserInputError(
-            f"service behind the VIP in {its.origin}:{line}",
-            "verify required: a certificate is asked of each client",
-            "a way in by password: clients of the run have no certificate of their own",
+            what,
+            "verify required, which requires a certificate from every client",
+            "a bind that accepts clients without a certificate, because the test clients have none",
             "write 'verify optional' for this run",
         )

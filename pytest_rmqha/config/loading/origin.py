@@ -1,4 +1,4 @@
-"""Which files are somebody's own, which are filled in from the reference, and which definitions are in force. Pure."""
+"""Tells user-supplied files from reference files, and determines which definitions are imported."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
+from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.haproxy.parser import SECONDS as SECONDS
 from pytest_rmqha.config.loading.member_files import layered
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
@@ -21,55 +22,59 @@ LOADS = ("load_definitions", "management.load_definitions", "definitions.local.p
 
 
 def is_own(file: ConfigFile, folder: Path) -> bool:
-    """Whether a file was read from that folder."""
     return file.origin.is_relative_to(folder)
 
 
 def origin_lines(folder: Path, files: Mapping[str, Files]) -> list[str]:
-    """One line: which files are yours and which come from the reference. ``files``: member -> its files, as layered.
+    """Return a header line that lists the user's files and the reference files, given each member's files.
 
-    A file that is yours on some members only is named with these members on both sides: such mixtures are rarely meant.
+    A file that only some members take from the user is listed with those members, because that is rarely intended.
     """
     names: dict[str, tuple[list[str], list[str]]] = {}
-    for member, of_member in files.items():
-        for file in of_member:
+    for member, member_files in files.items():
+        for file in member_files:
             sides = names.setdefault(file.name, ([], []))
             side = sides[0 if is_own(file, folder) else 1]
             if member not in side:
                 side.append(member)
-    yours = _side({name: mine if theirs else [] for name, (mine, theirs) in names.items() if mine})
-    filled = _side({name: theirs if mine else [] for name, (mine, theirs) in names.items() if theirs})
-    return [
-        f"configuration {folder}: {yours or 'nothing'} yours" + (f"; {filled} from the reference" if filled else "")
-    ]
+    yours = _side({name: user if default else [] for name, (user, default) in names.items() if user})
+    filled = _side({name: default if user else [] for name, (user, default) in names.items() if default})
+    text = f"configuration {folder}: {yours or 'nothing'} from this folder"
+    return [text + (f"; {filled} from the reference" if filled else "")]
 
 
 def not_judged(own: Path, topology: Topology) -> list[str]:
-    """One line, or none: files of theirs for a role that this topology has not."""
+    """Return a header line for the user's balancer files if the topology has no balancer."""
     if topology.balancers:
         return []
     names = sorted(layered([own], "", "balancer").keys() & TARGETS["balancer"].keys())
-    return [f"not judged: {', '.join(names)} (topology {topology.name} has no balancer)"] if names else []
+    return [f"not tested: {', '.join(names)} (topology {topology.name} has no balancer)"] if names else []
 
 
 def left_out(folders: Sequence[Path], own: Path, files: Mapping[str, Files]) -> list[str]:
-    """One line, or none: what of ours is not filled in although theirs lacks it. ``files``: broker -> its files, as layered."""
-    ours = [folder for folder in folders if folder != own]
+    """Return a header line for reference files that are omitted although the user has no file of that name."""
+    reference = [folder for folder in folders if folder != own]
     found = []
-    theirs = [of for of in files.values() if any(is_own(file, own) and states_settings(file) for file in of)]
-    if any((folder / CONF).is_file() for folder in ours) and any(named(of, CONF) is None for of in theirs):
-        found.append(f"{CONF} (your settings stand elsewhere)")
-    if any((folder / ADVANCED).is_file() for folder in ours) and any(named(of, ADVANCED) is None for of in theirs):
-        found.append(f"{ADVANCED} (goes with our rabbitmq.conf)")
-    if topology_to_import(ours, None, []) is not None and topology_to_import(folders, own, files.values()) is None:
-        found.append(f"{TOPOLOGY_FILE} (goes with our definitions)")
-    return [f"left out of the reference: {', '.join(found)}"] if found else []
+    customised = [
+        broker for broker in files.values() if any(is_own(file, own) and states_settings(file) for file in broker)
+    ]
+    if any((folder / CONF).is_file() for folder in reference) and any(
+        named(broker, CONF) is None for broker in customised
+    ):
+        found.append(f"{CONF} (your settings are in other files)")
+    if any((folder / ADVANCED).is_file() for folder in reference) and any(
+        named(broker, ADVANCED) is None for broker in customised
+    ):
+        found.append(f"{ADVANCED} (used only with the reference rabbitmq.conf)")
+    if topology_to_import(reference, None, []) is not None and topology_to_import(folders, own, files.values()) is None:
+        found.append(f"{TOPOLOGY_FILE} (used only with the reference definitions)")
+    return [f"reference files not used: {', '.join(found)}"] if found else []
 
 
 def _side(names: Mapping[str, Iterable[str]]) -> str:
     shown = [(name, ", ".join(members)) for name, members in names.items()]
-    said = [f"{name} (of {members})" if members else name for name, members in shown]
-    return ", ".join(said[:MOST_NAMED] + ([f"and {len(said) - MOST_NAMED} more"] if len(said) > MOST_NAMED else []))
+    labels = [f"{name} (on {members})" if members else name for name, members in shown]
+    return format_list(labels, MOST_NAMED)
 
 
 def defer_export(brokers: Sequence[list[ConfigFile]], own: Path) -> None:
@@ -98,8 +103,9 @@ def imported_definitions(files: Files) -> list[ConfigFile]:
 
 
 def boot_definitions(files: Files) -> list[ConfigFile]:
-    """What a broker imports when it boots: the file that its settings name, or each one of a folder, in the order of their
-    names (rabbit_definitions_import_local_filesystem.erl); nothing where that is none of these.
+    """Return the definitions that a broker imports at boot: one file, or a folder's files in name order.
+
+    See rabbit_definitions_import_local_filesystem.erl.
     """
     values = settings_of(files).values
     for place in (PurePosixPath(values[key].value) for key in LOADS if key in values):
@@ -110,16 +116,15 @@ def boot_definitions(files: Files) -> list[ConfigFile]:
 
 
 def loaded_definitions(files: Files) -> ConfigFile | None:
-    """The first that a broker imports when it boots."""
+    """Return the first definitions file that a broker imports at boot, or None."""
     return next(iter(boot_definitions(files)), None)
 
 
 def topology_to_import(folders: Sequence[Path], own: Path | None, brokers: Iterable[Files]) -> Path | None:
-    """The ``topology.json`` to import once the cluster has formed, or None.
+    """Return the ``topology.json`` to import once the cluster has formed, or None.
 
-    Ours goes with our definitions only: its vhost is declared there, and queues of ours among somebody's own would be
-    judged as theirs. So it is left out as soon as one broker loads definitions of its own, or none. A ``topology.json``
-    in their folder is theirs, and imported.
+    The user's file is always imported. The reference file is imported only if every broker loads the reference
+    definitions: they declare its vhost, and its queues would otherwise be tested as if they were the user's.
     """
     if own is not None and (own / TOPOLOGY_FILE).is_file():
         return own / TOPOLOGY_FILE
@@ -132,6 +137,5 @@ def topology_to_import(folders: Sequence[Path], own: Path | None, brokers: Itera
 
 
 def imported_file(folders: Sequence[Path], own: Path | None, brokers: Iterable[Files]) -> ConfigFile | None:
-    """``topology_to_import``, read."""
     path = topology_to_import(folders, own, brokers)
     return read_file(path, "") if path is not None else None

@@ -1,4 +1,4 @@
-"""The secrets that configuration files state, as values: what a program repeats of them can be masked anywhere."""
+"""Extracts the secrets from configuration files, so that they can be masked in any output."""
 
 from __future__ import annotations
 
@@ -14,15 +14,13 @@ from pytest_rmqha.config.rabbitmq.erlang_settings import settings_of_terms
 from pytest_rmqha.config.rabbitmq.erlang_terms import Unreadable
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.references import VALUE_IN_A_FILE, resolved
-from pytest_rmqha.masking.words import MASKED, stated_in, stated_under, veiled
-
-__all__ = ["MASKED", "passwords_of", "veiled"]
+from pytest_rmqha.masking.words import stated_in, stated_under
 
 _KEY_BODY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----(.*?)-----END", re.DOTALL)
 
 
 def passwords_of(files: Iterable[ConfigFile]) -> frozenset[str]:
-    """Every secret in lines that are no comments, the lines of private keys, and what a file has that stands for a secret."""
+    """Return the secrets outside comments, the lines of private keys, and the content of files that hold a secret."""
     known = set(files)
     found = {(file, password) for file in known for password in _stated_in(file)}
     elsewhere = {resolved(file, named[1]) for file, text in found if (named := VALUE_IN_A_FILE.fullmatch(text))}
@@ -39,19 +37,19 @@ def _found_in(file: ConfigFile) -> Iterator[str]:
     text = "\n".join(lines)
     for line in lines:
         yield from stated_in(line)
-    for filled in read([file]).lines:  # auth_pass $SECRET: the password stands elsewhere
+    for filled in read([file]).lines:  # auth_pass $SECRET: the value is in a parameter
         yield from stated_in(filled.text)
     for body in _KEY_BODY.findall(text):
         yield from (line.strip() for line in body.splitlines())
     if file.name == ".erlang.cookie":
         yield text.strip()
     suffix = PurePosixPath(file.name).suffix
-    if suffix == ".config":  # a term may go on in the next line
+    if suffix == ".config":  # a term may continue on the next line
         yield from stated_in(" ".join(line.strip() for _, line in file.bare_lines))
         with contextlib.suppress(Unreadable):
-            for _, stated in settings_of_terms(file.text):
-                for key, value, _ in stated:
+            for _, settings in settings_of_terms(file.text):
+                for key, value, _ in settings:
                     yield from stated_in(f"{key} = {value}")
-    if suffix == ".json":  # as it is once it is read: without escapes
+    if suffix == ".json":  # also the values with escapes decoded
         with contextlib.suppress(ValueError, RecursionError):
             yield from stated_under(json.loads(text))

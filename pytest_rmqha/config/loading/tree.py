@@ -1,7 +1,7 @@
-"""Where the files of a configuration folder stand in a container.
+"""Maps the files of a configuration folder to paths in a container.
 
-One rule: a file stands at a path that ends with its own path in the folder. So ``certs/a.pem``, ``haproxy/certs/a.pem`` and
-``a.pem`` are each found for ``/etc/haproxy/certs/a.pem``. The longest is the one that is meant.
+A file matches any container path that ends with its relative path, and the longest match wins. For example, ``a.pem``,
+``certs/a.pem`` and ``haproxy/certs/a.pem`` all match ``/etc/haproxy/certs/a.pem``.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ DEEPEST = 8
 TOPOLOGY_FILE = "topology.json"
 """Queues, exchanges and bindings that are imported once the cluster has formed; no member reads it."""
 OWN_PLACES = frozenset(str(PurePosixPath(path).parent) for known in TARGETS.values() for path in known.values())
-"""What stands at the top of a folder stands there: a pattern for one of these finds it, and for another place does not."""
+"""The programs' configuration folders. A pattern matches top-level files only if it is in one of these."""
 _NEVER_BY_PATTERN = {TOPOLOGY_FILE, *(name for known in TARGETS.values() for name in known)}
 
 
 def files_below(folder: Path) -> dict[str, Path]:
-    """Path within the folder -> file, without hidden ones. A link to nothing is one of them: reading it says so.
+    """Return the non-hidden files by relative path, including broken links, which are reported when they are read.
 
-    UserInputError for a folder that is too large to be somebody's configuration, or that leads back into itself.
+    Raise UserInputError if the folder is too large or too deep, as with a link loop.
     """
     found: dict[str, Path] = {}
     if folder.is_dir():
@@ -40,7 +40,7 @@ def files_below(folder: Path) -> dict[str, Path]:
 
 def _walk(top: Path, place: Path, depth: int) -> Iterator[Path]:
     if depth > DEEPEST:
-        raise _refused(top, f"folders more than {DEEPEST} deep: {place.relative_to(top)}")
+        raise _refused(top, f"sub-folders more than {DEEPEST} levels deep: {place.relative_to(top)}")
     for path in sorted(place.iterdir()):
         if path.name.startswith("."):
             continue
@@ -51,12 +51,12 @@ def _walk(top: Path, place: Path, depth: int) -> Iterator[Path]:
 
 
 def _refused(folder: Path, why: str) -> UserInputError:
-    remedy = "name the folder that holds the configuration alone, without links that lead back into it"
-    return UserInputError("configuration folder", f"{folder} with {why}", "the files that the members read", remedy)
+    remedy = "name a folder that holds only the configuration and has no link loops"
+    return UserInputError("configuration folder", f"{folder} with {why}", "only configuration files", remedy)
 
 
 class Tree:
-    """The files that one member may read, layer over layer: a later one wins. Paths are those within a folder."""
+    """The layers of files available to one member, each keyed by relative path. A later layer wins."""
 
     def __init__(self, layers: Sequence[Mapping[str, Path]]) -> None:
         self.layers = layers
@@ -68,16 +68,16 @@ class Tree:
         }
 
     def at(self, target: str) -> Path | None:
-        """The file that stands at an absolute path."""
+        """Return the file for an absolute container path."""
         ends = _ends(target)
         return next((layer[end] for layer in reversed(self.layers) for end in ends if end in layer), None)
 
     def below(self, target: str) -> dict[str, Path]:
-        """Where each file stands of the folder that stands at an absolute path; empty where none does."""
+        """Return the files of the folder at an absolute container path, by container path."""
         found: dict[str, Path] = {}
         if target in OWN_PLACES:
             ends = _ends(target)
-        else:  # a folder rabbitmq is /etc/rabbitmq, and not /var/log/rabbitmq
+        else:  # a folder named rabbitmq matches /etc/rabbitmq, but not /var/log/rabbitmq
             ends = [end for end in _ends(target) if f"/etc/{end}" not in OWN_PLACES]
         for end in (end for end in reversed(ends) if end in self._folders):
             for layer in self.layers:
@@ -86,7 +86,7 @@ class Tree:
         return found
 
     def matching(self, pattern: str) -> dict[str, Path]:
-        """Where each file stands that an absolute pattern finds. ValueError where it stands for too many."""
+        """Return the files that match an absolute pattern, by container path. Raise ValueError if it is too broad."""
         found: dict[str, Path] = {}
         for one in without_braces(pattern):
             parts = PurePosixPath(one).parts
@@ -103,6 +103,6 @@ class Tree:
 
 
 def _ends(target: str) -> list[str]:
-    """``/a/b/c`` -> ``a/b/c``, ``b/c``, ``c``."""
+    """Return the suffixes of a path: ``a/b/c``, ``b/c`` and ``c`` for ``/a/b/c``."""
     parts = target.strip("/").split("/")
     return ["/".join(parts[at:]) for at in range(len(parts))]

@@ -1,8 +1,8 @@
-"""What is in force of all files that one broker reads its settings from, each with the line that states it. Pure.
+"""Merges a broker's files into its effective settings, each with the line that sets it.
 
-RabbitMQ reads rabbitmq.conf, then conf.d/*.conf in the order of the names, a later one winning, and puts advanced.config on
-top. A rabbitmq.config takes the place of both rabbitmq.conf and advanced.config (rabbit_prelaunch_conf.erl). All of them win
-over Erlang's arguments in rabbitmq-env.conf or the compose file, as ``SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 10"``.
+RabbitMQ reads rabbitmq.conf, then conf.d/*.conf in name order, then advanced.config; later values win. A
+rabbitmq.config replaces both rabbitmq.conf and advanced.config (rabbit_prelaunch_conf.erl). All of them override Erlang
+arguments such as ``SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 10"``.
 """
 
 from __future__ import annotations
@@ -29,14 +29,12 @@ _ARGUMENTS = re.compile(
 )
 BY_VARIABLES = "listeners.tcp.by_variables"
 DEEPEST = 10
-"""Files that include one another are followed so far."""
 MEMBERS = 16
-"""Whose settings are kept in memory."""
 
 
 @dataclass(frozen=True)
 class Setting:
-    """``key`` and ``value`` as rabbitmq.conf has them, whatever the language of the file."""
+    """A setting in the notation of rabbitmq.conf, whatever the syntax of its file."""
 
     key: str
     value: str
@@ -46,8 +44,10 @@ class Setting:
 
 @dataclass(frozen=True)
 class Settings:
-    """``files``: those that were read, in their order; ``unread``: file, line and why of what was not read here;
-    ``passed_over``: of what RabbitMQ does not read either."""
+    """A broker's effective settings, and the files they came from in reading order.
+
+    ``unread`` holds (file, line, reason) for what could not be parsed, and ``passed_over`` for what RabbitMQ ignores.
+    """
 
     files: tuple[ConfigFile, ...]
     values: Mapping[str, Setting]
@@ -63,91 +63,91 @@ class _Reading:
     unread: list[tuple[ConfigFile, int, str]] = field(default_factory=list)
     passed_over: list[tuple[ConfigFile, int, str]] = field(default_factory=list)
 
-    def conf(self, file: ConfigFile, depth: int = 0) -> None:
-        """A later setting wins, also over one of a file that was included before it."""
+    def read_conf(self, file: ConfigFile, depth: int = 0) -> None:
+        """Read a file in rabbitmq.conf syntax. A later setting overrides an earlier one, even an included one."""
         self.read += [] if file in self.read else [file]
-        stated: list[tuple[int, Setting | str]] = [(n, path) for n, path in includes(file, CUTTLEFISH_INCLUDE)]
-        stated += [(n, Setting(key, self._value(file, n, value), file, n)) for n, key, value in settings_in(file)]
-        for number, what in sorted(stated, key=lambda one: one[0]):
+        entries: list[tuple[int, Setting | str]] = [(n, path) for n, path in includes(file, CUTTLEFISH_INCLUDE)]
+        entries += [
+            (n, Setting(key, self._resolve_value(file, n, value), file, n)) for n, key, value in settings_in(file)
+        ]
+        for number, what in sorted(entries, key=lambda one: one[0]):
             if isinstance(what, Setting):
                 self.values.pop(what.key, None)
                 self.values[what.key] = what
             elif depth >= DEEPEST:
-                self.unread.append((file, number, f"more than {DEEPEST} files that include one another"))
-            elif included := self._included(what):
+                self.unread.append((file, number, f"includes are nested more than {DEEPEST} levels deep"))
+            elif included := self._find_included(what):
                 for other in included:
-                    self.conf(other, depth + 1)
+                    self.read_conf(other, depth + 1)
             else:
-                self.passed_over.append(
-                    (file, number, f"the folder has no file that is {what}, so nothing is included")
-                )
+                self.passed_over.append((file, number, f"no file in the folder matches {what}, so nothing is included"))
 
-    def _value(self, file: ConfigFile, line: int, value: str) -> str:
-        """What a file has, where ``$(<FILE)`` stands for it (cuttlefish_conf.erl)."""
+    def _resolve_value(self, file: ConfigFile, line: int, value: str) -> str:
+        """Replace ``$(<FILE)`` with the content of that file (cuttlefish_conf.erl)."""
         if not (elsewhere := VALUE_IN_A_FILE.fullmatch(value)):
             return value
         place = resolved(file, elsewhere[1])
         found = next((other for other in self.places if other.target == place), None)
         if found is None:
-            self.unread.append((file, line, f"its value is in {place}, and the folder has no such file"))
+            self.unread.append((file, line, f"the value is read from {place}, which is not in the folder"))
         return found.text.removesuffix("\n").removesuffix("\r") if found else value
 
-    def fill_in(self, environment: Mapping[str, str]) -> None:
-        """``$(NAME)`` stands for another setting, else for a variable of the environment."""
-        stated = {key: one for key, one in self.values.items() if one.file in self.read}
-        for key, one in stated.items():
+    def expand_references(self, environment: Mapping[str, str]) -> None:
+        """Replace each ``$(NAME)`` with the setting of that name, or else the environment variable."""
+        entries = {key: one for key, one in self.values.items() if one.file in self.read}
+        for key, one in entries.items():
             if VARIABLE.search(one.value):
-                self.values[key] = replace(one, value=self._filled(one, stated, environment, {key}))
+                self.values[key] = replace(one, value=self._expand(one, entries, environment, {key}))
 
-    def _filled(
-        self, setting: Setting, stated: Mapping[str, Setting], environment: Mapping[str, str], seen: Collection[str]
+    def _expand(
+        self, setting: Setting, entries: Mapping[str, Setting], environment: Mapping[str, str], seen: Collection[str]
     ) -> str:
-        def meant(found: re.Match[str]) -> str:
+        def substitute(found: re.Match[str]) -> str:
             name = found[1]
-            if name in stated and name not in seen:
-                return self._filled(stated[name], stated, environment, {*seen, name})
-            if name in environment and name not in stated:
+            if name in entries and name not in seen:
+                return self._expand(entries[name], entries, environment, {*seen, name})
+            if name in environment and name not in entries:
                 return environment[name]
-            why = f"its value is in the variable {name}, which the compose file does not state"
-            self.unread.append((setting.file, setting.line, why))
+            reason = f"the value uses the variable {name}, which the Compose file does not set"
+            self.unread.append((setting.file, setting.line, reason))
             return found[0]
 
-        return VARIABLE.sub(meant, setting.value)
+        return VARIABLE.sub(substitute, setting.value)
 
-    def _included(self, pattern: str) -> list[ConfigFile]:
+    def _find_included(self, pattern: str) -> list[ConfigFile]:
         return sorted((f for f in self.places if matches(f.target, pattern)), key=lambda file: file.target)
 
-    def terms(self, file: ConfigFile) -> None:
-        """Each variable replaces what was said of it before, with all that is within it."""
+    def read_terms(self, file: ConfigFile) -> None:
+        """Read a file of Erlang terms. Each variable replaces its earlier value, including all nested keys."""
         self.read.append(file)
         try:
             variables = settings_of_terms(file.text)
         except Unreadable as error:
-            self.unread.append((file, error.line, f"not understood here: {error.why}"))
+            self.unread.append((file, error.line, f"could not be parsed: {error.why}"))
             return
-        for variable, stated in variables:
+        for variable, entries in variables:
             self.values = {key: one for key, one in self.values.items() if variable_of(key) != variable}
-            self.values |= {key: Setting(key, value, file, line) for key, value, line in stated}
+            self.values |= {key: Setting(key, value, file, line) for key, value, line in entries}
 
 
 def _in_arguments(files: MemberFiles) -> Iterator[Setting]:
-    """What the server's Erlang is told as ``-APPLICATION NAME VALUE``, where that is an Erlang term; the compose file's first."""
+    """Yield the settings in Erlang arguments of the form ``-APPLICATION NAME TERM``, the Compose file's first."""
     given = arguments_given(files)
     texts = [(given, number, line) for number, line in enumerate(given.lines, 1)] if given else []
     taken = {line.partition("=")[0].removeprefix(PREFIX) for _, _, line in texts}
     made = [one for one in env_conf_of(files, files.environment).made if "CTL_ERL_ARGS" not in one.name]
     texts += [(one.file, one.line, one.added) for one in made if one.name not in taken]
     for file, number, line in texts:
-        for application, said in _ARGUMENTS.findall(line.replace('\\"', '"')):
-            words = said.split()
+        for application, arguments in _ARGUMENTS.findall(line.replace('\\"', '"')):
+            words = arguments.split()
             for name, value in zip(words[::2], words[1::2], strict=False):
                 with contextlib.suppress(Unreadable):
-                    for _, stated in settings_of_terms(f"[{{{application}, [{{{name}, {value}}}]}}]."):
-                        yield from (Setting(key, text, file, number) for key, text, _ in stated)
+                    for _, entries in settings_of_terms(f"[{{{application}, [{{{name}, {value}}}]}}]."):
+                        yield from (Setting(key, text, file, number) for key, text, _ in entries)
 
 
 def _listener_by_variables(files: MemberFiles) -> Setting | None:
-    """The one that NODE_IP_ADDRESS and NODE_PORT stand for, where no setting states another (rabbit_env.erl)."""
+    """Return the default listener that NODE_IP_ADDRESS and NODE_PORT define (rabbit_env.erl)."""
     address, port = (in_force(name, files, files.environment) for name in ("NODE_IP_ADDRESS", "NODE_PORT"))
     port = port if port and port.value.isdecimal() else None
     number = port.value if port else str(AMQP.port)
@@ -157,12 +157,12 @@ def _listener_by_variables(files: MemberFiles) -> Setting | None:
 
 
 def states_settings(file: ConfigFile) -> bool:
-    """Whether a broker has its settings there, and not only what it puts on top."""
+    """Return whether this is a main settings file or a drop-in, as opposed to advanced.config."""
     return file.name in ("rabbitmq.conf", "rabbitmq.config") or is_drop_in(file, "broker")
 
 
 def settings_of(files: Sequence[ConfigFile]) -> Settings:
-    """Of one broker's files. They are read once, however many ask."""
+    """Return the effective settings of one broker. The result is cached."""
     return _settings_of(tuple(files), tuple(member_of(files).environment.items()))
 
 
@@ -175,10 +175,10 @@ def _settings_of(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, str]
     main = None if classic else named(files, "rabbitmq.conf")
     drop_ins = sorted((file for file in files if is_drop_in(file, "broker")), key=lambda file: file.target)
     for file in (*([main] if main else []), *drop_ins):
-        reading.conf(file)
-    reading.fill_in(files.environment)
+        reading.read_conf(file)
+    reading.expand_references(files.environment)
     if terms := classic or named(files, "advanced.config"):
-        reading.terms(terms)
+        reading.read_terms(terms)
     if not any(key.startswith("listeners.tcp") for key in reading.values) and (one := _listener_by_variables(files)):
         reading.values[one.key] = arguments[one.key] = one
     reading.read += dict.fromkeys(one.file for one in arguments.values())

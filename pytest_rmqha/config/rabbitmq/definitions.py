@@ -1,13 +1,9 @@
-"""Definitions as people save them, and which RabbitMQ reads them that way. Pure.
+"""Parses definitions files, locates their entries, and matches policies to queues.
 
-RabbitMQ up to 3.10 decodes JSON with jsx, which takes a byte order mark, comments, a comma before the end, bytes that are no
-UTF-8, and in strings control characters and a backslash before any letter, as in "^amq\\."; since 3.11 it decodes with thoas,
-which takes none of these (rabbit_json.erl, jsx's README). Since 4.2.5 it takes the byte order mark off before that
-(``decode/1`` in rabbit_definitions.erl).
-
-In which line of a definitions file an entry stands, or one of its keys: a JSON reader forgets that. Pure.
-
-What all definitions of a stack say together: which policy a queue gets, and who has no mirror. Pure.
+RabbitMQ up to 3.10 decodes JSON with jsx, which accepts a byte order mark, comments, trailing commas, invalid UTF-8,
+control characters in strings and unknown escapes such as "^amq\\.". Since 3.11 it uses thoas, which accepts none of
+these (rabbit_json.erl, jsx's README). Since 4.2.5 it strips a byte order mark first (``decode/1`` in
+rabbit_definitions.erl).
 """
 
 from __future__ import annotations
@@ -29,17 +25,23 @@ STRICT, TAKES_THE_MARK = (3, 11), (4, 3)
 SOURCE = "rabbit_json.erl"
 _STRING_OR_COMMENT = re.compile(r'"(?:\\.|[^"\\])*"|//[^\n]*|/\*.*?\*/', re.DOTALL)
 _STRING_OR_COMMA = re.compile(r'"(?:\\.|[^"\\])*"|,(?=\s*[\]}])', re.DOTALL)
-
 _ESCAPE = re.compile(r'\\(?:["\\/bfnrt]|u[0-9A-Fa-f]{4})?')
+_PIECE = re.compile(r'"(?:\\.|[^"\\])*"|//[^\n]*|/\*.*?\*/|[{}\[\]:\n]', re.DOTALL)
+_IN_AN_ENTRY = ["{", "[", "{"]
+CLASSIC = (None, "undefined", "classic", "rabbit_classic_queue")
+"""The names of the classic queue type. The last is used in Erlang terms (rabbit.schema)."""
+Entry = Mapping[str, Any]
+"""One queue, policy, user or other object in a definitions file."""
+Keys = dict[str, int]
+"""The line of each key in an entry, including nested keys. The empty key marks the start of the entry."""
 
 
 def parsed(file: ConfigFile) -> Any:
-    """What the file says to a RabbitMQ that reads it at all; ValueError where none does."""
+    """Parse the file as the most lenient RabbitMQ does. Raise ValueError if no version accepts it."""
     return from_text(in_utf8(file.content).decode(errors="replace"))
 
 
 def from_text(text: str) -> Any:
-    """``parsed``, of text."""
     try:
         return json.loads(text)
     except ValueError:
@@ -47,49 +49,52 @@ def from_text(text: str) -> Any:
 
 
 def definitions_of(file: ConfigFile) -> Mapping[str, list[Mapping[str, Any]]]:
-    """The sections of a definitions file as lists of objects; empty where it can't be read that way."""
+    """Return the sections of a definitions file as lists of objects, or nothing if the file is malformed."""
     try:
         body = parsed(file)
     except ValueError:
         return {}
-    return (
-        {k: [o for o in v if isinstance(o, dict)] for k, v in body.items() if isinstance(v, list)}
-        if isinstance(body, dict)
-        else {}
-    )
+    if not isinstance(body, dict):
+        return {}
+    return {k: [o for o in v if isinstance(o, dict)] for k, v in body.items() if isinstance(v, list)}
 
 
-def unreadable(file: ConfigFile, line: str) -> Iterator[Finding]:
-    """Why a RabbitMQ of that line does not read the file, or that only it does; an unknown line is a new one."""
-    is_lenient = () < numbered(line) < STRICT
+def unreadable(file: ConfigFile, series: str) -> Iterator[Finding]:
+    """Report encoding and JSON problems for a release series. An unknown series is treated as a recent one."""
+    is_lenient = () < numbered(series) < STRICT
     severity = WARNING if is_lenient else ERROR
-    only = "RabbitMQ up to 3.10 imports it all the same, 3.11 and later do not"
+    note = "RabbitMQ up to 3.10 still imports it, but 3.11 and later do not"
     encoding = json.detect_encoding(file.content)
     if encoding not in ("utf-8", "utf-8-sig"):
-        yield about(
-            file, 1, f"saved in {encoding.upper()}, and RabbitMQ reads UTF-8 alone: save it as UTF-8", SOURCE, ERROR
-        )
+        text = f"the file is encoded in {encoding.upper()}, but RabbitMQ reads only UTF-8; save it as UTF-8"
+        yield about(file, 1, text, SOURCE, ERROR)
         return
-    if encoding == "utf-8-sig" and () < numbered(line) < TAKES_THE_MARK:
-        text = "begins with a byte order mark (BOM), which RabbitMQ 3.11 to 4.2.4 refuse; save it as UTF-8 without BOM"
-        yield about(file, 1, text, SOURCE, WARNING if numbered(line) == (4, 2) else severity)
+    if encoding == "utf-8-sig" and () < numbered(series) < TAKES_THE_MARK:
+        text = "begins with a byte order mark (BOM), which RabbitMQ 3.11 to 4.2.4 reject; save it as UTF-8 without BOM"
+        yield about(file, 1, text, SOURCE, WARNING if numbered(series) == (4, 2) else severity)
     try:
         file.content.decode()
     except UnicodeDecodeError as error:
         at = file.content.count(b"\n", 0, error.start) + 1
-        why = f"no UTF-8: {error.reason} at byte {error.start}"
-        yield about(file, at, f"{why}; RabbitMQ up to 3.10 puts � there, later ones refuse it", SOURCE, severity)
+        reason = f"invalid UTF-8: {error.reason} at byte {error.start}"
+        yield about(
+            file,
+            at,
+            f"{reason}; RabbitMQ up to 3.10 substitutes �, and later versions reject the file",
+            SOURCE,
+            severity,
+        )
     text = in_utf8(file.content).decode(errors="replace")
     try:
         json.loads(text)
     except json.JSONDecodeError as error:
         is_read = is_lenient and _is_json(_as_jsx_reads(text))
-        why = f"no JSON: {error.msg} (column {error.colno})" + (f"; {only}" if is_read else "")
-        yield about(file, error.lineno, why, SOURCE if is_read else "JSON", WARNING if is_read else ERROR)
+        reason = f"invalid JSON: {error.msg} (column {error.colno})" + (f"; {note}" if is_read else "")
+        yield about(file, error.lineno, reason, SOURCE if is_read else "JSON", WARNING if is_read else ERROR)
 
 
 def _as_jsx_reads(text: str) -> str:
-    """Without comments and a comma before the end of a list, each unknown escape as it stands; each line keeps its number."""
+    """Remove comments and trailing commas, and keep unknown escapes literally. Line numbers are preserved."""
     bare = _STRING_OR_COMMENT.sub(lambda m: m[0] if m[0][0] == '"' else " " + "\n" * m[0].count("\n"), text)
     escaped = _ESCAPE.sub(lambda m: m[0] if len(m[0]) > 1 else r"\\", bare)
     return _STRING_OR_COMMA.sub(lambda m: m[0] if m[0][0] == '"' else "", escaped)
@@ -103,14 +108,8 @@ def _is_json(text: str) -> bool:
     return True
 
 
-_PIECE = re.compile(r'"(?:\\.|[^"\\])*"|//[^\n]*|/\*.*?\*/|[{}\[\]:\n]', re.DOTALL)
-_IN_AN_ENTRY = ["{", "[", "{"]
-Keys = dict[str, int]
-"""Key -> its line, of one entry and of the objects in it; the empty key is where the entry begins."""
-
-
 def line_of(file: ConfigFile, section: str, entry: Mapping[str, Any], key: str = "name") -> int:
-    """Where the entry has that key, else where it begins; 0 if the file has no such entry."""
+    """Return the line of the entry's key, or else of the entry's start, or 0 if the entry is not in the file."""
     keys = _by_entry(file).get((section, json.dumps(entry)), {})
     return keys.get(key, keys.get("", 0))
 
@@ -142,21 +141,15 @@ def _sections(text: str) -> Mapping[str, list[Keys]]:
             section, found[last] = last, []
         elif piece == ":" and inside[:3] == _IN_AN_ENTRY:
             keys = found[section][-1]
-            if inside == _IN_AN_ENTRY or last not in keys:  # its own key wins over one further in
+            if inside == _IN_AN_ENTRY or last not in keys:  # a top-level key wins over a nested one
                 keys[last] = last_at
         number += piece.count("\n")
     return found
 
 
-CLASSIC = (None, "undefined", "classic", "rabbit_classic_queue")
-"""What the type of a classic queue is called; the last one is what Erlang terms say (rabbit.schema)."""
-Entry = Mapping[str, Any]
-"""One queue, policy or user of definitions."""
-
-
 @dataclass(frozen=True)
 class Defined:
-    """``bodies``: section -> its entries, of each file. ``usual_type``: of queues in vhosts that state none."""
+    """A stack's definitions. ``bodies`` has the sections of each file; ``usual_type`` is the default queue type."""
 
     bodies: Sequence[Mapping[str, list[Entry]]]
     usual_type: str | None
@@ -166,21 +159,21 @@ class Defined:
 
     @cached_property
     def policies(self) -> list[Entry]:
-        """The one that wins first."""
+        """Return the policies, highest priority first."""
         return sorted(self.every("policies"), key=_turn)
 
     @cached_property
     def unmirrored(self) -> list[tuple[Entry, Entry | None]] | None:
-        """Durable classic queues without a mirror, each with the policy that it has instead; None where no queue is known."""
-        usual = {str(vhost.get("name")): _usual_type(vhost) for vhost in self.every("vhosts")}
-        types = [(queue, usual.get(str(queue.get("vhost"))) or self.usual_type) for queue in self.every("queues")]
-        queues = [queue for queue, its in types if _is_classic(queue, its)]
+        """Return each unmirrored durable classic queue with its effective policy, or None if no queues are defined."""
+        default = {str(vhost.get("name")): _usual_type(vhost) for vhost in self.every("vhosts")}
+        types = [(queue, default.get(str(queue.get("vhost"))) or self.usual_type) for queue in self.every("queues")]
+        queues = [queue for queue, default_type in types if _is_classic(queue, default_type)]
         policies = [policy for policy in self.policies if applies_to_queues(policy)]
         reached = [(queue, next((p for p in policies if reaches(p, queue)), None)) for queue in queues]
         return [(q, p) for q, p in reached if p is None or not mirrors(p)] if types else None
 
     def policies_with(self, key: str, value: object) -> list[Entry]:
-        """Policies that say so; those of operators are parameters, and none of them."""
+        """Return the policies with this value. Operator policies are parameters, so they are not included."""
         return [policy for policy in self.policies if policy.get(key) == value]
 
 
@@ -189,7 +182,7 @@ def applies_to_queues(policy: Entry) -> bool:
 
 
 def reaches(policy: Entry, queue: Entry) -> bool:
-    """Whether its pattern matches the queue, in the same vhost. One that can't be read here does."""
+    """Return whether the policy matches the queue. A pattern that cannot be compiled is assumed to match."""
     if policy.get("vhost") != queue.get("vhost"):
         return False
     pattern = of_policy(str(policy.get("pattern", "")))
@@ -202,19 +195,18 @@ def mirrors(policy: Entry) -> bool:
 
 
 def _turn(policy: Entry) -> int:
-    """The highest priority is the first."""
     priority = policy.get("priority")
     return -priority if isinstance(priority, int) else 0
 
 
 def _usual_type(vhost: Entry) -> str | None:
-    """Of its queues that state none (``add_vhost`` in rabbit_definitions.erl)."""
+    """Return the vhost's default queue type (``add_vhost`` in rabbit_definitions.erl)."""
     metadata = vhost.get("metadata")
     return metadata.get("default_queue_type") if isinstance(metadata, dict) else None
 
 
-def _is_classic(queue: Entry, usual: str | None) -> bool:
-    """Of those that are durable, as one is that says nothing of it."""
+def _is_classic(queue: Entry, default: str | None) -> bool:
+    """Return whether this is a durable classic queue. Queues are durable by default."""
     arguments = queue.get("arguments")
-    stated = arguments.get("x-queue-type") if isinstance(arguments, dict) else None
-    return bool(queue.get("durable", True)) and (stated or usual) in CLASSIC
+    declared = arguments.get("x-queue-type") if isinstance(arguments, dict) else None
+    return bool(queue.get("durable", True)) and (declared or default) in CLASSIC

@@ -1,6 +1,6 @@
-"""What a rabbitmq-env.conf and the files that it sources assign, as far as that can be told without a shell. Pure.
+"""Finds the assignments in rabbitmq-env.conf and the files it sources, without running a shell.
 
-No command is run. The only condition that is decided is that a file of the folder exists.
+The only condition that is evaluated is whether a file exists in the configuration folder.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _KEYWORDS = {*_ENDS, *_ENDS.values(), "then", "elif", "else", "do"}
 
 @dataclass(frozen=True)
 class Assignment:
-    """``value``: with the variables that are known; ``added``: the same without what its own variable held before."""
+    """An assignment. ``value`` has known variables expanded; ``added`` omits the variable's own previous value."""
 
     name: str
     value: str
@@ -34,8 +34,10 @@ class Assignment:
 
 @dataclass
 class EnvConf:
-    """``made``: assignments in their order; ``doubtful``: those that a shell may or may not come to; ``sourced``: who names
-    which path; ``unread``: file, line and why of what may assign anything; ``files``: target -> each file that was read.
+    """The result of reading rabbitmq-env.conf.
+
+    ``made`` holds the certain assignments in order, and ``doubtful`` the conditional ones. ``sourced`` holds (file,
+    sourced path). ``unread`` holds (file, line, reason) for commands that could assign anything.
     """
 
     made: list[Assignment] = field(default_factory=list)
@@ -50,7 +52,7 @@ class EnvConf:
 
 
 def env_conf_of(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> EnvConf:
-    """Of one broker's files. ``environment``: the variables of its container."""
+    """Read one broker's rabbitmq-env.conf, given the variables of its container."""
     reader = _Reader({file.target: file for file in files}, dict(environment))
     if conf := named(files, "rabbitmq-env.conf"):
         reader.read(conf)
@@ -59,14 +61,14 @@ def env_conf_of(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> 
 
 @dataclass
 class _Flow:
-    """Where a shell is in one file. ``blocks``: the word that ends each open one, and whether it is entered for sure."""
+    """The control flow in a file. ``blocks`` has each open block's closing word, and whether it is certain to run."""
 
     blocks: list[tuple[str, bool]] = field(default_factory=list)
     succeeded: bool = False
     may_have_left: bool = False
 
-    def command(self, before: str, words: list[str]) -> tuple[list[str], bool]:
-        """The words behind the keywords, and whether a shell comes to them for sure."""
+    def enter_command(self, before: str, words: list[str]) -> tuple[list[str], bool]:
+        """Return the words after any keywords, and whether the command is certain to run."""
         is_reached = before not in ("||", "|") and (before != "&&" or self.succeeded)
         if before == "(":
             self.blocks.append((")", False))
@@ -87,7 +89,7 @@ class _Flow:
 
 @dataclass
 class _Reader:
-    """``variables``: None for one whose value only a shell can tell; ``within``: the files that are being read."""
+    """A reader. A variable is None if only a shell could evaluate it; ``within`` is the stack of open files."""
 
     places: Mapping[str, ConfigFile]
     variables: dict[str, str | None]
@@ -102,13 +104,13 @@ class _Reader:
             if document:
                 document = "" if line.strip() == document else document
                 continue
-            for stated, everything, behind in commands_in(line):
-                before = stated or waiting
-                waiting = before if not everything and before in ("&&", "||", "|") else ""
-                words, is_reached = flow.command(before, everything)
+            for operator, all_words, after in commands_in(line):
+                before = operator or waiting
+                waiting = before if not all_words and before in ("&&", "||", "|") else ""
+                words, is_reached = flow.enter_command(before, all_words)
                 if words:
-                    self._take(words, file, number, is_reached and behind not in ("|", "&"))
-                    tested = _FILE_TEST.fullmatch(self._filled(" ".join(words)))
+                    self._record(words, file, number, is_reached and after not in ("|", "&"))
+                    tested = _FILE_TEST.fullmatch(self._expand(" ".join(words)))
                     is_true = tested[1] in self.places if tested else _cannot_fail(words)
                     flow.succeeded = is_reached and is_true
                     flow.may_have_left |= words[0] == "return"
@@ -117,13 +119,13 @@ class _Reader:
                         document = begun[1]
         self.within.pop()
 
-    def _take(self, words: list[str], file: ConfigFile, line: int, is_sure: bool) -> None:
+    def _record(self, words: list[str], file: ConfigFile, line: int, is_sure: bool) -> None:
         if words[0] in (".", "source") and len(words) > 1:
-            self._source(os.path.normpath(self._filled(words[1])), file, line, is_sure)
+            self._source(os.path.normpath(self._expand(words[1])), file, line, is_sure)
         elif words[0] == "eval" or (words[0] == "export" and any(word.startswith(("$", "`")) for word in words)):
-            self.found.unread.append((file, line, f"only a shell can tell what this {words[0]} sets"))
+            self.found.unread.append((file, line, f"cannot determine without a shell what this {words[0]} sets"))
         for name, text in _assigned(words):
-            one = Assignment(name, self._filled(text), self._filled(text, but=name), file, line)
+            one = Assignment(name, self._expand(text), self._expand(text, but=name), file, line)
             self.variables[name] = one.value if is_sure else None
             if is_sure:
                 self.found.made.append(one)
@@ -134,28 +136,28 @@ class _Reader:
         if path.startswith("/") and "$" not in path:
             self.found.sourced.append((file, path))
         if path not in self.places:
-            why = f"what {path} sets is not looked at here: put it into the folder, and name it by its absolute path"
-            self.found.unread.append((file, line, why))
+            reason = f"{path} is not in the folder, so it is not checked; add it, and source it by its absolute path"
+            self.found.unread.append((file, line, reason))
         elif self.places[path] in self.within:
             self.found.unread.append((file, line, f"{path} sources itself"))
         else:
             self.read(self.places[path], is_sure)
 
-    def _filled(self, text: str, but: str = "") -> str:
-        """A variable that nobody states stays as it is written, unless it has a default: the image may have it."""
+    def _expand(self, text: str, but: str = "") -> str:
+        """Expand variables. An unknown one without a default is left as written, because the image may set it."""
 
         def value(use: re.Match[str]) -> str:
             name = use[1] or use[2]
             known = self.variables.get(name)
             if use[3] and (name not in self.variables or (known == "" and use[3].startswith(":"))):
-                return self._filled(use[4], but)
+                return self._expand(use[4], but)
             return "" if name == but else use[0] if known is None else known
 
         return _USES.sub(value, text)
 
 
 def _assigned(words: Sequence[str]) -> list[tuple[str, str]]:
-    """(name, text) of what a command leaves set. Assignments before a program's name are that program's alone."""
+    """Return the (name, value) pairs that a command sets. Assignments before a program name do not persist."""
     if words[0] == "unset":
         return [(name, "") for name in words[1:]]
     if words[0] == ":":

@@ -1,6 +1,6 @@
-"""The settings of a rabbitmq.config or advanced.config, under the names that rabbitmq.conf has for them. Pure.
+"""Translates the settings in rabbitmq.config or advanced.config to their rabbitmq.conf keys.
 
-Names: the mappings in RabbitMQ's rabbit.schema and rabbitmq_management.schema. What rabbitmq.conf has no name for keeps its own.
+The keys follow rabbit.schema and rabbitmq_management.schema. A setting without such a key keeps its Erlang name.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from functools import lru_cache
 from pytest_rmqha.config.rabbitmq.erlang_terms import ATOM, LIST, NUMBER, STRING, TUPLE, Term, Unreadable, terms
 
 Stated = tuple[str, str, int]
-"""Key, value and line."""
+"""A key, its value and its line number."""
 
 CALLED: Mapping[str, str] = {
     "rabbit.tcp_listeners": "listeners.tcp",
@@ -28,25 +28,25 @@ CALLED: Mapping[str, str] = {
     "rabbitmq_management": "management",
     "rabbit": "",
 }
-"""Path in the terms -> beginning of the key. The first that fits counts."""
+"""The key prefix for each path in the terms. The first match is used."""
 NODE_TYPE = "cluster_formation.node_type"
 PARTITIONS = "rabbit.cluster_partition_handling"
 BACKENDS = "rabbit_peer_discovery_"
 LIMITS: Mapping[str, str] = {"vm_memory_high_watermark": "relative", "disk_free_limit": "absolute"}
-"""What a bare value means."""
-_SHAPE = "one list of applications, each with a list of its settings, was expected"
+"""The kind of limit that a bare value sets."""
+_SHAPE = "expected one list of applications, each with a list of settings"
 
 
 @lru_cache(maxsize=64)
 def settings_of_terms(text: str) -> tuple[tuple[str, tuple[Stated, ...]], ...]:
-    """(variable, what it states) of each, in the order in which they are set. Unreadable where RabbitMQ would refuse it, too.
+    """Return each variable, such as ``rabbit.tcp_listeners``, with its settings, in file order.
 
-    ``variable``: application and name, as ``rabbit.tcp_listeners``.
+    Raise ErlangSyntaxError if RabbitMQ would also reject the text.
     """
     found = terms(text)
     if len(found) != 1 or found[0].kind != LIST:
         raise Unreadable(found[1].line if len(found) > 1 else 1, _SHAPE)
-    stated = []
+    entries = []
     for application in found[0].parts:
         name, settings = _pair(application)
         if settings.kind != LIST:
@@ -54,28 +54,28 @@ def settings_of_terms(text: str) -> tuple[tuple[str, tuple[Stated, ...]], ...]:
         for setting in settings.parts:
             variable, value = _pair(setting)
             path = f"{name.text}.{variable.text}"
-            stated.append((path, tuple(_stated(path, value, setting.line))))
-    return tuple(stated)
+            entries.append((path, tuple(_stated(path, value, setting.line))))
+    return tuple(entries)
 
 
 def variable_of(key: str) -> str:
-    """The variable that a key of rabbitmq.conf sets."""
-    for path, called in CALLED.items():
-        if called and (key == called or key.startswith(f"{called}.")):
-            return ".".join((path + key.removeprefix(called)).split(".")[:2])
+    """Return the Erlang variable that a rabbitmq.conf key sets."""
+    for path, prefix in CALLED.items():
+        if prefix and (key == prefix or key.startswith(f"{prefix}.")):
+            return ".".join((path + key.removeprefix(prefix)).split(".")[:2])
     return f"rabbit.{key.partition('.')[0]}"
 
 
 def _pair(term: Term) -> tuple[Term, Term]:
-    if term.kind != TUPLE or len(term.parts) != 2 or term.parts[0].kind != ATOM:
+    if not _is_named(term):
         raise Unreadable(term.line, _SHAPE)
     return term.parts[0], term.parts[1]
 
 
 def _key(path: str) -> str:
-    for begins, called in CALLED.items():
-        if path == begins or path.startswith(f"{begins}."):
-            return (called + path.removeprefix(begins)).removeprefix(".")
+    for start, prefix in CALLED.items():
+        if path == start or path.startswith(f"{start}."):
+            return (prefix + path.removeprefix(start)).removeprefix(".")
     return path
 
 
@@ -108,5 +108,5 @@ def _is_named(term: Term) -> bool:
 
 
 def _text(term: Term) -> str:
-    """A listener is ``{"192.0.2.1", 5672}``, and ``192.0.2.1:5672`` in rabbitmq.conf."""
+    """Format a term as in rabbitmq.conf: ``{"192.0.2.1", 5672}`` becomes ``192.0.2.1:5672``."""
     return ":".join(map(_text, term.parts)) if term.parts else term.text

@@ -1,6 +1,6 @@
-"""Erlang terms as ``file:consult/1`` reads them: what ``rabbitmq.config`` and ``advanced.config`` are written in. Pure.
+"""Parses Erlang terms as ``file:consult/1`` does, for rabbitmq.config and advanced.config.
 
-Atoms, strings, binaries, numbers, tuples, lists and maps. Binaries are read as text or bytes, without sizes.
+Atoms, strings, binaries, numbers, tuples, lists and maps are supported. Sizes in binaries are ignored.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _TOKEN = re.compile(
     |(?P<end>\.(?=[{_BLANK}%]|\Z))
     |(?P<based>[0-9][0-9_]*\#[0-9a-zA-Z_]+)
     |(?P<float>[0-9][0-9_]*\.[0-9][0-9_]*(?:[eE][-+]?[0-9]+)?)
-    |(?P<whole>[0-9][0-9_]*)
+    |(?P<integer>[0-9][0-9_]*)
     |(?P<char>\$(?:{_ESCAPE}|[^\\]))
     |(?P<atom>[a-z\xdf-\xf6\xf8-\xff][0-9A-Za-z_@\xc0-\xd6\xd8-\xf6\xf8-\xff]*)
     |(?P<quoted>'(?:[^'\\]|\\.)*')
@@ -35,7 +35,7 @@ _CLOSED_BY = {"{": ("}", TUPLE), "[": ("]", LIST), "#{": ("}", MAP), "<<": (">>"
 
 
 class Unreadable(ValueError):
-    """Why a text can't be read, and in which line; 0 for the whole."""
+    """A text cannot be parsed. ``line`` is 0 if the error concerns the entire text."""
 
     def __init__(self, line: int, why: str) -> None:
         super().__init__(line, why)
@@ -44,7 +44,7 @@ class Unreadable(ValueError):
 
 @dataclass(frozen=True)
 class Term:
-    """``text``: what an atom, a string, a binary or a number says. ``parts``: of a tuple or list; a map's are its pairs."""
+    """A term. A scalar has ``text``; a tuple, list or map has ``parts``, which for a map are its pairs."""
 
     kind: str
     line: int
@@ -59,18 +59,18 @@ class _Token:
     line: int
 
     def __str__(self) -> str:
-        """Never a string, which may be a password."""
+        """Describe the token without its text, which may be a password."""
         return self.text if self.kind in ("", "mark", "end") else _NOUNS.get(self.kind, "a number")
 
 
 def terms(text: str) -> list[Term]:
-    """Each term that ends with a full stop, in their order. Unreadable where there is anything else."""
+    """Parse a sequence of terms, each ending with a full stop."""
     if len(text) > LONGEST:
         raise Unreadable(0, f"more than {LONGEST // 1_000_000} MB of Erlang terms")
     reader = _Reader(_tokens(text))
     found = []
     while reader.next.kind:
-        found.append(reader.term(0))
+        found.append(reader.read_term(0))
         reader.take("end", "a full stop")
     return found
 
@@ -80,7 +80,7 @@ def _tokens(text: str) -> Iterator[_Token]:
     while at < len(text):
         found = _TOKEN.match(text, at)
         if found is None:
-            raise Unreadable(line, f"{text[at]} begins no Erlang term that is understood here")
+            raise Unreadable(line, f"unexpected character {text[at]}")
         if found.lastgroup != "gap":
             yield _Token(str(found.lastgroup), found[0], line)
         line += found[0].count("\n")
@@ -94,21 +94,21 @@ class _Reader:
         self.next = next(tokens)
 
     def take(self, kind: str = "", wanted: str = "", text: str = "") -> _Token:
-        """The next token, which has to be of that kind, or that text."""
+        """Consume the next token, which must have the given kind or text."""
         token = self.next
         if (kind and token.kind != kind) or (text and token.text != text):
-            raise Unreadable(token.line, f"{wanted or text} was expected before {token}")
+            raise Unreadable(token.line, f"expected {wanted or text} before {token}")
         self.next = next(self.tokens, token)
         return token
 
-    def term(self, depth: int) -> Term:
+    def read_term(self, depth: int) -> Term:
         if depth > DEEPEST:
-            raise Unreadable(self.next.line, f"more than {DEEPEST} lists and tuples within one another")
+            raise Unreadable(self.next.line, f"lists and tuples are nested more than {DEEPEST} levels deep")
         token = self.take()
         if token.kind == "mark" and token.text in _CLOSED_BY:
-            return self._parts(token, depth + 1)
+            return self._read_parts(token, depth + 1)
         if token.text in ("-", "+"):
-            number = self.term(depth + 1)
+            number = self.read_term(depth + 1)
             if number.kind == NUMBER:
                 return Term(NUMBER, token.line, token.text.replace("+", "") + number.text)
         elif token.kind == "atom":
@@ -116,28 +116,28 @@ class _Reader:
         elif token.kind == "quoted":
             return Term(ATOM, token.line, _unescaped(token.text[1:-1]))
         elif token.kind == "string":
-            said = [token.text[1:-1]]
+            pieces = [token.text[1:-1]]
             while self.next.kind == "string":  # "a" "b" is one string
-                said.append(self.take().text[1:-1])
-            return Term(STRING, token.line, _unescaped("".join(said)))
-        elif token.kind in ("whole", "float", "based", "char"):
+                pieces.append(self.take().text[1:-1])
+            return Term(STRING, token.line, _unescaped("".join(pieces)))
+        elif token.kind in ("integer", "float", "based", "char"):
             return Term(NUMBER, token.line, _number(token))
-        raise Unreadable(token.line, f"a term was expected before {token}")
+        raise Unreadable(token.line, f"expected a term before {token}")
 
-    def _parts(self, opened: _Token, depth: int) -> Term:
+    def _read_parts(self, opened: _Token, depth: int) -> Term:
         closing, kind = _CLOSED_BY[opened.text]
         parts: list[Term] = []
         while self.next.text != closing or self.next.kind != "mark":
             if parts:
-                self.take("mark", f", or {closing}", "," if self.next.text != "|" or kind != LIST else "|")
-            part = self.term(depth)
+                self.take("mark", f"a comma or {closing}", "," if self.next.text != "|" or kind != LIST else "|")
+            part = self.read_term(depth)
             if kind == MAP:
                 self.take("mark", "", "=>")
-                part = Term(TUPLE, part.line, "", (part, self.term(depth)))
+                part = Term(TUPLE, part.line, "", (part, self.read_term(depth)))
             elif kind == BINARY:
                 while self.next.text in (":", "/", "-"):  # <<"ä"/utf8>>, <<5000:64/native-unsigned>>
                     self.take()
-                    self.take("whole" if self.next.kind == "whole" else "atom", "a size or a type")
+                    self.take("integer" if self.next.kind == "integer" else "atom", "a size or a type")
             parts.append(part)
         self.take()
         if kind == BINARY:
@@ -147,12 +147,12 @@ class _Reader:
 
 def _byte(part: Term) -> str:
     if part.kind != NUMBER or not part.text.isdecimal():
-        raise Unreadable(part.line, "text or bytes were expected in a binary")
+        raise Unreadable(part.line, "expected text or bytes in a binary")
     return chr(int(part.text) % 256)
 
 
 def _number(token: _Token) -> str:
-    """As rabbitmq.conf would have it: ``16#ff``, ``$a`` and ``1_000`` are decimal there."""
+    """Format a number such as ``16#ff``, ``$a`` or ``1_000`` in decimal, as rabbitmq.conf has it."""
     if token.kind == "char":
         return str(ord(_unescaped(token.text[1:])))
     if token.kind == "based":
@@ -160,7 +160,7 @@ def _number(token: _Token) -> str:
         try:
             return str(int(digits, int(base)))
         except ValueError:
-            raise Unreadable(token.line, "no number to that base") from None
+            raise Unreadable(token.line, "invalid number for its base") from None
     return token.text.replace("_", "")
 
 

@@ -1,4 +1,4 @@
-"""Where one broker listens for AMQP and for its management, as its settings say. Pure."""
+"""Finds a broker's AMQP and management listeners in its settings."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import AMQP, MANAGEMENT, Way
 
 OF_PLUGINS = frozenset({15692, 15691, 1883, 8883, 5551, 5552, 61613, 61614, 15674, 15675})
-"""Usual ports of Prometheus, MQTT, streams, STOMP, and of the last and MQTT by WebSocket."""
+"""The default ports of Prometheus, MQTT, streams, STOMP, Web STOMP and Web MQTT."""
 _OF_A_PLUGIN = re.compile(
     r"(?:prometheus|mqtt|stream|stomp|web_mqtt|web_stomp)\.(?:listeners\.\w+\.\w+|\w+\.port|\w+\.listener)"
 )
@@ -22,33 +22,33 @@ LOOPBACK = ("127.", "localhost", "::1", "[::1]")
 
 @dataclass(frozen=True)
 class Listeners:
-    """Every way in of one broker; the first one of each is the one that the run takes itself."""
+    """A broker's listeners. The run connects to the first of each kind."""
 
     amqp: tuple[Way, ...]
     management: tuple[Way, ...]
 
 
 def listeners_of(files: Sequence[ConfigFile], environment: Mapping[str, str] | None = None) -> Listeners:
-    """``environment``: the variables that its container has. UserInputError where the run could not come in: no AMQP at all, or a certificate is asked of each client."""
+    """Return a broker's listeners. Raise UserInputError if AMQP is disabled or a client certificate is required."""
     values = _values(files, environment)
     amqp = _amqp(values)
     if not amqp:
         off = values["listeners.tcp"]
         raise UserInputError(
-            f"AMQP in {place(off)}",
+            f"AMQP in {off.file.where(off.line)}",
             f"{off.key} = {off.value}, and no listeners.ssl",
-            "a broker that listens for AMQP, in the clear or by TLS",
-            "state listeners.ssl.default = 5671 with its ssl_options, or switch listeners.tcp on for this run",
+            "a broker with a plain or TLS listener for AMQP",
+            "set listeners.ssl.default = 5671 with its ssl_options, or enable listeners.tcp for this run",
         )
     management = _management(values)
-    for way, key in ((amqp[0], "ssl_options"), (management[0], "management.ssl")):
-        asks = values.get(f"{key}.fail_if_no_peer_cert")
-        if way.tls and asks is not None and asks.value == "true":
+    for listener, key in ((amqp[0], "ssl_options"), (management[0], "management.ssl")):
+        setting = values.get(f"{key}.fail_if_no_peer_cert")
+        if listener.tls and setting is not None and setting.value == "true":
             raise UserInputError(
-                f"TLS in {place(asks)}",
-                f"{asks.key} = true, and no listener in the clear",
-                "a broker that lets clients in by password: those of the run have no certificate of their own",
-                f"set {asks.key} = false for this run",
+                f"TLS in {setting.file.where(setting.line)}",
+                f"{setting.key} = true, and no listener without TLS",
+                "a listener that accepts a password alone, because the test clients have no certificate",
+                f"set {setting.key} = false for this run",
             )
     return Listeners(tuple(amqp), tuple(management))
 
@@ -62,54 +62,52 @@ def _amqp(values: Mapping[str, Setting]) -> list[Way]:
 
 
 def refuse_own_hosts_alone(brokers: Sequence[tuple[Sequence[ConfigFile], Mapping[str, str]]]) -> None:
-    """UserInputError where a variable keeps every broker to its own host. ``brokers``: files and variables of each.
+    """Raise UserInputError if a variable restricts every broker, given as (files, variables), to loopback.
 
-    Some among others are a mistake, and to be judged.
+    If only some brokers are restricted, that is a mistake for the scenarios to find.
     """
     each = [[one for key, one in _values(*broker).items() if key.startswith("listeners.")] for broker in brokers]
-    if all(its and all(one.key == BY_VARIABLES and one.value.startswith(LOOPBACK) for one in its) for its in each):
+    if all(
+        listeners and all(one.key == BY_VARIABLES and one.value.startswith(LOOPBACK) for one in listeners)
+        for listeners in each
+    ):
         address, where = variable_of("NODE_IP_ADDRESS", *brokers[0])
-        raise UserInputError(
-            f"AMQP by {where}",
-            address,
-            "an address that others than the broker's own host reach",
-            "leave the variable out",
-        )
+        expected = "an address that other hosts can reach"
+        raise UserInputError(f"AMQP address from {where}", address, expected, "remove the variable")
 
 
 def amqp_ports(members: Iterable[Sequence[ConfigFile]]) -> tuple[int, ...]:
-    """Every port where brokers listen for AMQP. ``members``: the files of each; others than brokers have none."""
-    found = {way.port for settings in map(settings_of, members) if settings.files for way in _amqp(settings.values)}
+    """Return the AMQP ports of all brokers, given the files of each member."""
+    found = {
+        listener.port for settings in map(settings_of, members) if settings.files for listener in _amqp(settings.values)
+    }
     return tuple(sorted(found)) or (AMQP.port,)
 
 
 def management_ports(members: Iterable[Sequence[ConfigFile]]) -> tuple[int, ...]:
-    """Every port where brokers serve their management. ``members``: the files of each."""
-    return tuple(sorted({way.port for files in members for way in _management(settings_of(files).values)}))
+    return tuple(sorted({listener.port for files in members for listener in _management(settings_of(files).values)}))
 
 
 def plugin_ports(members: Iterable[Sequence[ConfigFile]]) -> frozenset[int]:
-    """Every port where brokers may serve something besides AMQP and their management."""
-    stated = [one for files in members for one in settings_of(files).values.values() if _OF_A_PLUGIN.fullmatch(one.key)]
-    return OF_PLUGINS.union(int(port) for one in stated if (port := _port(one.value)))
+    """Return the ports on which brokers may serve protocols other than AMQP and the management API."""
+    configured = [
+        one for files in members for one in settings_of(files).values.values() if _OF_A_PLUGIN.fullmatch(one.key)
+    ]
+    return OF_PLUGINS.union(int(port) for one in configured if (port := _port(one.value)))
 
 
-def place(setting: Setting) -> str:
-    return setting.file.where(setting.line)
+def _ports(values: Mapping[str, Setting], key: str, default: int | None, tls: bool = False) -> list[Way]:
+    """Return the listeners ``KEY.NAME = [ADDRESS:]PORT``, preferring non-loopback addresses, then the default port.
 
-
-def _ports(values: Mapping[str, Setting], key: str, usual: int | None, tls: bool = False) -> list[Way]:
-    """Of ``KEY.NAME = PORT`` or ``ADDRESS:PORT``: those that others reach first, of these the usual port.
-
-    ``KEY = none`` switches them all off, wherever they are stated (rabbit.schema).
+    ``KEY = none`` disables all of them, wherever they are set (rabbit.schema).
     """
     if key in values and values[key].value == "none":
         return []
-    stated = [one.value for name, one in values.items() if name.startswith(f"{key}.")]
-    found = [(value.rpartition(":")[0].strip("[]"), int(port)) for value in stated if (port := _port(value))]
+    configured = [one.value for name, one in values.items() if name.startswith(f"{key}.")]
+    found = [(value.rpartition(":")[0].strip("[]"), int(port)) for value in configured if (port := _port(value))]
     if not found:
-        return [] if usual is None else [Way(usual, tls)]
-    found.sort(key=lambda one: (one[0].startswith(LOOPBACK), one[1] != usual))
+        return [] if default is None else [Way(default, tls)]
+    found.sort(key=lambda one: (one[0].startswith(LOOPBACK), one[1] != default))
     return [Way(port, tls) for port in dict.fromkeys(port for _, port in found)]
 
 
@@ -119,12 +117,14 @@ def _port(value: str) -> str:
 
 
 def _management(values: Mapping[str, Setting]) -> list[Way]:
-    """Those in the clear first. ``management.listener`` is the old way to say it, and is left aside where both others are
-    stated; a port that is not stated is 15672, also of TLS (get_listeners_config/0 in rabbit_mgmt_app.erl).
+    """Return the management listeners, those without TLS first.
+
+    The legacy ``management.listener`` is ignored if both newer forms are set. The default port is 15672, even for TLS
+    (get_listeners_config/0 in rabbit_mgmt_app.erl).
     """
     prefix = values["management.path_prefix"].value.strip("/") if "management.path_prefix" in values else ""
 
-    def stated(kind: str, tls: bool) -> list[Way]:
+    def read_listener(kind: str, tls: bool) -> list[Way]:
         if not any(key.startswith(f"management.{kind}.") for key in values):
             return []
         port = values.get(f"management.{kind}.port")
@@ -132,7 +132,7 @@ def _management(values: Mapping[str, Setting]) -> list[Way]:
         return [Way(number, tls, prefix and f"/{prefix}")]
 
     ssl = values.get("management.listener.ssl")
-    old = stated("listener", ssl is not None and ssl.value == "true")
-    tcp, tls = stated("tcp", False), stated("ssl", True)
+    old = read_listener("listener", ssl is not None and ssl.value == "true")
+    tcp, tls = read_listener("tcp", False), read_listener("ssl", True)
     found = [*tcp, *tls] if tcp and tls else [*old, *tcp, *tls]
-    return sorted(found, key=lambda way: way.tls) or [Way(MANAGEMENT.port, prefix=prefix and f"/{prefix}")]
+    return sorted(found, key=lambda listener: listener.tls) or [Way(MANAGEMENT.port, prefix=prefix and f"/{prefix}")]

@@ -1,4 +1,4 @@
-"""Which plugins a broker starts, as its file or its environment says. Pure."""
+"""Checks which plugins a broker enables, in its file or its environment."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ WITH_MANAGEMENT = {
     "rabbitmq_top",
     "rabbitmq_tracing",
 }
-"""It, and those that need it and so start it (DEPS in their Makefiles)."""
+"""The management plugin and the plugins that depend on it (DEPS in their Makefiles)."""
 
 
 def refuse_without_management(files: Sequence[ConfigFile]) -> None:
-    """UserInputError where a broker starts without it. A file that can't be read is named by the broker's own check."""
-    stated, place = variable_of("ENABLED_PLUGINS", files, member_of(files).environment)
-    plugins = {name.strip() for name in stated.split(",")}
-    if not stated:
+    """Raise UserInputError if the management plugin is disabled. Syntax errors are left to the broker's own check."""
+    value, place = variable_of("ENABLED_PLUGINS", files, member_of(files).environment)
+    plugins = {name.strip() for name in value.split(",")}
+    if not value:
         file = named(files, "enabled_plugins")
         try:
             found = terms(file.text) if file else []
@@ -37,6 +37,6 @@ def refuse_without_management(files: Sequence[ConfigFile]) -> None:
         raise UserInputError(
             f"plugins in {place}",
             ", ".join(sorted(filter(None, plugins))) or "none",
-            "rabbitmq_management among them: a run asks the brokers through it",
+            "a list that includes rabbitmq_management, because the tests use its HTTP API",
             "add rabbitmq_management for this run",
         )

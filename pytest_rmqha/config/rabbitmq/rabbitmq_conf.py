@@ -1,4 +1,4 @@
-"""The settings of a rabbitmq.conf, read as cuttlefish reads them. Pure."""
+"""Parses rabbitmq.conf as cuttlefish does."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ _OVER_LINES = re.compile(rf"{_KEY}'''(.*)", re.ASCII)
 
 
 def settings_in(file: ConfigFile) -> Iterator[tuple[int, str, str]]:
-    """(line, key, value) of each, in their order. Keys and values keep their case, for cuttlefish knows no other.
+    """Yield (line, key, value) for each setting. Keys and values are case-sensitive.
 
-    Double quotes belong to a value, single ones around it do not, and a value in three of them may go over lines
+    Double quotes are part of a value and single quotes are not. A value in triple single quotes may span lines
     (cuttlefish's conf_parse.peg).
     """
     lines = enumerate(file.lines, 1)
@@ -31,18 +31,13 @@ def settings_in(file: ConfigFile) -> Iterator[tuple[int, str, str]]:
 
 
 def quoted_in(file: ConfigFile) -> Iterator[tuple[int, str]]:
-    """(line, quotation mark) of each value that stands in quotes as a whole."""
+    """Yield (line, quotation mark) for each value that is enclosed in quotes."""
     for number, line in enumerate(file.lines, 1):
         if setting := _SETTING.fullmatch(of_cuttlefish(line)):
             if setting[2] is not None:
                 yield number, "'"
             elif re.fullmatch(r'".*"', setting[3]):
                 yield number, '"'
-
-
-def conf_values(file: ConfigFile) -> dict[str, tuple[int, str]]:
-    """``key -> (line, value)`` of one file; the last one counts. ``broker_settings`` has those of all files."""
-    return {key: (number, value) for number, key, value in settings_in(file)}
 
 
 def _key(found: re.Match[str]) -> str:

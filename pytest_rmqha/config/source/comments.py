@@ -1,4 +1,4 @@
-"""Where the comment of a line begins, in each of the languages that configuration is written in. Pure."""
+"""Strips comments from a line, for each configuration language."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import PurePosixPath
 
-# Each finds quoted and escaped text as a whole, so that what is left to its one group begins a comment.
+# Each pattern consumes quoted and escaped text first, so its only group matches the start of a comment.
 _HAPROXY = re.compile(r"\"(?:\\.|[^\"\\])*(?:\"|$)|'[^']*(?:'|$)|\\.|(#)")
 _CUTTLEFISH = re.compile(r"^[^=#]*=[ \t]*'[^']*'|(#)")
 _ERLANG = re.compile(r"\"(?:\\.|[^\"\\])*(?:\"|$)|'(?:\\.|[^'\\])*(?:'|$)|\$\\?.|(%)")
@@ -16,14 +16,14 @@ _KEEPALIVED = re.compile(r"\"(?:\\.|[^\"\\])*(?:\"|$)|\\.|([#!])")
 
 
 def is_cuttlefish(name: str) -> bool:
-    """Whether a file of that name or path is in the language of rabbitmq.conf: so is every other one beside it."""
+    """Return whether a file of this name or path uses the syntax of rabbitmq.conf."""
     path = PurePosixPath(name)
-    is_brokers = path.name == "rabbitmq.conf" or "rabbitmq" in path.parts[:-1]
-    return path.suffix == ".conf" and path.name != "rabbitmq-env.conf" and is_brokers
+    is_broker_file = path.name == "rabbitmq.conf" or "rabbitmq" in path.parts[:-1]
+    return path.suffix == ".conf" and path.name != "rabbitmq-env.conf" and is_broker_file
 
 
 def comments_of(name: str) -> Callable[[str], str]:
-    """What takes a line of a file of that name or path up to its comment; JSON has none."""
+    """Return the function that strips comments from a line of this file. JSON has no comments."""
     path = PurePosixPath(name)
     if path.suffix == ".json":
         return str
@@ -41,17 +41,17 @@ def without_comment(name: str, line: str) -> str:
 
 
 def of_haproxy(line: str) -> str:
-    """``#`` outside of quotes, also within a word (haproxy's parse_line in src/tools.c)."""
+    """Cut at ``#`` outside quotes, even within a word (parse_line in HAProxy's src/tools.c)."""
     return _cut(_HAPROXY, line)
 
 
 def of_cuttlefish(line: str) -> str:
-    """``#`` anywhere but in a value in single quotes (cuttlefish's conf_parse.peg): ``default_pass = a#b`` is ``a``."""
+    """Cut at ``#`` outside a single-quoted value: ``default_pass = a#b`` sets ``a`` (cuttlefish's conf_parse.peg)."""
     return _cut(_CUTTLEFISH, line)
 
 
 def of_keepalived(line: str) -> str:
-    """``#`` and ``!`` anywhere but in double quotes (keepalived.conf(5), decomment in lib/parser.c)."""
+    """Cut at ``#`` or ``!`` outside double quotes (keepalived.conf(5); decomment in lib/parser.c)."""
     return _cut(_KEEPALIVED, line)
 
 

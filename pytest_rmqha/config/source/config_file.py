@@ -1,4 +1,4 @@
-"""One file of one member: where it was read, where it stands in the container, and its lines. No syntax."""
+"""Configuration files of a member (a broker or a balancer), independent of their syntax."""
 
 from __future__ import annotations
 
@@ -26,13 +26,12 @@ BALANCER_TARGETS: Mapping[str, str] = {
 }
 TARGETS: Mapping[str, Mapping[str, str]] = {"broker": BROKER_TARGETS, "balancer": BALANCER_TARGETS}
 DROP_INS: Mapping[str, str] = {"broker": "/etc/rabbitmq/conf.d/*.conf", "balancer": "/etc/haproxy/conf.d/*.cfg"}
-"""What a program reads beside its main file, in the order of the names: RabbitMQ by itself (rabbit_env.erl), haproxy because
-its service names the folder with ``-f`` (haproxy's admin/systemd/haproxy.service.in)."""
+"""Files read in name order after the main file (rabbit_env.erl; ``-f`` in HAProxy's haproxy.service.in)."""
 
 
 @dataclass(frozen=True)
 class ConfigFile:
-    """One file of one member. ``origin`` says where it was read, ``target`` where it stands in the container."""
+    """A member's file. ``origin`` is the path it was read from, and ``target`` its path in the container."""
 
     name: str
     origin: Path
@@ -46,17 +45,16 @@ class ConfigFile:
 
     @property
     def text(self) -> str:
-        """Whatever bytes it has, without a byte order mark."""
+        """Return the content as text, without a byte order mark and with invalid bytes replaced."""
         return in_utf8(self.content).decode(errors="replace")
 
     @property
     def lines(self) -> list[str]:
-        """Its text; the first one is line 1 in every message."""
         return [line.decode(errors="replace") for line in in_utf8(self.content).splitlines()]
 
     @cached_property
     def bare_lines(self) -> Sequence[tuple[int, str]]:
-        """(number, text) of each line without its comment."""
+        """Return the number and text of each line, without comments."""
         bare = comments_of(self.target or self.name)
         return tuple((number, bare(line)) for number, line in enumerate(self.lines, 1))
 
@@ -65,23 +63,23 @@ class ConfigFile:
         return self.name.endswith(".sh") or self.content.startswith(b"#!")
 
     def place(self, line: int) -> tuple[ConfigFile, int]:
-        """The file and the line that somebody has to look at."""
+        """Return the source file and line number that correspond to ``line``."""
         return self, line
 
     def where(self, line: int) -> str:
-        """``FILE:LINE`` of that place, for messages."""
-        its, number = self.place(line)
-        return f"{its.origin}:{number}" if number else str(its.origin)
+        """Format the source position as ``FILE:LINE``."""
+        file, number = self.place(line)
+        return f"{file.origin}:{number}" if number else str(file.origin)
 
 
 @dataclass(frozen=True)
 class Export(ConfigFile):
-    """The user's definitions where none of the user's settings loads them: imported after the cluster has formed."""
+    """User-supplied definitions that no user setting loads. They are imported after the cluster has formed."""
 
 
 @dataclass(frozen=True)
 class Joined(ConfigFile):
-    """Several files that their program reads as one text, in its order. Lines are counted through, ``place`` leads back."""
+    """Files that a program reads as one text. Lines are numbered continuously; ``place`` maps them back."""
 
     parts: tuple[ConfigFile, ...] = ()
 
@@ -98,10 +96,7 @@ class Joined(ConfigFile):
 
 
 class MemberFiles(list[ConfigFile]):
-    """One member's files, with what else decides how its programs read them.
-
-    ``host``: its name up to the first dot; ``address``: its own; ``environment``: the variables that the compose file gives it.
-    """
+    """A member's files, with its short host name, its address and the variables from the Compose file."""
 
     def __init__(
         self,
@@ -115,12 +110,11 @@ class MemberFiles(list[ConfigFile]):
 
 
 def member_of(files: Sequence[ConfigFile]) -> MemberFiles:
-    """The files with what is known of their member: nothing, where they are any others."""
+    """Return the files as ``MemberFiles``. A plain sequence gets no host, address or variables."""
     return files if isinstance(files, MemberFiles) else MemberFiles(files)
 
 
 def joined(parts: Sequence[ConfigFile]) -> ConfigFile:
-    """One file as it is, several as one text."""
     first = parts[0]
     if len(parts) == 1:
         return first
@@ -129,13 +123,13 @@ def joined(parts: Sequence[ConfigFile]) -> ConfigFile:
 
 
 def in_utf8(content: bytes) -> bytes:
-    """Text that an editor saved in UTF-16 or behind a byte order mark, as everybody else saves it."""
+    """Convert UTF-16 text, or text with a byte order mark, to plain UTF-8."""
     encoding = json.detect_encoding(content)
     return content if encoding == "utf-8" else content.decode(encoding, errors="replace").encode()
 
 
 def read_file(path: Path, target: str) -> ConfigFile:
-    """UserInputError when it can't be read."""
+    """Read a file, or raise UserInputError."""
     try:
         content = path.read_bytes()
     except OSError as error:
@@ -146,15 +140,15 @@ def read_file(path: Path, target: str) -> ConfigFile:
 
 
 def named(files: Sequence[ConfigFile], name: str) -> ConfigFile | None:
-    """A member's file of that name: the one at its usual place, where a folder has another of that name."""
+    """Return the file of this name, preferring the one at the standard path."""
     usual = next((targets[name] for targets in TARGETS.values() if name in targets), "")
     return min((file for file in files if file.name == name), key=lambda file: file.target != usual, default=None)
 
 
 def haproxy_texts(files: Sequence[ConfigFile]) -> list[ConfigFile]:
-    """What each haproxy reads, of one member or of several in a row: its haproxy.cfg and the folder beside it, as one text.
+    """Return one text per haproxy.cfg in ``files``, joined with the drop-in files that follow it.
 
-    Defaults of one file hold for the next one, too (``curr_defproxy`` in haproxy's src/cfgparse-listen.c).
+    Defaults carry over from one file to the next (``curr_defproxy`` in HAProxy's src/cfgparse-listen.c).
     """
     found: list[list[ConfigFile]] = []
     for file in files:
@@ -171,11 +165,11 @@ def is_drop_in(file: ConfigFile, role: str) -> bool:
 
 
 def haproxy_text(files: Sequence[ConfigFile]) -> ConfigFile | None:
-    """What the haproxy of one member reads."""
+    """Return one balancer's haproxy.cfg, joined with its drop-in files."""
     return next(iter(haproxy_texts(files)), None)
 
 
 def further_files(files: Sequence[ConfigFile]) -> list[str]:
-    """The options by which a balancer's haproxy is told of its folder of files, if it has one."""
+    """Return the options that make HAProxy read the balancer's drop-in folder, if it has one."""
     folder = DROP_INS["balancer"].rpartition("/")[0]
     return ["-f", folder] if any(is_drop_in(file, "balancer") for file in files) else []

@@ -1,7 +1,7 @@
-"""What is said of a configuration file before anything starts, with file and line.
+"""Findings about configuration files, reported with file and line before anything starts.
 
-Help, not a verdict: ``haproxy -c`` accepted 26 of 27 files that break a stack. Only what a program itself refuses to start
-with is an error; everything else is a warning, and promises alone colour the verdict.
+Findings do not affect the verdict, and a clean check proves little: ``haproxy -c`` accepted 26 of 27 files that break a
+stack. A finding is an error only if the program refuses to start with the file.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ MOST = 20
 
 @dataclass(frozen=True)
 class Finding:
-    """``file`` as the user knows it, ``line`` from 1 or 0 for none; ``source``: who says so, a program or a document."""
+    """A message about a file. ``line`` is 0 if unknown; ``source`` is the program or document it is based on."""
 
     file: str
     line: int
@@ -46,22 +46,22 @@ def errors(findings: Iterable[Finding]) -> list[Finding]:
 
 
 def lines(findings: Sequence[Finding], most: int = MOST) -> list[str]:
-    """Errors first, then what could not be checked; each once, with a bound."""
+    """Format up to ``most`` distinct findings: errors first, then unchecked items, then warnings."""
     order = (ERROR, UNCHECKED, WARNING)
     shown = [str(f) for f in sorted(dict.fromkeys(findings), key=lambda f: (order.index(f.severity), f.file, f.line))]
     return shown[:most] + ([f"and {len(shown) - most} more"] if len(shown) > most else [])
 
 
 def refuse(findings: Sequence[Finding]) -> None:
-    """UserInputError with all findings, if a program refuses its configuration."""
+    """Raise UserInputError with all findings if any of them is an error."""
     if wrong := errors(findings):
         error = UserInputError(
             "configuration",
             f"{len(wrong)} {'error' if len(wrong) == 1 else 'errors'} before anything was started:\n  "
             + "\n  ".join(lines(findings, most=200))
             + "\n",
-            "files that their own programs accept",
-            "correct them; 'rmqha config check' repeats this alone",
+            "files that RabbitMQ, HAProxy and keepalived accept",
+            "correct the errors, and check the files again with 'rmqha config check'",
         )
         error.locations = tuple(
             Location(one.file, one.line or None, one.text + (f" [{one.source}]" if one.source else ""))

@@ -1,4 +1,4 @@
-"""File patterns as glob(3) takes them: ``*``, ``?``, ``[a-z]`` within one part of a path, and braces; and those of policies. Pure."""
+"""File patterns as in glob(3), including braces, and the regular expressions of policies."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _INNERMOST = re.compile(r"\{([^{}]*)\}")
 
 
 def without_braces(pattern: str) -> list[str]:
-    """``a{b,c}`` as ``ab`` and ``ac``, in this order; ValueError where that makes more than a thousand."""
+    """Expand ``a{b,c}`` to ``ab`` and ``ac``. Raise ValueError if there are too many results."""
     found = [pattern]
     while any(_INNERMOST.search(one) for one in found):
         more: list[str] = []
@@ -24,20 +24,20 @@ def without_braces(pattern: str) -> list[str]:
             before, after = (one[: braces.start()], one[braces.end() :]) if braces else (one, "")
             more += [f"{before}{word}{after}" for word in words]
             if len(more) > MOST:
-                raise ValueError(f"a pattern that stands for more than {MOST}")
+                raise ValueError(f"the pattern expands to more than {MOST} paths")
         found = list(dict.fromkeys(more))
     return found
 
 
 def matches(path: str, pattern: str) -> bool:
-    """Whether an absolute path is one that an absolute pattern without braces stands for."""
+    """Return whether an absolute path matches an absolute pattern without braces."""
     names, wanted = PurePosixPath(path).parts, PurePosixPath(pattern).parts
     return len(names) == len(wanted) and all(map(fnmatchcase, names, wanted))
 
 
 @lru_cache(maxsize=MOST)
 def of_policy(pattern: str) -> re.Pattern[str] | None:
-    """A policy's pattern; None where Python can't read it, or not as RabbitMQ's PCRE does: ``[[:alpha:]]`` is a class there."""
+    """Compile a policy pattern. Return None if Python rejects it or reads it unlike PCRE, as with ``[[:alpha:]]``."""
     try:
         with warnings.catch_warnings(action="error"):
             return re.compile(pattern)

@@ -1,4 +1,4 @@
-"""A file that a shell sources, as rabbitmq-env.conf: its lines, commands and words without quotes. Pure."""
+"""Splits a shell script such as rabbitmq-env.conf into lines, commands and unquoted words."""
 
 from __future__ import annotations
 
@@ -6,28 +6,28 @@ import re
 from collections.abc import Iterable, Iterator
 
 LITERAL = "\ue000"
-"""Stands for a ``$`` or a backquote that begins nothing: it is in single quotes or behind a backslash."""
+"""A placeholder for a ``$`` or backquote that is single-quoted or escaped, and so starts no expansion."""
 _ASKS = r"\$\((?:[^()]|\([^()]*\))*\)|`[^`]*`|\$\{[^}]*\}"
 _QUOTED = rf"\"(?:\\.|{_ASKS}|[^\"\\])*\"|'[^']*'|\\."
 _TOKEN = re.compile(rf"(&&|\|\||[;&|()])|(?:{_ASKS}|{_QUOTED}|[<>]&|[^\s;&|()\"'`\\])+")
 _PIECE = re.compile(rf"{_ASKS}|{_QUOTED}")
 _INSIDE = re.compile(rf"{_ASKS}|\\([$`\"\\])")
 _NEXT = {"": re.compile(r"\\.|[\\\"']|(?:^|(?<=[\s;]))#"), '"': re.compile(r"\\.|[\\\"]"), "'": re.compile("'")}
-"""What decides how a line goes on: outside of quotes, and within those that are open."""
+"""The characters that affect line continuation, by the quote that is open."""
 
 
 def whole_lines(lines: Iterable[str]) -> Iterator[tuple[int, str]]:
-    """(number of its first line, text without comments) of what a shell reads as one line.
+    """Yield the first line number and the text, without comments, of each logical line.
 
-    It goes on behind a backslash at the end, and while a quote is open.
+    A line continues after a trailing backslash and while a quote is open.
     """
     parts: list[str] = []
     first, quote = 0, ""
     for number, line in enumerate(lines, 1):
         first = first or number
-        text, quote, goes_on = _read(line, quote)
+        text, quote, continues = _read(line, quote)
         parts.append(text)
-        if not goes_on:
+        if not continues:
             yield first, "".join(parts)
             parts, first = [], 0
     if parts:
@@ -35,7 +35,7 @@ def whole_lines(lines: Iterable[str]) -> Iterator[tuple[int, str]]:
 
 
 def _read(line: str, quote: str) -> tuple[str, str, bool]:
-    """(what counts of a line, the quote that is open behind it, whether the next line belongs to it)"""
+    """Return the line without its comment, the quote still open at its end, and whether it continues."""
     at = 0
     while found := _NEXT[quote].search(line, at):
         at, mark = found.end(), found[0]
@@ -49,7 +49,7 @@ def _read(line: str, quote: str) -> tuple[str, str, bool]:
 
 
 def commands_in(line: str) -> Iterator[tuple[str, list[str], str]]:
-    """(operator before, words without quotes, operator behind) of each command, also an empty one. ``line``: without comment."""
+    """Yield (preceding operator, unquoted words, following operator) for each command of a line, even an empty one."""
     before, words = "", list[str]()
     for found in _TOKEN.finditer(line):
         if found[1]:
@@ -61,7 +61,7 @@ def commands_in(line: str) -> Iterator[tuple[str, list[str], str]]:
 
 
 def _bare(piece: re.Match[str]) -> str:
-    """What a shell has to work out itself stays as it is written."""
+    """Remove quotes and escapes, leaving expansions as they are written."""
     text = piece[0]
     if text[0] == '"':
         return _INSIDE.sub(lambda found: _literal(found[1]) if found[1] else found[0], text[1:-1])

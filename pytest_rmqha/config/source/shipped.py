@@ -1,4 +1,4 @@
-"""Where the shipped topologies, scenarios and scripts are: beside the package in a checkout, in its data folder in a wheel."""
+"""Locates the shipped topologies, scenarios and scripts: beside the package in a checkout, under data/ in a wheel."""
 
 from __future__ import annotations
 
@@ -15,35 +15,32 @@ def _folder(name: str) -> Path:
 
 
 def compose_folder() -> Path:
-    """Topologies, the reference configuration and the images' build folders."""
+    """Return the folder with the topologies, the reference configuration and the image build contexts."""
     return _folder("compose")
 
 
 def suites_folder() -> Path:
-    """The scenarios, one file per chapter."""
     return _folder("suites")
 
 
 def engine_script() -> Path:
-    """Installs and starts a docker engine where there is none."""
+    """Return the script that installs and starts a Docker engine."""
     return _folder("scripts") / "engine.sh"
 
 
 def topologies() -> tuple[str, ...]:
-    """Names that ``--rmq-topology`` knows, in alphabetical order."""
+    """Return the sorted names that ``--rmq-topology`` accepts."""
     return tuple(sorted(path.stem for path in compose_folder().glob("*.yaml")))
 
 
 def topology_file(name: str) -> Path:
-    """The compose file of a shipped topology; the caller has checked the name."""
     return compose_folder() / f"{name}.yaml"
 
 
 def variants() -> tuple[str, ...]:
-    """Names that ``rmq_variant`` knows: folders with the few files of the reference that differ."""
+    """Return the names that ``rmq_variant`` accepts. A variant holds only the files that differ from the reference."""
     return tuple(sorted(path.name for path in (compose_folder() / "variants").glob("*") if path.is_dir()))
 
 
 def variant_folder(name: str) -> Path:
-    """The folder of a shipped variant; the caller has checked the name."""
     return compose_folder() / "variants" / name

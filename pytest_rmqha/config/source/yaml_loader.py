@@ -1,4 +1,4 @@
-"""A YAML loader for files that people type: YAML allows a tab wherever it indents nothing, and PyYAML does not."""
+"""A YAML loader that accepts tabs outside indentation, as the YAML specification does and PyYAML does not."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ _NOTHING_MORE = re.compile(r"[ \t]*[#\r\n\0]")
 
 
 class TabTolerantLoader(yaml.SafeLoader):
-    """For a whole text, not a stream. Within a value a tab stays one: the scanner copies values without ``peek``."""
+    """A loader for strings, not streams. Tabs in values are kept because the scanner copies values without ``peek``."""
 
     def peek(self, index: int = 0) -> str:
         text, at = str(self.buffer), self.pointer + index
         if text[at] != "\t":
             return text[at]
-        is_behind_a_word = text[text.rfind("\n", 0, at) + 1 : at].strip()
-        return " " if is_behind_a_word or _NOTHING_MORE.match(text, at) else "\t"
+        follows_text = text[text.rfind("\n", 0, at) + 1 : at].strip()
+        return " " if follows_text or _NOTHING_MORE.match(text, at) else "\t"

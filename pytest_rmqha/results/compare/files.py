@@ -11,8 +11,9 @@ from itertools import islice
 from pathlib import Path
 
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.folder import ConfigFile, digests
+from pytest_rmqha.config.loading.folder import digests
 from pytest_rmqha.config.source.comments import without_comment
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.masking.words import veiled
 from pytest_rmqha.results.model import FileChange, Manifest
 from pytest_rmqha.runs.saved_config import IMPORTED, masked, text_of

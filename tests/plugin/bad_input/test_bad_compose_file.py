@@ -57,19 +57,19 @@ CASES = {
     "a variable that is written wrongly": (spoiled("hostname: mq1", "hostname: mq1${"), FILE + "invalid interpolation format for services.mq1.hostname*"),
     "brokers of two images": (
         spoiled("image: rmqha/broker:3.10\n    hostname: mq2", "image: rabbitmq:3.13\n    hostname: mq2"),
-        "images of the brokers of topology own: got rmqha/broker:3.10 (mq1), rabbitmq:3.13 (mq2); expected one image for all brokers. To do: name the same image in each: members of several versions are judged by the expectations of none.",
+        "images of the brokers of topology own: got rmqha/broker:3.10 (mq1), rabbitmq:3.13 (mq2); expected one image for all brokers. To do: use the same image in each service; mixed versions are not supported.",
     ),
     "no label at all": (
         GOOD.replace("labels: {rmqha.role: broker}", "labels: {}"),
-        "brokers of topology own: got none among lb1, lb2, mq1, mq2; expected at least one service with the label rmqha.role: broker. To do: put the label on each service that runs RabbitMQ.",
+        "brokers of topology own: got none among lb1, lb2, mq1, mq2; expected at least one service with the label rmqha.role: broker. To do: add the label to each service that runs RabbitMQ.",
     ),
     "one label forgotten": (
         spoiled("hostname: mq2\n    labels: {rmqha.role: broker}", "hostname: mq2"),
-        "label rmqha.role of service mq2 in topology own: got none; expected broker, as mq1 with the same image has it. To do: put the label on it, or take it off network stack if it is no member.",
+        "label rmqha.role of service mq2 in topology own: got none; expected broker, as on mq1, which uses the same image. To do: add the label, or remove the service from network stack if it is not part of the stack.",
     ),
     "an unknown role": (
         spoiled("hostname: mq2\n    labels: {rmqha.role: broker}", "hostname: mq2\n    labels: {rmqha.role: brocker}"),
-        "label rmqha.role of service mq2 in topology own: got brocker; expected broker, balancer, client, toxiproxy. To do: write broker, or remove the label if the service is no member.",
+        "label rmqha.role of service mq2 in topology own: got brocker; expected broker, balancer, client, toxiproxy. To do: write broker, or remove the label if the service is not part of the stack.",
     ),
     "an unknown type of node": (
         spoiled("hostname: mq2\n    labels: {rmqha.role: broker}", "hostname: mq2\n    labels: {rmqha.role: broker, rmqha.node-type: disk}"),
@@ -77,15 +77,15 @@ CASES = {
     ),
     "the same address twice": (
         spoiled("198.18.7.12", "198.18.7.11"),
-        "address of mq2 in topology own: got 198.18.7.11; expected one that is not taken; mq1 has it. To do: give each its own address.",
+        "address of mq2 in topology own: got 198.18.7.11; expected a unique address, but mq1 already uses this one. To do: give each service its own address.",
     ),
     "the VIP is a balancer's own address": (
         GOOD.replace("198.18.7.20", "198.18.7.21"),
-        "address of the VIP in topology own: got 198.18.7.21; expected one that is not taken; lb1 has it. To do: give each its own address.",
+        "address of the VIP in topology own: got 198.18.7.21; expected a unique address, but lb1 already uses this one. To do: give each service its own address.",
     ),
     "the gateway's address": (
         spoiled("198.18.7.12", "198.18.7.1"),
-        "address of mq2 in topology own: got 198.18.7.1; expected one that is not taken; the gateway has it. To do: give each its own address.",
+        "address of mq2 in topology own: got 198.18.7.1; expected a unique address, but the gateway already uses this one. To do: give each service its own address.",
     ),
     "the broadcast address": (
         spoiled("198.18.7.12", "198.18.7.255"),
@@ -97,7 +97,7 @@ CASES = {
     ),
     "no address": (
         spoiled("{stack: {ipv4_address: 198.18.7.12}}", "[stack]"),
-        "address of service mq2 in topology own: got none; expected an address in 198.18.7.0/24. To do: add 'networks: {stack: {ipv4_address: ...}}': configuration files hold it.",
+        "address of service mq2 in topology own: got none; expected an address in 198.18.7.0/24. To do: add 'networks: {stack: {ipv4_address: ...}}', because configuration files refer to fixed addresses.",
     ),
     "two subnets of one network": (
         spoiled("[{subnet: 198.18.7.0/24}]", "[{subnet: 198.18.7.0/24}, {subnet: 198.18.9.0/24}]"),
@@ -125,7 +125,7 @@ CASES = {
     ),
     "one balancer without a VIP": (
         spoiled("hostname: lb2\n    labels: {rmqha.role: balancer, rmqha.vip: 198.18.7.20}", "hostname: lb2\n    labels: {rmqha.role: balancer}"),
-        "label rmqha.vip of balancer lb2 in topology own: got none; expected an address in 198.18.7.0/24. To do: name the VIP that keepalived holds, the same on each balancer.",
+        "label rmqha.vip of balancer lb2 in topology own: got none; expected an address in 198.18.7.0/24. To do: set the label to the VIP that keepalived manages, the same on each balancer.",
     ),
     "two different VIPs": (
         spoiled("hostname: lb2\n    labels: {rmqha.role: balancer, rmqha.vip: 198.18.7.20}", "hostname: lb2\n    labels: {rmqha.role: balancer, rmqha.vip: 198.18.7.29}"),
@@ -137,11 +137,11 @@ CASES = {
     ),
     "the same host name twice": (
         spoiled("hostname: mq2", "hostname: mq1"),
-        "host name of mq2 in topology own: got mq1; expected one that is not taken; mq1 has it. To do: give each its own host name.",
+        "host name of mq2 in topology own: got mq1; expected a unique host name, but mq1 already uses this one. To do: give each service its own host name.",
     ),
     "no host name": (
         spoiled("    hostname: mq2\n", ""),
-        "host name of service mq2 in topology own: got none; expected a host name: brokers and balancers know each other by it. To do: add 'hostname: mq2' to the service.",
+        "host name of service mq2 in topology own: got none; expected a host name, which brokers and balancers use to find each other. To do: add 'hostname: mq2' to the service.",
     ),
 }  # fmt: skip
 
@@ -158,7 +158,7 @@ def test_a_compose_file_is_refused(world: World, text: str | bytes, message: str
 IN_A_PLAN = {
     "a list of services": (
         "services: [mq1, mq2]\n",
-        "services of topology own: got ['mq1', 'mq2']; expected names, each with a mapping of image, hostname, labels and networks. To do: correct the compose file.",
+        "services of topology own: got something other than a mapping of services; expected service names, each with a mapping of image, hostname, labels and networks. To do: correct the Compose file.",
     ),
     "a service that is a word": (
         "services: {mq1: rabbitmq}\n",

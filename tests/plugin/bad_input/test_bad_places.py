@@ -71,9 +71,7 @@ def test_a_limit_on_what_may_be_written(world: World) -> None:
 
 
 CONFIGURATION = "ERROR: --rmq-config: got theirs; expected a readable folder with rabbitmq.conf, *. To do: "
-MEMBER = (
-    "expected a member of topology 3node: rmq1, rmq2, rmq3, lb1, lb2. To do: rename it after a service or host name *"
-)
+MEMBER = "expected a host of topology 3node: rmq1, rmq2, rmq3, lb1, lb2. To do: rename the sub-folder after a service or host name *"
 FOLDERS = {
     "an empty folder": ((), CONFIGURATION + "* holds none of them: name the folder that does."),
     "notes only": (("README.md",), CONFIGURATION + "* holds none of them: name the folder that does."),

@@ -71,14 +71,18 @@ def test_a_file_as_people_save_it_reads_like_a_clean_one(read: Read, saved: byte
 @pytest.mark.parametrize(
     ("old", "new", "said"),
     [
-        ("P2", "P22", r":6: scenario: got 'P22'; expected an id of the catalogue, G1 to L10. To do: write P2\."),
+        ("P2", "P22", r":6: scenario: got 'P22'; expected a scenario id from G1 to L10. To do: write P2\."),
         ("silent_partition", "silent_partitoin", r":2: situation: got 'silent_partitoin'; .*write silent_partition\."),
         (
             "measure: publishing\n    seconds: 80",
             "measure: publishin\n    seconds: 80",
             r":7: measure: .*write publish",
         ),
-        ("measure: publishing\n    seconds: 80", "measure: lost\n    seconds: 80", ":7: measure: .*have no exception"),
+        (
+            "measure: publishing\n    seconds: 80",
+            "measure: lost\n    seconds: 80",
+            ":7: measure: .*no exception is possible",
+        ),
         ("measure: publishing\n    seconds: 40", "measure: boot\n    seconds: 40", r":3: .*of silent_partition; "),
         ("    owner: Müller", "\towner: Müller", ":9: indentation: got a tab; expected blanks"),
         ("seconds: 80", "seconds: 80 s", r":8: seconds: got '80 s'; .*write 80\."),
@@ -94,11 +98,11 @@ def test_a_file_as_people_save_it_reads_like_a_clean_one(read: Read, saved: byte
         ("2027-03-31", "2027/31/03", ":11: expires: got '2027/31/03'; expected a day"),
         ("2027-03-31", "31.04.2027", ":11: expires: got '31.04.2027'; expected a day"),
         ("2027-03-31", "2027-02-30", ":11: expires: got '2027-02-30'; expected a day"),
-        ("    owner: Müller\n", "", ":6: entry of deviations: got no owner; expected owner: who answers for it"),
+        ("    owner: Müller\n", "", ":6: entry of deviations: got no owner; expected owner: who is responsible for it"),
         ("owner: Müller", "owner:", ":6: entry of deviations: got no owner"),
         ("owner", "ownr", r":9: key: got 'ownr'; .*write owner\."),
-        ("owner: Müller", "owner: a\n    owner: b", ":10: key: got owner a second time"),
-        ("deviations:\n  - ", "deviations:\n    ", ":6: deviations: got keys and values; expected a list"),
+        ("owner: Müller", "owner: a\n    owner: b", ":10: key: got owner twice"),
+        ("deviations:\n  - ", "deviations:\n    ", ":6: deviations: got a mapping; expected a list"),
         ("reason: until", "reason: this: until", ":10: YAML: got "),
         ("deviations", "exceptions", ":5: key: got 'exceptions'; expected objectives, deviations"),
     ],
@@ -120,7 +124,7 @@ def test_what_is_wrong_is_told_with_file_line_and_remedy(read: Read, old: str, n
         (b"objectives: []\n\x07\n", r":2: text: got the character U\+0007"),
         (
             CLEAN.encode() + CLEAN[CLEAN.index("  - scenario") :].encode(),
-            ":12: deviation: got P2, publishing a second time",
+            ":12: deviation: got P2, publishing twice",
         ),
         (b"objectives: []\n---\ndeviations: []\n", ":2: YAML: "),
     ],
@@ -155,9 +159,9 @@ def broken(measured: float, measure: str = "publishing") -> Verdict:
     ("ids", "measured", "day", "accepted", "said"),
     [
         (("P2",), 80.0, date(2027, 3, 31), True, "accepted up to 80 s until 2027-03-31 by Müller: until the next"),
-        (("P2",), 80.1, date(2027, 3, 31), False, "worse than the 80 s that are accepted"),
-        (("P2",), 70.0, date(2027, 4, 1), False, "it was accepted until 2027-03-31, which is over"),
-        (("P2", "P3"), 70.0, date(2027, 3, 1), False, "accepted for P2 and not for P3"),
+        (("P2",), 80.1, date(2027, 3, 31), False, "exceeds the accepted 80 s"),
+        (("P2",), 70.0, date(2027, 4, 1), False, "the deviation expired after 2027-03-31"),
+        (("P2", "P3"), 70.0, date(2027, 3, 1), False, "accepted for P2 but not for P3"),
         (("P3",), 70.0, date(2027, 3, 1), False, ""),
     ],
 )

@@ -15,8 +15,9 @@ import yaml
 from pytest_rmqha import cli
 from pytest_rmqha.commands import config
 from pytest_rmqha.config.compose.reader import from_compose
-from pytest_rmqha.config.loading.folder import ConfigFile, check_folder, unread
+from pytest_rmqha.config.loading.folder import check_folder, unread
 from pytest_rmqha.config.source import shipped
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding
 from pytest_rmqha.stack.preflight import preflight, read
 from pytest_rmqha.stack.preflight_script import ESCRIPT, script, sections
@@ -137,7 +138,7 @@ def test_the_exit_code_of_a_check(
         (["."], "DIR: got .; "),
         ([".", "--topology", "3nodes"], "--topology: got 3nodes"),
         ([".", "--version", "3.7"], "--version: got 3.7"),
-        (["own"], "got rmq9; expected a member of topology 3node"),
+        (["own"], "got rmq9; expected a host of topology 3node"),
     ],
 )
 def test_a_check_refuses_in_its_own_words(

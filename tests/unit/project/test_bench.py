@@ -13,7 +13,7 @@ from typing import Any, cast
 import pika
 import pytest
 
-from pytest_rmqha.config.loading.folder import ConfigFile
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.stack.accounts import Secrets
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology

@@ -48,7 +48,7 @@ def test_the_printed_files_are_named_with_what_keeps_the_stack_from_one_holder_a
         r"lb1/keepalived\.conf:29: warning: the passwords differ .*gateway",
         r"lb1/keepalived\.conf:52: warning: the passwords differ .*rabbitmq",
         r"haproxy\.cfg:10: warning: timeout client of 60 s",
-        r"definitions\.json:\d+: warning: policy ha: \^ha\\\. matches none of the queues of vhost /",
+        r"definitions\.json:\d+: warning: policy ha: \^ha\\\. matches no queue defined in vhost /",
     ):
         assert re.search(words, found), found
 

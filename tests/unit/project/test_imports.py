@@ -26,6 +26,7 @@ OUTSIDE_WORLD = {"docker", "testcontainers", "pika", "toxiproxy", "requests", "u
 PYTEST = {"pytest", "_pytest", "pluggy"}
 ENGINE_ROOMS = ("adapters/", "images/", "runner/", "stack/")
 STRANGERS = ("faults", "workload", "checkers")
+CONFIG_ORDER = ("source", "compose", "rabbitmq", "haproxy", "keepalived", "loading", "lint", "diagnosis")
 
 
 def layers(text: str) -> dict[str, int]:
@@ -159,3 +160,19 @@ def test_no_module_imports_itself_in_a_circle() -> None:
 
 def test_the_root_is_a_hall_and_no_attic() -> None:
     assert len([module for module in MODULES if "/" not in module]) <= 24
+
+
+@pytest.mark.parametrize("folder", CONFIG_ORDER)
+def test_config_folders_import_only_earlier_ones(folder: str) -> None:
+    allowed = CONFIG_ORDER[: CONFIG_ORDER.index(folder) + 1]
+    wrong = [
+        f"{module} imports {name}"
+        for module in MODULES
+        for name in sorted(own_imports(module))
+        if module.startswith(f"config/{folder}/") and name.startswith("config/") and name.split("/")[1] not in allowed
+    ]
+    assert not wrong
+
+
+def test_every_config_folder_has_a_place_in_the_order() -> None:
+    assert {path.parent.name for path in PACKAGE.glob("config/*/__init__.py")} == set(CONFIG_ORDER)

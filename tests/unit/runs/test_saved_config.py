@@ -8,7 +8,7 @@ from typing import cast
 
 import pytest
 
-from pytest_rmqha.config.loading.folder import ConfigFile
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.runs import saved_config
 from pytest_rmqha.runs.settings import Settings

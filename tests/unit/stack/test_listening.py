@@ -11,8 +11,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.config.loading.endpoints import services_of
-from pytest_rmqha.config.loading.folder import ConfigFile
-from pytest_rmqha.config.source.config_file import MemberFiles
+from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
 from pytest_rmqha.errors import StackNotUp, UserInputError
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.expectations.problems import Measure
@@ -147,7 +146,7 @@ def test_nobody_waits_for_a_broker_whose_boot_fails_again_in_the_same_way(monkey
     [
         ("#\nNODE_IP_ADDRESS=127.0.0.1", {}, "mine/rabbitmq-env.conf:2: NODE_IP_ADDRESS=127.0.0.1"),
         ("NODE_PORT=5673", {}, "mine/rabbitmq-env.conf:1: NODE_PORT=5673"),
-        ("", {"RABBITMQ_NODE_IP_ADDRESS": "::1"}, "the compose file's environment: RABBITMQ_NODE_IP_ADDRESS=::1"),
+        ("", {"RABBITMQ_NODE_IP_ADDRESS": "::1"}, "the Compose file's environment: RABBITMQ_NODE_IP_ADDRESS=::1"),
     ],
 )
 def test_one_broker_that_a_variable_puts_out_of_reach_is_red_with_its_line(

@@ -81,7 +81,7 @@ def looked_at(engine: Docker, **of_balancer: Any) -> tuple[Container, list[str]]
     )
     files = {"mq1": [], "lb1": [haproxy()]}
     found = preflight(topology, {"broker": "b", "balancer": "l"}, files, {}, "3.10", engine)
-    return engine.made[1], [f.place for f in found if "makes a certificate" in f.text]
+    return engine.made[1], [f.place for f in found if "generates a certificate" in f.text]
 
 
 def test_a_check_has_the_members_variables_mounts_host_name_and_the_names_of_the_others() -> None:

@@ -14,8 +14,8 @@ from pytest_rmqha.config.lint.checker_output import broker_said, haproxy_said, k
 from pytest_rmqha.config.lint.consistency import across
 from pytest_rmqha.config.lint.definitions import importable
 from pytest_rmqha.config.lint.image_files import files_said, missing_paths, script_said, with_carriage_returns
-from pytest_rmqha.config.loading.folder import BALANCER_TARGETS, BROKER_TARGETS, ConfigFile
 from pytest_rmqha.config.loading.origin import imported_file
+from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS, ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding, lines, refuse
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.stack.preflight import read
@@ -218,14 +218,14 @@ def policy(pattern: str, vhost: str, **definition: object) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("text", "line", "severity", "words"),
     [
-        ('{"vhosts": [\n {"name": "a"},\n ]}', 3, ERROR, "no JSON"),
-        ("[]", 0, ERROR, "object was expected"),
+        ('{"vhosts": [\n {"name": "a"},\n ]}', 3, ERROR, "invalid JSON"),
+        ("[]", 0, ERROR, "expected a JSON object"),
         ('{"queues": {"a": 1}}', 0, ERROR, "queues: a list of objects"),
         (
             '{"queues": [{"name": "a", "vhost": "/"}], "bindings": [{"vhost": "/"}]}',
             1,
             WARNING,
-            "bindings: one of them: without source",
+            "bindings: an entry lacks source",
         ),
         ('{"permissions": [{"user": "a", "vhost": "/"}]}', 1, ERROR, "permissions: a: without configure, write, read"),
     ],
@@ -251,10 +251,10 @@ def test_what_is_imported_once_the_cluster_has_formed_is_read_before_anything_st
 
     (broken,) = said(b'{"queues": [\n {"name": "a",,}]}')
     assert (broken.file, broken.line, broken.severity) == (str(file), 2, ERROR)
-    assert "no JSON" in broken.text
+    assert "invalid JSON" in broken.text
     (marked,) = said(json.dumps({"queues": []}).encode("utf-16"))
     assert (marked.line, marked.severity) == (1, ERROR)
-    assert "saved in UTF-16" in marked.text
+    assert "encoded in UTF-16" in marked.text
     assert said(b'{"queues": []}') == []
 
 
@@ -293,7 +293,7 @@ def test_what_the_shells_say_of_scripts() -> None:
 def test_connections_that_this_engine_has_no_files_for(most: str, lines_: str, found: list[Any]) -> None:
     seen = files_said(most, [file("haproxy.cfg", lines_)])
     assert shown(seen) == found
-    assert not seen or "needs about 40100 open files, and the container may have 20000" in seen[0].text
+    assert not seen or "needs about 40100 open files, but the container allows 20000" in seen[0].text
 
 
 def test_a_script_from_another_system_has_no_interpreter() -> None:
@@ -332,7 +332,7 @@ def test_a_policy_that_reaches_no_queue() -> None:
     }
     found = definitions(json.dumps(body))
     assert [("in vhost app it would match" in f.text) for f in found] == [True, False]
-    assert "matches none of the queues of vhost app" in found[1].text
+    assert "matches no queue defined in vhost app" in found[1].text
 
 
 def test_a_policy_may_wait_for_the_first_queue_of_its_vhost() -> None:
@@ -349,7 +349,7 @@ def test_a_pattern_that_python_would_read_otherwise_is_left_to_the_broker(patter
 def test_mirroring_carried_to_4() -> None:
     body = json.dumps({"policies": [policy(".*", "/", **{"ha-mode": "all"})]})
     assert definitions(body, "3.13") == []
-    assert ["ha-mode were removed in 4.0" in f.text for f in definitions(body, "4.0")] == [True]
+    assert ["sets ha-mode, but mirroring was removed in 4.0" in f.text for f in definitions(body, "4.0")] == [True]
 
 
 def test_errors_end_the_session_with_everything_that_was_found() -> None:

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.config.loading.folder import layered
+from pytest_rmqha.config.loading.member_files import layered
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import Services

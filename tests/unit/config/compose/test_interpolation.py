@@ -80,7 +80,7 @@ def test_a_text_is_filled_in(text: str, value: str) -> None:
 @pytest.mark.parametrize("text", WRONG)
 def test_what_is_no_variable_is_refused_with_its_place(text: str) -> None:
     with pytest.raises(
-        UserInputError, match=r"^services\.a\.ports\[1\] in compose file c\.yaml: got .*; expected \$NAME"
+        UserInputError, match=r"^services\.a\.ports\[1\] in Compose file c\.yaml: got .*; expected \$NAME"
     ):
         interpolated({"a": {"ports": [1, text]}}, SHELL, "c.yaml", "services")
 
@@ -138,7 +138,7 @@ def test_env_files_can_be_named_or_switched_off(tmp_path: Path) -> None:
     assert known(COMPOSE_ENV_FILES="1.env,2.env") == "21"
     assert known(COMPOSE_DISABLE_ENV_FILE="true") is None
     assert known(COMPOSE_DISABLE_ENV_FILE="0") == "beside"
-    with pytest.raises(UserInputError, match=r"^env file of compose: got .*/none\.env; expected .* COMPOSE_ENV_FILES"):
+    with pytest.raises(UserInputError, match=r"^Compose env file: got .*/none\.env; expected .* COMPOSE_ENV_FILES"):
         known(COMPOSE_ENV_FILES="none.env")
 
 
@@ -166,7 +166,7 @@ def test_a_required_variable_without_a_value_is_one_clear_message(tmp_path: Path
         read(tmp_path / "own.yaml")
 
     assert str(refused.value) == (
-        f"services.mq1.networks.stack.ipv4_address in compose file {tmp_path}/own.yaml: "
+        f"services.mq1.networks.stack.ipv4_address in Compose file {tmp_path}/own.yaml: "
         "got no value for the variable NET (the first three numbers); expected one, for the file requires it. "
         "To do: set NET in the environment, or in the file .env beside the compose file."
     )

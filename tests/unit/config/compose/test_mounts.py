@@ -20,7 +20,7 @@ VOLUMES = {
     "plugged": {"driver": "rexray"},
     "memory": {"driver_opts": {"type": "tmpfs", "device": "tmpfs"}},
 }
-EXPECTED = "; expected nothing that was there before the run, or outlives it, where a service can write. To do: "
+EXPECTED = "; expected no writable mount of data that exists outside the run. To do: "
 
 
 def compose(**body: Any) -> dict[str, Any]:
@@ -47,19 +47,19 @@ def refused(config: dict[str, Any]) -> str:
 @pytest.mark.parametrize(
     ("mount", "named"),
     [
-        ("./data1:/srv", "./data1 of the host, writable at /srv"),
-        ("/dev/log:/dev/log:z", "/dev/log of the host, writable at /dev/log"),
-        ({"type": "bind", "source": "/srv/data", "target": "/srv"}, "/srv/data of the host, writable at /srv"),
+        ("./data1:/srv", "./data1 on the host, writable at /srv"),
+        ("/dev/log:/dev/log:z", "/dev/log on the host, writable at /dev/log"),
+        ({"type": "bind", "source": "/srv/data", "target": "/srv"}, "/srv/data on the host, writable at /srv"),
         (
             "named:/var/lib/rabbitmq",
-            "volume production-data, which has a name of its own, writable at /var/lib/rabbitmq",
+            "volume production-data, which has a fixed name, writable at /var/lib/rabbitmq",
         ),
         ("external:/data", "external volume production-data, writable at /data"),
-        ("bound:/data", "volume bound, whose data is elsewhere (/srv/data), writable at /data"),
-        ("nfs:/data", "volume nfs, whose data is elsewhere (:/export), writable at /data"),
-        ("plugged:/data", "volume plugged, whose data is elsewhere (driver rexray), writable at /data"),
-        ("/var/run/docker.sock:/s:ro", "the engine itself (/var/run/docker.sock), writable at /s"),
-        ({"type": "cluster", "source": "x", "target": "/x"}, "x of the host, writable at /x"),
+        ("bound:/data", "volume bound, whose data is stored elsewhere (/srv/data), writable at /data"),
+        ("nfs:/data", "volume nfs, whose data is stored elsewhere (:/export), writable at /data"),
+        ("plugged:/data", "volume plugged, whose data is stored elsewhere (driver rexray), writable at /data"),
+        ("/var/run/docker.sock:/s:ro", "the container engine's socket (/var/run/docker.sock), writable at /s"),
+        ({"type": "cluster", "source": "x", "target": "/x"}, "x on the host, writable at /x"),
     ],
 )
 @pytest.mark.parametrize("service", ["mq1", "lb1", "sidecar"])
@@ -91,7 +91,7 @@ def test_what_belongs_to_the_run_and_what_is_only_looked_at_is_allowed(mount: An
     "target", ["/var/lib", "/var/lib/rabbitmq", "/var/lib/rabbitmq/mnesia/", "/var/lib/rabbitmq/.erlang.cookie"]
 )
 def test_a_broker_gets_no_data_and_no_cookie_of_the_host_not_even_to_read(target: str) -> None:
-    assert f"got ./data1 of the host at {target}; expected nothing of the host there" in refused(
+    assert f"got host path ./data1 mounted at {target}; expected no host path there" in refused(
         compose(volumes=[f"./data1:{target}:ro"])
     )
 
@@ -99,10 +99,16 @@ def test_a_broker_gets_no_data_and_no_cookie_of_the_host_not_even_to_read(target
 @pytest.mark.parametrize(
     ("target", "expected"),
     [
-        ("/etc/rabbitmq", "none that holds /etc/rabbitmq/rabbitmq.conf, "),
-        ("/etc/rabbitmq/conf.d", "none that holds /etc/rabbitmq/conf.d. To do: give these files by --rmq-config"),
-        ("/etc/rabbitmq/conf.d/20.conf", "none within /etc/rabbitmq/conf.d. To do: give these files by --rmq-config"),
-        ("/etc/haproxy/conf.d/a", "none within /etc/haproxy/conf.d. To do: "),
+        ("/etc/rabbitmq", "no mount that hides /etc/rabbitmq/rabbitmq.conf, "),
+        (
+            "/etc/rabbitmq/conf.d",
+            "no mount that hides /etc/rabbitmq/conf.d. To do: supply these files with --rmq-config",
+        ),
+        (
+            "/etc/rabbitmq/conf.d/20.conf",
+            "no mount inside /etc/rabbitmq/conf.d. To do: supply these files with --rmq-config",
+        ),
+        ("/etc/haproxy/conf.d/a", "no mount inside /etc/haproxy/conf.d. To do: "),
     ],
 )
 def test_configuration_comes_from_the_folder_alone(target: str, expected: str) -> None:
@@ -111,8 +117,8 @@ def test_configuration_comes_from_the_folder_alone(target: str, expected: str) -
 
 def test_mounts_that_are_taken_over_from_others_count_as_its_own() -> None:
     config = compose(volumes_from=["store"])
-    with pytest.raises(UserInputError, match=r"service mq1 .*got volume production-data, which has a name"):
+    with pytest.raises(UserInputError, match=r"service mq1 .*got volume production-data, which has a fixed name"):
         refuse_foreign("own", config, ("mq1", "lb1"))
 
-    assert "got volumes of container other of the host" in refused(compose(volumes_from=["container:other"]))
+    assert "got volumes of container other on the host" in refused(compose(volumes_from=["container:other"]))
     assert refused(compose(volumes_from=["container:other:ro", "reader", "mq1"])) == ""

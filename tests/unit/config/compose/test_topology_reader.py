@@ -115,7 +115,7 @@ def setting(*path: str, to: object) -> Callable[[dict[str, Any]], None]:
         (drop_brokers, "brokers of topology t: got none among lb1, lb2, web; .*rmqha.role: broker"),
         (setting("services", to={}), "brokers of topology t: got none among no services"),
         (setting("services", "a", "hostname", to=None), "host name of service a .*got none.*hostname: a"),
-        (setting("services", "b", "hostname", to="host40"), "host name of b .*got host40; .*a has it"),
+        (setting("services", "b", "hostname", to="host40"), "host name of b .*got host40; .*a already uses this one"),
         (
             setting("services", "a", "labels", "rmqha.role", to="brocker"),
             "rmqha.role of service a .*got brocker; .*broker, bal",
@@ -126,7 +126,7 @@ def setting(*path: str, to: object) -> Callable[[dict[str, Any]], None]:
         ),
         (
             setting("services", "b", "networks", "stack", "ipv4_address", to="198.18.40.40"),
-            "address of b .*40.40; .*a has it",
+            "address of b .*40.40; .*a already uses this one",
         ),
         (
             setting("services", "b", "networks", "stack", "ipv4_address", to="10.0.0.1"),
@@ -150,16 +150,16 @@ def setting(*path: str, to: object) -> Callable[[dict[str, Any]], None]:
         ),
         (
             setting("services", "lb1", "networks", "stack", "ipv4_address", to="198.18.40.46"),
-            "address of the VIP .*lb1 has it",
+            "address of the VIP .*lb1 already uses this one",
         ),
         (setting("networks", to={}), "subnet of network stack .*got none"),
         (
             setting("services", "a", "volumes", to=[{"type": "bind", "source": "/x", "target": "/etc/rabbitmq"}]),
-            "mounts of service a .*got /etc/rabbitmq; expected none that holds /etc/rabbitmq/rabbitmq.conf.*--rmq-config",
+            "mounts of service a .*got /etc/rabbitmq; expected no mount that hides /etc/rabbitmq/rabbitmq.conf.*--rmq-config",
         ),
         (
             setting("services", "a", "volumes", to=["./data:/var/lib/rabbitmq"]),
-            "mounts of service a .*got ./data of the host at /var/lib/rabbitmq; expected nothing of the host there",
+            "mounts of service a .*got host path ./data mounted at /var/lib/rabbitmq; expected no host path there",
         ),
         (setting("services", "lb2", "tmpfs", to=["/etc/haproxy:size=1m"]), "mounts of service lb2 .*got /etc/haproxy"),
         (setting("services", "lb2", "tmpfs", to="/etc"), "mounts of service lb2 .*got /etc"),
@@ -181,7 +181,7 @@ def setting(*path: str, to: object) -> Callable[[dict[str, Any]], None]:
         ),
         (
             setting("services", "b", "environment", to=["RABBITMQ_DEFAULT_PASS_FILE=/run/secrets/p"]),
-            "environment of service b .*got RABBITMQ_DEFAULT_PASS_FILE; .*rabbitmq.conf, and take the variable out",
+            "environment of service b .*got RABBITMQ_DEFAULT_PASS_FILE; .*rabbitmq.conf, and remove the variable",
         ),
         (
             setting("services", "b", "environment", to={"RABBITMQ_MANAGEMENT_SSL_KEYFILE": "/k.pem"}),
@@ -189,11 +189,11 @@ def setting(*path: str, to: object) -> Callable[[dict[str, Any]], None]:
         ),
         (
             setting("services", "b", "image", to="public.ecr.aws/bitnami/rabbitmq:3.12"),
-            "image of service b .*got public.*; expected one that reads its configuration in /etc/rabbitmq",
+            "image of service b .*got public.*; expected an image that reads its configuration from /etc/rabbitmq",
         ),
         (
             setting("services", "a", "image", to="bitnamilegacy/rabbitmq"),
-            "image of service a .*take the official image",
+            "image of service a .*use an official image",
         ),
         (setting("networks", "stack", "ipam", "config", to=[{"subnet": "x"}]), "subnet of network stack .*got x"),
     ],

@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.config.diagnosis.rules.measures import MEASURES
 from pytest_rmqha.config.diagnosis.suspects import suspects
-from pytest_rmqha.config.loading.folder import layered
+from pytest_rmqha.config.loading.member_files import layered
 from pytest_rmqha.config.source.config_file import MemberFiles
 from tests.mutation.edits import Edit, Replaced, written
 from tests.mutation.mutant import base

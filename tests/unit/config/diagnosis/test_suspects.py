@@ -10,9 +10,10 @@ import pytest
 
 from pytest_rmqha.config.diagnosis.suspects import MEASURES, suspects
 from pytest_rmqha.config.haproxy.parser import words_of
-from pytest_rmqha.config.loading.folder import TOPOLOGY_FILE, ConfigFile, layered
+from pytest_rmqha.config.loading.member_files import layered
 from pytest_rmqha.config.loading.origin import Files
-from pytest_rmqha.config.source.config_file import MemberFiles
+from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
+from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
 from pytest_rmqha.expectations.line import Line
 from tests.mutation.blame import THE_LINE, first_named
 from tests.mutation.mutants import BY_ID

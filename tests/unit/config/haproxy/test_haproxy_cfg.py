@@ -60,7 +60,7 @@ def test_lines_under_a_condition_are_named() -> None:
     (found,) = across({}, {"lb1": [cfg]}, {}, "3.10")
 
     assert (found.line, found.severity) == (4, UNCHECKED)
-    assert found.text.startswith("not understood here: .if defined(FAST)")
+    assert found.text.startswith(".if defined(FAST) is not evaluated")
 
 
 def test_time_outs_of_another_service_are_no_warning_where_amqp_has_a_port_of_its_own() -> None:
@@ -125,7 +125,7 @@ def test_a_check_of_the_management_without_a_login_finds_every_server_down(text:
     found = list(logins_said(file("haproxy.cfg", text)))
 
     assert [f.line for f in found] == [line] * bool(line)
-    assert all("without a login: RabbitMQ answers 401" in f.text for f in found)
+    assert all("without credentials, so RabbitMQ answers 401" in f.text for f in found)
 
 
 @pytest.mark.parametrize(

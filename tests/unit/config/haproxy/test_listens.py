@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.config.haproxy.binds import listens
-from pytest_rmqha.config.loading.folder import ConfigFile
+from pytest_rmqha.config.source.config_file import ConfigFile
 
 
 def told(text: str, name: str = "haproxy.cfg") -> tuple[set[int], tuple[str, ...]]:

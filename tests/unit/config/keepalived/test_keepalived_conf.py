@@ -114,7 +114,7 @@ def test_included_files_count_with_their_own_lines() -> None:
     ("address", "beside", "said"),
     [
         ("192.0.2.7", ("192.0.2.7",), set()),
-        ("2001:db8::7", (), {(UNCHECKED, "2001:db8::7 of VI_2 is not watched: it is no IPv4 address")}),
+        ("2001:db8::7", (), {(UNCHECKED, "2001:db8::7 of VI_2 is not monitored, because only IPv4 is supported")}),
     ],
 )
 def test_a_second_vip_is_watched_if_it_is_of_ipv4(
@@ -149,7 +149,7 @@ def test_balancers_have_to_agree_as_keepalived_compares(here: str, there: str, s
     both = {name: [file("keepalived.conf", text.format(its))] for name, its in (("lb1", here), ("lb2", there))}
 
     found = [f.text for f in across({}, both, ADDRESSES, "3.10")]
-    assert found == ([f"{said} (instances a, a): both will hold the VIP"] if said else [])
+    assert found == ([f"{said} (instances a, a), so both balancers will hold the VIP"] if said else [])
 
 
 def test_a_password_in_a_file_that_is_not_here_is_one() -> None:
@@ -183,7 +183,7 @@ def test_a_weight_beside_nopreempt(of_script: str, tracked: str, state: str, war
     found = [f for f in across({}, both, ADDRESSES, "3.10") if "nopreempt" in f.text]
 
     assert [f.severity for f in found] == [WARNING] * warned
-    assert all("no weight ever moves the VIP" in f.text for f in found)
+    assert all("cannot move the VIP" in f.text for f in found)
 
 
 @pytest.mark.parametrize(
@@ -204,7 +204,7 @@ def test_a_strict_holder_hears_no_client(globals_: str, own: str, deaf: str) -> 
     files = [file("keepalived.conf", text)]
 
     said = [f.text for f in across({}, {"lb1": files}, ADDRESSES, "3.10")]
-    assert said == [f"{deaf}: the holder of a's addresses drops what clients send there"] * bool(deaf)
+    assert said == [f"{deaf} makes a drop packets that clients send to its VIPs"] * bool(deaf)
     assert (f": {deaf} (the VIP's holder drops" in suspects("connections served", [files])) is bool(deaf)
 
 
@@ -276,7 +276,7 @@ def test_a_second_instance_of_the_same_name_is_left_out_and_named() -> None:
     assert [i.vips for i in instances(copied.text)] == [{"192.0.2.7"}]
     assert (found.line, found.text) == (
         4,
-        "there is another vrrp_instance A before it, and keepalived leaves this block out",
+        "vrrp_instance A is already defined, so keepalived ignores this block",
     )
 
 
@@ -307,7 +307,7 @@ def test_a_file_that_was_copied_to_the_other_host_speaks_from_the_wrong_address(
     (found,) = across({}, files, ADDRESSES, "3.10")
     said = suspects("one holder", [MemberFiles(of, name, ADDRESSES[name]) for name, of in files.items()])
 
-    assert (found.line, found.text) == (2, "unicast_src_ip of A is the address of lb1: nobody hears lb2")
+    assert (found.line, found.text) == (2, "unicast_src_ip of A is the address of lb1, so peers ignore lb2")
     assert (
         said.startswith("; see mine/keepalived.conf:2: unicast_src_ip 192.0.2.3 (must fit")
         and "unicast_peer" not in said
@@ -369,7 +369,7 @@ def test_conditions_and_parameters_come_before_an_include(
     assert [one.target for one in balancers["lb1"] if one.origin == included] == [place]
     assert [name for name, its in balancers.items() if vips_beside("", {name: its}) == ("192.0.2.7",)] == hosts
     assert [
-        line for line in read_folders.said(tmp_path).splitlines() if "has the VIP" not in line
+        line for line in read_folders.said(tmp_path).splitlines() if "lists the VIP" not in line
     ] == []  # its one instance has another
 
 

@@ -41,7 +41,7 @@ def read(text: str) -> VrrpInstance:
         (CHECK + GROUP % TRACKS + instance("A", 6), {"chk": -60}, {}),
         (CHECK + GROUP % "" + instance("C", 6, TRACKS), {"chk": -60}, {}),
         (CHECK.replace("-60", "0") + GROUP % "" + instance("A", 6, TRACKS), {"chk": 0}, {}),
-        (CHECK + instance("A", 6, TRACKS).replace("PRIORITY", "255"), {}, {"chk": "it has a weight, and A the priority 255"}),
+        (CHECK + instance("A", 6, TRACKS).replace("PRIORITY", "255"), {}, {"chk": "it has a weight, and A has priority 255"}),
         (CHECK.replace(" chk", " check") + instance("A", 6, TRACKS), {}, {}),
         ("include /opt/checks.conf\n" + instance("A", 6, TRACKS), {}, {}),
         (CHECK.replace(" chk", ' "chk"') + instance('"A"', 6, TRACKS), {"chk": -60}, {}),
@@ -62,7 +62,7 @@ def test_a_check_that_is_left_out_is_warned_of_and_blamed_before_all_others() ->
     text = CHECK.replace("/usr/bin/curl -f http://127.0.0.1/alive", "killall -0 haproxy") + GROUP % ""
     members = both(text + instance("A", 6, TRACKS) + instance("B", 7, TRACKS))
 
-    found = [f for f in across({}, members, ADDRESSES, "3.10") if "leaves the check chk out" in f.text]
+    found = [f for f in across({}, members, ADDRESSES, "3.10") if "ignores the check chk" in f.text]
     assert {(f.line, "is in a sync group" in f.text) for f in found} == {(3, True)}
     assert "see mine/keepalived.conf:3: weight -60 (with a weight keepalived leaves the check out" in suspects(
         "take-over", [*members.values()]
@@ -81,7 +81,7 @@ def test_a_check_that_is_defined_after_its_instance_is_not_tracked() -> None:
     members = both(instance("A", 6, TRACKS) + CHECK)
 
     (found,) = across({}, members, ADDRESSES, "3.10")
-    assert (found.line, found.text.partition(":")[0]) == (8, "keepalived leaves the check chk out")
+    assert (found.line, found.text.partition(" because")[0]) == (8, "keepalived ignores the check chk")
     assert "keepalived.conf:8: chk (no vrrp_script before it" in suspects("take-over", [*members.values()])
 
 

@@ -48,7 +48,7 @@ def test_a_finding_names_the_file_of_its_line() -> None:
     assert "conf.d/1.cfg:4: server a 192.0.2.1:5672 check backup" not in suspects("marked down", [files])
     (told,) = across({"rmq1": []}, {"lb1": files}, {}, "3.10")
     assert (told.file, told.line) == ("/mine/haproxy/haproxy.cfg", 3)
-    assert told.text.startswith("timeout client of 5 s against a heartbeat of 60 s")
+    assert told.text.startswith("timeout client of 5 s is shorter than two heartbeats of 60 s")
 
 
 @QUICK
@@ -107,9 +107,7 @@ def test_an_included_file_that_may_be_executed_is_not_read_and_said_so() -> None
 
     (told,) = across({}, {"lb1": files}, {}, "3.10")
     assert (told.file, told.line, told.severity) == ("/mine/keepalived/keepalived.conf", 2, WARNING)
-    assert (
-        told.text == "/etc/keepalived/vrrp.conf may be executed, and keepalived reads no such file: chmod -x vrrp.conf"
-    )
+    assert told.text == "keepalived ignores /etc/keepalived/vrrp.conf because it is executable; run chmod -x vrrp.conf"
 
 
 @pytest.mark.parametrize(("include", "is_said"), [("conf.d/*.conf", True), ("a.conf", True), ("/etc/a.conf", False)])

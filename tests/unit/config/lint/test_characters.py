@@ -47,11 +47,11 @@ def test_a_template_that_nobody_has_filled_in_is_named(name: str, line: str, is_
 @pytest.mark.parametrize(
     ("name", "text", "line", "told"),
     [
-        ("rabbitmq.conf", "default_pass = 'a#b'", "3.10", "the single quotes"),
+        ("rabbitmq.conf", "default_pass = 'a#b'", "3.10", "before RabbitMQ 3.13.7, single quotes"),
         ("rabbitmq.conf", "default_pass = 'a#b'", "4.0", ""),
         ("rabbitmq.conf", 'default_pass = "ab" # c', "4.0", "the double quotes"),
         ("rabbitmq.conf", "default_pass = a'b", "3.10", ""),
-        ("conf.d/10-a.conf", "cluster_name = 'a b'", "3.10", "the single quotes"),
+        ("conf.d/10-a.conf", "cluster_name = 'a b'", "3.10", "before RabbitMQ 3.13.7, single quotes"),
         ("rabbitmq-env.conf", "NODENAME=rabbit@mq\r", "3.10", "a carriage return"),
         ("rabbitmq-env.conf", 'NODENAME="rabbit@mq"', "3.10", ""),
         ("rabbitmq.conf", "heartbeat = 20\r", "3.10", ""),

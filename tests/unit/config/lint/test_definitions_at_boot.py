@@ -33,7 +33,7 @@ def test_the_export_of_one_vhost_is_told_once(line: str, severity: str) -> None:
     (found,) = importable(file("definitions.json", json.dumps({"queues": queues, "bindings": [binding]})), line)
 
     assert found.severity == severity
-    assert "name no vhost, as in the export of a single one" in found.text
+    assert "have no vhost, as in an export of a single vhost" in found.text
 
 
 @pytest.mark.parametrize(
@@ -42,8 +42,8 @@ def test_the_export_of_one_vhost_is_told_once(line: str, severity: str) -> None:
         (USER, []),
         ({"name": "by-certificate", "tags": []}, []),
         ({"name": "of-3.6", "administrator": "true"}, []),
-        ({"name": "a", "password": "x"}, ['users: a: without tags; "tags": "" gives it none']),
-        ({**USER, "password": "x"}, ["users: app: has both password and password_hash; leave one"]),
+        ({"name": "a", "password": "x"}, ['users: a lacks tags; add "tags": "" for a user without any']),
+        ({**USER, "password": "x"}, ["users: app has both password and password_hash; remove one"]),
     ],
 )
 def test_a_user_that_no_broker_takes(user: dict[str, Any], said: list[str]) -> None:
@@ -66,8 +66,8 @@ def test_permissions_for_somebody_or_something_that_is_not_declared() -> None:
     found = definitions_said(broker({"users": [USER], "vhosts": [{"name": "shop"}], "permissions": permissions}), "4.2")
 
     assert [f.text for f in found] == [
-        "permissions: user ap is not among the users of the definitions: the import fails",
-        "permissions: vhost / is not among the vhosts of the definitions: the import fails",
+        "permissions: user ap is not defined under users, so the import fails",
+        "permissions: vhost / is not defined under vhosts, so the import fails",
     ]
     assert {f.severity for f in found} == {ERROR}
 
@@ -86,4 +86,4 @@ def test_definitions_from_another_place_are_named_as_not_looked_at() -> None:
     )
 
     assert (found.line, found.severity) == (2, UNCHECKED)
-    assert found.text.endswith("name a file by load_definitions")
+    assert found.text.endswith("use load_definitions with a file")

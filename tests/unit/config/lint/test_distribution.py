@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.config.lint.consistency import refuse_another_port
-from pytest_rmqha.config.loading.folder import ConfigFile
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
 
 

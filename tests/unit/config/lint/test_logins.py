@@ -33,10 +33,13 @@ def test_brokers_with_users_of_their_own_are_taken(text: str) -> None:
 @pytest.mark.parametrize(
     ("text", "line"),
     [
-        ("# ours\nauth_backends.1 = ldap\n", r"rabbitmq\.conf:2: got auth_backends\.1 = ldap, and no backend"),
-        ("auth_backends.1.authn = ldap\nauth_backends.1.authz = internal\n", r"rabbitmq\.conf:1: .*no backend"),
-        ("auth_backends.1 = cache\nauth_cache.cached_backend = http\n", r"rabbitmq\.conf:1: .*no backend"),
-        ("auth_mechanisms.1 = EXTERNAL\n", r"rabbitmq\.conf:1: .*none is PLAIN"),
+        ("# ours\nauth_backends.1 = ldap\n", r"rabbitmq\.conf:2: got auth_backends\.1 = ldap, and no internal backend"),
+        (
+            "auth_backends.1.authn = ldap\nauth_backends.1.authz = internal\n",
+            r"rabbitmq\.conf:1: .*no internal backend",
+        ),
+        ("auth_backends.1 = cache\nauth_cache.cached_backend = http\n", r"rabbitmq\.conf:1: .*no internal backend"),
+        ("auth_mechanisms.1 = EXTERNAL\n", r"rabbitmq\.conf:1: .*no PLAIN mechanism"),
     ],
 )
 def test_brokers_without_are_refused(text: str, line: str) -> None:
@@ -58,5 +61,5 @@ def test_erlang_terms_say_the_same(backends: str, is_taken: bool) -> None:
     if is_taken:
         refuse_without_passwords(files)
     else:
-        with pytest.raises(UserInputError, match="no backend"):
+        with pytest.raises(UserInputError, match="no internal backend"):
             refuse_without_passwords(files)

@@ -60,14 +60,14 @@ def test_who_lists_nobody_that_is_there_is_named_with_the_line() -> None:
     good = listing(*(f"rabbit@mq{n}" for n in range(1, 5)))
     found = said(good, good, good, good, f"heartbeat = 9\n{listing('rabbit@mq', 'rabbit@mq5')}")
 
-    text = "rabbit@mq is no broker, and who has this list finds no other one: it boots alone; they are rabbit@mq1, rabbit@mq2, "
+    text = "rabbit@mq is not a broker of this stack, so a node with this list finds no peer and boots alone; the brokers are rabbit@mq1, rabbit@mq2, "
     assert found == [(2, f"{text}rabbit@mq3, rabbit@mq4, rabbit@mq5")]
 
 
 def test_short_names_are_no_long_ones() -> None:
     ((line, text),) = said(listing("rabbit@mq1", "rabbit@mq2", "rabbit@mq3"), domain=".a.org")
 
-    assert (line, text.partition(",")[0]) == (1, "rabbit@mq1 is no broker")
+    assert (line, text.partition(",")[0]) == (1, "rabbit@mq1 is not a broker of this stack")
     assert said(listing("rabbit@mq1.a.org"), domain=".a.org") == []
 
 
@@ -75,7 +75,7 @@ def test_a_list_that_is_nowhere_is_told_once() -> None:
     ((line, text),) = said("heartbeat = 9\n")
 
     assert line == 0
-    assert text.startswith("nothing here names a peer: unless its image joins it, a broker boots alone")
+    assert text.startswith("no peers are configured, so a broker boots alone unless its image joins it")
 
 
 @pytest.mark.parametrize(
@@ -91,8 +91,8 @@ def test_a_service_that_no_run_has(backend: str, line: str, asked: list[str]) ->
     ("names", "found"),
     [
         (["rabbit@mq1", "rabbit@mq2"], []),
-        (["rabbit@mq1", "rabbit@qm2"], [(5, "rabbit@qm2 is no broker: pause_if_all_down leaves it out; they are")]),
-        (["rabbit@qm1"], [(4, "rabbit@qm1 is no broker: pause_if_all_down leaves it out, so nobody ever pauses; they are")]),
+        (["rabbit@mq1", "rabbit@qm2"], [(5, "rabbit@qm2 is not a broker of this stack, so pause_if_all_down ignores it; the brokers are")]),
+        (["rabbit@qm1"], [(4, "rabbit@qm1 is not a broker of this stack, so pause_if_all_down ignores it and no node ever pauses; the brokers are")]),
     ],
 )  # fmt: skip
 def test_names_that_no_broker_has_do_not_count_for_a_pause(names: list[str], found: list[tuple[int, str]]) -> None:

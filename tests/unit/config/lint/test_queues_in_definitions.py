@@ -56,7 +56,7 @@ def test_a_queue_of_many_replicas_is_declared_when_all_brokers_are_there(
 
     assert [text.partition(":")[0] for text in found] == (["events"] if is_alone else [])
     assert (f'definitions.json:1: "x-queue-type": "{kind}" (declared while its broker is alone' in named) is is_alone
-    assert all(f"{HINT}{count} lets the last one declare them" in text for text in found)
+    assert all(f"{HINT}{count} to wait for all brokers" in text for text in found)
 
 
 def test_many_such_queues_are_told_in_one_line() -> None:
@@ -70,7 +70,7 @@ def test_many_such_queues_are_told_in_one_line() -> None:
     ("pattern", "later", "words"),
     [
         ("^ha", [("ha.orders", "classic")], None),
-        ("^ha", [("orders", "classic")], "^ha matches none of the queues of vhost /"),
+        ("^ha", [("orders", "classic")], "^ha matches no queue defined in vhost /"),
         ("^now", [], None),
     ],
 )

@@ -17,22 +17,26 @@ CUT = "cluster_partition_handling"
         (
             "heartbeat = 20",
             "3.10",
-            f"by {CUT} = ignore, the default, the other serves on without quorum queues. After a cut",
+            f"with {CUT} = ignore, the default, the other keeps serving, except for quorum queues. In a partition",
         ),
         (
             f"\n{CUT} = pause_minority",
             "3.10",
-            f"by {CUT} = pause_minority (/mine/rabbitmq.conf:2), the other stops serving",
+            f"with {CUT} = pause_minority (/mine/rabbitmq.conf:2), the other also stops serving",
         ),
-        (f"{CUT} = autoheal", "4.1", "one of them drops what it has confirmed since"),
-        (f"{CUT} = pause_minority", "4.3", "on 4.3 (khepri), quorum queues and declarations stand still on the other"),
+        (f"{CUT} = autoheal", "4.1", "one then discards the messages it confirmed meanwhile"),
+        (
+            f"{CUT} = pause_minority",
+            "4.3",
+            "on 4.3 (khepri), quorum queues and declarations are unavailable on the other",
+        ),
     ],
 )
 def test_of_two_brokers_one_alone_is_no_majority(text: str, line: str, said: str) -> None:
     files = [file("rabbitmq.conf", text, "/etc/rabbitmq/rabbitmq.conf")]
 
     (found,) = of_two_said({"rmq1": files, "rmq2": files}, Line(line))
-    assert found.startswith("two brokers, and one alone is no majority. When one is away, ")
+    assert found.startswith("two-node cluster: one broker alone has no majority. If one is down, ")
     assert said in found
     assert of_two_said({"rmq1": files, "rmq2": files, "rmq3": files}, Line(line)) == []
 

@@ -9,16 +9,8 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.config.loading.certificates import lacking
-from pytest_rmqha.config.loading.folder import (
-    BALANCER_TARGETS,
-    BROKER_TARGETS,
-    ConfigFile,
-    check_folder,
-    files_of,
-    layered,
-    paths_wanted,
-    unread,
-)
+from pytest_rmqha.config.loading.folder import check_folder, unread
+from pytest_rmqha.config.loading.member_files import layered
 from pytest_rmqha.config.loading.origin import (
     left_out,
     loaded_definitions,
@@ -26,6 +18,8 @@ from pytest_rmqha.config.loading.origin import (
     origin_lines,
     topology_to_import,
 )
+from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS, ConfigFile
+from pytest_rmqha.config.source.references import paths_wanted
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
 
@@ -44,7 +38,7 @@ def contents(folders: list[Path], member: str, role: str) -> dict[str, bytes]:
 def test_a_broker_gets_the_files_that_a_broker_reads(tmp_path: Path) -> None:
     write(tmp_path, rabbitmq_dot_conf="a", enabled_plugins="b", haproxy_dot_cfg="c", README_dot_md="d")
 
-    assert {name: file.target for name, file in files_of(tmp_path, "rmq1", "broker").items()} == {
+    assert {name: file.target for name, file in layered([tmp_path], "rmq1", "broker").items()} == {
         "rabbitmq.conf": "/etc/rabbitmq/rabbitmq.conf",
         "enabled_plugins": "/etc/rabbitmq/enabled_plugins",
     }
@@ -53,19 +47,19 @@ def test_a_broker_gets_the_files_that_a_broker_reads(tmp_path: Path) -> None:
 def test_a_balancer_gets_its_files_and_its_scripts(tmp_path: Path) -> None:
     write(tmp_path, rabbitmq_dot_conf="a", haproxy_dot_cfg="b", lb1__keepalived_dot_conf="c", notify_dot_sh="d")
 
-    assert {name: file.target for name, file in files_of(tmp_path, "lb1", "balancer").items()} == {
+    assert {name: file.target for name, file in layered([tmp_path], "lb1", "balancer").items()} == {
         "haproxy.cfg": "/etc/haproxy/haproxy.cfg",
         "keepalived.conf": "/etc/keepalived/keepalived.conf",
         "notify.sh": "/etc/keepalived/notify.sh",
     }
-    assert "keepalived.conf" not in files_of(tmp_path, "lb2", "balancer")
+    assert "keepalived.conf" not in layered([tmp_path], "lb2", "balancer")
 
 
 def test_bytes_stay_as_they_are(tmp_path: Path) -> None:
     raw = b"\xef\xbb\xbfa = 1\r\n\xff"
     (tmp_path / "rabbitmq.conf").write_bytes(raw)
 
-    file = files_of(tmp_path, "rmq1", "broker")["rabbitmq.conf"]
+    file = layered([tmp_path], "rmq1", "broker")["rabbitmq.conf"]
     assert (file.content, file.origin) == (raw, tmp_path / "rabbitmq.conf")
     assert file.sha256 == hashlib.sha256(raw).hexdigest()
 
@@ -75,7 +69,7 @@ def test_a_script_keeps_its_executable_bit(tmp_path: Path, has: int, gets: int) 
     write(tmp_path, check_dot_sh="#!/bin/sh\n")
     (tmp_path / "check.sh").chmod(has)
 
-    assert files_of(tmp_path, "lb1", "balancer")["check.sh"].mode == gets
+    assert layered([tmp_path], "lb1", "balancer")["check.sh"].mode == gets
 
 
 def test_a_members_own_file_wins_over_everybodys(tmp_path: Path) -> None:
@@ -113,7 +107,7 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path: Path, monkeypatch: pytest
     monkeypatch.setattr(Path, "read_bytes", refuse)
 
     with pytest.raises(UserInputError, match=r"rabbitmq\.conf; expected a readable file.*\(Permission denied\)"):
-        files_of(tmp_path, "rmq1", "broker")
+        layered([tmp_path], "rmq1", "broker")
 
 
 THREE = Topology(
@@ -136,8 +130,8 @@ def test_a_file_stands_where_the_members_files_name_it(tmp_path: Path) -> None:
         **{"ca_dot_pem": "a", "503_dot_http": "b", "check_dot_sh": "c", "old_dot_pem": "d", "loose_dot_sh": "e"},
     )
 
-    broker = {f.name: f.target for f in files_of(tmp_path, "rmq1", "broker").values()}
-    balancer = {f.name: f.target for f in files_of(tmp_path, "lb1", "balancer").values()}
+    broker = {f.name: f.target for f in layered([tmp_path], "rmq1", "broker").values()}
+    balancer = {f.name: f.target for f in layered([tmp_path], "lb1", "balancer").values()}
     assert broker["ca.pem"] == "/etc/rabbitmq/tls/ca.pem"
     assert not {"old.pem", "503.http", "check.sh"} & broker.keys()
     assert balancer["503.http"] == "/etc/haproxy/errors/503.http"
@@ -150,7 +144,7 @@ def test_what_a_named_file_names_is_found_too_and_may_name_it_back(tmp_path: Pat
     write(tmp_path, keepalived_dot_conf="include /etc/keepalived/vrrp.inc\n", vrrp_dot_inc='script "/opt/x/check"\n')
     write(tmp_path, check="#!/bin/sh\n. /etc/keepalived/vrrp.inc\n")
 
-    assert {f.target for f in files_of(tmp_path, "lb1", "balancer").values()} == {
+    assert {f.target for f in layered([tmp_path], "lb1", "balancer").values()} == {
         "/etc/keepalived/keepalived.conf",
         "/etc/keepalived/vrrp.inc",
         "/opt/x/check",
@@ -160,7 +154,7 @@ def test_what_a_named_file_names_is_found_too_and_may_name_it_back(tmp_path: Pat
 def test_a_file_that_is_named_at_two_places_stands_at_both(tmp_path: Path) -> None:
     write(tmp_path, haproxy_dot_cfg="a /etc/one/x.pem\nb /etc/two/x.pem\n", x_dot_pem="x")
 
-    found = files_of(tmp_path, "lb1", "balancer").values()
+    found = layered([tmp_path], "lb1", "balancer").values()
     assert sorted(f.target for f in found if f.name == "x.pem") == ["/etc/one/x.pem", "/etc/two/x.pem"]
 
 
@@ -222,11 +216,11 @@ def test_a_sub_folder_may_have_the_host_name(tmp_path: Path) -> None:
     [
         (
             ["rmq9/rabbitmq.conf"],
-            r"rmq9; expected a member of topology three: rmq1 \(rabbitmq01\), rmq2 .*lb2.*rename it",
+            r"rmq9; expected a host of topology three: rmq1 \(rabbitmq01\), rmq2 .*lb2.*rename the sub-folder",
         ),
         (
             ["rmq1/rabbitmq.conf", "rabbitmq01/rabbitmq.conf"],
-            "rabbitmq01 and rmq1; expected one sub-folder for member rmq1",
+            "rabbitmq01 and rmq1; expected one sub-folder for rmq1",
         ),
         (["rmq1/haproxy.cfg"], "rmq1/haproxy.cfg; expected files that rmq1, a broker, reads"),
         (["lb1/errors/503.http"], "lb1/errors/503.http; expected files that lb1, a balancer, reads"),
@@ -245,7 +239,9 @@ def test_a_file_for_everybody_that_everybody_has_of_his_own_is_refused(tmp_path:
     check_folder(tmp_path, THREE)
 
     write(tmp_path, lb2__keepalived_dot_conf="old")
-    with pytest.raises(UserInputError, match=r"keepalived\.conf, which no member reads: lb1, lb2 have their own"):
+    with pytest.raises(
+        UserInputError, match=r"keepalived\.conf, which no host reads because it is overridden for lb1, lb2"
+    ):
         check_folder(tmp_path, THREE)
 
 
@@ -255,7 +251,7 @@ def test_files_of_a_role_that_the_topology_has_not_are_said_to_be_judged_by_nobo
 
     check_folder(tmp_path, alone)
     assert not_judged(tmp_path, THREE) == []
-    assert not_judged(tmp_path, alone) == ["not judged: haproxy.cfg, keepalived.conf (topology alone has no balancer)"]
+    assert not_judged(tmp_path, alone) == ["not tested: haproxy.cfg, keepalived.conf (topology alone has no balancer)"]
 
 
 def test_a_file_of_ours_does_not_stand_in_at_a_place_that_only_theirs_names(tmp_path: Path) -> None:
@@ -296,7 +292,7 @@ def test_paths_that_have_to_be_there(tmp_path: Path) -> None:
     text = "monitor-uri /alive\nstats socket /run/haproxy/admin.sock\nlog /dev/log\ncrt /etc/ssl/x.pem\nhttpchk GET /api/x\n"
     write(tmp_path, haproxy_dot_cfg=text)
 
-    files = files_of(tmp_path, "lb1", "balancer").values()
+    files = layered([tmp_path], "lb1", "balancer").values()
     assert [(line, path) for _, line, path in paths_wanted(files)] == [(4, "/etc/ssl/x.pem")]
 
 
@@ -355,7 +351,11 @@ def test_what_of_ours_is_left_out_beside_their_own_is_said(tmp_path: Path) -> No
         return left_out(folders, mine, {"rmq1": files})
 
     assert said(conf, reference, advanced) == []
-    assert said(own, reference) == ["left out of the reference: advanced.config (goes with our rabbitmq.conf)"]
-    assert said(conf, theirs, advanced) == ["left out of the reference: topology.json (goes with our definitions)"]
-    assert said(own, theirs)[0].count("goes with our") == 2
+    assert said(own, reference) == [
+        "reference files not used: advanced.config (used only with the reference rabbitmq.conf)"
+    ]
+    assert said(conf, theirs, advanced) == [
+        "reference files not used: topology.json (used only with the reference definitions)"
+    ]
+    assert said(own, theirs)[0].count("used only with the reference") == 2
     assert said(own, reference, file("advanced.config", "[].", mine)) == []

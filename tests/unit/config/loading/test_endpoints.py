@@ -64,11 +64,11 @@ def test_what_is_behind_the_vip_is_read_from_haproxy(haproxy: str, amqp: Way | N
     [
         (Services(), []),
         (Services(amqp_at_vip=Way(5671, True)), ["at the VIP: AMQP on 5671 by TLS"]),
-        (Services(management_at_vip=Way(80, prefix="/mq")), ["at the VIP: the management on 80 below /mq"]),
+        (Services(management_at_vip=Way(80, prefix="/mq")), ["at the VIP: the management API on 80 below /mq"]),
         (Services(management_at_vip=None), []),
         (
             Services(amqp_at_vip=None),
-            ["AMQP is not behind the VIP: clients of the run know the brokers, and try one after the other"],
+            ["AMQP is not behind the VIP: the test clients connect to the brokers directly, trying each in turn"],
         ),
     ],
 )
@@ -82,7 +82,7 @@ def test_what_no_client_of_the_run_uses_is_named_with_its_line() -> None:
     found = served(cfg, cfg)
 
     assert found.others == ("port 5671 (/mine/haproxy.cfg:5)", "port 1883 (/mine/haproxy.cfg:7)")
-    assert header_lines(found) == [f"behind the VIP and not judged: {', '.join(found.others)}"]
+    assert header_lines(found) == [f"behind the VIP but not tested: {', '.join(found.others)}"]
 
 
 def test_a_management_that_only_requests_for_its_own_name_reach_is_named_and_not_judged() -> None:
@@ -276,7 +276,9 @@ def test_the_port_may_be_a_variable_which_settings_win_over() -> None:
 def test_brokers_that_all_keep_to_their_own_hosts_are_refused_by_the_variable() -> None:
     alone = {"RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1"}
 
-    with pytest.raises(UserInputError, match=r"AMQP by RABBITMQ_NODE_IP_ADDRESS of the compose file: got 127\.0\.0\.1"):
+    with pytest.raises(
+        UserInputError, match=r"AMQP address from RABBITMQ_NODE_IP_ADDRESS in the Compose file: got 127\.0\.0\.1"
+    ):
         services_of({"a": [], "b": []}, {}, None, {"a": alone, "b": alone})
     assert listeners_of([file("rabbitmq.conf", "listeners.tcp.1 = 5680")], alone).amqp == (Way(5680),)
     assert listeners_of([], {"RABBITMQ_NODE_IP_ADDRESS": "0.0.0.0"}).amqp == (Way(5672),)
@@ -326,7 +328,7 @@ def test_what_is_bound_at_another_vip_is_named_and_not_judged(tmp_path: Path) ->
 
 @pytest.mark.parametrize("besides", ["", ",127.0.0.1:5672"])
 def test_amqp_at_another_vip_alone_is_refused_with_the_label(besides: str, tmp_path: Path) -> None:
-    with pytest.raises(UserInputError, match=r"haproxy\.cfg:2: .*another VIP only.*rmqha\.vip: 198\.18\.40\.47"):
+    with pytest.raises(UserInputError, match=r"haproxy\.cfg:2: .*a different VIP.*rmqha\.vip: 198\.18\.40\.47"):
         with_two_vips(tmp_path, f"198.18.40.47:5672{besides}")
 
 

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.loading.folder import check_folder, files_of_members, layered, unread
+from pytest_rmqha.config.loading.folder import check_folder, files_of_members, unread
+from pytest_rmqha.config.loading.member_files import layered
 from pytest_rmqha.config.source.patterns import matches, without_braces
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
@@ -199,7 +200,7 @@ def test_a_members_own_file_joins_everybodys_and_wins_over_one_of_its_name(tmp_p
 
     write(tmp_path, {"rabbitmq/conf.d/2.conf": "a = 5"})
     with pytest.raises(
-        UserInputError, match=r"got conf\.d/2\.conf, which no member reads: rabbitmq, rmq2 have their own"
+        UserInputError, match=r"got conf\.d/2\.conf, which no host reads because it is overridden for rabbitmq, rmq2"
     ):
         check_folder(tmp_path, STACK)
 
@@ -225,10 +226,16 @@ def test_our_settings_are_not_filled_in_beside_theirs(theirs: str, stay: str, tm
 @pytest.mark.parametrize(
     ("files", "message"),
     [
-        ({"haproxy.cfg": "crt /c/tls", "tls/a": "", "tmp/a": ""}, "got tmp; expected a member of topology stack: rab"),
-        ({"conf.d/a.conf": "a = 1", "conf.d/a.old": ""}, "got conf.d/a.old, which nobody reads; expected a member"),
-        ({"conf.d/a.cfg": "global"}, "got conf.d/a.cfg of lb1 without a haproxy.cfg.*To do: name the file haproxy.cfg"),
-        ({"a/b/c/d/e/f/g/h/i": ""}, "folders more than 8 deep: a/b/c/d/e/f/g/h; expected the files that the members"),
+        ({"haproxy.cfg": "crt /c/tls", "tls/a": "", "tmp/a": ""}, "got tmp; expected a host of topology stack: rab"),
+        ({"conf.d/a.conf": "a = 1", "conf.d/a.old": ""}, "got conf.d/a.old, which no host reads; expected a host"),
+        (
+            {"conf.d/a.cfg": "global"},
+            "got conf.d/a.cfg of lb1 without a haproxy.cfg.*To do: rename the first file .* to haproxy.cfg",
+        ),
+        (
+            {"a/b/c/d/e/f/g/h/i": ""},
+            "folders more than 8 levels deep: a/b/c/d/e/f/g/h; expected only configuration files",
+        ),
     ],
 )
 def test_what_would_go_untested_is_refused(files: dict[str, str], message: str, tmp_path: Path) -> None:
@@ -249,7 +256,7 @@ def test_what_only_one_members_own_file_names_is_read(tmp_path: Path) -> None:
 
 def test_a_link_that_leads_back_and_too_many_files_are_refused_at_once(tmp_path: Path) -> None:
     (tmp_path / "again").symlink_to(tmp_path)
-    with pytest.raises(UserInputError, match=r"again/again.*without links that lead back"):
+    with pytest.raises(UserInputError, match=r"again/again.*has no link loops"):
         unread(tmp_path)
 
     (tmp_path / "again").unlink()

@@ -8,8 +8,10 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_rmqha.config.loading.folder import ConfigFile, layered
-from pytest_rmqha.config.loading.passwords import passwords_of, veiled
+from pytest_rmqha.config.loading.member_files import layered
+from pytest_rmqha.config.loading.passwords import passwords_of
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.masking.words import veiled
 from pytest_rmqha.stack import evidence
 from pytest_rmqha.stack.accounts import Secrets
 from pytest_rmqha.stack.stack import Stack

@@ -52,7 +52,7 @@ def test_an_included_file_counts_where_it_is_included() -> None:
     more = file("more/x.conf", "heartbeat = 3\ncluster_name = c\ninclude x.conf\n")
 
     assert places(main, more) == {"cluster_name": ("c", "x.conf", 2), "heartbeat": ("2", "rabbitmq.conf", 4)}
-    assert [why for _, _, why in settings_of([main, more]).unread] == ["more than 10 files that include one another"]
+    assert [why for _, _, why in settings_of([main, more]).unread] == ["includes are nested more than 10 levels deep"]
 
 
 @pytest.mark.parametrize(
@@ -103,7 +103,7 @@ def test_a_value_may_stand_in_a_file_of_its_own_and_is_not_shown() -> None:
 
     assert places(*files)["default_pass"] == ("hunter2x", "rabbitmq.conf", 1)
     assert [(n, why) for _, n, why in settings_of(files).unread] == [
-        (2, "its value is in /run/x, and the folder has no such file")
+        (2, "the value is read from /run/x, which is not in the folder")
     ]
     assert "hunter2x" not in suspects("open doors", [files])
     assert "hunter2x" in passwords_of(files)
@@ -123,7 +123,7 @@ def test_a_value_may_be_a_variable_or_another_setting() -> None:
         "b": "$(b)",
         "c": "$(NONE)",
     }
-    assert (conf, 5, "its value is in the variable NONE, which the compose file does not state") in settings.unread
+    assert (conf, 5, "the value uses the variable NONE, which the Compose file does not set") in settings.unread
 
 
 def test_none_switches_off_what_another_file_listens_on() -> None:
@@ -190,8 +190,8 @@ def test_whoever_asks_for_a_setting_gets_that_of_the_classic_file() -> None:
         refuse_another_port(files, 25672)
 
     said = {(Path(f.file).name, f.line): f.text for f in across({"rmq1": files}, {}, {}, "3.10")}
-    assert said["rabbitmq.config", 12] == "heartbeat 0: a dead connection is never noticed"
-    assert said["rabbitmq.conf", 0] == "is not read, for there is a rabbitmq.config"
+    assert said["rabbitmq.config", 12] == "heartbeat is 0, so dead connections are not detected"
+    assert said["rabbitmq.conf", 0] == "RabbitMQ ignores this file because rabbitmq.config exists"
 
 
 def test_each_file_of_a_folder_of_definitions_is_imported() -> None:
@@ -219,10 +219,14 @@ def test_advanced_replaces_a_variable_with_all_that_is_in_it() -> None:
 @pytest.mark.parametrize(
     ("text", "line", "why"),
     [
-        ("[{rabbit,\n [{heartbeat 0}]}].", 2, "not understood here: , or } was expected before a number"),
-        ("[{rabbit, []}].\n[].", 2, "not understood here: one list of applications, each with a list of its settings"),
-        ("[{rabbit, [heartbeat]}].", 1, "not understood here: one list of applications"),
-        ("", 1, "not understood here: one list of applications"),
+        ("[{rabbit,\n [{heartbeat 0}]}].", 2, "could not be parsed: expected a comma or } before a number"),
+        (
+            "[{rabbit, []}].\n[].",
+            2,
+            "could not be parsed: expected one list of applications, each with a list of settings",
+        ),
+        ("[{rabbit, [heartbeat]}].", 1, "could not be parsed: expected one list of applications"),
+        ("", 1, "could not be parsed: expected one list of applications"),
     ],
 )
 def test_terms_that_are_not_understood_are_said_so(text: str, line: int, why: str) -> None:
@@ -314,7 +318,7 @@ def test_a_mark_that_the_program_does_not_take_is_said_of_each_file() -> None:
 def test_settings_that_the_environment_has_elsewhere_are_said_to_be_not_looked_at(line: str, elsewhere: str) -> None:
     found = across({"rmq1": [file("rabbitmq-env.conf", line)]}, {}, {}, "3.10")
 
-    assert [(told.severity, told.text.split(" are not looked at")[0]) for told in found] == (
+    assert [(told.severity, told.text.split(" are not checked")[0]) for told in found] == (
         [(UNCHECKED, f"the settings in {elsewhere}")] if elsewhere else []
     )
 
@@ -323,7 +327,7 @@ def test_so_are_those_that_a_sourced_file_has_elsewhere() -> None:
     files = [file("rabbitmq-env.conf", ". /etc/rabbitmq/site.env"), file("site.env", "CONFIG_FILE=/opt/a.conf")]
 
     [told] = across({"rmq1": files}, {}, {}, "3.10")
-    assert told.text.startswith("the settings in /opt/a.conf are not looked at")
+    assert told.text.startswith("the settings in /opt/a.conf are not checked")
 
 
 ARGUMENTS = "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS"
@@ -354,7 +358,7 @@ def test_the_compose_files_variables_are_heard_where_files_are_compared_and_blam
 
     assert across({"rmq1": broker}, {"lb1": balancer}, {}, "3.10") == []
     assert suspects("partition", [broker]).endswith(
-        f"the compose file's environment: {ARGUMENTS}=-kernel net_ticktime 99 -rabbit heartbeat 20 "
+        f"the Compose file's environment: {ARGUMENTS}=-kernel net_ticktime 99 -rabbit heartbeat 20 "
         "(a silent cut is seen after up to 1.25 times that)"
     )
     assert "nothing says 5673" not in suspects("connections served", [broker, balancer])
@@ -363,7 +367,7 @@ def test_the_compose_files_variables_are_heard_where_files_are_compared_and_blam
 def test_a_distribution_port_in_the_compose_file_is_refused() -> None:
     broker = MemberFiles(environment={ARGUMENTS: "-kernel inet_dist_listen_min 9100"})
 
-    with pytest.raises(UserInputError, match="distribution port in the compose file's environment: got 9100"):
+    with pytest.raises(UserInputError, match="distribution port in the Compose file's environment: got 9100"):
         refuse_another_port(broker, 25672)
 
 

@@ -22,15 +22,15 @@ SECTIONS = {"vhosts": BODY["vhosts"], "users": BODY["users"]}
     [
         (TEXT.encode(), 0, None, None, ""),
         (TEXT.replace("\n", "\r\n").encode(), 0, None, None, ""),
-        (TEXT.encode("utf-16"), 1, ERROR, ERROR, "saved in UTF-16, and RabbitMQ reads UTF-8 alone"),
-        (TEXT.encode("utf-16-le"), 1, ERROR, ERROR, "saved in UTF-16-LE"),
-        (TEXT.encode("latin-1"), 9, WARNING, ERROR, "no UTF-8: invalid start byte at byte"),
-        (TEXT.replace('8"\n}', '8",}').encode(), 13, WARNING, ERROR, "no JSON"),
-        (("/* by\nhand */" + TEXT).encode(), 1, WARNING, ERROR, "no JSON"),
-        (TEXT.replace("a,]", r"^amq\.").encode(), 10, WARNING, ERROR, r"no JSON: Invalid \escape"),
-        (TEXT.replace("a,]", "a\t").encode(), 10, WARNING, ERROR, "no JSON: Invalid control character"),
-        (TEXT.replace("3.10", "3./**/10").replace('"/"', "nu/**/ll").encode(), 4, ERROR, ERROR, "no JSON"),
-        (TEXT[:-1].encode(), 14, ERROR, ERROR, "no JSON"),
+        (TEXT.encode("utf-16"), 1, ERROR, ERROR, "encoded in UTF-16, but RabbitMQ reads only UTF-8"),
+        (TEXT.encode("utf-16-le"), 1, ERROR, ERROR, "encoded in UTF-16-LE"),
+        (TEXT.encode("latin-1"), 9, WARNING, ERROR, "invalid UTF-8: invalid start byte at byte"),
+        (TEXT.replace('8"\n}', '8",}').encode(), 13, WARNING, ERROR, "invalid JSON"),
+        (("/* by\nhand */" + TEXT).encode(), 1, WARNING, ERROR, "invalid JSON"),
+        (TEXT.replace("a,]", r"^amq\.").encode(), 10, WARNING, ERROR, r"invalid JSON: Invalid \escape"),
+        (TEXT.replace("a,]", "a\t").encode(), 10, WARNING, ERROR, "invalid JSON: Invalid control character"),
+        (TEXT.replace("3.10", "3./**/10").replace('"/"', "nu/**/ll").encode(), 4, ERROR, ERROR, "invalid JSON"),
+        (TEXT[:-1].encode(), 14, ERROR, ERROR, "invalid JSON"),
     ],
 )  # fmt: skip
 def test_what_each_line_makes_of_a_file(
@@ -52,7 +52,7 @@ def test_a_byte_order_mark_is_refused_from_3_11_to_4_2_4(line: str, severity: li
     found = importable(file("definitions.json", TEXT.encode("utf-8-sig")), line)
 
     assert [f.severity for f in found] == severity
-    assert all(f.line == 1 and "(BOM), which RabbitMQ 3.11 to 4.2.4 refuse" in f.text for f in found)
+    assert all(f.line == 1 and "(BOM), which RabbitMQ 3.11 to 4.2.4 reject" in f.text for f in found)
 
 
 def test_a_backslash_before_any_letter_stays() -> None:

@@ -69,7 +69,7 @@ def test_quotes_prefixes_and_comments_change_no_name() -> None:
 
 @pytest.mark.parametrize("stated", ["'rabbit@$HOSTNAME'", r"rabbit@\$HOSTNAME", r'"rabbit@\$HOSTNAME"'])
 def test_a_variable_that_a_shell_does_not_fill_in_is_refused(stated: str) -> None:
-    with pytest.raises(UserInputError, match=r"rabbitmq-env\.conf:1: got rabbit@\$HOSTNAME; expected a name"):
+    with pytest.raises(UserInputError, match=r"rabbitmq-env\.conf:1: got rabbit@\$HOSTNAME; expected a literal name"):
         node_name(env(f"NODENAME={stated}\n"), "mq1", {"HOSTNAME": "mq1"})
 
 
@@ -81,14 +81,14 @@ def test_a_name_that_only_a_shell_can_tell_is_refused_with_the_line() -> None:
 @pytest.mark.parametrize(
     ("host", "environment", "said"),
     [
-        ("mq1", {"USE_LONGNAME": "true"}, r"by host name mq1: got rabbit@mq1; expected a host with its domain"),
+        ("mq1", {"USE_LONGNAME": "true"}, r"from host name mq1: got rabbit@mq1; expected a fully qualified host name"),
         (
             "mq1.a.org",
             {"USE_LONGNAME": "1", "NODENAME": "mq@mq1"},
-            r"by RABBITMQ_NODENAME of the compose file: got mq@mq1;",
+            r"from RABBITMQ_NODENAME in the Compose file: got mq@mq1;",
         ),
-        ("mq1.a.org", {"NODENAME": "mq@mq1.a.org"}, r"got mq@mq1\.a\.org; .*To do: add RABBITMQ_USE_LONGNAME=true"),
-        ("mq1", {"NODENAME": "mq@192.0.2.1"}, r"got mq@192\.0\.2\.1; expected a host without a dot"),
+        ("mq1.a.org", {"NODENAME": "mq@mq1.a.org"}, r"got mq@mq1\.a\.org; .*To do: set RABBITMQ_USE_LONGNAME=true"),
+        ("mq1", {"NODENAME": "mq@192.0.2.1"}, r"got mq@192\.0\.2\.1; expected a host name without a dot"),
     ],
 )
 def test_a_name_of_the_other_kind_is_refused(host: str, environment: dict[str, str], said: str) -> None:
@@ -103,5 +103,5 @@ def test_a_long_name_may_have_an_address_for_its_host() -> None:
 
 
 def test_two_brokers_of_the_same_name_are_refused() -> None:
-    with pytest.raises(UserInputError, match="rmq1 has it"):
+    with pytest.raises(UserInputError, match="rmq1 already uses this one"):
         refuse_same_node({"rmq1": "rabbit@mq", "rmq2": "rabbit@mq"})

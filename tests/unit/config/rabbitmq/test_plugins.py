@@ -45,7 +45,7 @@ def test_nothing_is_refused_that_has_it_or_can_not_be_read(text: str | None, var
         (
             "[rabbitmq_management].",
             "rabbitmq_mqtt",
-            r"RABBITMQ_ENABLED_PLUGINS of the compose file: got rabbitmq_mqtt;",
+            r"RABBITMQ_ENABLED_PLUGINS in the Compose file: got rabbitmq_mqtt;",
         ),
     ],
 )

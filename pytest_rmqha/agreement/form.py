@@ -54,11 +54,11 @@ def schema() -> dict[str, Any]:
         "type": "object",
         "additionalProperties": False,
         "minProperties": 1,
-        "properties": {name: _list(name) for name in FIELDS},
+        "properties": {name: _build_list_schema(name) for name in FIELDS},
     }
 
 
-def _list(name: str) -> dict[str, Any]:
+def _build_list_schema(name: str) -> dict[str, Any]:
     fields = FIELDS[name]
     entry = {
         "type": "object",

@@ -21,16 +21,16 @@ from pytest_rmqha.agreement.dates import parse_dates
 from pytest_rmqha.agreement.form import DEVIATIONS, FIELDS, LOSSY_QUEUES, OBJECTIVES, OPTIONAL, SAFETY
 from pytest_rmqha.agreement.terms import Agreement, Deviation
 from pytest_rmqha.budgets import BUDGETS
-from pytest_rmqha.config.source.patterns import of_policy
+from pytest_rmqha.config.source.patterns import compile_policy_pattern
 from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.objectives import SITUATIONS, measures_of
 from pytest_rmqha.queues.queue import LossyQueues
 
-LIKE_BLANKS = {**dict.fromkeys((0xA0, 0x2007, 0x202F, 0x3000), " "), **dict.fromkeys((0x200B, 0xFEFF))}
+UNICODE_SPACES = {**dict.fromkeys((0xA0, 0x2007, 0x202F, 0x3000), " "), **dict.fromkeys((0x200B, 0xFEFF))}
 TABBED = re.compile(r" *\t\s*[^\s#]")
 SEPARATED = re.compile(r"[\s_-]+")
-LONGEST = 60
+MAX_SHOWN = 60
 
 
 def read_agreement(file: Path, scenarios: Collection[str]) -> Agreement:
@@ -71,13 +71,13 @@ class _Reader:
         return Agreement(objectives, tuple(deviations.values()), hashlib.sha256(raw).hexdigest(), lossy)
 
     def _make_error(self, line: int, what: str, got: str, allowed: str, remedy: str) -> UserInputError:
-        shown = got if len(got) <= LONGEST else f"{got[:LONGEST]} (first {LONGEST} of {len(got)} characters)"
+        shown = got if len(got) <= MAX_SHOWN else f"{got[:MAX_SHOWN]} (first {MAX_SHOWN} of {len(got)} characters)"
         return UserInputError(f"agreement {self.name}:{line}: {what}", shown, allowed, remedy)
 
     def _decode(self, raw: bytes) -> str:
         is_utf16 = raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
         try:
-            return raw.decode("utf-16" if is_utf16 else "utf-8-sig").translate(LIKE_BLANKS)
+            return raw.decode("utf-16" if is_utf16 else "utf-8-sig").translate(UNICODE_SPACES)
         except UnicodeDecodeError as error:
             line = raw[: error.start].count(b"\n") + 1
             got = f"the byte 0x{raw[error.start]:02X}"
@@ -101,38 +101,38 @@ class _Reader:
             shown = f"'{lines[line - 1].strip()}'" if line <= len(lines) else "the end of the file"
             remedy = f"correct the syntax ({error.problem or error.context})"
             raise self._make_error(line, "YAML", shown, "valid YAML", remedy) from None
-        return None if found is None or _is_nothing(found) else found
+        return None if found is None or _is_null(found) else found
 
     def _read_mapping(self, node: yaml.Node, known: Collection[str], what: str) -> dict[str, yaml.Node]:
         """Return a mapping's values by canonical key, rejecting unknown and duplicate keys."""
         if not isinstance(node, yaml.MappingNode):
             remedy = f"write a key such as '{next(iter(known))}:', followed by a space and its value"
-            raise self._make_error(_line(node), what, _shown(node), ", ".join(known), remedy)
+            raise self._make_error(_get_line(node), what, _describe_node(node), ", ".join(known), remedy)
         found: dict[str, yaml.Node] = {}
         for key, value in node.value:
             name = self._read_choice(key, known, "key")
             if name in found:
-                raise self._make_error(_line(key), "key", f"{name} twice", "no duplicates", "merge the two")
+                raise self._make_error(_get_line(key), "key", f"{name} twice", "no duplicates", "merge the two")
             found[name] = value
         return found
 
     def _read_entries(self, lists: Mapping[str, yaml.Node], name: str) -> Iterator[tuple[int, dict[str, yaml.Node]]]:
         node = lists.get(name)
-        if node is None or _is_nothing(node):
+        if node is None or _is_null(node):
             return
         if not isinstance(node, yaml.SequenceNode):
             raise self._make_error(
-                _line(node), name, _shown(node), "a list", "begin each entry with a dash and a space"
+                _get_line(node), name, _describe_node(node), "a list", "begin each entry with a dash and a space"
             )
         for one in node.value:
             entry = self._read_mapping(one, FIELDS[name], f"entry of {name}")
             required = (field for field in FIELDS[name] if field not in OPTIONAL)
-            if missing := [field for field in required if field not in entry or _is_nothing(entry[field])]:
+            if missing := [field for field in required if field not in entry or _is_null(entry[field])]:
                 expected = f"{missing[0]}: {FIELDS[name][missing[0]]}"
                 raise self._make_error(
-                    _line(one), f"entry of {name}", f"no {', no '.join(missing)}", expected, "add it"
+                    _get_line(one), f"entry of {name}", f"no {', no '.join(missing)}", expected, "add it"
                 )
-            yield _line(one), entry
+            yield _get_line(one), entry
 
     def _read_objective(self, entry: Mapping[str, yaml.Node]) -> tuple[tuple[str, str], float]:
         situation = self._read_choice(entry["situation"], SITUATIONS, "situation")
@@ -151,27 +151,27 @@ class _Reader:
 
     def _read_lossy_queues(self, entry: Mapping[str, yaml.Node]) -> LossyQueues:
         pattern = self._read_text(entry["pattern"], "pattern")
-        if of_policy(pattern) is None:
+        if compile_policy_pattern(pattern) is None:
             remedy = r"write it as in a policy, for example '^metrics\.' in single quotes"
-            raise self._make_error(_line(entry["pattern"]), "pattern", pattern, "a regular expression", remedy)
+            raise self._make_error(_get_line(entry["pattern"]), "pattern", pattern, "a regular expression", remedy)
         vhost = self._read_text(entry["vhost"], "vhost") if "vhost" in entry else ""
         return LossyQueues(pattern, self._read_text(entry["reason"], "reason"), vhost)
 
     def _read_text(self, node: yaml.Node, what: str) -> str:
         if not isinstance(node, yaml.ScalarNode) or not node.value.strip():
             remedy = "write a single value, in quotes if it contains a colon"
-            raise self._make_error(_line(node), what, _shown(node), "text", remedy)
+            raise self._make_error(_get_line(node), what, _describe_node(node), "text", remedy)
         return " ".join(node.value.split())
 
     def _read_choice(self, node: yaml.Node, known: Collection[str], what: str, allowed: str = "") -> str:
         text = self._read_text(node, what)
-        by_key = {_key(name): name for name in known}
-        if _key(text) in by_key:
-            return by_key[_key(text)]
-        close = difflib.get_close_matches(_key(text), by_key, n=1, cutoff=0.5)
+        by_key = {_normalise_key(name): name for name in known}
+        if _normalise_key(text) in by_key:
+            return by_key[_normalise_key(text)]
+        close = difflib.get_close_matches(_normalise_key(text), by_key, n=1, cutoff=0.5)
         remedy = f"write {by_key[close[0]]}" if close else "use one of these"
         allowed = allowed or ("a scenario id from G1 to L10" if what == "scenario" else ", ".join(known))
-        raise self._make_error(_line(node), what, f"'{text}'", allowed, remedy)
+        raise self._make_error(_get_line(node), what, f"'{text}'", allowed, remedy)
 
     def _read_metric(self, node: yaml.Node, known: Collection[str], suffix: str = "") -> str:
         return self._read_choice(node, known, "measure", f"{', '.join(known)}{suffix}; {SAFETY}")
@@ -184,7 +184,7 @@ class _Reader:
         suggestion = f"{number[1]}.{number[2]}" if number and number[2] else number[1] if number else ""
         remedy = f"write {suggestion}" if suggestion.strip("0.") else "write, for example, 90 for a minute and a half"
         raise self._make_error(
-            _line(node), "seconds", f"'{text}'", "a number above 0, up to 999999, without a unit", remedy
+            _get_line(node), "seconds", f"'{text}'", "a number above 0, up to 999999, without a unit", remedy
         )
 
     def _read_date(self, node: yaml.Node) -> date:
@@ -200,22 +200,22 @@ class _Reader:
                 expected, remedy = "a date whose day and month cannot be swapped", f"write {dates[0]} or {dates[1]}"
             else:
                 expected, remedy = "a date with a four-digit year", "write year, month and day, such as 2027-03-31"
-        raise self._make_error(_line(node), "expires", f"'{text}'", expected, remedy)
+        raise self._make_error(_get_line(node), "expires", f"'{text}'", expected, remedy)
 
 
-def _key(text: str) -> str:
+def _normalise_key(text: str) -> str:
     return SEPARATED.sub("_", text.strip().casefold())
 
 
-def _line(node: yaml.Node) -> int:
+def _get_line(node: yaml.Node) -> int:
     return int(node.start_mark.line) + 1
 
 
-def _is_nothing(node: yaml.Node) -> bool:
+def _is_null(node: yaml.Node) -> bool:
     return isinstance(node, yaml.ScalarNode) and node.tag == "tag:yaml.org,2002:null"
 
 
-def _shown(node: yaml.Node) -> str:
+def _describe_node(node: yaml.Node) -> str:
     if isinstance(node, yaml.ScalarNode):
         return f"'{node.value}'" if node.value else "nothing"
     return "a list" if isinstance(node, yaml.SequenceNode) else "a mapping"

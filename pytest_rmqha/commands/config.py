@@ -58,14 +58,14 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 
 def run_export(arguments: argparse.Namespace) -> int:
     """Export the reference configuration of the 3node topology."""
-    settings = _settings(version=arguments.version, store=arguments.store)
+    settings = _resolve_settings(version=arguments.version, store=arguments.store)
     target = Path(arguments.folder).expanduser()
     if target.exists() and (not target.is_dir() or any(target.iterdir())):
         raise UserInputError(
             "DIR", target, "a new or an empty folder", "choose another folder; existing files are never overwritten"
         )
     topology = declared_topology(settings, with_docker=False)
-    written = exported(configuration(settings, topology))
+    written = plan_export(configuration(settings, topology))
     try:
         for name, file in written.items():
             place = target / name
@@ -82,7 +82,7 @@ def run_export(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def exported(files: Configuration) -> dict[str, Path]:
+def plan_export(files: Configuration) -> dict[str, Path]:
     """Map export paths to source files. A file goes at the top level if it is identical on all members of its role."""
     found: dict[str, Path] = {}
     for members in (files.brokers, files.balancers):
@@ -103,7 +103,7 @@ def exported(files: Configuration) -> dict[str, Path]:
 def run_check(arguments: argparse.Namespace) -> int:
     """Check a folder. Return 1 if there are errors, 2 if something could not be checked, and otherwise 0."""
     given = {role: getattr(arguments, f"{role}_image") for role in ROLES}
-    settings = _settings(
+    settings = _resolve_settings(
         version=arguments.version,
         store=arguments.store,
         topology=arguments.topology,
@@ -116,7 +116,7 @@ def run_check(arguments: argparse.Namespace) -> int:
     try:
         settings = on_its_line(settings, topology)
     except UserInputError as error:
-        raise _in_own_words(error) from None
+        raise _rename_options(error) from None
     files = configuration(settings, topology)
     refuse_files(files)
     specs = wanted(settings.version, image_overrides(settings, topology))
@@ -135,13 +135,13 @@ def run_check(arguments: argparse.Namespace) -> int:
     return 1 if count[ERROR] else 2 if count[UNCHECKED] else 0
 
 
-def _in_own_words(error: UserInputError) -> UserInputError:
+def _rename_options(error: UserInputError) -> UserInputError:
     known = {option.option: "DIR" if option.name == "config" else f"--{option.name}" for option in KNOBS}
     remedy = error.remedy.replace("--rmq-version", "--version")
     return UserInputError(known.get(error.what, error.what), error.got, error.allowed, remedy)
 
 
-def _settings(**given: str | None) -> Settings:
+def _resolve_settings(**given: str | None) -> Settings:
     """Read only the given settings, each from its option or else its variable. Errors name this command's options."""
     if given.get("config") == "":
         raise UserInputError("DIR", "nothing", "a folder", "name the folder with your files")
@@ -157,4 +157,4 @@ def _settings(**given: str | None) -> Settings:
             settings.refuse_other_store()
         return settings
     except UserInputError as error:
-        raise _in_own_words(error) from None
+        raise _rename_options(error) from None

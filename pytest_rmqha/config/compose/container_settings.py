@@ -21,8 +21,8 @@ PROJECT = "rmqha-reading"
 CONFIGURATION = (*BROKER_TARGETS.values(), *BALANCER_TARGETS.values())
 FOLDERS = tuple(str(PurePosixPath(pattern).parent) for pattern in DROP_INS.values())
 """Folders from which every file is read, so a mount inside them also changes the configuration."""
-OF_EACH_RUN = ("/var/lib/rabbitmq/mnesia", "/var/lib/rabbitmq/.erlang.cookie")
-ENGINES = ("docker.sock", "podman.sock", "containerd.sock")
+PER_RUN_DATA = ("/var/lib/rabbitmq/mnesia", "/var/lib/rabbitmq/.erlang.cookie")
+ENGINE_SOCKETS = ("docker.sock", "podman.sock", "containerd.sock")
 """Access to an engine socket allows any change on the engine, even through a read-only mount."""
 
 
@@ -36,16 +36,16 @@ class Mount:
     read_only: bool = False
 
 
-def refuse_foreign(name: str, config: Mapping[str, Any], members: Collection[str]) -> None:
+def reject_unsafe_mounts(name: str, config: Mapping[str, Any], members: Collection[str]) -> None:
     """Raise UserInputError if a mount exposes data outside the run to writes, or hides a member's files or data."""
     services: Mapping[str, Any] = config.get("services") or {}
     volumes: Mapping[str, Any] = config.get("volumes") or {}
     for service in services:
         what = f"mounts of service {service} in topology {name}"
-        for mount in _mounts(services, service, frozenset()):
+        for mount in _list_mounts(services, service, frozenset()):
             if service in members:
-                _refuse_hidden(what, mount)
-            if foreign := _foreign(mount, volumes):
+                _reject_hiding_mount(what, mount)
+            if foreign := _describe_external_data(mount, volumes):
                 raise UserInputError(
                     what,
                     f"{foreign}, writable at {mount.target}",
@@ -58,7 +58,7 @@ def refuse_foreign(name: str, config: Mapping[str, Any], members: Collection[str
 def read_only_of_host(config: Mapping[str, Any], service: str) -> tuple[tuple[str, str], ...]:
     """Return (source, target) for a service's read-only bind mounts and its ``configs`` and ``secrets`` files."""
     found = []
-    for mount in _mounts(config.get("services") or {}, service, frozenset()):
+    for mount in _list_mounts(config.get("services") or {}, service, frozenset()):
         if mount.kind == "bind" and mount.read_only:
             found.append((mount.source, mount.target))
         elif mount.kind in ("configs", "secrets"):
@@ -68,7 +68,7 @@ def read_only_of_host(config: Mapping[str, Any], service: str) -> tuple[tuple[st
     return tuple(found)
 
 
-def _refuse_hidden(what: str, mount: Mount) -> None:
+def _reject_hiding_mount(what: str, mount: Mount) -> None:
     target = PurePosixPath(mount.target)
     hidden = [place for place in (*CONFIGURATION, *FOLDERS) if PurePosixPath(place).is_relative_to(target)]
     around = [place for place in FOLDERS if target.is_relative_to(place)]
@@ -80,7 +80,7 @@ def _refuse_hidden(what: str, mount: Mount) -> None:
             "supply these files with --rmq-config, and remove the mount",
         )
     if mount.kind == "bind" and any(
-        PurePosixPath(place).is_relative_to(target) or target.is_relative_to(place) for place in OF_EACH_RUN
+        PurePosixPath(place).is_relative_to(target) or target.is_relative_to(place) for place in PER_RUN_DATA
     ):
         raise UserInputError(
             what,
@@ -90,9 +90,9 @@ def _refuse_hidden(what: str, mount: Mount) -> None:
         )
 
 
-def _foreign(mount: Mount, volumes: Mapping[str, Any]) -> str:
+def _describe_external_data(mount: Mount, volumes: Mapping[str, Any]) -> str:
     """Describe the data outside the run that the mount could change, or return ""."""
-    if mount.kind == "bind" and mount.source.endswith(ENGINES):
+    if mount.kind == "bind" and mount.source.endswith(ENGINE_SOCKETS):
         return f"the container engine's socket ({mount.source})"
     if mount.read_only or mount.kind in ("tmpfs", "image", "configs", "secrets"):
         return ""
@@ -110,7 +110,7 @@ def _foreign(mount: Mount, volumes: Mapping[str, Any]) -> str:
     return ""
 
 
-def _mounts(services: Mapping[str, Any], service: str, seen: frozenset[str]) -> Iterator[Mount]:
+def _list_mounts(services: Mapping[str, Any], service: str, seen: frozenset[str]) -> Iterator[Mount]:
     """Yield a service's mounts, including those inherited through ``volumes_from``."""
     body = services.get(service) or {}
     for key in ("volumes", "configs", "secrets"):
@@ -119,7 +119,7 @@ def _mounts(services: Mapping[str, Any], service: str, seen: frozenset[str]) -> 
                 source, read_only = str(mount.get("source") or ""), bool(mount.get("read_only"))
                 yield Mount(str(mount.get("type") or key), source, str(mount["target"]), read_only)
             elif isinstance(mount, str) and key == "volumes":
-                yield _short(mount)
+                yield _parse_short_mount(mount)
     tmpfs = body.get("tmpfs") or ()
     for entry in [tmpfs] if isinstance(tmpfs, str) else tmpfs:
         yield Mount("tmpfs", "", str(entry).partition(":")[0])
@@ -134,11 +134,11 @@ def _mounts(services: Mapping[str, Any], service: str, seen: frozenset[str]) -> 
                 read_only,
             )
         elif kind not in seen:
-            for mount in _mounts(services, kind, seen | {service}):
+            for mount in _list_mounts(services, kind, seen | {service}):
                 yield Mount(mount.kind, mount.source, mount.target, mount.read_only or read_only)
 
 
-def _short(text: str) -> Mount:
+def _parse_short_mount(text: str) -> Mount:
     """Parse the short syntax: ``TARGET``, ``SOURCE:TARGET`` or ``SOURCE:TARGET:ro,z``."""
     if ":" not in text:
         return Mount("volume", "", text)
@@ -148,7 +148,9 @@ def _short(text: str) -> Mount:
     )
 
 
-def refuse_swarm(name: str, config: Mapping[str, Any], services: Mapping[str, Any], members: Iterable[str]) -> None:
+def reject_swarm_features(
+    name: str, config: Mapping[str, Any], services: Mapping[str, Any], members: Iterable[str]
+) -> None:
     """Raise UserInputError for Swarm features: replicas, host name templates and overlay networks."""
     for service in members:
         body = services[service]
@@ -169,15 +171,17 @@ def refuse_swarm(name: str, config: Mapping[str, Any], services: Mapping[str, An
             raise UserInputError(what, "overlay", "bridge, because all services run on one machine", "remove it")
 
 
-ANOTHER_FILE = re.compile(r"RABBITMQ_(CONFIG|ADVANCED_CONFIG|CONF_ENV|ENABLED_PLUGINS)_FILES?")
-USUAL_FILES = (*CONFIGURATION, DROP_INS["broker"], DROP_INS["broker"].rpartition("/")[0])
-RETIRED = re.compile(r"RABBITMQ_((MANAGEMENT_)?SSL_[A-Z_]+|DEFAULT_(USER|PASS)_FILE|VM_MEMORY_HIGH_WATERMARK)")
+FILE_VARIABLE = re.compile(r"RABBITMQ_(CONFIG|ADVANCED_CONFIG|CONF_ENV|ENABLED_PLUGINS)_FILES?")
+STANDARD_FILES = (*CONFIGURATION, DROP_INS["broker"], DROP_INS["broker"].rpartition("/")[0])
+OBSOLETE_VARIABLE = re.compile(
+    r"RABBITMQ_((MANAGEMENT_)?SSL_[A-Z_]+|DEFAULT_(USER|PASS)_FILE|VM_MEMORY_HIGH_WATERMARK)"
+)
 """Ignored by RabbitMQ. Official images up to 3.8 copy them to rabbitmq.conf; later ones exit (docker-entrypoint.sh)."""
 BITNAMI = re.compile(r"(^|/)bitnami[a-z]*/rabbitmq\b")
 """These images are configured by variables and read their files from /opt/bitnami (rabbitmq-env.sh)."""
 
 
-def refuse_other_files(name: str, services: Mapping[str, Any], members: Iterable[str]) -> None:
+def reject_config_overrides(name: str, services: Mapping[str, Any], members: Iterable[str]) -> None:
     """Raise UserInputError if an image or a variable would make a broker ignore the configuration under test."""
     for service in members:
         image = str(services[service].get("image") or "")
@@ -188,15 +192,15 @@ def refuse_other_files(name: str, services: Mapping[str, Any], members: Iterable
                 "an image that reads its configuration from /etc/rabbitmq, which Bitnami's does not",
                 "use an official image such as rabbitmq:4.2-management, and set its options in rabbitmq.conf",
             )
-        for variable, value in environment_of(services[service]):
-            if ANOTHER_FILE.fullmatch(variable) and value and not _is_usual(value):
+        for variable, value in read_environment(services[service]):
+            if FILE_VARIABLE.fullmatch(variable) and value and not _is_standard_path(value):
                 raise UserInputError(
                     f"environment of service {service} in topology {name}",
                     variable,
                     "no variable that makes the broker read configuration files other than the standard ones",
                     "supply the file with --rmq-config, and remove the variable",
                 )
-            if RETIRED.fullmatch(variable) and value:
+            if OBSOLETE_VARIABLE.fullmatch(variable) and value:
                 raise UserInputError(
                     f"environment of service {service} in topology {name}",
                     variable,
@@ -205,15 +209,15 @@ def refuse_other_files(name: str, services: Mapping[str, Any], members: Iterable
                 )
 
 
-def _is_usual(place: str) -> bool:
-    return bool({place, f"{place}.conf", f"{place}.config", place.rstrip("/")} & {*USUAL_FILES})
+def _is_standard_path(place: str) -> bool:
+    return bool({place, f"{place}.conf", f"{place}.config", place.rstrip("/")} & {*STANDARD_FILES})
 
 
-SOMEWHERE = "192.0.2.1"
+PLACEHOLDER_ADDRESS = "192.0.2.1"
 """A placeholder (RFC 5737) for an address not assigned yet. File checks only need the name to resolve."""
 
 
-def surroundings(config: Mapping[str, Any], service: str, dns: Pairs = ()) -> tuple[Pairs, Pairs, Pairs]:
+def read_container_settings(config: Mapping[str, Any], service: str, dns: Pairs = ()) -> tuple[Pairs, Pairs, Pairs]:
     """Return a service's variables, its read-only mounts, and the hosts it knows from ``extra_hosts`` and ``dns``."""
     body = (config.get("services") or {}).get(service) or {}
     declared = body.get("extra_hosts") or {}
@@ -224,10 +228,10 @@ def surroundings(config: Mapping[str, Any], service: str, dns: Pairs = ()) -> tu
     )
     known = ((str(name), str(address).strip("[]")) for name, address in pairs)
     hosts = tuple(one for one in known if one[1] != "host-gateway")
-    return environment_of(body), read_only_of_host(config, service), (*hosts, *dns)
+    return read_environment(body), read_only_of_host(config, service), (*hosts, *dns)
 
 
-def names_by_dns(config: Mapping[str, Any], network: str, members: Collection[str]) -> Pairs:
+def list_dns_names(config: Mapping[str, Any], network: str, members: Collection[str]) -> Pairs:
     """Return (name, address) for the aliases and non-member services that the engine's DNS resolves on a network."""
     found: dict[str, str] = {}
     for service, body in (config.get("services") or {}).items():
@@ -236,11 +240,11 @@ def names_by_dns(config: Mapping[str, Any], network: str, members: Collection[st
             attached = (networks[network] if isinstance(networks, Mapping) else None) or {}
             others = [] if service in members else [service]
             names = (*others, body.get("container_name"), *(attached.get("aliases") or ()))
-            found |= {str(name): str(attached.get("ipv4_address") or SOMEWHERE) for name in names if name}
+            found |= {str(name): str(attached.get("ipv4_address") or PLACEHOLDER_ADDRESS) for name in names if name}
     return tuple(found.items())
 
 
-def environment_of(service: Mapping[str, Any]) -> Pairs:
+def read_environment(service: Mapping[str, Any]) -> Pairs:
     """Return a service's variables. One without a value is returned as empty."""
     declared = service.get("environment") or {}
     pairs = (

@@ -11,7 +11,7 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
-from pytest_rmqha.config.compose.interpolation import Refused, filled_in
+from pytest_rmqha.config.compose.interpolation import InterpolationError, filled_in
 from pytest_rmqha.errors import UserInputError
 
 FILES, DISABLED, PROJECT = "COMPOSE_ENV_FILES", "COMPOSE_DISABLE_ENV_FILE", "COMPOSE_PROJECT_NAME"
@@ -37,11 +37,11 @@ def known_variables(compose_file: Path, environment: Mapping[str, str], here: Pa
     """Return all variables. The environment overrides the files, and a later file overrides an earlier one."""
     known: dict[str, str] = {}
     for file in env_files(compose_file, environment, here):
-        known = assigned_in(file, known, environment)
+        known = read_env_file(file, known, environment)
     return {**known, **environment}
 
 
-def assigned_in(file: Path, before: Mapping[str, str], environment: Mapping[str, str]) -> dict[str, str]:
+def read_env_file(file: Path, before: Mapping[str, str], environment: Mapping[str, str]) -> dict[str, str]:
     """Return ``before`` plus the file's assignments, whose values may use ``environment`` and then ``before``."""
     known = dict(before)
     try:
@@ -49,7 +49,7 @@ def assigned_in(file: Path, before: Mapping[str, str], environment: Mapping[str,
     except OSError as error:
         remedy = f"correct {FILES}, or make it readable ({error.strerror})"
         raise UserInputError("Compose env file", file, "a readable file", remedy) from None
-    _read(text, known, environment, file)
+    _parse_assignments(text, known, environment, file)
     return known
 
 
@@ -61,9 +61,9 @@ def project_name(compose_file: Path, declared: object) -> str:
     return ""
 
 
-def _read(text: str, known: dict[str, str], environment: Mapping[str, str], file: Path) -> None:
+def _parse_assignments(text: str, known: dict[str, str], environment: Mapping[str, str], file: Path) -> None:
     """Add a file's assignments to ``known``. A name without a value takes the environment's value, if any."""
-    at = _statement(text, 0)
+    at = _skip_to_statement(text, 0)
     while at < len(text):
         place = f"line {text.count(chr(10), 0, at) + 1} of env file {file}"
         found = KEY.match(text, at)
@@ -73,32 +73,32 @@ def _read(text: str, known: dict[str, str], environment: Mapping[str, str], file
         at = found.end()
         if found["sign"]:
             try:
-                known[found["key"]], at = _value(text, at, {**known, **environment})
-            except Refused as why:
+                known[found["key"]], at = _parse_value(text, at, {**known, **environment})
+            except InterpolationError as why:
                 raise UserInputError(place, why.found, why.expected, why.remedy) from None
         elif found["key"] in environment:
             known[found["key"]] = environment[found["key"]]
-        at = _statement(text, at)
+        at = _skip_to_statement(text, at)
 
 
-def _statement(text: str, at: int) -> int:
+def _skip_to_statement(text: str, at: int) -> int:
     """Return the position of the next statement, skipping white space and comments."""
     found = GAP.match(text, at)
     return found.end() if found else at
 
 
-def _value(text: str, at: int, known: Mapping[str, str]) -> tuple[str, int]:
+def _parse_value(text: str, at: int, known: Mapping[str, str]) -> tuple[str, int]:
     """Return the value that starts at ``at``, and the position of its end."""
     if text[at : at + 1] not in ("'", '"'):
         line = text[at:].partition("\n")[0]
         return filled_in(line.partition(" #")[0].rstrip(), known), at + len(line)
     found = QUOTED.match(text, at)
     if found is None:
-        raise Refused("an unterminated quote", "a closing quote at the end of the value", "add it")
+        raise InterpolationError("an unterminated quote", "a closing quote at the end of the value", "add it")
     quote = found["quote"]
     value = found["text"].replace("\\" + quote, quote) if quote == "'" else found["text"]
-    return (value if quote == "'" else filled_in(_unescaped(value), known)), found.end()
+    return (value if quote == "'" else filled_in(_unescape(value), known)), found.end()
 
 
-def _unescaped(text: str) -> str:
+def _unescape(text: str) -> str:
     return ESCAPE.sub(lambda m: ESCAPED.get(m[1], m[1]) if m[1] else chr(int(m[2], 8)), text)

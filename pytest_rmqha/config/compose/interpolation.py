@@ -16,7 +16,7 @@ BRACED = re.compile(rf"(?P<name>{NAME})(?:(?P<sign>:?[-+?])(?P<word>.*))?\}}")
 """The text after ``${``. The word extends to the last brace of the line, and is trimmed to the matching one later."""
 
 
-class Refused(Exception):
+class InterpolationError(Exception):
     """A text cannot be interpolated."""
 
     def __init__(self, found: str, expected: str, remedy: str) -> None:
@@ -35,7 +35,7 @@ def interpolated(value: object, environment: Mapping[str, str], file: object, at
         return value
     try:
         return filled_in(value, environment)
-    except Refused as why:
+    except InterpolationError as why:
         raise UserInputError(f"{at} in Compose file {file}", why.found, why.expected, why.remedy) from None
 
 
@@ -45,27 +45,29 @@ def filled_in(text: str, environment: Mapping[str, str]) -> str:
     while found := VARIABLE.search(rest):
         done += rest[: found.start()]
         if found["open"]:
-            value, rest = _braced(rest[found.start() :], environment)
+            value, rest = _expand_braced(rest[found.start() :], environment)
         else:
             value, rest = found["dollar"] or environment.get(found["plain"], ""), rest[found.end() :]
         done += value
     return done + rest
 
 
-def _braced(text: str, environment: Mapping[str, str]) -> tuple[str, str]:
+def _expand_braced(text: str, environment: Mapping[str, str]) -> tuple[str, str]:
     """Return the value of the ``${...}`` at the start of ``text``, and the remaining text."""
     found = BRACED.match(text, 2)
-    if found is not None and (end := _end(text[: found.end()])) is not None:
+    if found is not None and (end := _find_closing_brace(text[: found.end()])) is not None:
         found = BRACED.fullmatch(text, 2, end)
     if found is None:
         fragment = re.split(r"(?<=\})|\n", text)[0]  # cut here, because a password may follow
-        raise Refused(fragment, "$NAME, ${NAME} or ${NAME:-default}", "correct it, or write $$ for a dollar sign")
+        raise InterpolationError(
+            fragment, "$NAME, ${NAME} or ${NAME:-default}", "correct it, or write $$ for a dollar sign"
+        )
     name, sign, word = found["name"], found["sign"] or "", found["word"] or ""
     value = environment.get(name)
     is_set = bool(value) if sign.startswith(":") else value is not None
     if sign.endswith("?") and not is_set:
         reason = filled_in(word, environment)
-        raise Refused(
+        raise InterpolationError(
             f"no value for the variable {name}" + (f" ({reason})" if reason else ""),
             "a value, because the file marks it as required",
             f"set {name} in the environment, or in the .env file beside the Compose file",
@@ -75,7 +77,7 @@ def _braced(text: str, environment: Mapping[str, str]) -> tuple[str, str]:
     return value or "", text[found.end() :]
 
 
-def _end(text: str) -> int | None:
+def _find_closing_brace(text: str) -> int | None:
     """Return the position after the brace that closes the first one, or None.
 
     Compose skips the character after an opening brace, so ``{}`` in a default never closes.

@@ -8,85 +8,90 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from pytest_rmqha.config.compose.container_settings import (
-    names_by_dns,
-    refuse_foreign,
-    refuse_other_files,
-    refuse_swarm,
-    surroundings,
+    list_dns_names,
+    read_container_settings,
+    reject_config_overrides,
+    reject_swarm_features,
+    reject_unsafe_mounts,
 )
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
 
 ROLES = ("broker", "balancer", "client", "toxiproxy")
 NODE_TYPES = ("disc", "ram")
-OURS = "rmqha/"
+SHIPPED_IMAGE_PREFIX = "rmqha/"
 
 
 def from_compose(config: Mapping[str, Any], name: str) -> Topology:
     """Return the topology in ``config``. Raise UserInputError if a label, name or address is missing or conflicts."""
-    services = _services(name, config)
-    labels = {service: _labels(body) for service, body in services.items()}
-    roles = {service: _role(name, service, labels[service]) for service in services}
+    services = _read_services(name, config)
+    labels = {service: _read_labels(body) for service, body in services.items()}
+    roles = {service: _read_role(name, service, labels[service]) for service in services}
     brokers = [s for s, role in roles.items() if role == "broker"]
     balancers = [s for s, role in roles.items() if role == "balancer"]
     if not brokers:
         raise UserInputError(
             f"brokers of topology {name}",
-            f"none among {_listed(services)}",
+            f"none among {_format_names(services)}",
             "at least one service with the label rmqha.role: broker",
             "add the label to each service that runs RabbitMQ",
         )
     members = (*brokers, *balancers)
-    refuse_swarm(name, config, services, members)
-    network = _network(name, services, members)
-    _refuse_forgotten(name, services, roles, network)
-    subnet, gateway = _subnet(name, network, config)
-    addresses = {s: _address(name, s, services[s], network, subnet) for s in members}
-    vip = _vip(name, {s: labels[s] for s in balancers}, subnet)
-    others = _addresses_of_others(services, roles, network)
-    _all_different(name, [("the gateway", gateway), *addresses.items(), *others, *([("the VIP", vip)] if vip else [])])
-    refuse_foreign(name, config, members)
-    refuse_other_files(name, services, members)
-    names = {s: _hostname(name, s, services[s]) for s in members}
-    _all_different(name, list(names.items()), "host name")
-    dns = names_by_dns(config, network, members)
+    reject_swarm_features(name, config, services, members)
+    network = _read_network(name, services, members)
+    _reject_unlabelled_members(name, services, roles, network)
+    subnet, gateway = _read_subnet(name, network, config)
+    addresses = {s: _read_address(name, s, services[s], network, subnet) for s in members}
+    vip = _read_vip(name, {s: labels[s] for s in balancers}, subnet)
+    others = _list_other_addresses(services, roles, network)
+    _require_unique(name, [("the gateway", gateway), *addresses.items(), *others, *([("the VIP", vip)] if vip else [])])
+    reject_unsafe_mounts(name, config, members)
+    reject_config_overrides(name, services, members)
+    names = {s: _read_hostname(name, s, services[s]) for s in members}
+    _require_unique(name, list(names.items()), "host name")
+    dns = list_dns_names(config, network, members)
     return Topology(
         name=name,
         brokers=tuple(
-            BrokerSpec(s, names[s], addresses[s], _node_type(name, s, labels[s]), *surroundings(config, s, dns))
+            BrokerSpec(
+                s, names[s], addresses[s], _read_node_type(name, s, labels[s]), *read_container_settings(config, s, dns)
+            )
             for s in brokers
         ),
         balancers=tuple(
-            BalancerSpec(s, names[s], addresses[s], _nofile(services[s]), *surroundings(config, s, dns))
+            BalancerSpec(s, names[s], addresses[s], _read_nofile(services[s]), *read_container_settings(config, s, dns))
             for s in balancers
         ),
         vip=vip,
         subnet=str(subnet),
         gateway=gateway,
         network=network,
-        images=_images(name, services, (("broker", brokers), ("balancer", balancers))),
+        images=_read_images(name, services, (("broker", brokers), ("balancer", balancers))),
     )
 
 
-def _images(
+def _read_images(
     name: str, services: Mapping[str, Any], roles: Iterable[tuple[str, Sequence[str]]]
 ) -> tuple[tuple[str, str], ...]:
     """Return (role, image) for user-supplied images. All members of a role must use the same image."""
     found = []
     for role, members in roles:
         declared = {str(services[s]["image"]): s for s in members if services[s].get("image")}
-        if len({image if not image.startswith(OURS) else OURS for image in declared}) > 1:
+        if (
+            len({image if not image.startswith(SHIPPED_IMAGE_PREFIX) else SHIPPED_IMAGE_PREFIX for image in declared})
+            > 1
+        ):
             raise UserInputError(
                 f"images of the {role}s of topology {name}",
-                _listed(f"{image} ({service})" for image, service in declared.items()),
+                _format_names(f"{image} ({service})" for image, service in declared.items()),
                 f"one image for all {role}s",
                 "use the same image in each service; mixed versions are not supported",
             )
-        found += [(role, image) for image in declared if not image.startswith(OURS)]
+        found += [(role, image) for image in declared if not image.startswith(SHIPPED_IMAGE_PREFIX)]
     return tuple(found)
 
 
-def _nofile(service: Mapping[str, Any]) -> tuple[int, int] | None:
+def _read_nofile(service: Mapping[str, Any]) -> tuple[int, int] | None:
     """Return the soft and hard limit of open files. Compose has already validated the value."""
     declared = (service.get("ulimits") or {}).get("nofile")
     if isinstance(declared, Mapping):
@@ -94,11 +99,11 @@ def _nofile(service: Mapping[str, Any]) -> tuple[int, int] | None:
     return None if declared is None else (int(declared), int(declared))
 
 
-def _listed(names: Iterable[str]) -> str:
+def _format_names(names: Iterable[str]) -> str:
     return ", ".join(names) or "no services"
 
 
-def _services(name: str, config: Mapping[str, Any]) -> Mapping[str, Mapping[str, Any]]:
+def _read_services(name: str, config: Mapping[str, Any]) -> Mapping[str, Mapping[str, Any]]:
     services = config.get("services") or {}
     if not isinstance(services, Mapping) or not all(isinstance(body or {}, Mapping) for body in services.values()):
         raise UserInputError(
@@ -110,7 +115,9 @@ def _services(name: str, config: Mapping[str, Any]) -> Mapping[str, Mapping[str,
     return {str(service): body or {} for service, body in services.items()}
 
 
-def _refuse_forgotten(name: str, services: Mapping[str, Any], roles: Mapping[str, str | None], network: str) -> None:
+def _reject_unlabelled_members(
+    name: str, services: Mapping[str, Any], roles: Mapping[str, str | None], network: str
+) -> None:
     """Raise UserInputError for a service with a member's image and network but no role: it would run untested."""
     by_image = {services[s].get("image"): s for s, role in roles.items() if role in ("broker", "balancer")}
     for service, body in services.items():
@@ -124,43 +131,43 @@ def _refuse_forgotten(name: str, services: Mapping[str, Any], roles: Mapping[str
             )
 
 
-def _labels(service: Mapping[str, Any]) -> Mapping[str, str]:
+def _read_labels(service: Mapping[str, Any]) -> Mapping[str, str]:
     labels = service.get("labels") or {}
     if isinstance(labels, Mapping):
         return {key: str(value) for key, value in labels.items()}
     return {key: value for key, _, value in (str(label).partition("=") for label in labels)}
 
 
-def _role(name: str, service: str, labels: Mapping[str, str]) -> str | None:
+def _read_role(name: str, service: str, labels: Mapping[str, str]) -> str | None:
     role = labels.get("rmqha.role")
     if role is not None and role not in ROLES:
         raise UserInputError(
             f"label rmqha.role of service {service} in topology {name}",
             role,
             ", ".join(ROLES),
-            f"{_near(role, ROLES)}, or remove the label if the service is not part of the stack",
+            f"{_suggest_label(role, ROLES)}, or remove the label if the service is not part of the stack",
         )
     return role
 
 
-def _near(text: str, known: Iterable[str]) -> str:
+def _suggest_label(text: str, known: Iterable[str]) -> str:
     close = difflib.get_close_matches(text, list(known), n=1, cutoff=0.6)
     return f"write {close[0]}" if close else "correct the label"
 
 
-def _node_type(name: str, service: str, labels: Mapping[str, str]) -> str:
+def _read_node_type(name: str, service: str, labels: Mapping[str, str]) -> str:
     node_type = labels.get("rmqha.node-type", "disc")
     if node_type not in NODE_TYPES:
         raise UserInputError(
             f"label rmqha.node-type of service {service} in topology {name}",
             node_type,
             ", ".join(NODE_TYPES),
-            f"{_near(node_type, NODE_TYPES)}; without the label a broker is a disc node",
+            f"{_suggest_label(node_type, NODE_TYPES)}; without the label a broker is a disc node",
         )
     return node_type
 
 
-def _hostname(name: str, service: str, body: Mapping[str, Any]) -> str:
+def _read_hostname(name: str, service: str, body: Mapping[str, Any]) -> str:
     hostname = body.get("hostname")
     if not hostname:
         raise UserInputError(
@@ -172,14 +179,14 @@ def _hostname(name: str, service: str, body: Mapping[str, Any]) -> str:
     return str(hostname)
 
 
-def _network(name: str, services: Mapping[str, Any], members: Iterable[str]) -> str:
+def _read_network(name: str, services: Mapping[str, Any], members: Iterable[str]) -> str:
     first: tuple[str, str] | None = None
     for service in members:
         networks = list(services[service].get("networks") or {})
         if len(networks) != 1:
             raise UserInputError(
                 f"networks of service {service} in topology {name}",
-                _listed(networks) if networks else "none",
+                _format_names(networks) if networks else "none",
                 "exactly one",
                 "keep one network, with an ipv4_address; a second one would bypass network faults",
             )
@@ -196,22 +203,22 @@ def _network(name: str, services: Mapping[str, Any], members: Iterable[str]) -> 
     return first[1]
 
 
-def _subnet(name: str, network: str, config: Mapping[str, Any]) -> tuple[ipaddress.IPv4Network, str]:
+def _read_subnet(name: str, network: str, config: Mapping[str, Any]) -> tuple[ipaddress.IPv4Network, str]:
     pools = (((config.get("networks") or {}).get(network) or {}).get("ipam") or {}).get("config") or []
     what = f"subnet of network {network} in topology {name}"
     remedy = "give the network one ipam subnet, e.g. 198.18.40.0/24"
     if len(pools) != 1 or not pools[0].get("subnet"):
-        got = _listed(str(pool.get("subnet")) for pool in pools) if pools else "none"
+        got = _format_names(str(pool.get("subnet")) for pool in pools) if pools else "none"
         raise UserInputError(what, got, "exactly one IPv4 subnet", remedy)
     try:
         subnet = ipaddress.IPv4Network(pools[0]["subnet"])
     except ValueError as error:
         raise UserInputError(what, str(pools[0]["subnet"]), "an IPv4 subnet", f"{remedy} ({error})") from None
     gateway = str(pools[0].get("gateway") or subnet[min(1, subnet.num_addresses - 1)])
-    return subnet, _inside(f"gateway of network {network} in topology {name}", gateway, subnet)
+    return subnet, _require_in_subnet(f"gateway of network {network} in topology {name}", gateway, subnet)
 
 
-def _inside(what: str, address: str, subnet: ipaddress.IPv4Network) -> str:
+def _require_in_subnet(what: str, address: str, subnet: ipaddress.IPv4Network) -> str:
     try:
         parsed = ipaddress.IPv4Address(address)
     except ValueError:
@@ -227,7 +234,7 @@ def _inside(what: str, address: str, subnet: ipaddress.IPv4Network) -> str:
     return address
 
 
-def _address(name: str, service: str, body: Mapping[str, Any], network: str, subnet: ipaddress.IPv4Network) -> str:
+def _read_address(name: str, service: str, body: Mapping[str, Any], network: str, subnet: ipaddress.IPv4Network) -> str:
     networks = body["networks"]
     attachment = networks.get(network) if isinstance(networks, Mapping) else None
     what = f"address of service {service} in topology {name}"
@@ -239,10 +246,10 @@ def _address(name: str, service: str, body: Mapping[str, Any], network: str, sub
             f"an address in {subnet}",
             f"add 'networks: {{{network}: {{ipv4_address: ...}}}}', because configuration files refer to fixed addresses",
         )
-    return _inside(what, str(address), subnet)
+    return _require_in_subnet(what, str(address), subnet)
 
 
-def _vip(name: str, labels: Mapping[str, Mapping[str, str]], subnet: ipaddress.IPv4Network) -> str | None:
+def _read_vip(name: str, labels: Mapping[str, Mapping[str, str]], subnet: ipaddress.IPv4Network) -> str | None:
     """Return the VIP that all balancers name, or None if there are no balancers."""
     agreed: tuple[str, str] | None = None
     for service, found in labels.items():
@@ -266,10 +273,10 @@ def _vip(name: str, labels: Mapping[str, Mapping[str, str]], subnet: ipaddress.I
     if agreed is not None and "," in agreed[1]:
         remedy = "name the address that clients use to reach the brokers"
         raise UserInputError(what, agreed[1], "one address, because only one VIP can be tested", remedy)
-    return _inside(what, agreed[1], subnet) if agreed else None
+    return _require_in_subnet(what, agreed[1], subnet) if agreed else None
 
 
-def _addresses_of_others(
+def _list_other_addresses(
     services: Mapping[str, Any], roles: Mapping[str, str | None], network: str
 ) -> Iterable[tuple[str, str]]:
     for service, body in services.items():
@@ -279,7 +286,7 @@ def _addresses_of_others(
             yield service, str(attachment["ipv4_address"])
 
 
-def _all_different(name: str, owners: Iterable[tuple[str, str]], what: str = "address") -> None:
+def _require_unique(name: str, owners: Iterable[tuple[str, str]], what: str = "address") -> None:
     seen: dict[str, str] = {}
     for owner, value in owners:
         if value in seen:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.config.compose.env_files import assigned_in
+from pytest_rmqha.config.compose.env_files import read_env_file
 from pytest_rmqha.errors import UserInputError
 
 PROFILES = "COMPOSE_PROFILES"
@@ -23,7 +23,7 @@ def as_composed(config: Mapping[str, Any], file: Path, known: Mapping[str, str])
         return dict(config)
     active = {name.strip() for name in known.get(PROFILES, "").split(",")}
     found = {
-        name: _with_environment(body, str(name), file, known) if isinstance(body, Mapping) else body
+        name: _merge_environment(body, str(name), file, known) if isinstance(body, Mapping) else body
         for name, body in services.items()
         if not isinstance(body, Mapping) or _is_active(body.get("profiles"), active)
     }
@@ -34,18 +34,18 @@ def _is_active(profiles: object, active: set[str]) -> bool:
     return not isinstance(profiles, list) or not profiles or "*" in active or not active.isdisjoint(map(str, profiles))
 
 
-def _with_environment(service: Mapping[str, Any], name: str, file: Path, known: Mapping[str, str]) -> dict[str, Any]:
+def _merge_environment(service: Mapping[str, Any], name: str, file: Path, known: Mapping[str, str]) -> dict[str, Any]:
     """Merge the env files in order, then ``environment``. A name without a value takes its value from ``known``."""
     declared = service.get("environment") or {}
     if not isinstance(declared, Mapping):
         texts = [str(entry) for entry in declared]
         declared = {key: value if sign else None for key, sign, value in (text.partition("=") for text in texts)}
-    own = {str(key): known.get(str(key)) if value is None else _text(value) for key, value in declared.items()}
+    own = {str(key): known.get(str(key)) if value is None else _format_scalar(value) for key, value in declared.items()}
     set_here = {key: value for key, value in own.items() if value is not None}
     from_files: dict[str, str] = {}
-    for path, is_required in _env_files(service.get("env_file"), file.parent):
+    for path, is_required in _list_env_files(service.get("env_file"), file.parent):
         if path.is_file():
-            from_files |= assigned_in(path, from_files, {**set_here, **known})
+            from_files |= read_env_file(path, from_files, {**set_here, **known})
         elif is_required:
             raise UserInputError(
                 f"env_file of service {name} in Compose file {file}", path, "a file", "create it, or remove the entry"
@@ -53,7 +53,7 @@ def _with_environment(service: Mapping[str, Any], name: str, file: Path, known: 
     return {**service, "environment": {**from_files, **set_here}}
 
 
-def _env_files(declared: object, folder: Path) -> Iterator[tuple[Path, bool]]:
+def _list_env_files(declared: object, folder: Path) -> Iterator[tuple[Path, bool]]:
     """Yield each env file and whether it is required."""
     for entry in declared if isinstance(declared, list) else [declared] if declared else []:
         if isinstance(entry, Mapping):
@@ -62,6 +62,6 @@ def _env_files(declared: object, folder: Path) -> Iterator[tuple[Path, bool]]:
             yield folder / str(entry), True
 
 
-def _text(value: object) -> str:
+def _format_scalar(value: object) -> str:
     """Format a YAML scalar as Compose does."""
     return str(value).lower() if isinstance(value, bool) else str(value)

@@ -14,7 +14,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile, haproxy_text, hap
 from pytest_rmqha.topology import AMQP, MANAGEMENT, Way
 
 EVERYWHERE = ("", "*", "0.0.0.0", "::", "[::]")  # noqa: S104 - only compared, never bound
-USUAL_AMQP, USUAL_MANAGEMENT = (AMQP.port, 5671), (MANAGEMENT.port, 15671)
+DEFAULT_AMQP_PORTS, DEFAULT_MANAGEMENT_PORTS = (AMQP.port, 5671), (MANAGEMENT.port, 15671)
 _TO_TLS = re.compile(r"\bredirect\s+(?:scheme\s+https\b|(?:prefix|location)\s+https://)")
 _SOCKET = re.compile(r"(?:stream\+)?(?:(abnsz?@)|unix@|uxst@|(?=/))(.+)")
 PORT = re.compile(r".*:(\d+)(?:-(\d+))?")
@@ -23,12 +23,12 @@ NO_TCP_PORT = re.compile(
 )
 """Socket, reverse connection and UDP addresses (HAProxy manual, "Address formats")."""
 FAMILY = re.compile(r"^(?:stream\+)?(?:ipv|tcp)[46]?@")
-MOST_OF_A_RANGE = 100
+MAX_PORTS_PER_RANGE = 100
 MANAGEMENT_PORT = 15672
 
 
 @dataclass(frozen=True)
-class Bound:
+class Bind:
     """An address that HAProxy binds. ``servers`` holds (port, uses TLS); a port is None if it is unknown.
 
     ``by_request`` is set if more servers are selected by a host name or path that the test clients do not use.
@@ -74,7 +74,7 @@ class Bound:
         for port, uses_tls in self.servers:
             if (end := ends.get(port if port is not None else self.port)) is not None:
                 return Way(self.port, "ssl" in self.options or (end.tls and not uses_tls), end.prefix)
-        others = {*USUAL_AMQP, *USUAL_MANAGEMENT} - {*default_ports}
+        others = {*DEFAULT_AMQP_PORTS, *DEFAULT_MANAGEMENT_PORTS} - {*default_ports}
         known = {self.port, *(port for port, _ in self.servers)}
         if not known.isdisjoint(default_ports) and not any(port in others for port, _ in self.servers):
             return Way(self.port, "ssl" in self.options, ways[0].prefix)
@@ -82,7 +82,7 @@ class Bound:
 
 
 @dataclass(frozen=True)
-class _Bind:
+class _BindLine:
     section: Section
     line: int
     address: str
@@ -98,21 +98,21 @@ class _Chain:
     redirects: bool
 
 
-def bound_by(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[Bound]:
+def bound_by(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[Bind]:
     """Yield every TCP address that one balancer's HAProxy binds."""
     haproxy = haproxy_text(files)
     if haproxy is None:
         return
     sections = sections_in(haproxy, environment)
-    for bind in (bind for bind in _binds(sections) if not NO_TCP_PORT.match(bind.address)):
-        host, port = bind.address.rpartition(":")[0], _port(bind.address)
-        chain = _chain(bind.section, port, sections)
+    for bind in (bind for bind in _list_bind_lines(sections) if not NO_TCP_PORT.match(bind.address)):
+        host, port = bind.address.rpartition(":")[0], _parse_port(bind.address)
+        chain = _follow_chain(bind.section, port, sections)
         servers = tuple((at, uses_tls) for at, uses_tls, _ in chain.servers)
         inner = min((options for _, _, options in chain.servers), key=len, default=())  # prefer one without TLS
-        yield Bound(haproxy, bind.line, host, port, bind.options + inner, servers, chain.by_request, chain.redirects)
+        yield Bind(haproxy, bind.line, host, port, bind.options + inner, servers, chain.by_request, chain.redirects)
 
 
-def _reached(section: Section, port: int | None) -> frozenset[str]:
+def _find_reachable_backends(section: Section, port: int | None) -> frozenset[str]:
     """Return the backends that may serve test clients on this port, up to the first rule that is certain to match."""
     found = set()
     for _, words in section.all_stated("use_backend"):
@@ -131,19 +131,19 @@ def _redirects(section: Section, port: int | None) -> bool:
     return any(is_met(words, section, Client(tls=False, port=port)) is not False for words in to_tls)
 
 
-def _chain(front: Section, port: int | None, sections: Sequence[Section]) -> _Chain:
+def _follow_chain(front: Section, port: int | None, sections: Sequence[Section]) -> _Chain:
     """Collect the servers behind a frontend, following those that point to another bind of the same HAProxy."""
-    reachable = _reached(front, port)
+    reachable = _find_reachable_backends(front, port)
     ends = [front, *(s for s in sections if s.kind in ("backend", "listen") and s.name in reachable)]
     found = _Chain([], reachable != {*backends_of(front)}, any(end.is_http and _redirects(end, port) for end in ends))
     rest = [section for section in sections if section is not front]  # prevents endless loops
     for server in (server for end in ends for server in end.servers):
         uses_tls = server.last_of("ssl", "no-ssl") == "ssl"
-        link = _link(server.address, rest)
+        link = _find_link(server.address, rest)
         if link is None:
-            found.servers.append((_port(server.address), uses_tls, ()))
+            found.servers.append((_parse_port(server.address), uses_tls, ()))
             continue
-        inner = _chain(link.section, _port(link.address) or port, rest)
+        inner = _follow_chain(link.section, _parse_port(link.address) or port, rest)
         ends_tls = "ssl" in link.options
         own = tuple(word for word in link.options if ends_tls and word != "accept-proxy")
         for at, tls, options in inner.servers:
@@ -153,24 +153,24 @@ def _chain(front: Section, port: int | None, sections: Sequence[Section]) -> _Ch
     return found
 
 
-def unchecked_links(sections: Sequence[Section]) -> Iterator[str]:
+def find_unchecked_links(sections: Sequence[Section]) -> Iterator[str]:
     """Yield "backend/server" for unchecked servers that point to the same HAProxy process, and so need no check."""
     for section in sections:
         for server in section.servers:
-            if server.last_of("check", "no-check") != "check" and _link(server.address, sections):
+            if server.last_of("check", "no-check") != "check" and _find_link(server.address, sections):
                 yield from (f"{section.name}/{name}" for name in server.names)
 
 
-def _link(server: str, sections: Sequence[Section]) -> _Bind | None:
+def _find_link(server: str, sections: Sequence[Section]) -> _BindLine | None:
     if not (_SOCKET.match(server) or FAMILY.sub("", server).startswith(LOOPBACK)):
         return None
-    return next((bind for bind in _binds(sections) if _leads_to(server, bind.address)), None)
+    return next((bind for bind in _list_bind_lines(sections) if _leads_to(server, bind.address)), None)
 
 
-def _binds(sections: Sequence[Section]) -> Iterator[_Bind]:
+def _list_bind_lines(sections: Sequence[Section]) -> Iterator[_BindLine]:
     for section in (s for s in sections if s.kind in ("frontend", "listen") and not s.is_disabled):
         words = {number: tuple(line_words[1:]) for number, _, line_words in section.lines}
-        yield from (_Bind(section, number, address, words[number]) for number, _, address in addresses_of(section))
+        yield from (_BindLine(section, number, address, words[number]) for number, _, address in addresses_of(section))
 
 
 def _leads_to(server: str, bound: str) -> bool:
@@ -181,7 +181,7 @@ def _leads_to(server: str, bound: str) -> bool:
     return bound in (f"{at}:{port}" for at in (host, *EVERYWHERE))
 
 
-def _port(address: str) -> int | None:
+def _parse_port(address: str) -> int | None:
     """Return the port, or None. A server without a port uses the port that the client connected to."""
     match = PORT.fullmatch(address)
     return int(match[1]) if match else None
@@ -223,7 +223,7 @@ def listens(files: Iterable[ConfigFile], environment: Mapping[str, str] | None =
                 else:
                     source, line = file.place(number)
                     unread.append(f"{'/'.join(source.origin.parts[-2:])}:{line}: {text.strip()}")
-    ports = {port for first, last in ranges for port in range(first, min(last, first + MOST_OF_A_RANGE - 1) + 1)}
+    ports = {port for first, last in ranges for port in range(first, min(last, first + MAX_PORTS_PER_RANGE - 1) + 1)}
     return Listens(frozenset(ports), tuple(dict.fromkeys(unread)), tuple(dict.fromkeys(ranges)))
 
 
@@ -240,7 +240,7 @@ def binds(section: Section, port: int | None) -> bool:
     return port is not None and any(one and int(one[1]) <= port <= int(one[2] or one[1]) for one in found)
 
 
-def _is_a_way_in(words: Sequence[str]) -> bool:
+def _is_legacy_bind(words: Sequence[str]) -> bool:
     """Return whether this may be ``listen NAME ADDRESS:PORT`` or its ``frontend`` form, as before HAProxy 1.6."""
     return words[:1] in (["listen"], ["frontend"]) and words[2:3] != ["from"]
 
@@ -248,6 +248,6 @@ def _is_a_way_in(words: Sequence[str]) -> bool:
 def addresses_of(section: Section) -> Iterator[tuple[int, str, str]]:
     """Yield (line, text, address) for each address that the section binds, without a TCP family prefix."""
     for number, text, words in section.lines:
-        at = 1 if words[:1] == ["bind"] else 2 if _is_a_way_in(words) else 0
+        at = 1 if words[:1] == ["bind"] else 2 if _is_legacy_bind(words) else 0
         for address in words[at].split(",") if at and len(words) > at else ():
             yield number, text, FAMILY.sub("", address)

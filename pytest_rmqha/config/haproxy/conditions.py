@@ -10,12 +10,12 @@ from dataclasses import dataclass
 
 from pytest_rmqha.config.haproxy.parser import Section
 
-_OF_A_NAME = re.compile(r"(?:req\.|req_|s)?(?:f?hdr|path|url|base|query|cook)|req[._]ssl_sni|ssl_fc_sni")
+_NAME_FETCH = re.compile(r"(?:req\.|req_|s)?(?:f?hdr|path|url|base|query|cook)|req[._]ssl_sni|ssl_fc_sni")
 _KNOWN = {"TRUE": True, "FALSE": False, "LOCALHOST": False, "always_true": True, "always_false": False}
 _COUNTS_CLIENTS = re.compile(r"(?:src|sc\d?)_(?:conn|sess)_(?:rate|cur|cnt)")
-MANY = 1000
+UNREACHED_COUNT = 1000
 """More connections than a run opens within the period of any connection counter."""
-_COMPARED = {"eq": operator.eq, "ge": operator.ge, "gt": operator.gt, "le": operator.le, "lt": operator.lt}
+_OPERATORS = {"eq": operator.eq, "ge": operator.ge, "gt": operator.gt, "le": operator.le, "lt": operator.lt}
 
 
 @dataclass(frozen=True)
@@ -32,7 +32,7 @@ def is_met(words: Sequence[str], section: Section, client: Client) -> bool | Non
     at = next((number for number, word in enumerate(words) if word in ("if", "unless")), None)
     if at is None:
         return True
-    alternatives = [_all(_terms(group, section, client)) for group in _split(words[at + 1 :])]
+    alternatives = [_all(_evaluate_terms(group, section, client)) for group in _split(words[at + 1 :])]
     found = _any(alternatives)
     return found if words[at] == "if" or found is None else not found
 
@@ -48,7 +48,7 @@ def _split(words: Iterable[str]) -> list[list[str]]:
     return groups
 
 
-def _terms(words: Sequence[str], section: Section, client: Client) -> Iterator[bool | None]:
+def _evaluate_terms(words: Sequence[str], section: Section, client: Client) -> Iterator[bool | None]:
     inside: list[str] | None = None
     is_negated = False
     for word in words:
@@ -60,28 +60,28 @@ def _terms(words: Sequence[str], section: Section, client: Client) -> Iterator[b
         elif inside is not None and word != "}":
             inside.append(word)
         elif word:
-            found = _holds(inside, client) if inside is not None else _named(word, section, client)
+            found = _evaluate_test(inside, client) if inside is not None else _evaluate_acl(word, section, client)
             yield found if found is None else found != is_negated
             inside, is_negated = None, False
 
 
-def _named(name: str, section: Section, client: Client) -> bool | None:
+def _evaluate_acl(name: str, section: Section, client: Client) -> bool | None:
     """Evaluate a named ACL, which matches if any of its lines does."""
     patterns = [words[2:] for _, words in section.all_stated("acl", name)]
-    return _any(_holds(test, client) for test in patterns) if patterns else _KNOWN.get(name)
+    return _any(_evaluate_test(test, client) for test in patterns) if patterns else _KNOWN.get(name)
 
 
-def _holds(test: Sequence[str], client: Client) -> bool | None:
+def _evaluate_test(test: Sequence[str], client: Client) -> bool | None:
     name = re.split(r"[(,]", test[0])[0] if test else ""
     if name == "src" and client.address:
         return _is_within(client.address, test[1:])
     if name == "dst_port" and client.port is not None:
-        return _is_one_of(client.port, test[1:])
+        return _matches_port(client.port, test[1:])
     if _COUNTS_CLIENTS.fullmatch(name) and test[1:2] in (["gt"], ["ge"]) and "".join(test[2:3]).isdecimal():
-        return False if int(test[2]) >= MANY else None
+        return False if int(test[2]) >= UNREACHED_COUNT else None
     if name == "ssl_fc":
         return client.tls
-    return False if _OF_A_NAME.match(name) else _KNOWN.get(name)
+    return False if _NAME_FETCH.match(name) else _KNOWN.get(name)
 
 
 def _is_within(address: str, networks: Iterable[str]) -> bool | None:
@@ -93,9 +93,9 @@ def _is_within(address: str, networks: Iterable[str]) -> bool | None:
     return any(ipaddress.ip_address(address) in one and one.num_addresses > 1 for one in known)
 
 
-def _is_one_of(port: int, patterns: Sequence[str]) -> bool | None:
+def _matches_port(port: int, patterns: Sequence[str]) -> bool | None:
     """Match a port against numbers, ranges and comparisons (HAProxy manual, 7.1.2)."""
-    compared = _COMPARED.get(patterns[0]) if patterns else None
+    compared = _OPERATORS.get(patterns[0]) if patterns else None
     ranges = [re.fullmatch(r"(\d*)(:?)(\d*)", one) for one in (patterns[1:] if compared else patterns)]
     found: list[bool | None] = []
     for one in ranges:

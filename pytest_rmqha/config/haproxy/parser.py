@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 
-from pytest_rmqha.config.source.comments import of_haproxy
+from pytest_rmqha.config.source.comments import strip_haproxy_comment
 from pytest_rmqha.config.source.config_file import ConfigFile
 
 _WORD = re.compile(r"(?:\"(?:\\.|[^\"\\])*\"|'[^']*'|\\.|\S)+")
@@ -21,7 +21,7 @@ _CONTROL = {"n": "\n", "r": "\r", "t": "\t"}
 _ESCAPES = {"\\": r"\\", '"': r"\"", "\n": r"\n", "\r": r"\r", "\t": r"\t"}
 _PLAIN_DOLLAR = "\ue000"
 """A placeholder for a ``$`` that is escaped or outside double quotes. It starts a variable only in an address."""
-_LEFT = re.compile(_PLAIN_DOLLAR + r"\{\w+(?:-[^}]*)?\}")
+_UNEXPANDED = re.compile(_PLAIN_DOLLAR + r"\{\w+(?:-[^}]*)?\}")
 _NEEDS_QUOTES = re.compile(r"[\s\"'#\\]|^$")
 _VARIABLE = re.compile(r"\$(?:\{(\w+)(?:\[\*\])?(?:-([^}]*))?\}|(\w+))")
 _ADDRESS_AT = {"bind": 1, "server": 2, "server-template": 3, "listen": 2, "frontend": 2}
@@ -42,13 +42,13 @@ _HEADING = re.compile(
     r"global|defaults|frontend|backend|listen|userlist|peers|resolvers|mailers|cache|program|ring|http-errors"
     r"|log-forward|log-profile|fcgi-app|crt-store|traces|acme|healthcheck|namespace_list"
 )
-_LIMIT = re.compile(r"(\d+)(us|ms|s|m|h|d|)")
+_DURATION = re.compile(r"(\d+)(us|ms|s|m|h|d|)")
 _SERVER_ADDRESS_AT = {"server": 2, "server-template": 3}
-MOST_OF_A_TEMPLATE = 10_000
+MAX_TEMPLATE_SERVERS = 10_000
 _SWITCHES = ("no", "default")
 _NAMED = ("timeout", "option")
 """Keywords whose setting is identified by the next word."""
-_MEANS_NOTHING_TO: Mapping[tuple[str, ...], str] = {
+_IGNORED_BY: Mapping[tuple[str, ...], str] = {
     **{("timeout", side): "backend" for side in ("client", "client-fin", "client-hs")},
     **{("timeout", side): "frontend" for side in ("server", "server-fin", "connect", "check", "queue", "tunnel")},
     **{("option", name): "frontend" for name in ("redispatch", "httpchk", "tcp-check")},
@@ -65,20 +65,20 @@ def words_of(line: str) -> list[str]:
 
 @lru_cache(4096)  # the same files are parsed for every query
 def _split(line: str) -> tuple[str, ...]:
-    found = [_PIECE.sub(_bare, word) for word in _WORD.findall(of_haproxy(line))]
+    found = [_PIECE.sub(_unquote, word) for word in _WORD.findall(strip_haproxy_comment(line))]
     return (*_OLD_NAMES.get(found[0], found[:1]), *found[1:]) if found else ()
 
 
-def _bare(piece: re.Match[str]) -> str:
+def _unquote(piece: re.Match[str]) -> str:
     if piece[1] is not None:
-        return _ESCAPED.sub(_meant, piece[1])
+        return _ESCAPED.sub(_decode_escape, piece[1])
     if piece[3]:
         found = _ESCAPED.fullmatch(piece[3])
-        return _meant(found) if found and found[1] != "$" else piece[3].replace("$", _PLAIN_DOLLAR)
+        return _decode_escape(found) if found and found[1] != "$" else piece[3].replace("$", _PLAIN_DOLLAR)
     return (piece[2] or piece[4] or "").replace("$", _PLAIN_DOLLAR)
 
 
-def _meant(escaped: re.Match[str]) -> str:
+def _decode_escape(escaped: re.Match[str]) -> str:
     """Decode an escape. Unknown escapes never get here: they keep their backslash."""
     code = escaped[1]
     if len(code) > 1:
@@ -96,7 +96,7 @@ def typed(words: Iterable[str]) -> str:
     )
 
 
-def filled(word: str, environment: Mapping[str, str]) -> str:
+def expand_variables(word: str, environment: Mapping[str, str]) -> str:
     """Expand known variables, and use the default in ``${NAME-DEFAULT}`` for unknown ones."""
 
     def value(found: re.Match[str]) -> str:
@@ -105,13 +105,13 @@ def filled(word: str, environment: Mapping[str, str]) -> str:
     return _VARIABLE.sub(value, word)
 
 
-def has_unfilled(line: str) -> bool:
+def has_unexpanded_variable(line: str) -> bool:
     """Return whether a ``${NAME}`` stays unexpanded because it is neither in double quotes nor in an address."""
     words = _split(line)
-    return any(_LEFT.search(word) and not _is_address(words, at) for at, word in enumerate(words))
+    return any(_UNEXPANDED.search(word) and not _is_address(words, at) for at, word in enumerate(words))
 
 
-def words_with(line: str, environment: Mapping[str, str]) -> list[str]:
+def expand_words(line: str, environment: Mapping[str, str]) -> list[str]:
     """Split a line into words and expand its variables. ``"${NAME[*]}"`` may yield several words.
 
     Variables are expanded in double quotes, and always in an address (env_expand in src/tools.c).
@@ -119,7 +119,7 @@ def words_with(line: str, environment: Mapping[str, str]) -> list[str]:
     found: list[str] = []
     words = _split(line)
     for at, word in enumerate(words):
-        value = filled(word.replace(_PLAIN_DOLLAR, "$") if _is_address(words, at) else word, environment)
+        value = expand_variables(word.replace(_PLAIN_DOLLAR, "$") if _is_address(words, at) else word, environment)
         value = value.replace(_PLAIN_DOLLAR, "$")
         found += value.split() if "[*]" in word and "[*]" not in value else [value]
     return found
@@ -131,7 +131,7 @@ def _is_address(words: Sequence[str], at: int) -> bool:
 
 def seconds_of(word: str) -> float | None:
     """Convert an HAProxy duration to seconds, or return None if it is invalid."""
-    found = _LIMIT.fullmatch(word)
+    found = _DURATION.fullmatch(word)
     return int(found[1]) * SECONDS[found[2]] if found else None
 
 
@@ -159,7 +159,7 @@ class Server:
         first = first or "1"
         if not (first.isdecimal() and last.isdecimal()):
             return []
-        return [f"{self.words[1]}{number}" for number in range(int(first), int(last) + 1)[:MOST_OF_A_TEMPLATE]]
+        return [f"{self.words[1]}{number}" for number in range(int(first), int(last) + 1)[:MAX_TEMPLATE_SERVERS]]
 
     @property
     def is_checked(self) -> bool:
@@ -232,7 +232,7 @@ def sections_of(lines: Lines, environment: Mapping[str, str] | None = None) -> l
     known = dict(environment or {})
     found, last, by_name = [Section()], None, dict[str, Section]()
     for number, text in lines:
-        words = words_with(text, known)
+        words = expand_words(text, known)
         _set_variables(words, known)
         if words and _HEADING.fullmatch(words[0]):
             name = words[1] if len(words) > 1 and words[1] != "from" else ""
@@ -283,7 +283,7 @@ def serving_amqp(sections: Iterable[Section], ports: Collection[int] = USUAL_AMQ
     # If one frontend serves both AMQP and the management API, keep only its backends with an AMQP port.
     leads_to = [backends_of(section) for section in serving]
     used = {name for backends in leads_to for name in names.intersection(backends) or backends}
-    checks = {other for section in serving for other in _checks_of(section)}
+    checks = {other for section in serving for other in _list_health_checks(section)}
     return [
         section
         for section in known
@@ -303,7 +303,7 @@ def unused_backends(sections: Sequence[Section]) -> list[Section]:
     return [section for section in sections if section.kind == "backend" and section.name not in named]
 
 
-def _checks_of(section: Section) -> Iterator[str]:
+def _list_health_checks(section: Section) -> Iterator[str]:
     """Yield the names of the ``healthcheck`` sections that the servers use (HAProxy 3.4 and later)."""
     for _, words in (*section.all_stated("default-server"), *section.all_stated("server")):
         yield from (name for key, name in itertools.pairwise(words) if key == "healthcheck")
@@ -336,14 +336,16 @@ def lines_for(serving: Sequence[Section], sections: Iterable[Section]) -> Lines:
 
 def _overrides(child: Section, words: Sequence[str], defaults: Section) -> bool:
     """Return whether a default is irrelevant to the section, or is overridden by it or by intermediate defaults."""
-    if child.side == _MEANS_NOTHING_TO.get(_key(words)):
+    if child.side == _IGNORED_BY.get(_get_setting_key(words)):
         return True
     between = [child, *child.ancestors()]
-    key = _key(words)
-    return bool(key) and any(_key(own) == key for s in between[: between.index(defaults)] for _, _, own in s.lines)
+    key = _get_setting_key(words)
+    return bool(key) and any(
+        _get_setting_key(own) == key for s in between[: between.index(defaults)] for _, _, own in s.lines
+    )
 
 
-def _key(words: Sequence[str]) -> tuple[str, ...]:
+def _get_setting_key(words: Sequence[str]) -> tuple[str, ...]:
     """Return the setting that a line assigns, or () if such lines do not override each other."""
     bare = words[1:] if words[:1] and words[0] in _SWITCHES else words
     if bare[:1] and bare[0] in _NAMED:

@@ -9,12 +9,12 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from pytest_rmqha.config.source.comments import of_keepalived
+from pytest_rmqha.config.source.comments import strip_keepalived_comment
 from pytest_rmqha.config.source.config_file import ConfigFile, named
-from pytest_rmqha.config.source.patterns import WILD, matches, without_braces
-from pytest_rmqha.config.source.references import KEEPALIVED_INCLUDE, WITH_PARAMETER, paths_in, resolved
+from pytest_rmqha.config.source.patterns import WILDCARD, expand_braces, matches
+from pytest_rmqha.config.source.references import KEEPALIVED_INCLUDE, WITH_PARAMETER, find_paths, resolve_path
 
-DEEPEST = 10
+MAX_DEPTH = 10
 """The nesting limit for includes and for parameters that refer to other parameters."""
 _CONDITION = re.compile(r"@(\^?)(\S*)[ \t]+(.*)", re.DOTALL)
 _DEFINES = re.compile(r"\$([A-Za-z_]\w*)=[ \t]*(.*)", re.DOTALL | re.ASCII)
@@ -76,7 +76,7 @@ def read(files: Sequence[ConfigFile], host: str | None = None) -> Reading:
     return reader.found
 
 
-def paths_read(files: Sequence[ConfigFile], host: str = "") -> Iterator[tuple[ConfigFile, str]]:
+def find_expanded_paths(files: Sequence[ConfigFile], host: str = "") -> Iterator[tuple[ConfigFile, str]]:
     """Yield (file, path or pattern) for each reference after conditions and parameters are applied, includes first.
 
     Without a host, do so for every host that a condition names, and for any other host.
@@ -85,7 +85,9 @@ def paths_read(files: Sequence[ConfigFile], host: str = "") -> Iterator[tuple[Co
     for name in [host] if host else sorted({"*", *(found[2] for found in conditions if found)}):
         reading = read(files, name)
         yield from ((line.file, path) for line, path in reading.included)
-        yield from ((line.file, path) for line in reading.lines for path in paths_in(WITH_PARAMETER.sub("", line.text)))
+        yield from (
+            (line.file, path) for line in reading.lines for path in find_paths(WITH_PARAMETER.sub("", line.text))
+        )
 
 
 @dataclass
@@ -103,7 +105,7 @@ class _Reader:
     def read(self, file: ConfigFile, depth: int = 0) -> None:
         self.found.files += [] if file in self.found.files else [file]
         for number, raw in enumerate(file.lines, 1):
-            text = of_keepalived(raw).strip(" \t")
+            text = strip_keepalived_comment(raw).strip(" \t")
             if self.unfinished:
                 self.parameters[self.unfinished] += "\n" + text.removesuffix("\\").rstrip(" \t")
                 self.unfinished = self.unfinished if text.endswith("\\") else ""
@@ -113,15 +115,15 @@ class _Reader:
     def _include(self, line: ReadLine, pattern: str, depth: int) -> None:
         """Read the matching files in glob order, skipping executable ones (check_glob_file in lib/parser.c)."""
         try:
-            wanted = without_braces(resolved(line.file, pattern))
+            wanted = expand_braces(resolve_path(line.file, pattern))
         except ValueError:
             wanted = []
-        if depth >= DEEPEST or not wanted:
+        if depth >= MAX_DEPTH or not wanted:
             self.found.unread.append(line)
             return
         self.found.included += [(line, one) for one in wanted if "$" not in one]
         found = [other for one in wanted for target, other in sorted(self.places.items()) if matches(target, one)]
-        if not found and not WILD.search(pattern) and pattern.startswith("/"):  # it may be in the image
+        if not found and not WILDCARD.search(pattern) and pattern.startswith("/"):  # it may be in the image
             self.found.elsewhere.append(line)
         elif not found:
             self.found.passed_over.append((line, f"no file in the folder matches {pattern}, so nothing is included"))
@@ -134,7 +136,7 @@ class _Reader:
 
     def _process_line(self, line: ReadLine, depth: int, expansions: int = 0) -> None:
         """Apply conditions and expand parameters repeatedly. Only the final text can be recognised as an include."""
-        self.parameters["_PWD"] = resolved(line.file, ".")
+        self.parameters["_PWD"] = resolve_path(line.file, ".")
         text = line.text
         if text.startswith("@"):
             condition = _CONDITION.fullmatch(text)
@@ -147,8 +149,8 @@ class _Reader:
             self.unfinished = name if value.endswith("\\") else ""
         elif text.startswith("~"):
             self.found.unread.append(line)
-        elif expansions < DEEPEST and (replaced := _USES.sub(self._get_parameter, text)) != text:
-            for part in filter(None, (of_keepalived(part).strip(" \t") for part in replaced.split("\n"))):
+        elif expansions < MAX_DEPTH and (replaced := _USES.sub(self._get_parameter, text)) != text:
+            for part in filter(None, (strip_keepalived_comment(part).strip(" \t") for part in replaced.split("\n"))):
                 self._process_line(ReadLine(line.file, line.number, part), depth, expansions + 1)
         elif include := KEEPALIVED_INCLUDE.fullmatch(text):
             self._include(ReadLine(line.file, line.number, text), include[1].strip("\"' \t"), depth)

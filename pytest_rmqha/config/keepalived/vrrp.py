@@ -109,18 +109,18 @@ def vrrp_of(files: Sequence[ConfigFile], host: str | None = None) -> Vrrp | None
     )
     version = next((s.words[1] for s in known if s.words[0] == "vrrp_version" and len(s.words) > 1), "")
     strict = next((s.line for s in known if s.words[0] == "vrrp_strict"), None)
-    first, duplicates = _headings(known)
+    first, duplicates = _find_headings(known)
     instances = []
     for name, line in first.items():
         inside = [s for s in known if s.heading == line and s.block[:1] == (name,)]
-        tracked = tracked_by(name.partition(" ")[2], inside, known, reading.is_whole)
-        instance = _instance(name, line, inside, tracked, version, strict)
+        tracked = find_tracked_checks(name.partition(" ")[2], inside, known, reading.is_whole)
+        instance = _build_instance(name, line, inside, tracked, version, strict)
         instances.append(replace(instance, is_whole=reading.is_whole))
     passed_over = (
         *reading.passed_over,
         *((line, f"{name} is already defined, so keepalived ignores this block") for name, line in duplicates),
     )
-    unread, unused = tuple(reading.unread), of_unused_checks(known)
+    unread, unused = tuple(reading.unread), find_unused_check_lines(known)
     return Vrrp(reading.files[0], security, user, tuple(instances), unread, passed_over, unused)
 
 
@@ -130,10 +130,10 @@ def vips_beside(
     """Return the other IPv4 addresses that keepalived manages. A host name missing from ``hosts`` is the service name."""
     configs = (vrrp_of(files, (hosts or {}).get(name, name).partition(".")[0]) for name, files in balancers.items())
     found = {address for vrrp in configs if vrrp for instance in vrrp.instances for address in instance.vips}
-    return tuple(sorted(address for address in found - {vip} if is_watched(address)))
+    return tuple(sorted(address for address in found - {vip} if is_ipv4(address)))
 
 
-def is_watched(address: str) -> bool:
+def is_ipv4(address: str) -> bool:
     """Return whether a run can observe who holds the address, which requires IPv4."""
     try:
         return isinstance(ipaddress.ip_address(address), ipaddress.IPv4Address)
@@ -141,7 +141,7 @@ def is_watched(address: str) -> bool:
         return False
 
 
-def _headings(known: Sequence[Statement]) -> tuple[Mapping[str, ReadLine], list[tuple[str, ReadLine]]]:
+def _find_headings(known: Sequence[Statement]) -> tuple[Mapping[str, ReadLine], list[tuple[str, ReadLine]]]:
     """Return the first heading of each instance, and the duplicates (vrrp_handler in vrrp_parser.c)."""
     found = dict.fromkeys(
         (s.block[0], s.heading) for s in known if s.block and s.block[0].split()[:1] == ["vrrp_instance"]
@@ -150,7 +150,7 @@ def _headings(known: Sequence[Statement]) -> tuple[Mapping[str, ReadLine], list[
     return first, [(name, line) for name, line in found if first.setdefault(name, line) != line]
 
 
-def _instance(
+def _build_instance(
     name: str,
     heading: ReadLine,
     inside: Sequence[Statement],
@@ -174,11 +174,13 @@ def _instance(
         tracked,
         version,
         advertised,
-        _deafens(values, strict, version),
+        _find_no_accept(values, strict, version),
     )
 
 
-def _deafens(values: Mapping[str, tuple[ReadLine, str]], strict: ReadLine | None, version: str) -> ReadLine | None:
+def _find_no_accept(
+    values: Mapping[str, tuple[ReadLine, str]], strict: ReadLine | None, version: str
+) -> ReadLine | None:
     """Return the ``no_accept`` or strict mode line that makes a non-owner drop packets (vrrp_complete_instance)."""
     priority = values["priority"][1] if "priority" in values else ""
     is_master = "state" in values and values["state"][1] == MASTER
@@ -200,12 +202,14 @@ def address_of(word: str) -> str:
         return host
 
 
-def tracked_by(name: str, inside: Sequence[Statement], known: Sequence[Statement], is_whole: bool = True) -> Tracked:
+def find_tracked_checks(
+    name: str, inside: Sequence[Statement], known: Sequence[Statement], is_whole: bool = True
+) -> Tracked:
     """Return an instance's checks. ``inside`` holds its own statements, and ``known`` those of the entire file."""
-    group = _group_of(name, known)
-    unknown = {s.words[0]: s.line for s in _unknown((*inside, *group), known) if is_whole}
+    group = _find_sync_group(name, known)
+    unknown = {s.words[0]: s.line for s in _find_undefined_checks((*inside, *group), known) if is_whole}
     own, from_group = (
-        {c: one for c, one in _weights_of(where, known) if c not in unknown} for where in (inside, group)
+        {c: one for c, one in _find_weights(where, known) if c not in unknown} for where in (inside, group)
     )
     priorities = [s.words[1] for s in inside if s.words[0] == "priority" and len(s.block) == 1 and len(s.words) > 1]
     if priorities[-1:] == [OWNER]:
@@ -220,14 +224,14 @@ def tracked_by(name: str, inside: Sequence[Statement], known: Sequence[Statement
     )
 
 
-def of_unused_checks(known: Sequence[Statement]) -> frozenset[ReadLine]:
+def find_unused_check_lines(known: Sequence[Statement]) -> frozenset[ReadLine]:
     """Return the lines of checks that are not tracked, and so never run."""
     used = {s.words[0] for s in known if s.block and s.block[-1] in TRACKED}
     checks = [(s, s.block[0].partition(" ")) for s in known if len(s.block) == 1]
     return frozenset(s.line for s, (kind, _, name) in checks if kind in SCRIPTS and name not in used)
 
 
-def _unknown(inside: Iterable[Statement], known: Iterable[Statement]) -> Iterator[Statement]:
+def _find_undefined_checks(inside: Iterable[Statement], known: Iterable[Statement]) -> Iterator[Statement]:
     """Yield the statements that track a check before its definition (alloc_track_script in vrrp_track.c)."""
     own, defined = {id(s) for s in inside}, set()
     for s in (s for s in known if s.block):
@@ -238,7 +242,7 @@ def _unknown(inside: Iterable[Statement], known: Iterable[Statement]) -> Iterato
             yield s
 
 
-def _group_of(name: str, known: Iterable[Statement]) -> list[Statement]:
+def _find_sync_group(name: str, known: Iterable[Statement]) -> list[Statement]:
     """Return the statements of the first sync group that names the instance."""
     groups: dict[str, list[Statement]] = {}
     for s in known:
@@ -249,9 +253,11 @@ def _group_of(name: str, known: Iterable[Statement]) -> list[Statement]:
     )
 
 
-def _weights_of(inside: Iterable[Statement], known: Iterable[Statement]) -> Iterator[tuple[str, tuple[ReadLine, int]]]:
+def _find_weights(
+    inside: Iterable[Statement], known: Iterable[Statement]
+) -> Iterator[tuple[str, tuple[ReadLine, int]]]:
     """Yield each check's weight: the one given where it is tracked, or else the one in its definition."""
-    defaults = dict(_usual_weights(known))
+    defaults = dict(_find_default_weights(known))
     for s in (s for s in inside if s.block[1:2] and s.block[1] in TRACKED):
         if s.words[1:2] == ("weight",) and _is_number(s, at=2):
             yield s.words[0], (s.line, int(s.words[2]))
@@ -259,7 +265,7 @@ def _weights_of(inside: Iterable[Statement], known: Iterable[Statement]) -> Iter
             yield s.words[0], defaults[s.words[0]]
 
 
-def _usual_weights(known: Iterable[Statement]) -> Iterator[tuple[str, tuple[ReadLine, int]]]:
+def _find_default_weights(known: Iterable[Statement]) -> Iterator[tuple[str, tuple[ReadLine, int]]]:
     for s in known:
         heading = s.block[0].split() if len(s.block) == 1 else []
         if len(heading) > 1 and heading[0] in SCRIPTS and s.words[0] == "weight" and _is_number(s, at=1):

@@ -7,13 +7,13 @@ import re
 import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
 
-from pytest_rmqha.config.rabbitmq.rabbitmq_conf import quoted_in
+from pytest_rmqha.config.rabbitmq.rabbitmq_conf import find_quoted_values
 from pytest_rmqha.config.source.comments import is_cuttlefish
 from pytest_rmqha.config.source.config_file import ConfigFile, named
 from pytest_rmqha.config.source.findings import Finding, about
 from pytest_rmqha.expectations.line import numbered
 
-LOOK = "file inspection"
+INSPECTION = "file inspection"
 SOURCE = "conf_parse.peg"
 ENCODINGS: Mapping[bytes, str] = {
     codecs.BOM_UTF8: "begins with a byte order mark (BOM)",
@@ -28,34 +28,34 @@ _PASTED = re.compile(
 
 _TEMPLATE = re.compile(r"\{\{[^{}]*\}\}|\{%.*?%\}|<%.*?%>")
 """Jinja, Go template and ERB placeholders."""
-TAKES_QUOTES_OFF = (3, 13)
+STRIPS_QUOTES_SINCE = (3, 13)
 """Single quotes are stripped since 3.13.7, which ships cuttlefish 3.4.0 (release notes)."""
 
 
-def characters_said(files: Sequence[ConfigFile]) -> Iterator[Finding]:
+def check_characters(files: Sequence[ConfigFile]) -> Iterator[Finding]:
     """Report unrendered templates, byte order marks and typographic characters. JSON encoding is checked elsewhere."""
     for file in (file for file in files if file.name.endswith((".conf", ".cfg", ".config", ".json"))):
         if number := next((number for number, line in file.bare_lines if _TEMPLATE.search(line)), 0):
             text = "the file is an unrendered template, starting at this line; supply the rendered file"
-            yield about(file, number, text, LOOK)
+            yield about(file, number, text, INSPECTION)
     for file in (file for file in files if not file.name.endswith(".json")):
         if encoding := ENCODINGS.get(file.content[:2]) or ENCODINGS.get(file.content[:3]):
             text = f"{encoding}, so the program misreads the first word; save it as UTF-8 without BOM"
-            yield about(file, 1, text, LOOK)
+            yield about(file, 1, text, INSPECTION)
         for number, line in file.bare_lines if file.name.endswith((".conf", ".cfg", ".sh")) else ():
             if found := _PASTED.search(line):
                 name = unicodedata.name(found[0]).lower()
                 text = f"{name} (U+{ord(found[0]):04X}) is read as part of a word; replace it with its ASCII equivalent"
-                yield about(file, number, text, LOOK)
+                yield about(file, number, text, INSPECTION)
 
 
-def quotes_said(broker: Sequence[ConfigFile], series: str) -> Iterator[Finding]:
+def check_quotes(broker: Sequence[ConfigFile], series: str) -> Iterator[Finding]:
     """Report quotes and carriage returns that this release series treats as part of a value."""
     for file in (file for file in broker if is_cuttlefish(file.target)):
-        for number, quote in quoted_in(file):
+        for number, quote in find_quoted_values(file):
             if quote == '"':
                 yield about(file, number, "the double quotes become part of the value; remove them", SOURCE)
-            elif () < numbered(series) < TAKES_QUOTES_OFF:
+            elif () < numbered(series) < STRIPS_QUOTES_SINCE:
                 text = (
                     "before RabbitMQ 3.13.7, single quotes become part of the value and do not protect #; remove them"
                 )
@@ -65,4 +65,4 @@ def quotes_said(broker: Sequence[ConfigFile], series: str) -> Iterator[Finding]:
     number = next((n for n, text in enumerate(ends, 1) if text.strip() and text[-1:] == b"\r"), 0)
     if environment and number:
         text = "the line ends with a carriage return, which becomes part of the value; use Unix line endings"
-        yield about(environment, number, text, LOOK)
+        yield about(environment, number, text, INSPECTION)

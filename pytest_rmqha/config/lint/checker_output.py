@@ -15,7 +15,7 @@ _KEEPALIVED_PLACE = re.compile(r"\((?:([^()]*?): )?Line (\d+)\) (.*)")
 _CANT_RUN = re.compile(r"Non-existent interface specified in configuration")
 _AFTER_LINE = re.compile(r"Syntax error in (\S+) after line (\d+)")
 _TRANSLATED = re.compile(r"[Tt]ranslation for '?\w+\.(\w+(?:\.\w+)*)")
-_SUM_UPS = re.compile(r"(Fatal errors found in configuration|Error\(s\) found in configuration file)\b")
+_SUMMARIES = re.compile(r"(Fatal errors found in configuration|Error\(s\) found in configuration file)\b")
 
 
 def haproxy_said(code: int, output: str) -> list[Finding]:
@@ -23,7 +23,7 @@ def haproxy_said(code: int, output: str) -> list[Finding]:
     found = []
     for line in output.splitlines():
         match = _HAPROXY.search(line)
-        if match and not _SUM_UPS.match(match[2]):
+        if match and not _SUMMARIES.match(match[2]):
             place = _HAPROXY_PLACE.search(match[2])
             text = (_HAPROXY_PLACE.sub("", match[2], count=1) if place else match[2]).strip()
             file, number = (place[1], int(place[2])) if place else ("/etc/haproxy/haproxy.cfg", 0)
@@ -67,20 +67,20 @@ def broker_said(rows: Iterable[Sequence[str]], files: Files) -> list[Finding]:
         if syntax := _AFTER_LINE.search(text):
             file, number = syntax[1], syntax[2]
         at = int(number) if number.isdigit() else 0
-        place = (file, at) if at else _place_of_key(text, file, files)
+        place = (file, at) if at else _locate_key(text, file, files)
         found.append(Finding(*place, severity, text, "the broker's own check"))
     return found
 
 
-def _place_of_key(text: str, target: str, files: Files) -> tuple[str, int]:
+def _locate_key(text: str, target: str, files: Files) -> tuple[str, int]:
     """Return the position of the rejected setting. ``.config`` files are skipped, as cuttlefish applies them later."""
     words, quoted = set(re.findall(r"[\w.$-]+", text)), set(re.findall(r'"([^"]+)"', text))
     read = settings_of([file for file in files if not file.name.endswith(".config")]).values.values()
     translated = _TRANSLATED.findall(text)
-    found = (one for one in read if one.key in words or one.value in quoted or _becomes(one.key, translated))
+    found = (one for one in read if one.key in words or one.value in quoted or _translates_to(one.key, translated))
     return next(((one.file.target, one.line) for one in found), (target, 0))
 
 
-def _becomes(key: str, translated: Iterable[str]) -> bool:
+def _translates_to(key: str, translated: Iterable[str]) -> bool:
     """Return whether a key maps to one of the Erlang keys, as ``a.b_c`` maps to ``a_b_c``."""
     return any(f"{key}.".replace(".", "_").startswith(f"{name}.".replace(".", "_")) for name in translated)

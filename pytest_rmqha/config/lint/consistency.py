@@ -5,15 +5,20 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
-from pytest_rmqha.config.haproxy.parser import has_unfilled, idle_limits, sections_in
+from pytest_rmqha.config.haproxy.parser import has_unexpanded_variable, idle_limits, sections_in
 from pytest_rmqha.config.keepalived.parser import ReadLine
-from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance, is_watched, vrrp_of
-from pytest_rmqha.config.lint.characters import characters_said, quotes_said
-from pytest_rmqha.config.lint.definitions import definitions_said, fleeting_said, policies_said, replicas_said
-from pytest_rmqha.config.lint.health_checks import logins_said, protocols_said
-from pytest_rmqha.config.lint.peers import peers_said, preferred_said
+from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance, is_ipv4, vrrp_of
+from pytest_rmqha.config.lint.characters import check_characters, check_quotes
+from pytest_rmqha.config.lint.definitions import (
+    check_definitions,
+    check_policies,
+    check_replicas,
+    check_transient_queues,
+)
+from pytest_rmqha.config.lint.health_checks import check_httpchk_credentials, check_httpchk_port
+from pytest_rmqha.config.lint.peers import check_peers, check_preferred_nodes
 from pytest_rmqha.config.loading.origin import Files
-from pytest_rmqha.config.rabbitmq.broker_environment import left_to_a_shell
+from pytest_rmqha.config.rabbitmq.broker_environment import find_unevaluated
 from pytest_rmqha.config.rabbitmq.broker_settings import settings_of
 from pytest_rmqha.config.rabbitmq.env_conf import env_conf_of
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports
@@ -31,13 +36,13 @@ _PORT_KEYS = ("distribution.listener.port_range.min", "distribution.listener.por
 
 HEARTBEATS = "rabbitmq.com/docs/heartbeats"
 KEEPALIVED = "keepalived.conf(5)"
-AGREED: Mapping[str, str] = {"virtual_router_id": "", "advert_int": "1", "auth_type": "none", "auth_pass": ""}
+SHARED_DEFAULTS: Mapping[str, str] = {"virtual_router_id": "", "advert_int": "1", "auth_type": "none", "auth_pass": ""}
 """The settings on which all instances of a VIP must agree, with their defaults."""
-OF_VERSION_2 = ("advert_int", "auth_type", "auth_pass")
+VRRP_2_ONLY = ("advert_int", "auth_type", "auth_pass")
 """VRRP 3 adopts the master's interval and has no authentication (vrrp_check_packet in keepalived's vrrp.c)."""
 
 
-def heartbeats_said(broker: Files, balancer: Files, series: str) -> list[Finding]:
+def check_heartbeats(broker: Files, balancer: Files, series: str) -> list[Finding]:
     """Compare the heartbeat with HAProxy's idle timeouts, and report RAM nodes on release series with Khepri."""
     found = []
     settings, haproxy = settings_of(broker), haproxy_text(balancer)
@@ -62,10 +67,10 @@ def heartbeats_said(broker: Files, balancer: Files, series: str) -> list[Finding
     return found
 
 
-def settings_said(broker: Files) -> Iterator[Finding]:
+def check_settings(broker: Files) -> Iterator[Finding]:
     """Report settings that could not be checked, and files that RabbitMQ ignores."""
     settings = settings_of(broker)
-    for file, number, reason in (*settings.unread, *left_to_a_shell(broker)):
+    for file, number, reason in (*settings.unread, *find_unevaluated(broker)):
         yield about(file, number, reason, "", UNCHECKED)
     for file, number, reason in settings.passed_over:
         yield about(file, number, reason, "cuttlefish_conf.erl")
@@ -84,7 +89,7 @@ def settings_said(broker: Files) -> Iterator[Finding]:
             )
 
 
-def vrrp_said(
+def check_vrrp(
     balancers: Mapping[str, Files], addresses: Mapping[str, str], hosts: Mapping[str, str], vip: str = ""
 ) -> list[Finding]:
     """Check each balancer's VRRP settings, and that balancers with the same VIP agree (keepalived.conf(5)).
@@ -95,104 +100,112 @@ def vrrp_said(
     names = {name: hosts.get(name, name).partition(".")[0] for name in balancers}
     read = {name: vrrp for name, files in balancers.items() if (vrrp := vrrp_of(files, names[name])) is not None}
     for name, vrrp in read.items():
-        found += _said_of_one(vrrp, vip, [one for other in read if other != name for one in read[other].instances])
+        found += _check_balancer(vrrp, vip, [one for other in read if other != name for one in read[other].instances])
         is_read = vrrp.instances and not vrrp.unread
         if vip and is_read and not any(vip in one.vips for one in vrrp.instances):
-            found.append(_at(vrrp.instances[0].line, f"no instance lists the VIP {vip}, so {name} never takes it over"))
+            found.append(
+                _warn_at(vrrp.instances[0].line, f"no instance lists the VIP {vip}, so {name} never takes it over")
+            )
         others = {address: other for other, address in addresses.items() if other != name}
         for instance in (instance for instance in vrrp.instances if instance.source in others):
             text = (
                 f"unicast_src_ip of {instance.name} is the address of {others[instance.source]}, so peers ignore {name}"
             )
-            found.append(_at(instance.values["unicast_src_ip"][0], text))
+            found.append(_warn_at(instance.values["unicast_src_ip"][0], text))
         for other, peer_vrrp in read.items():
             for local, peer in ((m, i) for m in vrrp.instances for i in peer_vrrp.instances if m.vips & i.vips):
-                found += [*_disagreements(local, peer, other), *_addresses(local, peer, other)] if name < other else []
+                found += (
+                    [*_compare_settings(local, peer, other), *_compare_addresses(local, peer, other)]
+                    if name < other
+                    else []
+                )
                 source = peer.speaks_from(addresses.get(other, ""), addresses.values())
                 if name != other and (local.peers or peer.peers) and source not in local.peers:
                     text = f"unicast_peer of {local.name} does not list {source} ({other})"
-                    found.append(_at(local.line, f"{text}, so both balancers will hold the VIP"))
+                    found.append(_warn_at(local.line, f"{text}, so both balancers will hold the VIP"))
     return found
 
 
-def _said_of_one(vrrp: Vrrp, vip: str, peer_instances: list[VrrpInstance]) -> Iterator[Finding]:
+def _check_balancer(vrrp: Vrrp, vip: str, peer_instances: list[VrrpInstance]) -> Iterator[Finding]:
     if vrrp.security and not vrrp.script_user:
         text = "enable_script_security is set without script_user, so scripts run as keepalived_script or not at all"
-        yield _at(vrrp.security, text)
+        yield _warn_at(vrrp.security, text)
     for line in vrrp.unread:
         yield about(line.file, line.number, f"could not be parsed: {line.text}", "", UNCHECKED)
     for line, reason in vrrp.passed_over:
-        yield _at(line, reason)
+        yield _warn_at(line, reason)
     for instance in vrrp.instances:
         partners = [one for one in peer_instances if one.vips & instance.vips]
         for check, (line, weight) in instance.weights.items() if instance.keeps_the_vip(partners) else ():
             if weight:
                 text = f"weight {weight} of {check} cannot move the VIP because {instance.name} uses nopreempt"
-                yield _at(line, f"{text}; remove the weight so that a failed check releases the VIP")
+                yield _warn_at(line, f"{text}; remove the weight so that a failed check releases the VIP")
         ignored = [(check, line, reason) for check, (line, reason) in instance.tracked.left_out.items()]
         ignored += [
             (check, line, "it is not defined before this line") for check, line in instance.tracked.unknown.items()
         ]
         for check, line, reason in ignored:
-            yield _at(line, f"keepalived ignores the check {check} because {reason}; a frozen HAProxy keeps the VIP")
+            yield _warn_at(
+                line, f"keepalived ignores the check {check} because {reason}; a frozen HAProxy keeps the VIP"
+            )
         if instance.deaf:
             text = f"{instance.deaf.text.split()[0]} makes {instance.name} drop packets that clients send to its VIPs"
-            yield _at(instance.deaf, text)
-        if vip and (others := sorted(address for address in instance.vips if not is_watched(address))):
+            yield _warn_at(instance.deaf, text)
+        if vip and (others := sorted(address for address in instance.vips if not is_ipv4(address))):
             text = f"{', '.join(others)} of {instance.name} is not monitored, because only IPv4 is supported"
             yield about(instance.line.file, instance.line.number, text, "", UNCHECKED)
 
 
-def _disagreements(local: VrrpInstance, peer: VrrpInstance, other: str) -> Iterator[Finding]:
-    local_values, peer_values = _agreed(local), _agreed(peer)
-    keys = [key for key in local_values if local.version != "3" or peer.version != "3" or key not in OF_VERSION_2]
+def _compare_settings(local: VrrpInstance, peer: VrrpInstance, other: str) -> Iterator[Finding]:
+    local_values, peer_values = _get_shared_settings(local), _get_shared_settings(peer)
+    keys = [key for key in local_values if local.version != "3" or peer.version != "3" or key not in VRRP_2_ONLY]
     for key in keys:
         (at, a), (_, b) = local_values[key], peer_values[key]
         if key == "auth_pass" and local_values["auth_type"][1] != peer_values["auth_type"][1]:
             continue  # already reported for auth_type
-        if a[:8] != b[:8] if key == "auth_pass" else _number(a) != _number(b):
+        if a[:8] != b[:8] if key == "auth_pass" else _normalise_number(a) != _normalise_number(b):
             # Worded so that masking does not take the word after auth_pass for a password.
             differ = "the passwords differ (auth_pass; " if key == "auth_pass" else f"{key} {a} here, {b} on {other} ("
-            yield _at(at, f"{differ}instances {local.name}, {peer.name}), so both balancers will hold the VIP")
+            yield _warn_at(at, f"{differ}instances {local.name}, {peer.name}), so both balancers will hold the VIP")
 
 
-def _addresses(local: VrrpInstance, peer: VrrpInstance, other: str) -> Iterator[Finding]:
+def _compare_addresses(local: VrrpInstance, peer: VrrpInstance, other: str) -> Iterator[Finding]:
     """Report differing VIP lists. keepalived 2.2 drops such advertisements (vrrp_in_chk); later versions only warn."""
-    if differing := sorted(filter(is_watched, local.advertised ^ peer.advertised)):
+    if differing := sorted(filter(is_ipv4, local.advertised ^ peer.advertised)):
         text = f"virtual_ipaddress of {local.name} and of {other} differ in {', '.join(differing)}"
-        yield _at(local.line, f"{text}: keepalived 2.2 ignores such a peer, so both balancers will hold the VIP")
+        yield _warn_at(local.line, f"{text}: keepalived 2.2 ignores such a peer, so both balancers will hold the VIP")
 
 
-def _agreed(instance: VrrpInstance) -> Mapping[str, tuple[ReadLine, str]]:
+def _get_shared_settings(instance: VrrpInstance) -> Mapping[str, tuple[ReadLine, str]]:
     """Return the effective values of the settings that peers must share.
 
     Authentication needs both a type and a password (vrrp_complete_instance in vrrp.c), but the password may be in an
     included file that is not available.
     """
-    defaults = {"version": instance.version, **AGREED}
+    defaults = {"version": instance.version, **SHARED_DEFAULTS}
     needed = ("auth_type", "auth_pass") if instance.is_whole else ("auth_type",)
     has_auth = all(instance.values.get(key, (None, ""))[1] for key in needed)
     configured = {key: one for key, one in instance.values.items() if has_auth or not key.startswith("auth_")}
     return {key: configured.get(key, (instance.line, value)) for key, value in defaults.items()}
 
 
-def _number(text: str) -> float | str:
+def _normalise_number(text: str) -> float | str:
     """Normalise numbers, so that ``051`` equals 51 and ``1.0`` equals 1."""
     return float(text) if re.fullmatch(r"\d+(\.\d*)?", text, re.ASCII) else text
 
 
-def _at(line: ReadLine, text: str) -> Finding:
+def _warn_at(line: ReadLine, text: str) -> Finding:
     return about(line.file, line.number, text, KEEPALIVED)
 
 
-def passed_over_said(haproxy: ConfigFile) -> Iterator[Finding]:
+def check_ignored_text(haproxy: ConfigFile) -> Iterator[Finding]:
     """Report text that HAProxy silently ignores, and conditional blocks, which are not evaluated here."""
     for section in sections_in(haproxy):
         for number, text, words in section.lines:
             if words[:1] == [".if"]:
                 reason = "is not evaluated; all lines up to its .endif are assumed to apply"
                 yield about(haproxy, number, f"{text.strip()} {reason}", "", UNCHECKED)
-            if has_unfilled(text):
+            if has_unexpanded_variable(text):
                 reason = "a variable outside double quotes is not expanded; put the word in double quotes"
                 yield about(haproxy, number, reason, "HAProxy manual, 2.3")
             if words[:2] == ["stats", "uri"] and len(words) > 3:
@@ -217,21 +230,25 @@ def across(
     ``imported`` holds the definitions imported after clustering; ``by_hand`` is set if the run joins the brokers
     itself.
     """
-    found = [f for files in (*brokers.values(), *balancers.values()) for f in characters_said(files)]
+    found = [f for files in (*brokers.values(), *balancers.values()) for f in check_characters(files)]
     for files in brokers.values():
-        found += quotes_said(files, series)
-        found += [*definitions_said(files, series), *policies_said(files, series, imported)]
-        found += [*replicas_said(files, len(brokers)), *fleeting_said(files)]
+        found += check_quotes(files, series)
+        found += [*check_definitions(files, series), *check_policies(files, series, imported)]
+        found += [*check_replicas(files, len(brokers)), *check_transient_queues(files)]
     for files in brokers.values():
         for balancer in balancers.values() or [()]:
-            found += heartbeats_said(files, balancer, series)
-    found += [f for files in brokers.values() for f in settings_said(files)]
-    found += [] if by_hand else peers_said(brokers, series)
-    found += preferred_said(brokers, series)
+            found += check_heartbeats(files, balancer, series)
+    found += [f for files in brokers.values() for f in check_settings(files)]
+    found += [] if by_hand else check_peers(brokers, series)
+    found += check_preferred_nodes(brokers, series)
     ports = management_ports(brokers.values())
     for cfg in filter(None, map(haproxy_text, balancers.values())):
-        found += [*logins_said(cfg, ports), *protocols_said(cfg, amqp_ports(brokers.values())), *passed_over_said(cfg)]
-    return list(dict.fromkeys(found + vrrp_said(balancers, addresses, hosts or {}, vip)))
+        found += [
+            *check_httpchk_credentials(cfg, ports),
+            *check_httpchk_port(cfg, amqp_ports(brokers.values())),
+            *check_ignored_text(cfg),
+        ]
+    return list(dict.fromkeys(found + check_vrrp(balancers, addresses, hosts or {}, vip)))
 
 
 def refuse_another_port(files: Files, port: int) -> None:

@@ -8,14 +8,14 @@ from typing import Any
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.loading.origin import Files, boot_definitions, imported_definitions
 from pytest_rmqha.config.rabbitmq.broker_settings import Settings, settings_of
-from pytest_rmqha.config.rabbitmq.definitions import Defined, definitions_of, line_of, parsed, reaches, unreadable
+from pytest_rmqha.config.rabbitmq.definitions import Defined, check_json, definitions_of, line_of, parsed, reaches
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, about, errors
-from pytest_rmqha.config.source.patterns import of_policy
+from pytest_rmqha.config.source.patterns import compile_policy_pattern
 from pytest_rmqha.expectations.line import Line, numbered
 
 DEFINITIONS = "rabbit_definitions.erl"
-NEEDED: Mapping[str, tuple[str, ...]] = {
+REQUIRED_KEYS: Mapping[str, tuple[str, ...]] = {
     "users": ("name",),
     "vhosts": ("name",),
     "permissions": ("user", "vhost", "configure", "write", "read"),
@@ -25,23 +25,23 @@ NEEDED: Mapping[str, tuple[str, ...]] = {
     "bindings": ("vhost", "source", "destination", "destination_type", "routing_key"),
 }
 
-SINCE: Mapping[str, tuple[int, int]] = {"queues": (3, 11), "exchanges": (4, 2)}
+DEFAULTS_SINCE: Mapping[str, tuple[int, int]] = {"queues": (3, 11), "exchanges": (4, 2)}
 """From here on ``durable`` and ``auto_delete`` are optional (``add_queue_int``; ``add_exchange_int`` in 4.2.2)."""
-REFUSED_WITHOUT_VHOST, OF_A_VHOST = (3, 13), ("queues", "exchanges", "bindings")
+REFUSED_WITHOUT_VHOST, VHOST_SECTIONS = (3, 13), ("queues", "exchanges", "bindings")
 """A single-vhost export is rejected at boot (``any_orphaned_in_doc``), also by later patches of 3.11 and 3.12."""
-INCOMPLETE = ("permissions", "policies")
+STRICT_SECTIONS = ("permissions", "policies")
 """Sections in which a missing key aborts the import, and with it the boot."""
 
 SIZE_HINT = "cluster_formation.target_cluster_size_hint"
 RAFT = ("quorum", "stream")
-MOST = 4
+MAX_SHOWN = 4
 _ONE_VHOST = "have no vhost, as in an export of a single vhost"
 
 
-def definitions_said(files: Files, series: str = "") -> list[Finding]:
+def check_definitions(files: Files, series: str = "") -> list[Finding]:
     """Report what prevents a broker of this release series from importing its definitions."""
     found = [finding for file in imported_definitions(files) for finding in importable(file, series)]
-    return found if errors(found) else [*found, *_unknown_names(files, series)]
+    return found if errors(found) else [*found, *_check_permissions(files, series)]
 
 
 def importable(file: ConfigFile, series: str = "") -> list[Finding]:
@@ -49,38 +49,38 @@ def importable(file: ConfigFile, series: str = "") -> list[Finding]:
 
     RabbitMQ reads a missing key as ``undefined``, which is fatal only in some sections (rabbit_definitions.erl).
     """
-    found = list(unreadable(file, series))
+    found = list(check_json(file, series))
     if errors(found):
         return found
     body = parsed(file)
     if not isinstance(body, dict):
         return [*found, about(file, 0, "expected a JSON object at the top level", DEFINITIONS, ERROR)]
-    for section, needed in NEEDED.items():
-        optional = ["durable", "auto_delete"] if numbered(series) >= SINCE.get(section, (99, 0)) else []
+    for section, needed in REQUIRED_KEYS.items():
+        optional = ["durable", "auto_delete"] if numbered(series) >= DEFAULTS_SINCE.get(section, (99, 0)) else []
         entries = body.get(section, [])
         if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
             found.append(about(file, 0, f"{section}: expected a list of objects", DEFINITIONS, ERROR))
             continue
-        if section in OF_A_VHOST and any("vhost" not in entry for entry in entries):
-            found += [] if any(_ONE_VHOST in one.text for one in found) else [_of_one_vhost(file, series)]
+        if section in VHOST_SECTIONS and any("vhost" not in entry for entry in entries):
+            found += [] if any(_ONE_VHOST in one.text for one in found) else [_report_single_vhost_export(file, series)]
             optional.append("vhost")
-        severity = ERROR if section in INCOMPLETE else WARNING
+        severity = ERROR if section in STRICT_SECTIONS else WARNING
         for entry in entries:
             if missing := [key for key in needed if key not in entry and key not in optional]:
                 name = entry.get("name", entry.get("user", "an entry"))
                 text = f"{section}: {name} lacks {', '.join(missing)}"
                 found.append(about(file, line_of(file, section, entry), text, DEFINITIONS, severity))
     users = body.get("users", [])
-    return [*found, *(one for user in users if isinstance(user, dict) for one in _refused_user(file, user))]
+    return [*found, *(one for user in users if isinstance(user, dict) for one in _check_user(file, user))]
 
 
-def _of_one_vhost(file: ConfigFile, series: str) -> Finding:
+def _report_single_vhost_export(file: ConfigFile, series: str) -> Finding:
     is_refused = not numbered(series) or numbered(series) >= REFUSED_WITHOUT_VHOST
     text = f"queues, exchanges or bindings {_ONE_VHOST}, which cannot be imported at boot; export all vhosts"
     return about(file, 0, text, DEFINITIONS, ERROR if is_refused else WARNING)
 
 
-def _refused_user(file: ConfigFile, user: Mapping[str, Any]) -> Iterator[Finding]:
+def _check_user(file: ConfigFile, user: Mapping[str, Any]) -> Iterator[Finding]:
     """Report users that ``put_user`` in rabbit_auth_backend_internal.erl rejects. A password is optional."""
     if "tags" not in user and "administrator" not in user:
         text = f'users: {user.get("name")} lacks tags; add "tags": "" for a user without any'
@@ -90,7 +90,7 @@ def _refused_user(file: ConfigFile, user: Mapping[str, Any]) -> Iterator[Finding
         yield about(file, line_of(file, "users", user), text, DEFINITIONS, ERROR)
 
 
-def _unknown_names(files: Files, series: str) -> Iterator[Finding]:
+def _check_permissions(files: Files, series: str) -> Iterator[Finding]:
     """Report permissions for undefined users and vhosts. A broker that loads definitions creates no defaults.
 
     Up to 3.9 it did create them if the management plugin loaded the definitions (``has_configured_definitions_to_load``
@@ -115,18 +115,18 @@ def declares_alone(settings: Settings, brokers: int) -> bool:
     return (int(hint.value) if hint and hint.value.isdecimal() else 1) < brokers
 
 
-def replicas_said(files: Files, brokers: int) -> Iterator[Finding]:
+def check_replicas(files: Files, brokers: int) -> Iterator[Finding]:
     """Report quorum queues and streams that are declared before the other brokers join, and so get one replica."""
     for file in boot_definitions(files) if declares_alone(settings_of(files), brokers) else ():
-        queues = [q for q in definitions_of(file).get("queues", []) if _type_of(q) in RAFT]
+        queues = [q for q in definitions_of(file).get("queues", []) if _get_queue_type(q) in RAFT]
         if queues:
-            names = format_list([queue.get("name") for queue in queues], MOST)
+            names = format_list([queue.get("name") for queue in queues], MAX_SHOWN)
             text = f"{names}: declared by the first broker before the others join, and so left with a single replica"
             number = line_of(file, "queues", queues[0], "x-queue-type")
             yield about(file, number, f"{text}; set {SIZE_HINT} = {brokers} to wait for all brokers", DEFINITIONS)
 
 
-def fleeting_said(files: Files) -> Iterator[Finding]:
+def check_transient_queues(files: Files) -> Iterator[Finding]:
     """Report queues that are neither durable nor auto-delete."""
     for file in imported_definitions(files):
         for queue in definitions_of(file).get("queues", []):
@@ -136,12 +136,12 @@ def fleeting_said(files: Files) -> Iterator[Finding]:
                 yield about(file, number, text, "rabbitmq.com/docs/queues")
 
 
-def _type_of(queue: Mapping[str, object]) -> object:
+def _get_queue_type(queue: Mapping[str, object]) -> object:
     arguments = queue.get("arguments")
     return arguments.get("x-queue-type") if isinstance(arguments, dict) else None
 
 
-def policies_said(files: Files, series: str, imported: ConfigFile | None = None) -> list[Finding]:
+def check_policies(files: Files, series: str, imported: ConfigFile | None = None) -> list[Finding]:
     """Report policies that match no defined queue, and mirroring keys that RabbitMQ 4.0 removed.
 
     ``imported`` holds the definitions imported after clustering. A policy in a vhost without queues may be meant for
@@ -164,7 +164,7 @@ def policies_said(files: Files, series: str, imported: ConfigFile | None = None)
             continue
         if is_each_reached and vhost not in (queue_vhost for queue_vhost, _ in queues):
             continue
-        if (known := of_policy(pattern)) is None:
+        if (known := compile_policy_pattern(pattern)) is None:
             continue
         reached = [where for where, queue in queues if known.search(queue)]
         if vhost not in reached:

@@ -6,13 +6,13 @@ import itertools
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
-from pytest_rmqha.config.haproxy.binds import USUAL_MANAGEMENT
+from pytest_rmqha.config.haproxy.binds import DEFAULT_MANAGEMENT_PORTS
 from pytest_rmqha.config.haproxy.parser import USUAL_AMQP, Section, sections_in
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import Finding, about
 
-_OF_THE_API = re.compile(r"(/[^/?]+)*?/api/")
-_OPEN_TO_ALL = re.compile(
+_API_PATH = re.compile(r"(/[^/?]+)*?/api/")
+_PUBLIC_PATH = re.compile(
     r"/api/(?:auth|version|health/checks/(?:below-node-connection-limit|is-in-service|reached-target-cluster-size|"
     r"ready-to-serve-clients))\b"
 )
@@ -21,14 +21,14 @@ _MATCHES = ("status", "rstatus", "string", "rstring", "hdr", "fhdr")
 _CODES = re.compile(r"(\d+)(?:-(\d+))?", re.ASCII)
 
 
-def logins_said(haproxy: ConfigFile, management: Iterable[int] = ()) -> Iterator[Finding]:
+def check_httpchk_credentials(haproxy: ConfigFile, management: Iterable[int] = ()) -> Iterator[Finding]:
     """Report an ``option httpchk`` that calls the management API without credentials, and so gets status 401.
 
     ``management`` holds the brokers' management ports, since other services also have an ``/api/``.
     """
-    port = re.compile(rf"\b({'|'.join(map(str, {*USUAL_MANAGEMENT, *management}))})\b")
+    port = re.compile(rf"\b({'|'.join(map(str, {*DEFAULT_MANAGEMENT_PORTS, *management}))})\b")
     for section in (section for section in sections_in(haproxy) if section.kind in ("backend", "listen")):
-        httpchk = _by_http(section)
+        httpchk = _find_httpchk(section)
         servers = [server.words for server in section.servers]
         if httpchk is None or not servers:
             continue
@@ -36,26 +36,26 @@ def logins_said(haproxy: ConfigFile, management: Iterable[int] = ()) -> Iterator
         check_lines = [*servers, *(words for _, words in (*lines, *section.all_stated("default-server")))]
         if not any(port.search(" ".join(words)) for words in check_lines):
             continue
-        paths = [(number, word) for number, words in lines for word in words if _OF_THE_API.match(word)]
+        paths = [(number, word) for number, words in lines for word in words if _API_PATH.match(word)]
         has_login = any("authorization" in word.lower() for _, words in lines for word in words)
         expected = [words for _, words in lines if words[:2] == ["http-check", "expect"]]
-        if paths and not has_login and not (expected and all(map(_takes_401, expected))):
+        if paths and not has_login and not (expected and all(map(_accepts_401, expected))):
             number, path = paths[-1]
-            if not _OPEN_TO_ALL.search(path):
+            if not _PUBLIC_PATH.search(path):
                 text = f"httpchk requests {path} without credentials, so RabbitMQ answers 401 and every server is DOWN"
                 yield about(haproxy, number, text, "HAProxy manual, option httpchk")
 
 
-def protocols_said(haproxy: ConfigFile, amqp: Iterable[int] = ()) -> Iterator[Finding]:
+def check_httpchk_port(haproxy: ConfigFile, amqp: Iterable[int] = ()) -> Iterator[Finding]:
     """Report an ``option httpchk`` that is sent to a default AMQP port or to one of the ports in ``amqp``."""
     amqp_ports = {*USUAL_AMQP, *amqp}
     for section in (section for section in sections_in(haproxy) if section.kind in ("backend", "listen")):
-        httpchk = _by_http(section)
+        httpchk = _find_httpchk(section)
         connects = [word for _, line in section.all_stated("http-check", "connect") for word in line]
         for server in section.servers:
             if "check" not in server.options or "healthcheck" in server.options:
                 continue
-            port = _port(connects) or _port(server.options) or server.address.rpartition(":")[2]
+            port = _find_port(connects) or _find_port(server.options) or server.address.rpartition(":")[2]
             if httpchk and port.isdecimal() and int(port) in amqp_ports:
                 text = f"httpchk sends HTTP to the AMQP port {port}, so every server is DOWN"
                 remedy = "set 'check port' to the management port"
@@ -63,17 +63,17 @@ def protocols_said(haproxy: ConfigFile, amqp: Iterable[int] = ()) -> Iterator[Fi
                 break
 
 
-def _port(options: Sequence[str]) -> str:
+def _find_port(options: Sequence[str]) -> str:
     return next((value for key, value in reversed([*itertools.pairwise(options)]) if key == "port"), "")
 
 
-def _by_http(section: Section) -> tuple[int, list[str]] | None:
+def _find_httpchk(section: Section) -> tuple[int, list[str]] | None:
     """Return the ``option httpchk`` line if it is the last check option, which is the one that applies."""
-    kinds = [(number, words) for number, words in section.all_stated("option") if _names_a_check(words)]
+    kinds = [(number, words) for number, words in section.all_stated("option") if _is_check_option(words)]
     return kinds[-1] if kinds and kinds[-1][1][1] == "httpchk" else None
 
 
-def _takes_401(expect: Sequence[str]) -> bool:
+def _accepts_401(expect: Sequence[str]) -> bool:
     """Return whether an ``http-check expect`` accepts status 401, or True if that is unknown."""
     at = next((number for number, word in enumerate(expect[:-1]) if word in _MATCHES), 0)
     kind, pattern = expect[at], expect[at + 1]
@@ -91,5 +91,5 @@ def _takes_401(expect: Sequence[str]) -> bool:
     return is_met != (expect[at - 1] == "!")
 
 
-def _names_a_check(words: Sequence[str]) -> bool:
+def _is_check_option(words: Sequence[str]) -> bool:
     return len(words) > 1 and (words[1] == "httpchk" or words[1].endswith("-check"))

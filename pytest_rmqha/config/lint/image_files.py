@@ -11,7 +11,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile, haproxy_text
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding, about
 from pytest_rmqha.config.source.references import paths_wanted
 
-FILES_BESIDE = 100
+EXTRA_FILES = 100
 """Files that HAProxy opens besides connections: listeners, checks, logs and pipes (38 with three listeners)."""
 
 _RUNS = re.compile(r"\s*(?:script|notify\w*|misc_path)\s")
@@ -36,10 +36,10 @@ def script_said(output: str) -> list[Finding]:
     """Parse ``sh -n`` and ``bash -n``. Programs start despite a broken script, so these are warnings."""
     places = (match for line in output.splitlines() if (match := _SCRIPT_PLACE.match(line)))
     found = {(m[1], m[2]): Finding(m[1], int(m[2]), WARNING, m[3], "sh -n") for m in reversed([*places])}
-    return [*found.values(), *_without_shell(output)]
+    return [*found.values(), *_report_missing_shells(output)]
 
 
-def _without_shell(output: str) -> list[Finding]:
+def _report_missing_shells(output: str) -> list[Finding]:
     shells = dict.fromkeys(_NO_SHELL.findall(output))
     return [Finding("scripts", 0, UNCHECKED, f"the image has no {shell}", "sh -n") for shell in shells]
 
@@ -58,10 +58,10 @@ def files_said(most: str, files: Files) -> list[Finding]:
     raise FD limit" and compute_ideal_maxconn in src/haproxy.c.
     """
     haproxy = haproxy_text(files)
-    line, maxconn = _maxconn(haproxy) if haproxy else (0, 0)
-    if haproxy is None or not line or not most.isdigit() or 2 * maxconn + FILES_BESIDE <= int(most):
+    line, maxconn = _find_maxconn(haproxy) if haproxy else (0, 0)
+    if haproxy is None or not line or not most.isdigit() or 2 * maxconn + EXTRA_FILES <= int(most):
         return []
-    text = f"maxconn {maxconn} needs about {2 * maxconn + FILES_BESIDE} open files, but the container allows {most}"
+    text = f"maxconn {maxconn} needs about {2 * maxconn + EXTRA_FILES} open files, but the container allows {most}"
     if not _has_strict_limits(haproxy):
         return [about(haproxy, line, f"{text}; HAProxy still starts because of 'no strict-limits'", "ulimit -Hn")]
     remedy = "raise ulimits in the Compose file or LimitNOFILE of docker.service, or lower maxconn"
@@ -74,7 +74,7 @@ def _has_strict_limits(haproxy: ConfigFile) -> bool:
     return [words for words in directives if "strict-limits" in words[:2]][-1:] != [["no", "strict-limits"]]
 
 
-def _maxconn(haproxy: ConfigFile) -> tuple[int, int]:
+def _find_maxconn(haproxy: ConfigFile) -> tuple[int, int]:
     """Return (line, value) of the global ``maxconn``, or (0, 0) if HAProxy derives it from the limit."""
     directives = [s.stated("maxconn") for s in sections_in(haproxy) if s.kind == "global"]
     found = [

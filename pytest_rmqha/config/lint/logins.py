@@ -18,16 +18,16 @@ def refuse_without_passwords(files: Sequence[ConfigFile]) -> None:
     backends = [one for key, one in values.items() if key.startswith("auth_backends.")]
     cached = [one.value in INTERNAL for key, one in values.items() if key.endswith(".cached_backend")]
     known = (*INTERNAL, *(CACHE if all(cached) else ()))
-    if backends and not any(all(name in known for name in names) for names in _backends(backends).values()):
+    if backends and not any(all(name in known for name in names) for names in _group_backends(backends).values()):
         expected = "the internal backend, because the test clients log in as internal users"
-        _refuse(backends[0], "and no internal backend", expected, "add auth_backends.9 = internal")
+        _reject(backends[0], "and no internal backend", expected, "add auth_backends.9 = internal")
     mechanisms = [one for key, one in values.items() if key.startswith("auth_mechanisms.")]
     if mechanisms and not any(one.value == "PLAIN" for one in mechanisms):
         expected = "the PLAIN mechanism, because the test clients log in with a password"
-        _refuse(mechanisms[0], "and no PLAIN mechanism", expected, "add auth_mechanisms.9 = PLAIN")
+        _reject(mechanisms[0], "and no PLAIN mechanism", expected, "add auth_mechanisms.9 = PLAIN")
 
 
-def _backends(settings: Sequence[Setting]) -> Mapping[str, list[str]]:
+def _group_backends(settings: Sequence[Setting]) -> Mapping[str, list[str]]:
     """Return the backends at each position of the chain: one, or one each for authentication and authorisation."""
     found: dict[str, list[str]] = {}
     for setting in settings:
@@ -37,6 +37,6 @@ def _backends(settings: Sequence[Setting]) -> Mapping[str, list[str]]:
     return found
 
 
-def _refuse(setting: Setting, problem: str, expected: str, remedy: str) -> None:
+def _reject(setting: Setting, problem: str, expected: str, remedy: str) -> None:
     found = f"{setting.key} = {setting.value}, {problem}"
     raise UserInputError(f"logins in {setting.file.where(setting.line)}", found, expected, f"{remedy} for this run")

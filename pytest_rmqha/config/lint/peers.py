@@ -16,14 +16,14 @@ from pytest_rmqha.expectations.partitions import STRATEGIES, PartitionOutcome, e
 BACKEND, NODES = "cluster_formation.peer_discovery_backend", "cluster_formation.classic_config.nodes."
 CLASSIC = ("classic_config", "classic", "config")
 """The names of the backend that reads a static list of nodes (rabbit.schema)."""
-ELSEWHERE: Mapping[str, str] = {"k8s": "Kubernetes", "kubernetes": "Kubernetes", "aws": "AWS"}
-ASKS_KUBERNETES = (4, 1)
+PLATFORMS: Mapping[str, str] = {"k8s": "Kubernetes", "kubernetes": "Kubernetes", "aws": "AWS"}
+KUBERNETES_API_UNTIL = (4, 1)
 """From this series on, the plugin joins the peer ending in ``-0`` without an API call (rabbit_peer_discovery_k8s.erl).
 """
 FORMATION = "rabbitmq.com/docs/cluster-formation"
 PREFERRED = "cluster_partition_handling.pause_if_all_down.nodes."
-KEY, USUAL = "cluster_partition_handling", "ignore"
-MEANS: Mapping[PartitionOutcome, str] = {
+KEY, DEFAULT_STRATEGY = "cluster_partition_handling", "ignore"
+CONSEQUENCES: Mapping[PartitionOutcome, str] = {
     PartitionOutcome.PAUSES: "the other also stops serving until it returns",
     PartitionOutcome.SPLITS: "the other keeps serving, except for quorum queues. In a partition both do, "
     "and they remain separate clusters until one restarts",
@@ -34,17 +34,17 @@ MEANS: Mapping[PartitionOutcome, str] = {
 }
 
 
-def peers_said(brokers: Mapping[str, Files], series: str) -> Iterator[Finding]:
+def check_peers(brokers: Mapping[str, Files], series: str) -> Iterator[Finding]:
     """Report brokers that would boot as separate clusters. Most discovery services cannot be checked."""
     try:
-        nodes = {service: _node(files) for service, files in brokers.items()}
+        nodes = {service: _get_node_name(files) for service, files in brokers.items()}
     except UserInputError:
         return
-    backends = {service: _backend(files) for service, files in brokers.items()}
+    backends = {service: _get_backend(files) for service, files in brokers.items()}
     for backend in filter(None, backends.values()):
         name = backend.value.removeprefix("rabbit_peer_discovery_")
-        platform = ELSEWHERE.get(name, "")
-        if platform and (platform != "Kubernetes" or () < numbered(series) < ASKS_KUBERNETES):
+        platform = PLATFORMS.get(name, "")
+        if platform and (platform != "Kubernetes" or () < numbered(series) < KUBERNETES_API_UNTIL):
             text = (
                 f"peer discovery by {name} needs {platform}, which is unavailable in a run, so each broker boots alone"
             )
@@ -52,8 +52,8 @@ def peers_said(brokers: Mapping[str, Files], series: str) -> Iterator[Finding]:
             yield about(backend.file, backend.line, f"{text}; {remedy}", FORMATION)
     if len(nodes) < 2 or "" in nodes.values() or any(one and _is_a_service(one.value) for one in backends.values()):
         return
-    listed = {service: _listed(files) for service, files in brokers.items()}
-    groups = _groups({nodes[s]: {one.value for one in peers} & {*nodes.values()} for s, peers in listed.items()})
+    listed = {service: _list_peers(files) for service, files in brokers.items()}
+    groups = _group_nodes({nodes[s]: {one.value for one in peers} & {*nodes.values()} for s, peers in listed.items()})
     first = max(groups, key=len)
     for service, files in brokers.items():
         settings = settings_of(files).files
@@ -69,13 +69,13 @@ def peers_said(brokers: Mapping[str, Files], series: str) -> Iterator[Finding]:
             yield about(settings[0], 0, f"{text}; list them as {NODES}1 and so on", FORMATION)
 
 
-def preferred_said(brokers: Mapping[str, Files], series: str) -> Iterator[Finding]:
+def check_preferred_nodes(brokers: Mapping[str, Files], series: str) -> Iterator[Finding]:
     """Report unknown nodes in the ``pause_if_all_down`` list.
 
     RabbitMQ ignores them, and never pauses if none remain (``in_preferred_partition`` in rabbit_node_monitor.erl).
     """
     try:
-        nodes = [_node(files) for files in brokers.values()]
+        nodes = [_get_node_name(files) for files in brokers.values()]
     except UserInputError:
         return
     if "" in nodes or MNESIA not in Line(series).stores:
@@ -91,14 +91,14 @@ def preferred_said(brokers: Mapping[str, Files], series: str) -> Iterator[Findin
             )
 
 
-def _node(files: Files) -> str:
+def _get_node_name(files: Files) -> str:
     """Return the broker's node name, or "" if its host is unknown."""
     member = member_of(files)
     host = member.environment.get("HOSTNAME", member.host or "")
     return node_name(files, host, member.environment) if host else ""
 
 
-def _backend(files: Files) -> Setting | None:
+def _get_backend(files: Files) -> Setting | None:
     return settings_of(files).values.get(BACKEND)
 
 
@@ -106,11 +106,11 @@ def _is_a_service(backend: str) -> bool:
     return backend.removeprefix("rabbit_peer_discovery_") not in CLASSIC
 
 
-def _listed(files: Files) -> list[Setting]:
+def _list_peers(files: Files) -> list[Setting]:
     return [one for key, one in settings_of(files).values.items() if key.startswith(NODES)]
 
 
-def _groups(known: Mapping[str, set[str]]) -> list[set[str]]:
+def _group_nodes(known: Mapping[str, set[str]]) -> list[set[str]]:
     """Group the nodes into the clusters that they would form, given the peers that each one lists."""
     groups: list[set[str]] = []
     for node, others in known.items():
@@ -125,7 +125,7 @@ def of_two_said(brokers: Mapping[str, Files], series: Line) -> list[str]:
     if len(brokers) != 2:
         return []
     setting = next((one for files in brokers.values() if (one := settings_of(files).values.get(KEY))), None)
-    handling = setting.value if setting else USUAL
+    handling = setting.value if setting else DEFAULT_STRATEGY
     if handling not in STRATEGIES:
         return []  # the broker's own check reports the invalid value
     if not series.has_partition_strategies:
@@ -135,4 +135,4 @@ def of_two_said(brokers: Mapping[str, Files], series: Line) -> list[str]:
     else:
         context = f"with {KEY} = {handling}, the default"
     outcome = PartitionOutcome(expect_partition(series, handling, "half").outcome)
-    return [f"two-node cluster: one broker alone has no majority. If one is down, {context}, {MEANS[outcome]}"]
+    return [f"two-node cluster: one broker alone has no majority. If one is down, {context}, {CONSEQUENCES[outcome]}"]

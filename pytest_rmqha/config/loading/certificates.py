@@ -6,13 +6,13 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from pytest_rmqha.config.haproxy.parser import filled
-from pytest_rmqha.config.loading.haproxy_paths import haproxy_paths, listed_in
+from pytest_rmqha.config.haproxy.parser import expand_variables
+from pytest_rmqha.config.loading.haproxy_paths import find_haproxy_paths, read_crt_list
 from pytest_rmqha.config.rabbitmq.broker_settings import settings_of
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import Finding, about
 
-_OF_BROKER = ("certfile", "keyfile", "cacertfile")
+_BROKER_KEYS = ("certfile", "keyfile", "cacertfile")
 
 
 @dataclass(frozen=True)
@@ -47,8 +47,8 @@ def lacking(
     """
     supplied = [PurePosixPath(file.target) for file in files]
     found: dict[str, Lacking] = {}
-    for file, line, raw, may_be_folder in _named(files, environment or {}):
-        name = filled(raw, environment or {})
+    for file, line, raw, may_be_folder in _find_references(files, environment or {}):
+        name = expand_variables(raw, environment or {})
         path = PurePosixPath(name)
         is_supplied = any(own == path or path in own.parents for own in supplied)
         if (
@@ -62,12 +62,14 @@ def lacking(
     return tuple(found.values())
 
 
-def _named(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[tuple[ConfigFile, int, str, bool]]:
+def _find_references(
+    files: Sequence[ConfigFile], environment: Mapping[str, str]
+) -> Iterator[tuple[ConfigFile, int, str, bool]]:
     """Yield (file, line, path, whether a folder is allowed) for each certificate reference."""
-    haproxy = haproxy_paths(files, environment)
+    haproxy = find_haproxy_paths(files, environment)
     yield from ((*one, True) for one in haproxy.certificates)
     for file in (file for file in files if file.target in haproxy.lists):
-        yield from ((file, line, path, False) for line, path in listed_in(file, haproxy))
+        yield from ((file, line, path, False) for line, path in read_crt_list(file, haproxy))
     for key, setting in settings_of(files).values.items():
-        if key.rpartition(".")[2] in _OF_BROKER:
+        if key.rpartition(".")[2] in _BROKER_KEYS:
             yield setting.file, setting.line, setting.value, False

@@ -8,16 +8,16 @@ from functools import cached_property
 from pathlib import Path
 
 from pytest_rmqha.config.keepalived.vrrp import vips_beside
-from pytest_rmqha.config.loading.endpoints import header_lines, servers_elsewhere, services_of
-from pytest_rmqha.config.loading.folder import files_of_members
+from pytest_rmqha.config.loading.endpoints import format_header_lines, servers_elsewhere, services_of
+from pytest_rmqha.config.loading.folder import load_members
 from pytest_rmqha.config.loading.origin import (
     defer_export,
+    describe_omitted_files,
+    describe_origins,
+    describe_untested_files,
     imported_definitions,
     imported_file,
     is_own,
-    left_out,
-    not_judged,
-    origin_lines,
 )
 from pytest_rmqha.config.rabbitmq.broker_environment import node_names
 from pytest_rmqha.config.rabbitmq.definitions import definitions_of
@@ -45,7 +45,7 @@ class Configuration:
     @classmethod
     def read(cls, topology: Topology, folders: Sequence[Path], own: Path | None) -> Configuration:
         """Read the folders. Raise UserInputError if a file is unreadable."""
-        members = files_of_members(topology, folders, own)
+        members = load_members(topology, folders, own)
         brokers = [members[broker.service] for broker in topology.brokers]
         if own is not None:
             defer_export(brokers, own)
@@ -106,8 +106,11 @@ class Configuration:
         if self.own is None:
             return []
         later = {"cluster": [self.imported]} if self.imported is not None and is_own(self.imported, self.own) else {}
-        lines = [*origin_lines(self.own, {**self.members, **later}), *left_out(self.folders, self.own, self.brokers)]
+        lines = [
+            *describe_origins(self.own, {**self.members, **later}),
+            *describe_omitted_files(self.folders, self.own, self.brokers),
+        ]
         if self.export is not None:
             lines.append(f"{self.export.name} is imported after the cluster has formed: none of your settings loads it")
-        endpoints = header_lines(self.services) if self.topology.vip else []
-        return [*lines, *endpoints, *not_judged(self.own, self.topology)]
+        endpoints = format_header_lines(self.services) if self.topology.vip else []
+        return [*lines, *endpoints, *describe_untested_files(self.own, self.topology)]

@@ -7,21 +7,21 @@ from collections.abc import Collection, Mapping, Sequence
 
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.haproxy.binds import (
+    DEFAULT_AMQP_PORTS,
+    DEFAULT_MANAGEMENT_PORTS,
     EVERYWHERE,
     FAMILY,
-    USUAL_AMQP,
-    USUAL_MANAGEMENT,
-    Bound,
+    Bind,
     bound_by,
-    unchecked_links,
+    find_unchecked_links,
 )
 from pytest_rmqha.config.haproxy.parser import sections_in, serving_amqp, unused_backends
-from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, OF_PLUGINS, listeners_of, refuse_own_hosts_alone
+from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, PLUGIN_PORTS, read_listeners, reject_loopback_only
 from pytest_rmqha.config.source.config_file import ConfigFile, haproxy_text
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import AMQP, MANAGEMENT, Services, Way
 
-MOST = 4
+MAX_SHOWN = 4
 Files = Mapping[str, Sequence[ConfigFile]]
 
 
@@ -37,16 +37,19 @@ def services_of(
     ``environments`` holds each member's variables. ``other_vips`` are further VIPs, which the test clients do not use.
     """
     known = environments or {}
-    refuse_own_hosts_alone([(files, known.get(name, {})) for name, files in brokers.items()])
-    each = [listeners_of(files, known.get(name)) for name, files in brokers.items()]
-    amqp, management = _of_most([one.amqp for one in each]), _of_most([one.management for one in each])
+    reject_loopback_only([(files, known.get(name, {})) for name, files in brokers.items()])
+    each = [read_listeners(files, known.get(name)) for name, files in brokers.items()]
+    amqp, management = (
+        _choose_most_common([one.amqp for one in each]),
+        _choose_most_common([one.management for one in each]),
+    )
     if not balancers:
         return Services(amqp[0], management[0], None, None)
     bound = [list(bound_by(files, known.get(name, {}))) for name, files in balancers.items()]
     aside = [one for binds in bound for one in binds if one.host in other_vips]
-    amqp_at_vip = _behind_the_vip(bound, amqp, USUAL_AMQP, vip or "", aside)
-    management_at_vip = _behind_the_vip(bound, management, USUAL_MANAGEMENT, vip or "", aside)
-    if amqp_at_vip is None and (other := next((one for one in aside if one.way_to(amqp, USUAL_AMQP)), None)):
+    amqp_at_vip = _choose_vip_endpoint(bound, amqp, DEFAULT_AMQP_PORTS, vip or "", aside)
+    management_at_vip = _choose_vip_endpoint(bound, management, DEFAULT_MANAGEMENT_PORTS, vip or "", aside)
+    if amqp_at_vip is None and (other := next((one for one in aside if one.way_to(amqp, DEFAULT_AMQP_PORTS)), None)):
         raise UserInputError(
             f"AMQP in {other.file.where(other.line)}",
             f"{other.host}:{other.port}, which is on a different VIP",
@@ -61,7 +64,7 @@ def services_of(
     return Services(amqp[0], management[0], amqp_at_vip, management_at_vip, others)
 
 
-def header_lines(services: Services) -> list[str]:
+def format_header_lines(services: Services) -> list[str]:
     """Return header lines for non-default and untested endpoints."""
     behind = (("AMQP", services.amqp_at_vip, AMQP), ("the management API", services.management_at_vip, MANAGEMENT))
     others = [f"{name} on {way}" for name, way, default in behind if way is not None and way != default]
@@ -71,11 +74,11 @@ def header_lines(services: Services) -> list[str]:
             "AMQP is not behind the VIP: the test clients connect to the brokers directly, trying each in turn"
         )
     if services.others:
-        found.append(f"behind the VIP but not tested: {format_list(services.others, MOST)}")
+        found.append(f"behind the VIP but not tested: {format_list(services.others, MAX_SHOWN)}")
     return found
 
 
-def _of_most(ways: Sequence[tuple[Way, ...]]) -> tuple[Way, ...]:
+def _choose_most_common(ways: Sequence[tuple[Way, ...]]) -> tuple[Way, ...]:
     """Return the listeners that most brokers have. A broker that differs is misconfigured and will be unreachable."""
     return Counter(ways).most_common(1)[0][0]
 
@@ -85,7 +88,7 @@ def servers_elsewhere(
     environment: Mapping[str, str],
     hosts: Collection[str],
     ports: Collection[int],
-    of_plugins: Collection[int] = OF_PLUGINS,
+    of_plugins: Collection[int] = PLUGIN_PORTS,
 ) -> frozenset[str]:
     """Return "backend/server" for servers that need not be up during a run.
 
@@ -94,22 +97,22 @@ def servers_elsewhere(
     brokers' names and addresses, ``ports`` their AMQP and management ports, and ``of_plugins`` their other ports.
     """
     haproxy, found = haproxy_text(files), set()
-    known = {*ports, *USUAL_AMQP, *USUAL_MANAGEMENT}
+    known = {*ports, *DEFAULT_AMQP_PORTS, *DEFAULT_MANAGEMENT_PORTS}
     sections = sections_in(haproxy, environment) if haproxy else []
     serving = serving_amqp(sections, known)
     for section in (idle := unused_backends(sections)):
         found |= {f"{section.name}/{name}" for server in section.servers for name in server.names}
     for section in (section for section in sections if section not in idle):
         more = None if section in serving else of_plugins
-        servers = [(server, _is_a_brokers(server.address, hosts, known, more)) for server in section.servers]
+        servers = [(server, _is_broker_address(server.address, hosts, known, more)) for server in section.servers]
         has_brokers = any(is_broker for _, is_broker in servers)
         for server, is_broker in servers:
             if is_broker is False and (not has_brokers or "backup" in server.options):
                 found |= {f"{section.name}/{name}" for name in server.names}
-    return frozenset(found).union(unchecked_links(sections))
+    return frozenset(found).union(find_unchecked_links(sections))
 
 
-def _is_a_brokers(
+def _is_broker_address(
     address: str, hosts: Collection[str], ports: Collection[int], of_plugins: Collection[int] | None
 ) -> bool | None:
     """Return whether a server has a broker's port or host, or None if that is unknown.
@@ -124,8 +127,8 @@ def _is_a_brokers(
     return False if number is not None and "$" not in host else None
 
 
-def _behind_the_vip(
-    balancers: Sequence[Sequence[Bound]], ways: Sequence[Way], default: Sequence[int], vip: str, aside: Sequence[Bound]
+def _choose_vip_endpoint(
+    balancers: Sequence[Sequence[Bind]], ways: Sequence[Way], default: Sequence[int], vip: str, aside: Sequence[Bind]
 ) -> Way | None:
     """Return the endpoint at the VIP, preferring one that all balancers have, without TLS and on the default port.
 
@@ -149,11 +152,11 @@ def _behind_the_vip(
         return bind.expects_proxy, bind.asks_certificate, misses_vip, way.tls, way.port not in default
 
     best = min(everywhere, key=rank)
-    _refuse_others_ways(places[best])
+    _reject_unusable_bind(places[best])
     return best
 
 
-def _refuse_others_ways(bound: Bound) -> None:
+def _reject_unusable_bind(bound: Bind) -> None:
     """Raise UserInputError if the test clients cannot connect to this bind."""
     what = f"service behind the VIP in {bound.file.where(bound.line)}"
     if bound.expects_proxy:

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.config.loading.member_files import dealt, layered
+from pytest_rmqha.config.loading.member_files import layered, select_member_files
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE, files_below
 from pytest_rmqha.config.source.config_file import (
     BALANCER_TARGETS,
@@ -26,7 +26,7 @@ from pytest_rmqha.config.source.config_file import (
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import Topology
 
-MOST_MEMBERS = 30
+MAX_MEMBERS = 30
 """The most sub-folders that are tried as members. No topology has this many."""
 NOT_CONFIGURATION = re.compile(r"\..*|README.*|LICEN[CS]E.*|.*\.md", re.IGNORECASE)
 
@@ -46,14 +46,14 @@ def configuration_in(folder: Path) -> list[Path]:
 def unread(folder: Path) -> list[Path]:
     """Return the files that no member of any topology would read, and that would therefore go untested."""
     files = files_below(folder)
-    left = {*configuration_in(folder)} - {folder / TOPOLOGY_FILE} - {*_readable(folder, files)}
+    left = {*configuration_in(folder)} - {folder / TOPOLOGY_FILE} - {*_list_used_files(folder, files)}
     places = sorted({path.relative_to(folder).parts[0] for path in left if path.parent != folder})
-    for place in places[:MOST_MEMBERS]:  # a sub-folder may belong to a member
-        left -= {*_readable(folder, files, place)}
+    for place in places[:MAX_MEMBERS]:  # a sub-folder may belong to a member
+        left -= {*_list_used_files(folder, files, place)}
     return sorted(left)
 
 
-def _readable(
+def _list_used_files(
     folder: Path,
     files: Mapping[str, Path],
     member: str = "",
@@ -62,16 +62,20 @@ def _readable(
 ) -> Iterator[Path]:
     """Yield the files that a member with any of these roles would read."""
     for role in roles:
-        yield from (file.origin for file in dealt({folder: files}, member, role, members=members).values())
+        yield from (
+            file.origin for file in select_member_files({folder: files}, member, role, members=members).values()
+        )
 
 
 def check_folder(folder: Path, topology: Topology) -> None:
     """Raise UserInputError if the folder's layout is ambiguous, or if a file in it would not be used."""
-    owners = _owners(folder, topology)
-    files = files_of_members(topology, [folder], None)
+    owners = _map_member_folders(folder, topology)
+    files = load_members(topology, [folder], None)
     read = {file.origin for member_files in files.values() for file in member_files}
-    below, names = files_below(folder), _names(topology)
-    _refuse_nobodys(folder, topology, {*owners.values()}, read.union(_readable(folder, below, members=names)))
+    below, names = files_below(folder), _list_member_names(topology)
+    _reject_unused_folders(
+        folder, topology, {*owners.values()}, read.union(_list_used_files(folder, below, members=names))
+    )
     for member, place in ((m, owners[m.service]) for m in topology.members if m.service in owners):
         role = "broker" if member in topology.brokers else "balancer"
         unused = [path for path in configuration_in(place) if path not in read]
@@ -83,14 +87,14 @@ def check_folder(folder: Path, topology: Topology) -> None:
                 "move the file to the host that reads it, refer to it by its absolute path, or remove it",
             )
     roles = TARGETS if topology.balancers else ("broker",)
-    _refuse_shadowed(folder, topology, {*_readable(folder, below, members=names, roles=[*roles])} - read)
-    _refuse_without_the_first(folder, files)
+    _reject_shadowed_files(folder, topology, {*_list_used_files(folder, below, members=names, roles=[*roles])} - read)
+    _require_main_haproxy_file(folder, files)
 
 
-def _owners(folder: Path, topology: Topology) -> dict[str, Path]:
+def _map_member_folders(folder: Path, topology: Topology) -> dict[str, Path]:
     """Return the sub-folder of each service. Raise UserInputError if a service has two."""
     owners: dict[str, Path] = {}
-    for place in _folders_in(folder):
+    for place in _list_folders(folder):
         member = next((m for m in topology.members if place.name in (m.service, m.hostname)), None)
         if member is not None and member.service in owners:
             raise UserInputError(
@@ -104,12 +108,12 @@ def _owners(folder: Path, topology: Topology) -> dict[str, Path]:
     return owners
 
 
-def _refuse_nobodys(folder: Path, topology: Topology, owned: Collection[Path], read: Collection[Path]) -> None:
+def _reject_unused_folders(folder: Path, topology: Topology, owned: Collection[Path], read: Collection[Path]) -> None:
     """Raise UserInputError for unused files in a sub-folder that is not named after a member."""
     members = ", ".join(
         m.service if m.service == m.hostname else f"{m.service} ({m.hostname})" for m in topology.members
     )
-    for place in (place for place in _folders_in(folder) if place not in owned):
+    for place in (place for place in _list_folders(folder) if place not in owned):
         unused = [path for path in configuration_in(place) if path not in read]
         if unused:
             is_read = any(path.is_relative_to(place) for path in read)
@@ -122,7 +126,7 @@ def _refuse_nobodys(folder: Path, topology: Topology, owned: Collection[Path], r
             )
 
 
-def _refuse_shadowed(folder: Path, topology: Topology, shadowed: Collection[Path]) -> None:
+def _reject_shadowed_files(folder: Path, topology: Topology, shadowed: Collection[Path]) -> None:
     """Raise UserInputError for a top-level file that every member overrides, because it only appears to be tested."""
     for path in sorted(shadowed):
         name = path.relative_to(folder).as_posix()
@@ -138,7 +142,7 @@ def _refuse_shadowed(folder: Path, topology: Topology, shadowed: Collection[Path
             )
 
 
-def _refuse_without_the_first(folder: Path, files: Mapping[str, Sequence[ConfigFile]]) -> None:
+def _require_main_haproxy_file(folder: Path, files: Mapping[str, Sequence[ConfigFile]]) -> None:
     """Raise UserInputError for drop-in files without a haproxy.cfg: they would be mixed with the reference's."""
     for service, member_files in files.items():
         more = [file for file in member_files if is_drop_in(file, "balancer")]
@@ -151,18 +155,18 @@ def _refuse_without_the_first(folder: Path, files: Mapping[str, Sequence[ConfigF
             )
 
 
-def _folders_in(place: Path) -> list[Path]:
+def _list_folders(place: Path) -> list[Path]:
     return sorted(p for p in place.iterdir() if p.is_dir() and not p.name.startswith("."))
 
 
-def _names(topology: Topology) -> frozenset[str]:
+def _list_member_names(topology: Topology) -> frozenset[str]:
     return frozenset(name for member in topology.members for name in (member.service, member.hostname))
 
 
-def files_of_members(topology: Topology, folders: Sequence[Path], own: Path | None) -> dict[str, list[ConfigFile]]:
+def load_members(topology: Topology, folders: Sequence[Path], own: Path | None) -> dict[str, list[ConfigFile]]:
     """Return the files of each service, brokers first. A later folder wins; ``own`` is the user's folder."""
     roles = [(b, "broker") for b in topology.brokers] + [(b, "balancer") for b in topology.balancers]
-    names = _names(topology)
+    names = _list_member_names(topology)
     found: dict[str, list[ConfigFile]] = {}
     for member, role in roles:
         known = {"HOSTNAME": member.hostname, **dict(member.environment)}

@@ -11,12 +11,12 @@ from pathlib import PurePosixPath
 from pytest_rmqha.config.haproxy.parser import Section, sections_in
 from pytest_rmqha.config.source.config_file import ConfigFile, haproxy_texts
 
-_BESIDE_A_CERTIFICATE = (".key", ".ocsp", ".issuer", ".sctl", ".rsa", ".ecdsa", ".dsa")
+_EXTRA_SUFFIXES = (".key", ".ocsp", ".issuer", ".sctl", ".rsa", ".ecdsa", ".dsa")
 """The suffixes that HAProxy tries beside ``crt FILE`` (HAProxy manual, ssl-load-extra-files)."""
-_OF_CRT_BASE = ("crt", "key", "default-crt")
-_OF_CA_BASE = ("ca-file", "ca-verify-file", "crl-file", "ca-sign-file")
+_CRT_BASE_KEYS = ("crt", "key", "default-crt")
+_CA_BASE_KEYS = ("ca-file", "ca-verify-file", "crl-file", "ca-sign-file")
 _CERTIFICATES = ("crt", "default-crt", "ca-file", "ca-verify-file")
-_OF_NO_BASE = ("crt-list", "lua-load", "lua-load-per-thread", "-f")
+_WORKDIR_KEYS = ("crt-list", "lua-load", "lua-load-per-thread", "-f")
 
 
 @dataclass(frozen=True)
@@ -34,7 +34,7 @@ class HaproxyPaths:
     certificates: tuple[tuple[ConfigFile, int, str], ...] = ()
 
 
-def haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, str] | None = None) -> HaproxyPaths:
+def find_haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, str] | None = None) -> HaproxyPaths:
     """Resolve the paths in haproxy.cfg. ``environment`` holds the variables that HAProxy is started with."""
     named: list[str] = []
     lists: set[str] = set()
@@ -43,51 +43,51 @@ def haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, str] | 
     for cfg in haproxy_texts(files):
         sections = sections_in(cfg, environment)
         global_sections = [section for section in sections if section.kind == "global"]
-        workdir = _started_in(cfg, global_sections)
+        workdir = _find_workdir(cfg, global_sections)
         drops_crt = any(section.stated("ssl-load-extra-del-ext") for section in global_sections)
-        crt_base, ca_base = (_base(global_sections, key, workdir) for key in ("crt-base", "ca-base"))
+        crt_base, ca_base = (_find_base(global_sections, key, workdir) for key in ("crt-base", "ca-base"))
         for section in sections:
-            own = _base([section], "crt-base", workdir, crt_base) if section.kind == "crt-store" else crt_base
-            keys = _base([section], "key-base", workdir, own) if section.kind == "crt-store" else own
+            own = _find_base([section], "crt-base", workdir, crt_base) if section.kind == "crt-store" else crt_base
+            keys = _find_base([section], "key-base", workdir, own) if section.kind == "crt-store" else own
             for number, _, words in section.lines:
                 for key, value in itertools.pairwise(words):
                     if key in _CERTIFICATES and not value.startswith("@"):
-                        path = _from(ca_base if key in _OF_CA_BASE else own, value)
+                        path = _resolve(ca_base if key in _CA_BASE_KEYS else own, value)
                         certificates.append((cfg, number, path + "/" * value.endswith("/")))
                     elif key == "key" and "crt" in words:
-                        certificates.append((cfg, number, _from(keys, value)))
-                    if key in _OF_CRT_BASE:
-                        named += _certificate(keys if key == "key" else own, value, drops_crt)
-                    elif key in (*_OF_CA_BASE, *_OF_NO_BASE):
-                        named.append(_from(ca_base if key in _OF_CA_BASE else workdir, value))
+                        certificates.append((cfg, number, _resolve(keys, value)))
+                    if key in _CRT_BASE_KEYS:
+                        named += _expand_certificate(keys if key == "key" else own, value, drops_crt)
+                    elif key in (*_CA_BASE_KEYS, *_WORKDIR_KEYS):
+                        named.append(_resolve(ca_base if key in _CA_BASE_KEYS else workdir, value))
                         lists |= {named[-1]} if key == "crt-list" else set()
                 if words[:1] == ["errorfile"] and len(words) > 2:
-                    named.append(_from(workdir, words[2]))
+                    named.append(_resolve(workdir, words[2]))
     return HaproxyPaths(tuple(dict.fromkeys(named)), frozenset(lists), crt_base, drops_crt, tuple(certificates))
 
 
-def listed_in(file: ConfigFile, haproxy: HaproxyPaths) -> Iterator[tuple[int, str]]:
+def read_crt_list(file: ConfigFile, haproxy: HaproxyPaths) -> Iterator[tuple[int, str]]:
     """Yield (line number, path) for each certificate in a crt-list (HAProxy's src/ssl_crtlist.c)."""
     for number, line in enumerate(file.lines, 1):
         words = line.split()
         if words and not words[0].startswith(("#", "@")):
-            yield number, _from(haproxy.crt_base, words[0])
+            yield number, _resolve(haproxy.crt_base, words[0])
 
 
-def of_crt_list(file: ConfigFile, haproxy: HaproxyPaths) -> Iterator[str]:
+def expand_crt_list(file: ConfigFile, haproxy: HaproxyPaths) -> Iterator[str]:
     """Yield the certificates in a crt-list, and the files that HAProxy tries beside them."""
-    for _, path in listed_in(file, haproxy):
-        yield from _certificate("/", path, haproxy.drops_crt)
+    for _, path in read_crt_list(file, haproxy):
+        yield from _expand_certificate("/", path, haproxy.drops_crt)
 
 
-def _certificate(base: str, name: str, drops_crt: bool) -> list[str]:
+def _expand_certificate(base: str, name: str, drops_crt: bool) -> list[str]:
     """Return a certificate and the files tried beside it. A name that starts with ``@`` is not a file."""
-    path = _from(base, name)
+    path = _resolve(base, name)
     stem = path.removesuffix(".crt") if drops_crt else path
-    return [] if name.startswith("@") else [path, *(stem + ending for ending in _BESIDE_A_CERTIFICATE)]
+    return [] if name.startswith("@") else [path, *(stem + ending for ending in _EXTRA_SUFFIXES)]
 
 
-def _started_in(cfg: ConfigFile, global_sections: Sequence[Section]) -> str:
+def _find_workdir(cfg: ConfigFile, global_sections: Sequence[Section]) -> str:
     """Return the base of relative paths: ``default-path``, or else /, the working directory of a service."""
     found = [line for section in global_sections if (line := section.stated("default-path"))]
     number, words = found[-1] if found else (0, [])
@@ -96,10 +96,10 @@ def _started_in(cfg: ConfigFile, global_sections: Sequence[Section]) -> str:
     return places.get(words[1] if len(words) > 1 else "", "/")
 
 
-def _base(sections: Sequence[Section], key: str, workdir: str, otherwise: str | None = None) -> str:
+def _find_base(sections: Sequence[Section], key: str, workdir: str, otherwise: str | None = None) -> str:
     found = [line[1][1] for section in sections if (line := section.stated(key)) and len(line[1]) > 1]
-    return _from(workdir, found[-1]) if found else otherwise if otherwise is not None else workdir
+    return _resolve(workdir, found[-1]) if found else otherwise if otherwise is not None else workdir
 
 
-def _from(base: str, name: str) -> str:
+def _resolve(base: str, name: str) -> str:
     return os.path.normpath(PurePosixPath(base) / name)

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 
-from pytest_rmqha.config.keepalived.parser import paths_read
-from pytest_rmqha.config.loading.haproxy_paths import HaproxyPaths, haproxy_paths, of_crt_list
+from pytest_rmqha.config.keepalived.parser import find_expanded_paths
+from pytest_rmqha.config.loading.haproxy_paths import HaproxyPaths, expand_crt_list, find_haproxy_paths
 from pytest_rmqha.config.loading.tree import Tree, files_below
 from pytest_rmqha.config.rabbitmq.env_conf import env_conf_of
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, DROP_INS, TARGETS, ConfigFile, read_file
-from pytest_rmqha.config.source.patterns import WILD
-from pytest_rmqha.config.source.references import language_of, references
+from pytest_rmqha.config.source.patterns import WILDCARD
+from pytest_rmqha.config.source.references import detect_language, find_references
 
 SCRIPT_FOLDER = "/etc/keepalived"
 SHARED = "conf.d"
@@ -35,10 +35,12 @@ def layered(
     Broker settings in the user's folder ``own`` are never mixed with the reference's, which could hide slow failure
     detection or a missing setting. Other reference files fill gaps, but never satisfy a path in a user's file.
     """
-    return dealt({folder: files_below(folder) for folder in folders}, member, role, hostname, own, members, environment)
+    return select_member_files(
+        {folder: files_below(folder) for folder in folders}, member, role, hostname, own, members, environment
+    )
 
 
-def dealt(
+def select_member_files(
     folders: Mapping[Path, Mapping[str, Path]],
     member: str,
     role: str,
@@ -54,15 +56,17 @@ def dealt(
     if role == "broker" and any(name.endswith("keepalived.conf") for files in tested for name in files):
         other_languages.add("unclear")  # a fragment of a keepalived block, such as auth_pass
     for folder, files in folders.items():
-        folder_layers = _brought(files, member, hostname, members)
+        folder_layers = _split_layers(files, member, hostname, members)
         if folder == own and role == "broker":
-            for name in _replaced(Tree(folder_layers), other_languages):
+            for name in _find_replaced_files(Tree(folder_layers), other_languages):
                 layers = [{key: path for key, path in layer.items() if key != name} for layer in layers]
         layers += folder_layers
-    return _Dealt(Tree(layers), role, own, other_languages, environment or {}).files(hostname.partition(".")[0])
+    return _Collector(Tree(layers), role, own, other_languages, environment or {}).files(hostname.partition(".")[0])
 
 
-def _brought(files: Mapping[str, Path], member: str, hostname: str, members: Collection[str]) -> list[dict[str, Path]]:
+def _split_layers(
+    files: Mapping[str, Path], member: str, hostname: str, members: Collection[str]
+) -> list[dict[str, Path]]:
     """Return a folder's layers: the shared files, then those under the member's host name and service name."""
     names = dict.fromkeys(name for name in (hostname, member) if name)
     shared = {key: path for key, path in files.items() if key.partition("/")[0] not in {*members, *names}}
@@ -70,17 +74,17 @@ def _brought(files: Mapping[str, Path], member: str, hostname: str, members: Col
     return [shared, *inside]
 
 
-def _replaced(user_files: Tree, other_languages: Collection[str]) -> tuple[str, ...]:
+def _find_replaced_files(user_files: Tree, other_languages: Collection[str]) -> tuple[str, ...]:
     """Return the reference settings files that the user's files replace."""
     more = (read_file(path, target) for target, path in user_files.matching(DROP_INS["broker"]).items())
     if user_files.at(BROKER_TARGETS["rabbitmq.config"]) or any(
-        language_of(file) not in {"", *other_languages} for file in more
+        detect_language(file) not in {"", *other_languages} for file in more
     ):
         return "rabbitmq.conf", "advanced.config"
     return ("advanced.config",) if user_files.at(BROKER_TARGETS["rabbitmq.conf"]) else ()
 
 
-class _Dealt:
+class _Collector:
     """Collects one member's files."""
 
     def __init__(
@@ -101,7 +105,7 @@ class _Dealt:
         standard = {target: path for target in TARGETS[self.role].values() if (path := self.tree.at(target))}
         unread = self._add_files(standard) + self._add_files(self.tree.matching(DROP_INS[self.role]))
         is_balancer = self.role == "balancer"
-        haproxy = haproxy_paths(list(self.found.values()), self.environment) if is_balancer else HaproxyPaths()
+        haproxy = find_haproxy_paths(list(self.found.values()), self.environment) if is_balancer else HaproxyPaths()
         from_user = any(
             file.name.endswith(".cfg") and self._is_user_supplied(file.origin) for file in self.found.values()
         )
@@ -117,7 +121,11 @@ class _Dealt:
     def _add_computed_path(self, host: str) -> list[ConfigFile]:
         """Add the files of the next path that depends on parameters or variables. They may affect later paths."""
         files = list(self.found.values())
-        paths = paths_read(files, host) if self.role == "balancer" else env_conf_of(files, self.environment).sourced
+        paths = (
+            find_expanded_paths(files, host)
+            if self.role == "balancer"
+            else env_conf_of(files, self.environment).sourced
+        )
         return next(
             filter(None, (self._add_path(path, self._is_user_supplied(file.origin)) for file, path in paths)), []
         )
@@ -131,7 +139,11 @@ class _Dealt:
         """Add the files that the ``unread`` files refer to, transitively."""
         while unread:
             file = unread.pop()
-            paths = of_crt_list(file, haproxy) if file.target in haproxy.lists else references(file, self.environment)
+            paths = (
+                expand_crt_list(file, haproxy)
+                if file.target in haproxy.lists
+                else find_references(file, self.environment)
+            )
             for path in paths:
                 unread += self._add_path(path, self._is_user_supplied(file.origin))
 
@@ -141,7 +153,7 @@ class _Dealt:
             return []
         self.visited.add((path, from_user))
         one = self.tree.at(path)
-        if one is None and WILD.search(path):
+        if one is None and WILDCARD.search(path):
             places = self._match_pattern(path)
         else:
             places = {path: one} if one else self.tree.below(path)
@@ -172,7 +184,7 @@ class _Dealt:
         """Return whether this file is in a shared ``conf.d`` and uses the syntax of the other role."""
         key = f"{SHARED}/{file.name}"
         is_shared = file.origin.suffix == ".conf" and any(layer.get(key) == file.origin for layer in self.tree.layers)
-        return is_shared and language_of(file) in self.other_languages
+        return is_shared and detect_language(file) in self.other_languages
 
     def _is_user_supplied(self, path: Path) -> bool:
         return self.own is not None and path.is_relative_to(self.own)

@@ -10,22 +10,22 @@ from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.haproxy.parser import SECONDS as SECONDS
 from pytest_rmqha.config.loading.member_files import layered
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
-from pytest_rmqha.config.rabbitmq.broker_settings import settings_of, states_settings
+from pytest_rmqha.config.rabbitmq.broker_settings import is_settings_file, settings_of
 from pytest_rmqha.config.source.config_file import TARGETS, ConfigFile, Export, read_file
 from pytest_rmqha.config.source.config_file import named as named
 from pytest_rmqha.topology import Topology
 
 Files = Sequence[ConfigFile]
 CONF, ADVANCED = "rabbitmq.conf", "advanced.config"
-MOST_NAMED = 20
-LOADS = ("load_definitions", "management.load_definitions", "definitions.local.path")
+MAX_SHOWN = 20
+LOAD_KEYS = ("load_definitions", "management.load_definitions", "definitions.local.path")
 
 
 def is_own(file: ConfigFile, folder: Path) -> bool:
     return file.origin.is_relative_to(folder)
 
 
-def origin_lines(folder: Path, files: Mapping[str, Files]) -> list[str]:
+def describe_origins(folder: Path, files: Mapping[str, Files]) -> list[str]:
     """Return a header line that lists the user's files and the reference files, given each member's files.
 
     A file that only some members take from the user is listed with those members, because that is rarely intended.
@@ -37,13 +37,13 @@ def origin_lines(folder: Path, files: Mapping[str, Files]) -> list[str]:
             side = sides[0 if is_own(file, folder) else 1]
             if member not in side:
                 side.append(member)
-    yours = _side({name: user if default else [] for name, (user, default) in names.items() if user})
-    filled = _side({name: default if user else [] for name, (user, default) in names.items() if default})
+    yours = _format_files({name: user if default else [] for name, (user, default) in names.items() if user})
+    filled = _format_files({name: default if user else [] for name, (user, default) in names.items() if default})
     text = f"configuration {folder}: {yours or 'nothing'} from this folder"
     return [text + (f"; {filled} from the reference" if filled else "")]
 
 
-def not_judged(own: Path, topology: Topology) -> list[str]:
+def describe_untested_files(own: Path, topology: Topology) -> list[str]:
     """Return a header line for the user's balancer files if the topology has no balancer."""
     if topology.balancers:
         return []
@@ -51,12 +51,12 @@ def not_judged(own: Path, topology: Topology) -> list[str]:
     return [f"not tested: {', '.join(names)} (topology {topology.name} has no balancer)"] if names else []
 
 
-def left_out(folders: Sequence[Path], own: Path, files: Mapping[str, Files]) -> list[str]:
+def describe_omitted_files(folders: Sequence[Path], own: Path, files: Mapping[str, Files]) -> list[str]:
     """Return a header line for reference files that are omitted although the user has no file of that name."""
     reference = [folder for folder in folders if folder != own]
     found = []
     customised = [
-        broker for broker in files.values() if any(is_own(file, own) and states_settings(file) for file in broker)
+        broker for broker in files.values() if any(is_own(file, own) and is_settings_file(file) for file in broker)
     ]
     if any((folder / CONF).is_file() for folder in reference) and any(
         named(broker, CONF) is None for broker in customised
@@ -71,10 +71,10 @@ def left_out(folders: Sequence[Path], own: Path, files: Mapping[str, Files]) -> 
     return [f"reference files not used: {', '.join(found)}"] if found else []
 
 
-def _side(names: Mapping[str, Iterable[str]]) -> str:
+def _format_files(names: Mapping[str, Iterable[str]]) -> str:
     shown = [(name, ", ".join(members)) for name, members in names.items()]
     labels = [f"{name} (on {members})" if members else name for name, members in shown]
-    return format_list(labels, MOST_NAMED)
+    return format_list(labels, MAX_SHOWN)
 
 
 def defer_export(brokers: Sequence[list[ConfigFile]], own: Path) -> None:
@@ -83,7 +83,7 @@ def defer_export(brokers: Sequence[list[ConfigFile]], own: Path) -> None:
     The reference's rabbitmq.conf then loses its ``load_definitions``: the first broker would import the file alone, and leave
     each quorum queue with one member.
     """
-    loading = [[one for key, one in settings_of(files).values.items() if key in LOADS] for files in brokers]
+    loading = [[one for key, one in settings_of(files).values.items() if key in LOAD_KEYS] for files in brokers]
     if any(is_own(setting.file, own) for settings in loading for setting in settings):
         return
     for files, settings in zip(brokers, loading, strict=True):
@@ -108,7 +108,7 @@ def boot_definitions(files: Files) -> list[ConfigFile]:
     See rabbit_definitions_import_local_filesystem.erl.
     """
     values = settings_of(files).values
-    for place in (PurePosixPath(values[key].value) for key in LOADS if key in values):
+    for place in (PurePosixPath(values[key].value) for key in LOAD_KEYS if key in values):
         found = [file for file in files if place in (PurePosixPath(file.target), PurePosixPath(file.target).parent)]
         if found:
             return sorted(found, key=lambda file: file.target)

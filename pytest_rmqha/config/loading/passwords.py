@@ -10,10 +10,10 @@ from functools import lru_cache
 from pathlib import PurePosixPath
 
 from pytest_rmqha.config.keepalived.parser import read
-from pytest_rmqha.config.rabbitmq.erlang_settings import settings_of_terms
-from pytest_rmqha.config.rabbitmq.erlang_terms import Unreadable
+from pytest_rmqha.config.rabbitmq.erlang_settings import parse_erlang_settings
+from pytest_rmqha.config.rabbitmq.erlang_terms import ErlangSyntaxError
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.config.source.references import VALUE_IN_A_FILE, resolved
+from pytest_rmqha.config.source.references import VALUE_IN_A_FILE, resolve_path
 from pytest_rmqha.masking.words import stated_in, stated_under
 
 _KEY_BODY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----(.*?)-----END", re.DOTALL)
@@ -22,17 +22,17 @@ _KEY_BODY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----(.*?)-----END", re.DO
 def passwords_of(files: Iterable[ConfigFile]) -> frozenset[str]:
     """Return the secrets outside comments, the lines of private keys, and the content of files that hold a secret."""
     known = set(files)
-    found = {(file, password) for file in known for password in _stated_in(file)}
-    elsewhere = {resolved(file, named[1]) for file, text in found if (named := VALUE_IN_A_FILE.fullmatch(text))}
+    found = {(file, password) for file in known for password in _extract_from_file(file)}
+    elsewhere = {resolve_path(file, named[1]) for file, text in found if (named := VALUE_IN_A_FILE.fullmatch(text))}
     return frozenset({text for _, text in found} | {file.text.strip() for file in known if file.target in elsewhere})
 
 
 @lru_cache(maxsize=256)
-def _stated_in(file: ConfigFile) -> frozenset[str]:
-    return frozenset(filter(None, _found_in(file)))
+def _extract_from_file(file: ConfigFile) -> frozenset[str]:
+    return frozenset(filter(None, _scan_file(file)))
 
 
-def _found_in(file: ConfigFile) -> Iterator[str]:
+def _scan_file(file: ConfigFile) -> Iterator[str]:
     lines = [line for line in file.lines if not line.lstrip().startswith(("#", "%", "!"))]
     text = "\n".join(lines)
     for line in lines:
@@ -46,8 +46,8 @@ def _found_in(file: ConfigFile) -> Iterator[str]:
     suffix = PurePosixPath(file.name).suffix
     if suffix == ".config":  # a term may continue on the next line
         yield from stated_in(" ".join(line.strip() for _, line in file.bare_lines))
-        with contextlib.suppress(Unreadable):
-            for _, settings in settings_of_terms(file.text):
+        with contextlib.suppress(ErlangSyntaxError):
+            for _, settings in parse_erlang_settings(file.text):
                 for key, value, _ in settings:
                     yield from stated_in(f"{key} = {value}")
     if suffix == ".json":  # also the values with escapes decoded

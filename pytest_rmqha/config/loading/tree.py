@@ -12,14 +12,14 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 
 from pytest_rmqha.config.source.config_file import TARGETS
-from pytest_rmqha.config.source.patterns import WILD, matches, without_braces
+from pytest_rmqha.config.source.patterns import WILDCARD, expand_braces, matches
 from pytest_rmqha.errors import UserInputError
 
-MOST_FILES = 2000
-DEEPEST = 8
+MAX_FILES = 2000
+MAX_DEPTH = 8
 TOPOLOGY_FILE = "topology.json"
 """Queues, exchanges and bindings that are imported once the cluster has formed; no member reads it."""
-OWN_PLACES = frozenset(str(PurePosixPath(path).parent) for known in TARGETS.values() for path in known.values())
+PROGRAM_FOLDERS = frozenset(str(PurePosixPath(path).parent) for known in TARGETS.values() for path in known.values())
 """The programs' configuration folders. A pattern matches top-level files only if it is in one of these."""
 _NEVER_BY_PATTERN = {TOPOLOGY_FILE, *(name for known in TARGETS.values() for name in known)}
 
@@ -31,16 +31,16 @@ def files_below(folder: Path) -> dict[str, Path]:
     """
     found: dict[str, Path] = {}
     if folder.is_dir():
-        for path in itertools.islice(_walk(folder, folder, 1), MOST_FILES + 1):
+        for path in itertools.islice(_walk(folder, folder, 1), MAX_FILES + 1):
             found[path.relative_to(folder).as_posix()] = path
-    if len(found) > MOST_FILES:
-        raise _refused(folder, f"more than {MOST_FILES} files")
+    if len(found) > MAX_FILES:
+        raise _make_error(folder, f"more than {MAX_FILES} files")
     return found
 
 
 def _walk(top: Path, place: Path, depth: int) -> Iterator[Path]:
-    if depth > DEEPEST:
-        raise _refused(top, f"sub-folders more than {DEEPEST} levels deep: {place.relative_to(top)}")
+    if depth > MAX_DEPTH:
+        raise _make_error(top, f"sub-folders more than {MAX_DEPTH} levels deep: {place.relative_to(top)}")
     for path in sorted(place.iterdir()):
         if path.name.startswith("."):
             continue
@@ -50,7 +50,7 @@ def _walk(top: Path, place: Path, depth: int) -> Iterator[Path]:
             yield path
 
 
-def _refused(folder: Path, why: str) -> UserInputError:
+def _make_error(folder: Path, why: str) -> UserInputError:
     remedy = "name a folder that holds only the configuration and has no link loops"
     return UserInputError("configuration folder", f"{folder} with {why}", "only configuration files", remedy)
 
@@ -69,16 +69,16 @@ class Tree:
 
     def at(self, target: str) -> Path | None:
         """Return the file for an absolute container path."""
-        ends = _ends(target)
+        ends = _list_suffixes(target)
         return next((layer[end] for layer in reversed(self.layers) for end in ends if end in layer), None)
 
     def below(self, target: str) -> dict[str, Path]:
         """Return the files of the folder at an absolute container path, by container path."""
         found: dict[str, Path] = {}
-        if target in OWN_PLACES:
-            ends = _ends(target)
+        if target in PROGRAM_FOLDERS:
+            ends = _list_suffixes(target)
         else:  # a folder named rabbitmq matches /etc/rabbitmq, but not /var/log/rabbitmq
-            ends = [end for end in _ends(target) if f"/etc/{end}" not in OWN_PLACES]
+            ends = [end for end in _list_suffixes(target) if f"/etc/{end}" not in PROGRAM_FOLDERS]
         for end in (end for end in reversed(ends) if end in self._folders):
             for layer in self.layers:
                 inside = {name: path for name, path in layer.items() if name.startswith(f"{end}/")}
@@ -88,11 +88,11 @@ class Tree:
     def matching(self, pattern: str) -> dict[str, Path]:
         """Return the files that match an absolute pattern, by container path. Raise ValueError if it is too broad."""
         found: dict[str, Path] = {}
-        for one in without_braces(pattern):
+        for one in expand_braces(pattern):
             parts = PurePosixPath(one).parts
-            fixed = next((at for at, part in enumerate(parts) if WILD.search(part)), len(parts) - 1)
+            fixed = next((at for at, part in enumerate(parts) if WILDCARD.search(part)), len(parts) - 1)
             before, open_parts = str(PurePosixPath(*parts[:fixed])), len(parts) - fixed
-            ends = {*_ends(before), *([""] if before in OWN_PLACES else [])}
+            ends = {*_list_suffixes(before), *([""] if before in PROGRAM_FOLDERS else [])}
             for layer in self.layers:
                 for name, path in sorted(layer.items(), key=lambda item: item[0].count("/")):
                     names = PurePosixPath(name).parts
@@ -102,7 +102,7 @@ class Tree:
         return found
 
 
-def _ends(target: str) -> list[str]:
+def _list_suffixes(target: str) -> list[str]:
     """Return the suffixes of a path: ``a/b/c``, ``b/c`` and ``c`` for ``/a/b/c``."""
     parts = target.strip("/").split("/")
     return ["/".join(parts[at:]) for at in range(len(parts))]

@@ -19,15 +19,24 @@ from pytest_rmqha.topology import Topology
 
 PREFIX = "RABBITMQ_"
 ARGUMENTS = re.compile(r"RABBITMQ_SERVER_(?:(?:ADDITIONAL_)?ERL|START)_ARGS")
-LOOKED_AT = ("NODENAME", "USE_LONGNAME", "NODE_PORT", "NODE_IP_ADDRESS", "DIST_PORT", "ENABLED_PLUGINS", "DEFAULT_USER")
+RELEVANT_VARIABLES = (
+    "NODENAME",
+    "USE_LONGNAME",
+    "NODE_PORT",
+    "NODE_IP_ADDRESS",
+    "DIST_PORT",
+    "ENABLED_PLUGINS",
+    "DEFAULT_USER",
+)
 """The variables that a run depends on, besides the Erlang arguments."""
 YES = ("1", "yes", "true")
-_SAID_BY = r"(?:\$\(\s*(?:{0})\s*\)|`\s*(?:{0})\s*`)"
-_SHORT = re.compile(
-    _SAID_BY.format(r"(?:env\s+)?hostname\s+(?:-s|--short|\|\s*cut\s+-d\s*'?\.'?\s+-f\s*1)") + r"|\$\{HOSTNAME%%\.\*\}"
+_COMMAND_OUTPUT = r"(?:\$\(\s*(?:{0})\s*\)|`\s*(?:{0})\s*`)"
+_SHORT_HOSTNAME = re.compile(
+    _COMMAND_OUTPUT.format(r"(?:env\s+)?hostname\s+(?:-s|--short|\|\s*cut\s+-d\s*'?\.'?\s+-f\s*1)")
+    + r"|\$\{HOSTNAME%%\.\*\}"
 )
-_WHOLE = re.compile(
-    _SAID_BY.format(r"(?:env\s+)?hostname(?:\s+(?:-f|--fqdn|--long))?|uname\s+-n|cat\s+/etc/hostname")
+_FULL_HOSTNAME = re.compile(
+    _COMMAND_OUTPUT.format(r"(?:env\s+)?hostname(?:\s+(?:-f|--fqdn|--long))?|uname\s+-n|cat\s+/etc/hostname")
     + r"|\$\{?HOSTNAME\b\}?"
 )
 
@@ -36,8 +45,8 @@ def node_name(files: Sequence[ConfigFile], hostname: str, environment: Mapping[s
     """Return ``NAME@HOST``. Raise UserInputError if the name needs a shell to evaluate, or cannot join a cluster."""
     is_long = variable_of("USE_LONGNAME", files, environment)[0].strip().lower() in YES
     host = hostname if is_long else hostname.partition(".")[0]
-    value, place = _variable_of("NODENAME", files, environment)
-    name = _WHOLE.sub(hostname, _SHORT.sub(hostname.partition(".")[0], value))
+    value, place = _get_raw_variable("NODENAME", files, environment)
+    name = _FULL_HOSTNAME.sub(hostname, _SHORT_HOSTNAME.sub(hostname.partition(".")[0], value))
     if re.search(rf"[$`{LITERAL}]", name):
         raise UserInputError(
             f"node name in {place}",
@@ -46,11 +55,11 @@ def node_name(files: Sequence[ConfigFile], hostname: str, environment: Mapping[s
             "write the literal name in a rabbitmq-env.conf in that broker's sub-folder",
         )
     name = name if "@" in name else f"{name or 'rabbit'}@{host}"
-    _refuse_other_kind(name, is_long, place or f"host name {hostname}")
+    _validate_name_form(name, is_long, place or f"host name {hostname}")
     return name
 
 
-def _refuse_other_kind(name: str, is_long: bool, place: str) -> None:
+def _validate_name_form(name: str, is_long: bool, place: str) -> None:
     """Reject a short name with a dot (Erlang exits) and a long name without one (inet_tcp_dist.erl cannot connect)."""
     has_dot = "." in name.partition("@")[2]
     if is_long and not has_dot:
@@ -90,58 +99,60 @@ class Variables(ConfigFile):
         return self, 0
 
 
-def arguments_given(files: Sequence[ConfigFile]) -> ConfigFile | None:
+def read_compose_arguments(files: Sequence[ConfigFile]) -> ConfigFile | None:
     """Return the Erlang arguments from the Compose file that rabbitmq-env.conf does not override, as a virtual file."""
     made = env_conf_of(files, member_of(files).environment).made
     replaced = {one.name for one in made if one.value == one.added}
     given = {name: text for name, text in member_of(files).environment.items() if ARGUMENTS.fullmatch(name) and text}
     lines = [f"{name}={' '.join(text.split())}" for name, text in given.items() if name not in replaced]
-    return _variables(lines) if lines else None
+    return _make_virtual_file(lines) if lines else None
 
 
-def _variables(lines: Sequence[str]) -> Variables:
+def _make_virtual_file(lines: Sequence[str]) -> Variables:
     return Variables("environment", Path("the Compose file's environment"), "", "\n".join(lines).encode(), 0o644)
 
 
 def variable_of(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> tuple[str, str]:
     """Return a variable's effective value and where it is set. Both are empty if it is unset."""
-    text, place = _variable_of(name, files, environment)
+    text, place = _get_raw_variable(name, files, environment)
     return text.replace(LITERAL, "$"), place
 
 
-def _variable_of(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> tuple[str, str]:
+def _get_raw_variable(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> tuple[str, str]:
     """Do the same, but keep the ``LITERAL`` placeholders."""
-    found = in_force(name, files, environment)
+    found = find_effective_assignment(name, files, environment)
     if found is None:
         return "", ""
     is_given = isinstance(found.file, Variables)
     return found.value, f"{found.name} in the Compose file" if is_given else found.file.where(found.line)
 
 
-def in_force(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Assignment | None:
+def find_effective_assignment(
+    name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]
+) -> Assignment | None:
     """Return the effective assignment of a variable. ``name`` has no ``RABBITMQ_`` prefix."""
     last, text = env_conf_of(files, environment).last, environment.get(PREFIX + name, "")
-    given = Assignment(PREFIX + name, text, text, _variables([f"{PREFIX}{name}={text}"]), 1)
+    given = Assignment(PREFIX + name, text, text, _make_virtual_file([f"{PREFIX}{name}={text}"]), 1)
     return next((one for one in (last.get(PREFIX + name), given, last.get(name)) if one and one.value), None)
 
 
 def may_be_set(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> bool:
     """Return whether a variable is set, even if only under a condition that needs a shell to evaluate."""
     doubtful = {one.name.removeprefix(PREFIX) for one in env_conf_of(files, environment).doubtful}
-    return name in doubtful or in_force(name, files, environment) is not None
+    return name in doubtful or find_effective_assignment(name, files, environment) is not None
 
 
-def left_to_a_shell(files: Sequence[ConfigFile]) -> Iterator[tuple[ConfigFile, int, str]]:
+def find_unevaluated(files: Sequence[ConfigFile]) -> Iterator[tuple[ConfigFile, int, str]]:
     """Yield (file, line, reason) for relevant values that need a shell. Node names are validated separately."""
     conf = env_conf_of(files, member_of(files).environment)
     yield from conf.unread
-    for one in filter(_is_looked_at, conf.doubtful):
+    for one in filter(_is_relevant, conf.doubtful):
         yield one.file, one.line, f"cannot determine without a shell whether {one.name} is set; assuming it is not"
-    for one in filter(_is_looked_at, conf.last.values()):
+    for one in filter(_is_relevant, conf.last.values()):
         if re.search("[$`]", one.added) and not one.name.endswith("NODENAME"):
             yield one.file, one.line, f"cannot evaluate {one.name} without a shell; use a literal value"
 
 
-def _is_looked_at(assignment: Assignment) -> bool:
+def _is_relevant(assignment: Assignment) -> bool:
     name = assignment.name.removeprefix(PREFIX)
-    return name in LOOKED_AT or ARGUMENTS.fullmatch(PREFIX + name) is not None
+    return name in RELEVANT_VARIABLES or ARGUMENTS.fullmatch(PREFIX + name) is not None

@@ -13,14 +13,20 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
-from pytest_rmqha.config.rabbitmq.broker_environment import PREFIX, arguments_given, in_force
+from pytest_rmqha.config.rabbitmq.broker_environment import PREFIX, find_effective_assignment, read_compose_arguments
 from pytest_rmqha.config.rabbitmq.env_conf import env_conf_of
-from pytest_rmqha.config.rabbitmq.erlang_settings import settings_of_terms, variable_of
-from pytest_rmqha.config.rabbitmq.erlang_terms import Unreadable
-from pytest_rmqha.config.rabbitmq.rabbitmq_conf import settings_in
+from pytest_rmqha.config.rabbitmq.erlang_settings import get_erlang_variable, parse_erlang_settings
+from pytest_rmqha.config.rabbitmq.erlang_terms import ErlangSyntaxError
+from pytest_rmqha.config.rabbitmq.rabbitmq_conf import parse_settings
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, is_drop_in, member_of, named
 from pytest_rmqha.config.source.patterns import matches
-from pytest_rmqha.config.source.references import CUTTLEFISH_INCLUDE, VALUE_IN_A_FILE, VARIABLE, includes, resolved
+from pytest_rmqha.config.source.references import (
+    CUTTLEFISH_INCLUDE,
+    VALUE_IN_A_FILE,
+    VARIABLE,
+    find_includes,
+    resolve_path,
+)
 from pytest_rmqha.topology import AMQP
 
 _QUOTED = r""""[^\s"]*"|'[^\s']*'"""
@@ -28,8 +34,8 @@ _ARGUMENTS = re.compile(
     rf"""(?<![\w-])-(kernel|rabbit|rabbitmq_management)((?:\s+(?:{_QUOTED}|[^\s"'-])(?:{_QUOTED}|[^\s"'])*)+)"""
 )
 BY_VARIABLES = "listeners.tcp.by_variables"
-DEEPEST = 10
-MEMBERS = 16
+MAX_INCLUDE_DEPTH = 10
+CACHE_SIZE = 16
 
 
 @dataclass(frozen=True)
@@ -56,7 +62,7 @@ class Settings:
 
 
 @dataclass
-class _Reading:
+class _Reader:
     places: Sequence[ConfigFile]
     read: list[ConfigFile] = field(default_factory=list)
     values: dict[str, Setting] = field(default_factory=dict)
@@ -66,16 +72,16 @@ class _Reading:
     def read_conf(self, file: ConfigFile, depth: int = 0) -> None:
         """Read a file in rabbitmq.conf syntax. A later setting overrides an earlier one, even an included one."""
         self.read += [] if file in self.read else [file]
-        entries: list[tuple[int, Setting | str]] = [(n, path) for n, path in includes(file, CUTTLEFISH_INCLUDE)]
+        entries: list[tuple[int, Setting | str]] = [(n, path) for n, path in find_includes(file, CUTTLEFISH_INCLUDE)]
         entries += [
-            (n, Setting(key, self._resolve_value(file, n, value), file, n)) for n, key, value in settings_in(file)
+            (n, Setting(key, self._resolve_value(file, n, value), file, n)) for n, key, value in parse_settings(file)
         ]
         for number, what in sorted(entries, key=lambda one: one[0]):
             if isinstance(what, Setting):
                 self.values.pop(what.key, None)
                 self.values[what.key] = what
-            elif depth >= DEEPEST:
-                self.unread.append((file, number, f"includes are nested more than {DEEPEST} levels deep"))
+            elif depth >= MAX_INCLUDE_DEPTH:
+                self.unread.append((file, number, f"includes are nested more than {MAX_INCLUDE_DEPTH} levels deep"))
             elif included := self._find_included(what):
                 for other in included:
                     self.read_conf(other, depth + 1)
@@ -86,7 +92,7 @@ class _Reading:
         """Replace ``$(<FILE)`` with the content of that file (cuttlefish_conf.erl)."""
         if not (elsewhere := VALUE_IN_A_FILE.fullmatch(value)):
             return value
-        place = resolved(file, elsewhere[1])
+        place = resolve_path(file, elsewhere[1])
         found = next((other for other in self.places if other.target == place), None)
         if found is None:
             self.unread.append((file, line, f"the value is read from {place}, which is not in the folder"))
@@ -121,18 +127,18 @@ class _Reading:
         """Read a file of Erlang terms. Each variable replaces its earlier value, including all nested keys."""
         self.read.append(file)
         try:
-            variables = settings_of_terms(file.text)
-        except Unreadable as error:
+            variables = parse_erlang_settings(file.text)
+        except ErlangSyntaxError as error:
             self.unread.append((file, error.line, f"could not be parsed: {error.why}"))
             return
         for variable, entries in variables:
-            self.values = {key: one for key, one in self.values.items() if variable_of(key) != variable}
+            self.values = {key: one for key, one in self.values.items() if get_erlang_variable(key) != variable}
             self.values |= {key: Setting(key, value, file, line) for key, value, line in entries}
 
 
-def _in_arguments(files: MemberFiles) -> Iterator[Setting]:
+def _parse_arguments(files: MemberFiles) -> Iterator[Setting]:
     """Yield the settings in Erlang arguments of the form ``-APPLICATION NAME TERM``, the Compose file's first."""
-    given = arguments_given(files)
+    given = read_compose_arguments(files)
     texts = [(given, number, line) for number, line in enumerate(given.lines, 1)] if given else []
     taken = {line.partition("=")[0].removeprefix(PREFIX) for _, _, line in texts}
     made = [one for one in env_conf_of(files, files.environment).made if "CTL_ERL_ARGS" not in one.name]
@@ -141,14 +147,16 @@ def _in_arguments(files: MemberFiles) -> Iterator[Setting]:
         for application, arguments in _ARGUMENTS.findall(line.replace('\\"', '"')):
             words = arguments.split()
             for name, value in zip(words[::2], words[1::2], strict=False):
-                with contextlib.suppress(Unreadable):
-                    for _, entries in settings_of_terms(f"[{{{application}, [{{{name}, {value}}}]}}]."):
+                with contextlib.suppress(ErlangSyntaxError):
+                    for _, entries in parse_erlang_settings(f"[{{{application}, [{{{name}, {value}}}]}}]."):
                         yield from (Setting(key, text, file, number) for key, text, _ in entries)
 
 
-def _listener_by_variables(files: MemberFiles) -> Setting | None:
+def _find_variable_listener(files: MemberFiles) -> Setting | None:
     """Return the default listener that NODE_IP_ADDRESS and NODE_PORT define (rabbit_env.erl)."""
-    address, port = (in_force(name, files, files.environment) for name in ("NODE_IP_ADDRESS", "NODE_PORT"))
+    address, port = (
+        find_effective_assignment(name, files, files.environment) for name in ("NODE_IP_ADDRESS", "NODE_PORT")
+    )
     port = port if port and port.value.isdecimal() else None
     number = port.value if port else str(AMQP.port)
     if address and address.value != "auto" and re.fullmatch(r"[\w.:-]+", address.value):
@@ -156,21 +164,21 @@ def _listener_by_variables(files: MemberFiles) -> Setting | None:
     return Setting(BY_VARIABLES, number, port.file, port.line) if port else None
 
 
-def states_settings(file: ConfigFile) -> bool:
+def is_settings_file(file: ConfigFile) -> bool:
     """Return whether this is a main settings file or a drop-in, as opposed to advanced.config."""
     return file.name in ("rabbitmq.conf", "rabbitmq.config") or is_drop_in(file, "broker")
 
 
 def settings_of(files: Sequence[ConfigFile]) -> Settings:
     """Return the effective settings of one broker. The result is cached."""
-    return _settings_of(tuple(files), tuple(member_of(files).environment.items()))
+    return _read_settings(tuple(files), tuple(member_of(files).environment.items()))
 
 
-@lru_cache(maxsize=MEMBERS)
-def _settings_of(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, str], ...]) -> Settings:
+@lru_cache(maxsize=CACHE_SIZE)
+def _read_settings(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, str], ...]) -> Settings:
     files = MemberFiles(own, environment=dict(environment))
-    arguments = {one.key: one for one in _in_arguments(files)}
-    reading = _Reading(files, values=dict(arguments))
+    arguments = {one.key: one for one in _parse_arguments(files)}
+    reading = _Reader(files, values=dict(arguments))
     classic = named(files, "rabbitmq.config")
     main = None if classic else named(files, "rabbitmq.conf")
     drop_ins = sorted((file for file in files if is_drop_in(file, "broker")), key=lambda file: file.target)
@@ -179,7 +187,7 @@ def _settings_of(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, str]
     reading.expand_references(files.environment)
     if terms := classic or named(files, "advanced.config"):
         reading.read_terms(terms)
-    if not any(key.startswith("listeners.tcp") for key in reading.values) and (one := _listener_by_variables(files)):
+    if not any(key.startswith("listeners.tcp") for key in reading.values) and (one := _find_variable_listener(files)):
         reading.values[one.key] = arguments[one.key] = one
     reading.read += dict.fromkeys(one.file for one in arguments.values())
     return Settings(tuple(reading.read), reading.values, tuple(reading.unread), tuple(reading.passed_over))

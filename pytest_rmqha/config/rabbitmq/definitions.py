@@ -16,12 +16,12 @@ from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from typing import Any
 
-from pytest_rmqha.config.source.config_file import ConfigFile, in_utf8
+from pytest_rmqha.config.source.config_file import ConfigFile, convert_to_utf8
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, about
-from pytest_rmqha.config.source.patterns import of_policy
+from pytest_rmqha.config.source.patterns import compile_policy_pattern
 from pytest_rmqha.expectations.line import numbered
 
-STRICT, TAKES_THE_MARK = (3, 11), (4, 3)
+STRICT_JSON_SINCE, ACCEPTS_BOM_SINCE = (3, 11), (4, 3)
 SOURCE = "rabbit_json.erl"
 _STRING_OR_COMMENT = re.compile(r'"(?:\\.|[^"\\])*"|//[^\n]*|/\*.*?\*/', re.DOTALL)
 _STRING_OR_COMMA = re.compile(r'"(?:\\.|[^"\\])*"|,(?=\s*[\]}])', re.DOTALL)
@@ -38,14 +38,14 @@ Keys = dict[str, int]
 
 def parsed(file: ConfigFile) -> Any:
     """Parse the file as the most lenient RabbitMQ does. Raise ValueError if no version accepts it."""
-    return from_text(in_utf8(file.content).decode(errors="replace"))
+    return from_text(convert_to_utf8(file.content).decode(errors="replace"))
 
 
 def from_text(text: str) -> Any:
     try:
         return json.loads(text)
     except ValueError:
-        return json.loads(_as_jsx_reads(text), strict=False)
+        return json.loads(_normalise_like_jsx(text), strict=False)
 
 
 def definitions_of(file: ConfigFile) -> Mapping[str, list[Mapping[str, Any]]]:
@@ -59,9 +59,9 @@ def definitions_of(file: ConfigFile) -> Mapping[str, list[Mapping[str, Any]]]:
     return {k: [o for o in v if isinstance(o, dict)] for k, v in body.items() if isinstance(v, list)}
 
 
-def unreadable(file: ConfigFile, series: str) -> Iterator[Finding]:
+def check_json(file: ConfigFile, series: str) -> Iterator[Finding]:
     """Report encoding and JSON problems for a release series. An unknown series is treated as a recent one."""
-    is_lenient = () < numbered(series) < STRICT
+    is_lenient = () < numbered(series) < STRICT_JSON_SINCE
     severity = WARNING if is_lenient else ERROR
     note = "RabbitMQ up to 3.10 still imports it, but 3.11 and later do not"
     encoding = json.detect_encoding(file.content)
@@ -69,7 +69,7 @@ def unreadable(file: ConfigFile, series: str) -> Iterator[Finding]:
         text = f"the file is encoded in {encoding.upper()}, but RabbitMQ reads only UTF-8; save it as UTF-8"
         yield about(file, 1, text, SOURCE, ERROR)
         return
-    if encoding == "utf-8-sig" and () < numbered(series) < TAKES_THE_MARK:
+    if encoding == "utf-8-sig" and () < numbered(series) < ACCEPTS_BOM_SINCE:
         text = "begins with a byte order mark (BOM), which RabbitMQ 3.11 to 4.2.4 reject; save it as UTF-8 without BOM"
         yield about(file, 1, text, SOURCE, WARNING if numbered(series) == (4, 2) else severity)
     try:
@@ -84,16 +84,16 @@ def unreadable(file: ConfigFile, series: str) -> Iterator[Finding]:
             SOURCE,
             severity,
         )
-    text = in_utf8(file.content).decode(errors="replace")
+    text = convert_to_utf8(file.content).decode(errors="replace")
     try:
         json.loads(text)
     except json.JSONDecodeError as error:
-        is_read = is_lenient and _is_json(_as_jsx_reads(text))
+        is_read = is_lenient and _is_json(_normalise_like_jsx(text))
         reason = f"invalid JSON: {error.msg} (column {error.colno})" + (f"; {note}" if is_read else "")
         yield about(file, error.lineno, reason, SOURCE if is_read else "JSON", WARNING if is_read else ERROR)
 
 
-def _as_jsx_reads(text: str) -> str:
+def _normalise_like_jsx(text: str) -> str:
     """Remove comments and trailing commas, and keep unknown escapes literally. Line numbers are preserved."""
     bare = _STRING_OR_COMMENT.sub(lambda m: m[0] if m[0][0] == '"' else " " + "\n" * m[0].count("\n"), text)
     escaped = _ESCAPE.sub(lambda m: m[0] if len(m[0]) > 1 else r"\\", bare)
@@ -110,13 +110,13 @@ def _is_json(text: str) -> bool:
 
 def line_of(file: ConfigFile, section: str, entry: Mapping[str, Any], key: str = "name") -> int:
     """Return the line of the entry's key, or else of the entry's start, or 0 if the entry is not in the file."""
-    keys = _by_entry(file).get((section, json.dumps(entry)), {})
+    keys = _index_entries(file).get((section, json.dumps(entry)), {})
     return keys.get(key, keys.get("", 0))
 
 
 @lru_cache(maxsize=8)
-def _by_entry(file: ConfigFile) -> Mapping[tuple[str, str], Keys]:
-    found = _sections("\n".join(file.lines))
+def _index_entries(file: ConfigFile) -> Mapping[tuple[str, str], Keys]:
+    found = _scan_sections("\n".join(file.lines))
     return {
         (section, json.dumps(entry)): keys
         for section, entries in definitions_of(file).items()
@@ -124,7 +124,7 @@ def _by_entry(file: ConfigFile) -> Mapping[tuple[str, str], Keys]:
     }
 
 
-def _sections(text: str) -> Mapping[str, list[Keys]]:
+def _scan_sections(text: str) -> Mapping[str, list[Keys]]:
     found: dict[str, list[Keys]] = defaultdict(list)
     inside: list[str] = []
     number, section, last, last_at = 1, "", "", 0
@@ -160,12 +160,12 @@ class Defined:
     @cached_property
     def policies(self) -> list[Entry]:
         """Return the policies, highest priority first."""
-        return sorted(self.every("policies"), key=_turn)
+        return sorted(self.every("policies"), key=_rank_policy)
 
     @cached_property
     def unmirrored(self) -> list[tuple[Entry, Entry | None]] | None:
         """Return each unmirrored durable classic queue with its effective policy, or None if no queues are defined."""
-        default = {str(vhost.get("name")): _usual_type(vhost) for vhost in self.every("vhosts")}
+        default = {str(vhost.get("name")): _get_default_type(vhost) for vhost in self.every("vhosts")}
         types = [(queue, default.get(str(queue.get("vhost"))) or self.usual_type) for queue in self.every("queues")]
         queues = [queue for queue, default_type in types if _is_classic(queue, default_type)]
         policies = [policy for policy in self.policies if applies_to_queues(policy)]
@@ -185,7 +185,7 @@ def reaches(policy: Entry, queue: Entry) -> bool:
     """Return whether the policy matches the queue. A pattern that cannot be compiled is assumed to match."""
     if policy.get("vhost") != queue.get("vhost"):
         return False
-    pattern = of_policy(str(policy.get("pattern", "")))
+    pattern = compile_policy_pattern(str(policy.get("pattern", "")))
     return pattern is None or pattern.search(str(queue.get("name"))) is not None
 
 
@@ -194,12 +194,12 @@ def mirrors(policy: Entry) -> bool:
     return isinstance(definition, dict) and "ha-mode" in definition
 
 
-def _turn(policy: Entry) -> int:
+def _rank_policy(policy: Entry) -> int:
     priority = policy.get("priority")
     return -priority if isinstance(priority, int) else 0
 
 
-def _usual_type(vhost: Entry) -> str | None:
+def _get_default_type(vhost: Entry) -> str | None:
     """Return the vhost's default queue type (``add_vhost`` in rabbit_definitions.erl)."""
     metadata = vhost.get("metadata")
     return metadata.get("default_queue_type") if isinstance(metadata, dict) else None

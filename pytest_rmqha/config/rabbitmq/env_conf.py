@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from pytest_rmqha.config.source.config_file import ConfigFile, named
-from pytest_rmqha.config.source.shell_words import commands_in, whole_lines
+from pytest_rmqha.config.source.shell_words import join_logical_lines, split_commands
 
 _ASSIGNS = re.compile(r"([A-Za-z_]\w*)=(.*)", re.DOTALL)
 _USES = re.compile(r"\$(?:(\w+)|\{(\w+)(?:(:?[-=])((?:[^{}]|\{[^{}]*\})*))?\})")
@@ -100,11 +100,11 @@ class _Reader:
         self.within.append(file)
         self.found.files[file.target] = file
         flow, waiting, document = _Flow(may_have_left=not is_sure), "", ""
-        for number, line in whole_lines(file.lines):
+        for number, line in join_logical_lines(file.lines):
             if document:
                 document = "" if line.strip() == document else document
                 continue
-            for operator, all_words, after in commands_in(line):
+            for operator, all_words, after in split_commands(line):
                 before = operator or waiting
                 waiting = before if not all_words and before in ("&&", "||", "|") else ""
                 words, is_reached = flow.enter_command(before, all_words)
@@ -124,7 +124,7 @@ class _Reader:
             self._source(os.path.normpath(self._expand(words[1])), file, line, is_sure)
         elif words[0] == "eval" or (words[0] == "export" and any(word.startswith(("$", "`")) for word in words)):
             self.found.unread.append((file, line, f"cannot determine without a shell what this {words[0]} sets"))
-        for name, text in _assigned(words):
+        for name, text in _find_assignments(words):
             one = Assignment(name, self._expand(text), self._expand(text, but=name), file, line)
             self.variables[name] = one.value if is_sure else None
             if is_sure:
@@ -156,7 +156,7 @@ class _Reader:
         return _USES.sub(value, text)
 
 
-def _assigned(words: Sequence[str]) -> list[tuple[str, str]]:
+def _find_assignments(words: Sequence[str]) -> list[tuple[str, str]]:
     """Return the (name, value) pairs that a command sets. Assignments before a program name do not persist."""
     if words[0] == "unset":
         return [(name, "") for name in words[1:]]
@@ -167,4 +167,4 @@ def _assigned(words: Sequence[str]) -> list[tuple[str, str]]:
 
 
 def _cannot_fail(words: Sequence[str]) -> bool:
-    return bool(_assigned(words)) and not re.search(r"\$\(|`", " ".join(words))
+    return bool(_find_assignments(words)) and not re.search(r"\$\(|`", " ".join(words))

@@ -8,12 +8,21 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
 
-from pytest_rmqha.config.rabbitmq.erlang_terms import ATOM, LIST, NUMBER, STRING, TUPLE, Term, Unreadable, terms
+from pytest_rmqha.config.rabbitmq.erlang_terms import (
+    ATOM,
+    LIST,
+    NUMBER,
+    STRING,
+    TUPLE,
+    ErlangSyntaxError,
+    Term,
+    parse_terms,
+)
 
-Stated = tuple[str, str, int]
+SettingEntry = tuple[str, str, int]
 """A key, its value and its line number."""
 
-CALLED: Mapping[str, str] = {
+KEY_PREFIXES: Mapping[str, str] = {
     "rabbit.tcp_listeners": "listeners.tcp",
     "rabbit.ssl_listeners": "listeners.ssl",
     "rabbit.cluster_nodes": "cluster_formation.classic_config.nodes",
@@ -38,75 +47,75 @@ _SHAPE = "expected one list of applications, each with a list of settings"
 
 
 @lru_cache(maxsize=64)
-def settings_of_terms(text: str) -> tuple[tuple[str, tuple[Stated, ...]], ...]:
+def parse_erlang_settings(text: str) -> tuple[tuple[str, tuple[SettingEntry, ...]], ...]:
     """Return each variable, such as ``rabbit.tcp_listeners``, with its settings, in file order.
 
     Raise ErlangSyntaxError if RabbitMQ would also reject the text.
     """
-    found = terms(text)
+    found = parse_terms(text)
     if len(found) != 1 or found[0].kind != LIST:
-        raise Unreadable(found[1].line if len(found) > 1 else 1, _SHAPE)
+        raise ErlangSyntaxError(found[1].line if len(found) > 1 else 1, _SHAPE)
     entries = []
     for application in found[0].parts:
-        name, settings = _pair(application)
+        name, settings = _split_pair(application)
         if settings.kind != LIST:
-            raise Unreadable(settings.line, _SHAPE)
+            raise ErlangSyntaxError(settings.line, _SHAPE)
         for setting in settings.parts:
-            variable, value = _pair(setting)
+            variable, value = _split_pair(setting)
             path = f"{name.text}.{variable.text}"
-            entries.append((path, tuple(_stated(path, value, setting.line))))
+            entries.append((path, tuple(_flatten(path, value, setting.line))))
     return tuple(entries)
 
 
-def variable_of(key: str) -> str:
+def get_erlang_variable(key: str) -> str:
     """Return the Erlang variable that a rabbitmq.conf key sets."""
-    for path, prefix in CALLED.items():
+    for path, prefix in KEY_PREFIXES.items():
         if prefix and (key == prefix or key.startswith(f"{prefix}.")):
             return ".".join((path + key.removeprefix(prefix)).split(".")[:2])
     return f"rabbit.{key.partition('.')[0]}"
 
 
-def _pair(term: Term) -> tuple[Term, Term]:
-    if not _is_named(term):
-        raise Unreadable(term.line, _SHAPE)
+def _split_pair(term: Term) -> tuple[Term, Term]:
+    if not _is_pair(term):
+        raise ErlangSyntaxError(term.line, _SHAPE)
     return term.parts[0], term.parts[1]
 
 
-def _key(path: str) -> str:
-    for start, prefix in CALLED.items():
+def _translate_path(path: str) -> str:
+    for start, prefix in KEY_PREFIXES.items():
         if path == start or path.startswith(f"{start}."):
             return (prefix + path.removeprefix(start)).removeprefix(".")
     return path
 
 
-def _stated(path: str, value: Term, line: int) -> Iterator[Stated]:
-    key = _key(path)
+def _flatten(path: str, value: Term, line: int) -> Iterator[SettingEntry]:
+    key = _translate_path(path)
     if path == "rabbit.cluster_nodes" and value.kind == TUPLE and len(value.parts) == 2:
-        yield from _stated(path, value.parts[0], line)
+        yield from _flatten(path, value.parts[0], line)
         yield NODE_TYPE, value.parts[1].text, value.parts[1].line
-    elif value.kind == LIST and value.parts and all(map(_is_named, value.parts)):
+    elif value.kind == LIST and value.parts and all(map(_is_pair, value.parts)):
         for part in value.parts:
-            yield from _stated(f"{path}.{part.parts[0].text}", part.parts[1], part.line)
+            yield from _flatten(f"{path}.{part.parts[0].text}", part.parts[1], part.line)
     elif value.kind == LIST:
-        yield from ((f"{key}.{at}", _text(part), part.line) for at, part in enumerate(value.parts, 1))
+        yield from ((f"{key}.{at}", _format_term(part), part.line) for at, part in enumerate(value.parts, 1))
         yield from [] if value.parts else [(key, "none", line)]
-    elif _is_named(value):  # {absolute, "1GB"}, {mem_relative, 1.0}
-        yield f"{key}.{value.parts[0].text.removeprefix('mem_')}", _text(value.parts[1]), line
+    elif _is_pair(value):  # {absolute, "1GB"}, {mem_relative, 1.0}
+        yield f"{key}.{value.parts[0].text.removeprefix('mem_')}", _format_term(value.parts[1]), line
     elif path == PARTITIONS and len(value.parts) == 3:  # {pause_if_all_down, Nodes, Recover}
         strategy, nodes, recover = value.parts
         yield key, strategy.text, line
-        yield from _stated(f"{path}.{strategy.text}.nodes", nodes, line)
+        yield from _flatten(f"{path}.{strategy.text}.nodes", nodes, line)
         yield f"{key}.{strategy.text}.recover", recover.text, recover.line
     elif key in LIMITS and value.kind in (NUMBER, STRING):
         yield f"{key}.{LIMITS[key]}", value.text, line
     else:
-        yield key, _text(value).removeprefix(BACKENDS), line
+        yield key, _format_term(value).removeprefix(BACKENDS), line
 
 
-def _is_named(term: Term) -> bool:
+def _is_pair(term: Term) -> bool:
     return term.kind == TUPLE and len(term.parts) == 2 and term.parts[0].kind == ATOM
 
 
-def _text(term: Term) -> str:
+def _format_term(term: Term) -> str:
     """Format a term as in rabbitmq.conf: ``{"192.0.2.1", 5672}`` becomes ``192.0.2.1:5672``."""
-    return ":".join(map(_text, term.parts)) if term.parts else term.text
+    return ":".join(map(_format_term, term.parts)) if term.parts else term.text

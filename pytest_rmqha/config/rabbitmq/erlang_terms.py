@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-LONGEST = 1_000_000
-DEEPEST = 100
+MAX_LENGTH = 1_000_000
+MAX_DEPTH = 100
 ATOM, STRING, BINARY, NUMBER, TUPLE, LIST, MAP = "atom", "string", "binary", "number", "tuple", "list", "map"
 
 _BLANK = "\x00-\x20\x80-\xa0"
@@ -34,7 +34,7 @@ _NOUNS = {"atom": "a word", "quoted": "a word", "string": "a string"}
 _CLOSED_BY = {"{": ("}", TUPLE), "[": ("]", LIST), "#{": ("}", MAP), "<<": (">>", BINARY)}
 
 
-class Unreadable(ValueError):
+class ErlangSyntaxError(ValueError):
     """A text cannot be parsed. ``line`` is 0 if the error concerns the entire text."""
 
     def __init__(self, line: int, why: str) -> None:
@@ -63,11 +63,11 @@ class _Token:
         return self.text if self.kind in ("", "mark", "end") else _NOUNS.get(self.kind, "a number")
 
 
-def terms(text: str) -> list[Term]:
+def parse_terms(text: str) -> list[Term]:
     """Parse a sequence of terms, each ending with a full stop."""
-    if len(text) > LONGEST:
-        raise Unreadable(0, f"more than {LONGEST // 1_000_000} MB of Erlang terms")
-    reader = _Reader(_tokens(text))
+    if len(text) > MAX_LENGTH:
+        raise ErlangSyntaxError(0, f"more than {MAX_LENGTH // 1_000_000} MB of Erlang terms")
+    reader = _Reader(_tokenise(text))
     found = []
     while reader.next.kind:
         found.append(reader.read_term(0))
@@ -75,12 +75,12 @@ def terms(text: str) -> list[Term]:
     return found
 
 
-def _tokens(text: str) -> Iterator[_Token]:
+def _tokenise(text: str) -> Iterator[_Token]:
     at, line = 0, 1
     while at < len(text):
         found = _TOKEN.match(text, at)
         if found is None:
-            raise Unreadable(line, f"unexpected character {text[at]}")
+            raise ErlangSyntaxError(line, f"unexpected character {text[at]}")
         if found.lastgroup != "gap":
             yield _Token(str(found.lastgroup), found[0], line)
         line += found[0].count("\n")
@@ -97,13 +97,13 @@ class _Reader:
         """Consume the next token, which must have the given kind or text."""
         token = self.next
         if (kind and token.kind != kind) or (text and token.text != text):
-            raise Unreadable(token.line, f"expected {wanted or text} before {token}")
+            raise ErlangSyntaxError(token.line, f"expected {wanted or text} before {token}")
         self.next = next(self.tokens, token)
         return token
 
     def read_term(self, depth: int) -> Term:
-        if depth > DEEPEST:
-            raise Unreadable(self.next.line, f"lists and tuples are nested more than {DEEPEST} levels deep")
+        if depth > MAX_DEPTH:
+            raise ErlangSyntaxError(self.next.line, f"lists and tuples are nested more than {MAX_DEPTH} levels deep")
         token = self.take()
         if token.kind == "mark" and token.text in _CLOSED_BY:
             return self._read_parts(token, depth + 1)
@@ -114,15 +114,15 @@ class _Reader:
         elif token.kind == "atom":
             return Term(ATOM, token.line, token.text)
         elif token.kind == "quoted":
-            return Term(ATOM, token.line, _unescaped(token.text[1:-1]))
+            return Term(ATOM, token.line, _unescape(token.text[1:-1]))
         elif token.kind == "string":
             pieces = [token.text[1:-1]]
             while self.next.kind == "string":  # "a" "b" is one string
                 pieces.append(self.take().text[1:-1])
-            return Term(STRING, token.line, _unescaped("".join(pieces)))
+            return Term(STRING, token.line, _unescape("".join(pieces)))
         elif token.kind in ("integer", "float", "based", "char"):
-            return Term(NUMBER, token.line, _number(token))
-        raise Unreadable(token.line, f"expected a term before {token}")
+            return Term(NUMBER, token.line, _format_number(token))
+        raise ErlangSyntaxError(token.line, f"expected a term before {token}")
 
     def _read_parts(self, opened: _Token, depth: int) -> Term:
         closing, kind = _CLOSED_BY[opened.text]
@@ -141,34 +141,34 @@ class _Reader:
             parts.append(part)
         self.take()
         if kind == BINARY:
-            return Term(BINARY, opened.line, "".join(p.text if p.kind == STRING else _byte(p) for p in parts))
+            return Term(BINARY, opened.line, "".join(p.text if p.kind == STRING else _decode_byte(p) for p in parts))
         return Term(kind, opened.line, "", tuple(parts))
 
 
-def _byte(part: Term) -> str:
+def _decode_byte(part: Term) -> str:
     if part.kind != NUMBER or not part.text.isdecimal():
-        raise Unreadable(part.line, "expected text or bytes in a binary")
+        raise ErlangSyntaxError(part.line, "expected text or bytes in a binary")
     return chr(int(part.text) % 256)
 
 
-def _number(token: _Token) -> str:
+def _format_number(token: _Token) -> str:
     """Format a number such as ``16#ff``, ``$a`` or ``1_000`` in decimal, as rabbitmq.conf has it."""
     if token.kind == "char":
-        return str(ord(_unescaped(token.text[1:])))
+        return str(ord(_unescape(token.text[1:])))
     if token.kind == "based":
         base, _, digits = token.text.replace("_", "").partition("#")
         try:
             return str(int(digits, int(base)))
         except ValueError:
-            raise Unreadable(token.line, "invalid number for its base") from None
+            raise ErlangSyntaxError(token.line, "invalid number for its base") from None
     return token.text.replace("_", "")
 
 
-def _unescaped(text: str) -> str:
-    return _ESCAPED.sub(lambda found: _meant(found[0][1:]), text)
+def _unescape(text: str) -> str:
+    return _ESCAPED.sub(lambda found: _decode_escape(found[0][1:]), text)
 
 
-def _meant(escape: str) -> str:
+def _decode_escape(escape: str) -> str:
     if escape[0] == "x" and len(escape) > 1:
         return chr(min(int(escape[1:].strip("{}"), 16), 0x10FFFF))
     if escape[0] in "01234567":

@@ -12,9 +12,9 @@ from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, memb
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import AMQP, MANAGEMENT, Way
 
-OF_PLUGINS = frozenset({15692, 15691, 1883, 8883, 5551, 5552, 61613, 61614, 15674, 15675})
+PLUGIN_PORTS = frozenset({15692, 15691, 1883, 8883, 5551, 5552, 61613, 61614, 15674, 15675})
 """The default ports of Prometheus, MQTT, streams, STOMP, Web STOMP and Web MQTT."""
-_OF_A_PLUGIN = re.compile(
+_PLUGIN_PORT_KEY = re.compile(
     r"(?:prometheus|mqtt|stream|stomp|web_mqtt|web_stomp)\.(?:listeners\.\w+\.\w+|\w+\.port|\w+\.listener)"
 )
 LOOPBACK = ("127.", "localhost", "::1", "[::1]")
@@ -28,10 +28,10 @@ class Listeners:
     management: tuple[Way, ...]
 
 
-def listeners_of(files: Sequence[ConfigFile], environment: Mapping[str, str] | None = None) -> Listeners:
+def read_listeners(files: Sequence[ConfigFile], environment: Mapping[str, str] | None = None) -> Listeners:
     """Return a broker's listeners. Raise UserInputError if AMQP is disabled or a client certificate is required."""
-    values = _values(files, environment)
-    amqp = _amqp(values)
+    values = _read_values(files, environment)
+    amqp = _find_amqp_listeners(values)
     if not amqp:
         off = values["listeners.tcp"]
         raise UserInputError(
@@ -40,7 +40,7 @@ def listeners_of(files: Sequence[ConfigFile], environment: Mapping[str, str] | N
             "a broker with a plain or TLS listener for AMQP",
             "set listeners.ssl.default = 5671 with its ssl_options, or enable listeners.tcp for this run",
         )
-    management = _management(values)
+    management = _find_management_listeners(values)
     for listener, key in ((amqp[0], "ssl_options"), (management[0], "management.ssl")):
         setting = values.get(f"{key}.fail_if_no_peer_cert")
         if listener.tls and setting is not None and setting.value == "true":
@@ -53,20 +53,23 @@ def listeners_of(files: Sequence[ConfigFile], environment: Mapping[str, str] | N
     return Listeners(tuple(amqp), tuple(management))
 
 
-def _values(files: Sequence[ConfigFile], environment: Mapping[str, str] | None) -> Mapping[str, Setting]:
+def _read_values(files: Sequence[ConfigFile], environment: Mapping[str, str] | None) -> Mapping[str, Setting]:
     return settings_of(MemberFiles(files, environment={**member_of(files).environment, **(environment or {})})).values
 
 
-def _amqp(values: Mapping[str, Setting]) -> list[Way]:
-    return [*_ports(values, "listeners.tcp", AMQP.port), *_ports(values, "listeners.ssl", None, tls=True)]
+def _find_amqp_listeners(values: Mapping[str, Setting]) -> list[Way]:
+    return [
+        *_find_listeners(values, "listeners.tcp", AMQP.port),
+        *_find_listeners(values, "listeners.ssl", None, tls=True),
+    ]
 
 
-def refuse_own_hosts_alone(brokers: Sequence[tuple[Sequence[ConfigFile], Mapping[str, str]]]) -> None:
+def reject_loopback_only(brokers: Sequence[tuple[Sequence[ConfigFile], Mapping[str, str]]]) -> None:
     """Raise UserInputError if a variable restricts every broker, given as (files, variables), to loopback.
 
     If only some brokers are restricted, that is a mistake for the scenarios to find.
     """
-    each = [[one for key, one in _values(*broker).items() if key.startswith("listeners.")] for broker in brokers]
+    each = [[one for key, one in _read_values(*broker).items() if key.startswith("listeners.")] for broker in brokers]
     if all(
         listeners and all(one.key == BY_VARIABLES and one.value.startswith(LOOPBACK) for one in listeners)
         for listeners in each
@@ -79,24 +82,31 @@ def refuse_own_hosts_alone(brokers: Sequence[tuple[Sequence[ConfigFile], Mapping
 def amqp_ports(members: Iterable[Sequence[ConfigFile]]) -> tuple[int, ...]:
     """Return the AMQP ports of all brokers, given the files of each member."""
     found = {
-        listener.port for settings in map(settings_of, members) if settings.files for listener in _amqp(settings.values)
+        listener.port
+        for settings in map(settings_of, members)
+        if settings.files
+        for listener in _find_amqp_listeners(settings.values)
     }
     return tuple(sorted(found)) or (AMQP.port,)
 
 
 def management_ports(members: Iterable[Sequence[ConfigFile]]) -> tuple[int, ...]:
-    return tuple(sorted({listener.port for files in members for listener in _management(settings_of(files).values)}))
+    return tuple(
+        sorted(
+            {listener.port for files in members for listener in _find_management_listeners(settings_of(files).values)}
+        )
+    )
 
 
 def plugin_ports(members: Iterable[Sequence[ConfigFile]]) -> frozenset[int]:
     """Return the ports on which brokers may serve protocols other than AMQP and the management API."""
     configured = [
-        one for files in members for one in settings_of(files).values.values() if _OF_A_PLUGIN.fullmatch(one.key)
+        one for files in members for one in settings_of(files).values.values() if _PLUGIN_PORT_KEY.fullmatch(one.key)
     ]
-    return OF_PLUGINS.union(int(port) for one in configured if (port := _port(one.value)))
+    return PLUGIN_PORTS.union(int(port) for one in configured if (port := _parse_port(one.value)))
 
 
-def _ports(values: Mapping[str, Setting], key: str, default: int | None, tls: bool = False) -> list[Way]:
+def _find_listeners(values: Mapping[str, Setting], key: str, default: int | None, tls: bool = False) -> list[Way]:
     """Return the listeners ``KEY.NAME = [ADDRESS:]PORT``, preferring non-loopback addresses, then the default port.
 
     ``KEY = none`` disables all of them, wherever they are set (rabbit.schema).
@@ -104,19 +114,19 @@ def _ports(values: Mapping[str, Setting], key: str, default: int | None, tls: bo
     if key in values and values[key].value == "none":
         return []
     configured = [one.value for name, one in values.items() if name.startswith(f"{key}.")]
-    found = [(value.rpartition(":")[0].strip("[]"), int(port)) for value in configured if (port := _port(value))]
+    found = [(value.rpartition(":")[0].strip("[]"), int(port)) for value in configured if (port := _parse_port(value))]
     if not found:
         return [] if default is None else [Way(default, tls)]
     found.sort(key=lambda one: (one[0].startswith(LOOPBACK), one[1] != default))
     return [Way(port, tls) for port in dict.fromkeys(port for _, port in found)]
 
 
-def _port(value: str) -> str:
+def _parse_port(value: str) -> str:
     port = value.rpartition(":")[2]
     return port if port.isdecimal() else ""
 
 
-def _management(values: Mapping[str, Setting]) -> list[Way]:
+def _find_management_listeners(values: Mapping[str, Setting]) -> list[Way]:
     """Return the management listeners, those without TLS first.
 
     The legacy ``management.listener`` is ignored if both newer forms are set. The default port is 15672, even for TLS

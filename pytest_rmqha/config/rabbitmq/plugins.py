@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_rmqha.config.rabbitmq.broker_environment import variable_of
-from pytest_rmqha.config.rabbitmq.erlang_terms import LIST, Unreadable, terms
+from pytest_rmqha.config.rabbitmq.erlang_terms import LIST, ErlangSyntaxError, parse_terms
 from pytest_rmqha.config.source.config_file import ConfigFile, member_of, named
 from pytest_rmqha.errors import UserInputError
 
@@ -27,8 +27,8 @@ def refuse_without_management(files: Sequence[ConfigFile]) -> None:
     if not value:
         file = named(files, "enabled_plugins")
         try:
-            found = terms(file.text) if file else []
-        except Unreadable:
+            found = parse_terms(file.text) if file else []
+        except ErlangSyntaxError:
             return
         if not found or found[0].kind != LIST:
             return

@@ -22,35 +22,35 @@ def is_cuttlefish(name: str) -> bool:
     return path.suffix == ".conf" and path.name != "rabbitmq-env.conf" and is_broker_file
 
 
-def comments_of(name: str) -> Callable[[str], str]:
+def get_comment_stripper(name: str) -> Callable[[str], str]:
     """Return the function that strips comments from a line of this file. JSON has no comments."""
     path = PurePosixPath(name)
     if path.suffix == ".json":
         return str
     if path.suffix == ".cfg":
-        return of_haproxy
+        return strip_haproxy_comment
     if is_cuttlefish(name):
-        return of_cuttlefish
+        return strip_cuttlefish_comment
     if path.suffix == ".conf" and path.name != "rabbitmq-env.conf":
-        return of_keepalived
+        return strip_keepalived_comment
     return partial(_cut, _ERLANG if path.suffix == ".config" or path.name == "enabled_plugins" else _SHELL)
 
 
 def without_comment(name: str, line: str) -> str:
-    return comments_of(name)(line)
+    return get_comment_stripper(name)(line)
 
 
-def of_haproxy(line: str) -> str:
+def strip_haproxy_comment(line: str) -> str:
     """Cut at ``#`` outside quotes, even within a word (parse_line in HAProxy's src/tools.c)."""
     return _cut(_HAPROXY, line)
 
 
-def of_cuttlefish(line: str) -> str:
+def strip_cuttlefish_comment(line: str) -> str:
     """Cut at ``#`` outside a single-quoted value: ``default_pass = a#b`` sets ``a`` (cuttlefish's conf_parse.peg)."""
     return _cut(_CUTTLEFISH, line)
 
 
-def of_keepalived(line: str) -> str:
+def strip_keepalived_comment(line: str) -> str:
     """Cut at ``#`` or ``!`` outside double quotes (keepalived.conf(5); decomment in lib/parser.c)."""
     return _cut(_KEEPALIVED, line)
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
-from pytest_rmqha.config.source.comments import comments_of
+from pytest_rmqha.config.source.comments import get_comment_stripper
 from pytest_rmqha.errors import UserInputError
 
 BROKER_TARGETS: Mapping[str, str] = {
@@ -46,16 +46,16 @@ class ConfigFile:
     @property
     def text(self) -> str:
         """Return the content as text, without a byte order mark and with invalid bytes replaced."""
-        return in_utf8(self.content).decode(errors="replace")
+        return convert_to_utf8(self.content).decode(errors="replace")
 
     @property
     def lines(self) -> list[str]:
-        return [line.decode(errors="replace") for line in in_utf8(self.content).splitlines()]
+        return [line.decode(errors="replace") for line in convert_to_utf8(self.content).splitlines()]
 
     @cached_property
     def bare_lines(self) -> Sequence[tuple[int, str]]:
         """Return the number and text of each line, without comments."""
-        bare = comments_of(self.target or self.name)
+        bare = get_comment_stripper(self.target or self.name)
         return tuple((number, bare(line)) for number, line in enumerate(self.lines, 1))
 
     @property
@@ -114,7 +114,7 @@ def member_of(files: Sequence[ConfigFile]) -> MemberFiles:
     return files if isinstance(files, MemberFiles) else MemberFiles(files)
 
 
-def joined(parts: Sequence[ConfigFile]) -> ConfigFile:
+def join_files(parts: Sequence[ConfigFile]) -> ConfigFile:
     first = parts[0]
     if len(parts) == 1:
         return first
@@ -122,7 +122,7 @@ def joined(parts: Sequence[ConfigFile]) -> ConfigFile:
     return Joined(first.name, first.origin, first.target, content, first.mode, tuple(parts))
 
 
-def in_utf8(content: bytes) -> bytes:
+def convert_to_utf8(content: bytes) -> bytes:
     """Convert UTF-16 text, or text with a byte order mark, to plain UTF-8."""
     encoding = json.detect_encoding(content)
     return content if encoding == "utf-8" else content.decode(encoding, errors="replace").encode()
@@ -156,7 +156,7 @@ def haproxy_texts(files: Sequence[ConfigFile]) -> list[ConfigFile]:
             found.append([file])
         elif found and is_drop_in(file, "balancer"):
             found[-1].append(file)
-    return [joined([first, *sorted(more, key=lambda file: file.target)]) for first, *more in found]
+    return [join_files([first, *sorted(more, key=lambda file: file.target)]) for first, *more in found]
 
 
 def is_drop_in(file: ConfigFile, role: str) -> bool:

@@ -8,12 +8,12 @@ from fnmatch import fnmatchcase
 from functools import lru_cache
 from pathlib import PurePosixPath
 
-WILD = re.compile(r"[*?\[{]")
-MOST = 1000
+WILDCARD = re.compile(r"[*?\[{]")
+MAX_PATTERNS = 1000
 _INNERMOST = re.compile(r"\{([^{}]*)\}")
 
 
-def without_braces(pattern: str) -> list[str]:
+def expand_braces(pattern: str) -> list[str]:
     """Expand ``a{b,c}`` to ``ab`` and ``ac``. Raise ValueError if there are too many results."""
     found = [pattern]
     while any(_INNERMOST.search(one) for one in found):
@@ -23,8 +23,8 @@ def without_braces(pattern: str) -> list[str]:
             words = braces[1].split(",") if braces else [""]
             before, after = (one[: braces.start()], one[braces.end() :]) if braces else (one, "")
             more += [f"{before}{word}{after}" for word in words]
-            if len(more) > MOST:
-                raise ValueError(f"the pattern expands to more than {MOST} paths")
+            if len(more) > MAX_PATTERNS:
+                raise ValueError(f"the pattern expands to more than {MAX_PATTERNS} paths")
         found = list(dict.fromkeys(more))
     return found
 
@@ -35,8 +35,8 @@ def matches(path: str, pattern: str) -> bool:
     return len(names) == len(wanted) and all(map(fnmatchcase, names, wanted))
 
 
-@lru_cache(maxsize=MOST)
-def of_policy(pattern: str) -> re.Pattern[str] | None:
+@lru_cache(maxsize=MAX_PATTERNS)
+def compile_policy_pattern(pattern: str) -> re.Pattern[str] | None:
     """Compile a policy pattern. Return None if Python rejects it or reads it unlike PCRE, as with ``[[:alpha:]]``."""
     try:
         with warnings.catch_warnings(action="error"):

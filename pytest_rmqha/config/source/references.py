@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 
-from pytest_rmqha.config.source.comments import is_cuttlefish, of_keepalived
+from pytest_rmqha.config.source.comments import is_cuttlefish, strip_keepalived_comment
 from pytest_rmqha.config.source.config_file import ConfigFile
 
 _PATH = re.compile(r"(?<![\w./:~*-])/(?:[\w.+@%-]+/)*[\w+@%-][\w.+@%-]*")
@@ -21,28 +21,28 @@ VARIABLE = re.compile(r"\$\(\s*([^()<\s][^()]*?)\s*\)")
 
 # System paths and files created at run time are not expected in a configuration folder.
 _FILES = re.compile(r"/(?:etc|usr|opt|srv|home|root|bin|sbin|lib|lib64|mnt|media|var)/")
-_MADE_AT_RUN_TIME = re.compile(r"/(?:var/(?:run|log|lib|cache|tmp|spool)|usr/share/zoneinfo|etc/default)(?:/|$)")
+_RUNTIME_PATHS = re.compile(r"/(?:var/(?:run|log|lib|cache|tmp|spool)|usr/share/zoneinfo|etc/default)(?:/|$)")
 
 
-def named_paths(file: ConfigFile) -> Iterator[tuple[int, str]]:
+def find_named_paths(file: ConfigFile) -> Iterator[tuple[int, str]]:
     """Yield the line number and text of everything outside comments that looks like an absolute path, even a URI."""
-    for number, line in _plain_lines(file):
+    for number, line in _strip_parameters(file):
         yield from ((number, found.rstrip(".")) for found in _PATH.findall(line))
 
 
-def _plain_lines(file: ConfigFile) -> Sequence[tuple[int, str]]:
+def _strip_parameters(file: ConfigFile) -> Sequence[tuple[int, str]]:
     """Return the lines without words that contain keepalived parameters: ``${D}/two.conf`` is not ``/two.conf``."""
-    if not _may_be_keepaliveds(file):
+    if not _may_be_keepalived_file(file):
         return file.bare_lines
     return [(number, WITH_PARAMETER.sub("", line)) for number, line in file.bare_lines]
 
 
-def _may_be_keepaliveds(file: ConfigFile) -> bool:
+def _may_be_keepalived_file(file: ConfigFile) -> bool:
     path = PurePosixPath(file.target)
     return not (file.is_script or path.suffix in (".cfg", ".config", ".json") or "rabbitmq" in path.parts)
 
 
-def paths_in(line: str) -> Iterator[str]:
+def find_paths(line: str) -> Iterator[str]:
     """Yield the absolute paths in a line, except those that begin a pattern."""
     return (match[0].rstrip(".") for match in _PATH.finditer(line) if _NO_PATTERN.match(line, match.end()))
 
@@ -51,44 +51,44 @@ def paths_wanted(files: Iterable[ConfigFile]) -> Iterator[tuple[ConfigFile, int,
     """Yield (file, line number, path) for each path that a configuration file, not a script, needs at startup."""
     for file in files:
         if PurePosixPath(file.target).suffix in (".conf", ".cfg", ".config"):
-            for number, path in named_paths(file):
-                if _FILES.match(path) and not _MADE_AT_RUN_TIME.match(path):
+            for number, path in find_named_paths(file):
+                if _FILES.match(path) and not _RUNTIME_PATHS.match(path):
                     yield file, number, path
 
 
-def resolved(file: ConfigFile, name: str) -> str:
+def resolve_path(file: ConfigFile, name: str) -> str:
     """Resolve a path relative to the file's folder in the container."""
     return os.path.normpath(PurePosixPath(file.target).parent / name)
 
 
-def includes(file: ConfigFile, language: re.Pattern[str]) -> Iterator[tuple[int, str]]:
+def find_includes(file: ConfigFile, language: re.Pattern[str]) -> Iterator[tuple[int, str]]:
     """Yield the line number and the absolute path or pattern of each include directive."""
     for number, line in file.bare_lines:
         if found := language.fullmatch(line.strip(" \t")):
-            yield number, resolved(file, found[1].strip("\"' \t"))
+            yield number, resolve_path(file, found[1].strip("\"' \t"))
 
 
-def references(file: ConfigFile, environment: Mapping[str, str]) -> Iterator[str]:
+def find_references(file: ConfigFile, environment: Mapping[str, str]) -> Iterator[str]:
     """Yield every path and pattern in a file, except HAProxy's relative paths.
 
     ``environment`` holds the variables that rabbitmq.conf may use in a path.
     """
     has_variables = is_cuttlefish(file.target)
-    for _, line in _plain_lines(file):
-        yield from paths_in(VARIABLE.sub(lambda v: environment.get(v[1], v[0]), line) if has_variables else line)
-    if _may_be_keepaliveds(file):
-        yield from (path for _, path in includes(file, KEEPALIVED_INCLUDE) if "$" not in path)
+    for _, line in _strip_parameters(file):
+        yield from find_paths(VARIABLE.sub(lambda v: environment.get(v[1], v[0]), line) if has_variables else line)
+    if _may_be_keepalived_file(file):
+        yield from (path for _, path in find_includes(file, KEEPALIVED_INCLUDE) if "$" not in path)
     if is_cuttlefish(file.target):
-        yield from (path for _, path in includes(file, CUTTLEFISH_INCLUDE))
-        yield from (resolved(file, name) for _, line in file.bare_lines for name in VALUE_IN_A_FILE.findall(line))
+        yield from (path for _, path in find_includes(file, CUTTLEFISH_INCLUDE))
+        yield from (resolve_path(file, name) for _, line in file.bare_lines for name in VALUE_IN_A_FILE.findall(line))
 
 
-def language_of(file: ConfigFile) -> str:
+def detect_language(file: ConfigFile) -> str:
     """Return "rabbitmq", "keepalived", "unclear" or "" (empty), judging by the first line that is not an include.
 
     Both programs read ``conf.d/*.conf``, and a configuration folder may have one ``conf.d`` for both.
     """
-    lines = (line.strip() for line in map(of_keepalived, file.lines))
+    lines = (line.strip() for line in map(strip_keepalived_comment, file.lines))
     first = next((line for line in lines if line and not KEEPALIVED_INCLUDE.fullmatch(line)), "")
     if re.match(r"[\w.\\-]+\s*=", first):
         return "rabbitmq"

@@ -7,16 +7,16 @@ from collections.abc import Iterable, Iterator
 
 LITERAL = "\ue000"
 """A placeholder for a ``$`` or backquote that is single-quoted or escaped, and so starts no expansion."""
-_ASKS = r"\$\((?:[^()]|\([^()]*\))*\)|`[^`]*`|\$\{[^}]*\}"
-_QUOTED = rf"\"(?:\\.|{_ASKS}|[^\"\\])*\"|'[^']*'|\\."
-_TOKEN = re.compile(rf"(&&|\|\||[;&|()])|(?:{_ASKS}|{_QUOTED}|[<>]&|[^\s;&|()\"'`\\])+")
-_PIECE = re.compile(rf"{_ASKS}|{_QUOTED}")
-_INSIDE = re.compile(rf"{_ASKS}|\\([$`\"\\])")
+_EXPANSION = r"\$\((?:[^()]|\([^()]*\))*\)|`[^`]*`|\$\{[^}]*\}"
+_QUOTED = rf"\"(?:\\.|{_EXPANSION}|[^\"\\])*\"|'[^']*'|\\."
+_TOKEN = re.compile(rf"(&&|\|\||[;&|()])|(?:{_EXPANSION}|{_QUOTED}|[<>]&|[^\s;&|()\"'`\\])+")
+_PIECE = re.compile(rf"{_EXPANSION}|{_QUOTED}")
+_IN_DOUBLE_QUOTES = re.compile(rf"{_EXPANSION}|\\([$`\"\\])")
 _NEXT = {"": re.compile(r"\\.|[\\\"']|(?:^|(?<=[\s;]))#"), '"': re.compile(r"\\.|[\\\"]"), "'": re.compile("'")}
 """The characters that affect line continuation, by the quote that is open."""
 
 
-def whole_lines(lines: Iterable[str]) -> Iterator[tuple[int, str]]:
+def join_logical_lines(lines: Iterable[str]) -> Iterator[tuple[int, str]]:
     """Yield the first line number and the text, without comments, of each logical line.
 
     A line continues after a trailing backslash and while a quote is open.
@@ -25,7 +25,7 @@ def whole_lines(lines: Iterable[str]) -> Iterator[tuple[int, str]]:
     first, quote = 0, ""
     for number, line in enumerate(lines, 1):
         first = first or number
-        text, quote, continues = _read(line, quote)
+        text, quote, continues = _scan_line(line, quote)
         parts.append(text)
         if not continues:
             yield first, "".join(parts)
@@ -34,7 +34,7 @@ def whole_lines(lines: Iterable[str]) -> Iterator[tuple[int, str]]:
         yield first, "".join(parts)
 
 
-def _read(line: str, quote: str) -> tuple[str, str, bool]:
+def _scan_line(line: str, quote: str) -> tuple[str, str, bool]:
     """Return the line without its comment, the quote still open at its end, and whether it continues."""
     at = 0
     while found := _NEXT[quote].search(line, at):
@@ -48,7 +48,7 @@ def _read(line: str, quote: str) -> tuple[str, str, bool]:
     return line + "\n" * bool(quote), quote, bool(quote)
 
 
-def commands_in(line: str) -> Iterator[tuple[str, list[str], str]]:
+def split_commands(line: str) -> Iterator[tuple[str, list[str], str]]:
     """Yield (preceding operator, unquoted words, following operator) for each command of a line, even an empty one."""
     before, words = "", list[str]()
     for found in _TOKEN.finditer(line):
@@ -56,17 +56,17 @@ def commands_in(line: str) -> Iterator[tuple[str, list[str], str]]:
             yield before, words, found[1]
             before, words = found[1], []
         else:
-            words.append(_PIECE.sub(_bare, found[0]))
+            words.append(_PIECE.sub(_unquote, found[0]))
     yield before, words, ""
 
 
-def _bare(piece: re.Match[str]) -> str:
+def _unquote(piece: re.Match[str]) -> str:
     """Remove quotes and escapes, leaving expansions as they are written."""
     text = piece[0]
     if text[0] == '"':
-        return _INSIDE.sub(lambda found: _literal(found[1]) if found[1] else found[0], text[1:-1])
-    return _literal(text.strip("'") if text[0] == "'" else text[1:]) if text[0] in "'\\" else text
+        return _IN_DOUBLE_QUOTES.sub(lambda found: _mark_literal(found[1]) if found[1] else found[0], text[1:-1])
+    return _mark_literal(text.strip("'") if text[0] == "'" else text[1:]) if text[0] in "'\\" else text
 
 
-def _literal(text: str) -> str:
+def _mark_literal(text: str) -> str:
     return re.sub(r"[$`]", LITERAL, text)

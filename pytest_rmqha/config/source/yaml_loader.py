@@ -6,7 +6,7 @@ import re
 
 import yaml
 
-_NOTHING_MORE = re.compile(r"[ \t]*[#\r\n\0]")
+_END_OF_LINE = re.compile(r"[ \t]*[#\r\n\0]")
 
 
 class TabTolerantLoader(yaml.SafeLoader):
@@ -17,4 +17,4 @@ class TabTolerantLoader(yaml.SafeLoader):
         if text[at] != "\t":
             return text[at]
         follows_text = text[text.rfind("\n", 0, at) + 1 : at].strip()
-        return " " if follows_text or _NOTHING_MORE.match(text, at) else "\t"
+        return " " if follows_text or _END_OF_LINE.match(text, at) else "\t"

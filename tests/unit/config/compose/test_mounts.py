@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.config.compose.container_settings import PROJECT, refuse_foreign
+from pytest_rmqha.config.compose.container_settings import PROJECT, reject_unsafe_mounts
 from pytest_rmqha.errors import UserInputError
 
 VOLUMES = {
@@ -38,7 +38,7 @@ def compose(**body: Any) -> dict[str, Any]:
 def refused(config: dict[str, Any]) -> str:
     config["services"].pop("store")
     try:
-        refuse_foreign("own", config, ("mq1", "lb1"))
+        reject_unsafe_mounts("own", config, ("mq1", "lb1"))
     except UserInputError as error:
         return str(error)
     return ""
@@ -118,7 +118,7 @@ def test_configuration_comes_from_the_folder_alone(target: str, expected: str) -
 def test_mounts_that_are_taken_over_from_others_count_as_its_own() -> None:
     config = compose(volumes_from=["store"])
     with pytest.raises(UserInputError, match=r"service mq1 .*got volume production-data, which has a fixed name"):
-        refuse_foreign("own", config, ("mq1", "lb1"))
+        reject_unsafe_mounts("own", config, ("mq1", "lb1"))
 
     assert "got volumes of container other on the host" in refused(compose(volumes_from=["container:other"]))
     assert refused(compose(volumes_from=["container:other:ro", "reader", "mq1"])) == ""

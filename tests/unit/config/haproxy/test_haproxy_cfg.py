@@ -7,7 +7,7 @@ import pytest
 from pytest_rmqha.config.haproxy.binds import bound_by, listens
 from pytest_rmqha.config.haproxy.parser import idle_limits, waiting_servers, words_of
 from pytest_rmqha.config.lint.consistency import across
-from pytest_rmqha.config.lint.health_checks import logins_said, protocols_said
+from pytest_rmqha.config.lint.health_checks import check_httpchk_credentials, check_httpchk_port
 from pytest_rmqha.config.source.findings import UNCHECKED
 from tests.support.rewritten import by_other_hands, file
 
@@ -122,7 +122,7 @@ CHECKED = "backend web\n  option httpchk {}\n  server rmq1 192.0.2.1:15672 check
     ],
 )
 def test_a_check_of_the_management_without_a_login_finds_every_server_down(text: str, line: int) -> None:
-    found = list(logins_said(file("haproxy.cfg", text)))
+    found = list(check_httpchk_credentials(file("haproxy.cfg", text)))
 
     assert [f.line for f in found] == [line] * bool(line)
     assert all("without credentials, so RabbitMQ answers 401" in f.text for f in found)
@@ -145,7 +145,7 @@ def test_a_check_of_the_management_without_a_login_finds_every_server_down(text:
 def test_a_check_by_http_at_amqps_port_finds_every_server_down(servers: str, line: int) -> None:
     cfg = file("haproxy.cfg", f"backend mq\n  option httpchk\n  {servers}\n")
 
-    assert [f.line for f in protocols_said(cfg, [5699])] == [line] * bool(line)
+    assert [f.line for f in check_httpchk_port(cfg, [5699])] == [line] * bool(line)
 
 
 def test_the_management_may_have_a_port_of_its_own() -> None:

@@ -7,7 +7,7 @@ import pytest
 from pytest_rmqha.config.diagnosis.rules.measures import MEASURES
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.haproxy.binds import listens
-from pytest_rmqha.config.haproxy.parser import idle_limits, typed, words_of, words_with
+from pytest_rmqha.config.haproxy.parser import expand_words, idle_limits, typed, words_of
 from pytest_rmqha.config.lint.consistency import across
 from pytest_rmqha.config.source.config_file import MemberFiles
 from tests.support.rewritten import file
@@ -56,7 +56,7 @@ def test_words_are_taken_as_haproxy_takes_them(line: str, words: list[str]) -> N
     [("check inter 2s", ["server", "a", "h:1", "check", "inter", "2s"]), (None, ["server", "a", "h:1", "${HOW[*]}"])],
 )
 def test_a_variable_may_be_several_words(value: str | None, words: list[str]) -> None:
-    assert words_with('server a h:1 "${HOW[*]}"', {"HOW": value} if value else {}) == words
+    assert expand_words('server a h:1 "${HOW[*]}"', {"HOW": value} if value else {}) == words
 
 
 @pytest.mark.parametrize(
@@ -71,7 +71,7 @@ def test_a_variable_may_be_several_words(value: str | None, words: list[str]) ->
     ],
 )
 def test_a_variable_counts_in_double_quotes_and_in_addresses(line: str, words: list[str]) -> None:
-    assert words_with(line, {"V": "x"}) == words
+    assert expand_words(line, {"V": "x"}) == words
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.config.lint.consistency import settings_said
-from pytest_rmqha.config.lint.definitions import definitions_said, importable
+from pytest_rmqha.config.lint.consistency import check_settings
+from pytest_rmqha.config.lint.definitions import check_definitions, importable
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING
 from tests.support.rewritten import file
@@ -63,7 +63,9 @@ def test_permissions_for_somebody_or_something_that_is_not_declared() -> None:
     permissions = [
         {"user": user, "vhost": vhost, **ALL} for user, vhost in (("app", "shop"), ("ap", "shop"), ("app", "/"))
     ]
-    found = definitions_said(broker({"users": [USER], "vhosts": [{"name": "shop"}], "permissions": permissions}), "4.2")
+    found = check_definitions(
+        broker({"users": [USER], "vhosts": [{"name": "shop"}], "permissions": permissions}), "4.2"
+    )
 
     assert [f.text for f in found] == [
         "permissions: user ap is not defined under users, so the import fails",
@@ -77,11 +79,11 @@ def test_the_management_of_3_8_finds_the_default_user_and_vhost(line: str, wrong
     body = {"permissions": [{"user": "guest", "vhost": "/", **ALL}]}
     files = broker(body, "management.load_definitions = /etc/rabbitmq/definitions.json")
 
-    assert len(definitions_said(files, line)) == wrong
+    assert len(check_definitions(files, line)) == wrong
 
 
 def test_definitions_from_another_place_are_named_as_not_looked_at() -> None:
-    (found,) = settings_said(
+    (found,) = check_settings(
         broker({}, "definitions.import_backend = https\ndefinitions.https.url = https://a.org/d.json")
     )
 

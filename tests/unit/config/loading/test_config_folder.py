@@ -12,10 +12,10 @@ from pytest_rmqha.config.loading.certificates import lacking
 from pytest_rmqha.config.loading.folder import check_folder, unread
 from pytest_rmqha.config.loading.member_files import layered
 from pytest_rmqha.config.loading.origin import (
-    left_out,
+    describe_omitted_files,
+    describe_origins,
+    describe_untested_files,
     loaded_definitions,
-    not_judged,
-    origin_lines,
     topology_to_import,
 )
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS, ConfigFile
@@ -250,8 +250,10 @@ def test_files_of_a_role_that_the_topology_has_not_are_said_to_be_judged_by_nobo
     alone = dataclasses.replace(THREE, name="alone", balancers=())
 
     check_folder(tmp_path, alone)
-    assert not_judged(tmp_path, THREE) == []
-    assert not_judged(tmp_path, alone) == ["not tested: haproxy.cfg, keepalived.conf (topology alone has no balancer)"]
+    assert describe_untested_files(tmp_path, THREE) == []
+    assert describe_untested_files(tmp_path, alone) == [
+        "not tested: haproxy.cfg, keepalived.conf (topology alone has no balancer)"
+    ]
 
 
 def test_a_file_of_ours_does_not_stand_in_at_a_place_that_only_theirs_names(tmp_path: Path) -> None:
@@ -312,7 +314,7 @@ def test_the_header_says_whose_each_file_is() -> None:
         "lb2": [mine, file("keepalived.conf", "", OURS)],
         "rmq1": [ours],
     }
-    assert origin_lines(MINE, split) == [
+    assert describe_origins(MINE, split) == [
         "configuration /mine: haproxy.cfg, keepalived.conf (of lb1) yours; keepalived.conf (of lb2), rabbitmq.conf from the reference"
     ]
 
@@ -348,7 +350,7 @@ def test_what_of_ours_is_left_out_beside_their_own_is_said(tmp_path: Path) -> No
     folders, own = [ours, mine], file("rabbitmq.conf", LOADS, mine)
 
     def said(*files: ConfigFile) -> list[str]:
-        return left_out(folders, mine, {"rmq1": files})
+        return describe_omitted_files(folders, mine, {"rmq1": files})
 
     assert said(conf, reference, advanced) == []
     assert said(own, reference) == [

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.config.haproxy.binds import listens
-from pytest_rmqha.config.loading.endpoints import header_lines, servers_elsewhere, services_of
-from pytest_rmqha.config.rabbitmq.listeners import listeners_of
+from pytest_rmqha.config.loading.endpoints import format_header_lines, servers_elsewhere, services_of
+from pytest_rmqha.config.rabbitmq.listeners import read_listeners
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS, ConfigFile
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import Services, Way
@@ -73,7 +73,7 @@ def test_what_is_behind_the_vip_is_read_from_haproxy(haproxy: str, amqp: Way | N
     ],
 )
 def test_the_header_names_unusual_ways_in(found: Services, said: list[str]) -> None:
-    assert header_lines(found) == said
+    assert format_header_lines(found) == said
 
 
 def test_what_no_client_of_the_run_uses_is_named_with_its_line() -> None:
@@ -82,7 +82,7 @@ def test_what_no_client_of_the_run_uses_is_named_with_its_line() -> None:
     found = served(cfg, cfg)
 
     assert found.others == ("port 5671 (/mine/haproxy.cfg:5)", "port 1883 (/mine/haproxy.cfg:7)")
-    assert header_lines(found) == [f"behind the VIP but not tested: {', '.join(found.others)}"]
+    assert format_header_lines(found) == [f"behind the VIP but not tested: {', '.join(found.others)}"]
 
 
 def test_a_management_that_only_requests_for_its_own_name_reach_is_named_and_not_judged() -> None:
@@ -260,7 +260,7 @@ def test_paths_of_the_management_begin_with_its_prefix_everywhere() -> None:
     ],
 )
 def test_a_broker_listens_where_its_settings_say(conf: str, amqp: list[Way], management: list[Way]) -> None:
-    found = listeners_of([file("rabbitmq.conf", conf)])
+    found = read_listeners([file("rabbitmq.conf", conf)])
     assert ([*found.amqp], [*found.management]) == (amqp, management)
 
 
@@ -268,9 +268,9 @@ def test_the_port_may_be_a_variable_which_settings_win_over() -> None:
     env = ConfigFile("rabbitmq-env.conf", Path("e"), BROKER_TARGETS["rabbitmq-env.conf"], b"NODE_PORT=5673\n", 0o644)
     stated = file("rabbitmq.conf", "listeners.tcp.default = 5680\n")
 
-    assert listeners_of([env]).amqp == (Way(5673),)
-    assert listeners_of([env], {"RABBITMQ_NODE_PORT": "5674"}).amqp == (Way(5674),)
-    assert listeners_of([env, stated]).amqp == (Way(5680),)
+    assert read_listeners([env]).amqp == (Way(5673),)
+    assert read_listeners([env], {"RABBITMQ_NODE_PORT": "5674"}).amqp == (Way(5674),)
+    assert read_listeners([env, stated]).amqp == (Way(5680),)
 
 
 def test_brokers_that_all_keep_to_their_own_hosts_are_refused_by_the_variable() -> None:
@@ -280,8 +280,8 @@ def test_brokers_that_all_keep_to_their_own_hosts_are_refused_by_the_variable() 
         UserInputError, match=r"AMQP address from RABBITMQ_NODE_IP_ADDRESS in the Compose file: got 127\.0\.0\.1"
     ):
         services_of({"a": [], "b": []}, {}, None, {"a": alone, "b": alone})
-    assert listeners_of([file("rabbitmq.conf", "listeners.tcp.1 = 5680")], alone).amqp == (Way(5680),)
-    assert listeners_of([], {"RABBITMQ_NODE_IP_ADDRESS": "0.0.0.0"}).amqp == (Way(5672),)
+    assert read_listeners([file("rabbitmq.conf", "listeners.tcp.1 = 5680")], alone).amqp == (Way(5680),)
+    assert read_listeners([], {"RABBITMQ_NODE_IP_ADDRESS": "0.0.0.0"}).amqp == (Way(5672),)
 
 
 def test_one_broker_that_listens_elsewhere_does_not_decide_for_the_others() -> None:
@@ -301,7 +301,7 @@ def test_one_broker_that_listens_elsewhere_does_not_decide_for_the_others() -> N
 )
 def test_brokers_that_let_no_client_of_the_run_in_are_refused_with_the_line(conf: str, line: str) -> None:
     with pytest.raises(UserInputError, match=line):
-        listeners_of([file("rabbitmq.conf", conf)])
+        read_listeners([file("rabbitmq.conf", conf)])
 
 
 def test_a_certificate_that_haproxy_asks_of_each_client_is_refused_with_the_line() -> None:

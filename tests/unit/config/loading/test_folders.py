@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.loading.folder import check_folder, files_of_members, unread
+from pytest_rmqha.config.loading.folder import check_folder, load_members, unread
 from pytest_rmqha.config.loading.member_files import layered
-from pytest_rmqha.config.source.patterns import matches, without_braces
+from pytest_rmqha.config.source.patterns import expand_braces, matches
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
 
@@ -169,7 +169,7 @@ def test_a_shared_folder_is_dealt_out_by_the_language_of_its_files(tmp_path: Pat
     write(tmp_path, {"lb1/keepalived.conf": "include conf.d/*.conf\n", **ours, **theirs})
     check_folder(tmp_path, STACK)
 
-    files = files_of_members(STACK, [tmp_path], None)
+    files = load_members(STACK, [tmp_path], None)
     assert [file.name for file in files["rmq2"]] == ["10-rabbit.conf", "20-nothing.conf"]
     assert {file.name for file in files["lb1"]} == {
         "keepalived.conf",
@@ -194,7 +194,7 @@ def test_a_members_own_file_joins_everybodys_and_wins_over_one_of_its_name(tmp_p
     write(tmp_path, {"rabbitmq/conf.d/3.conf": "a = 4"})
     check_folder(tmp_path, STACK)
 
-    files = files_of_members(STACK, [tmp_path], None)
+    files = load_members(STACK, [tmp_path], None)
     assert [file.content for file in files["rmq2"]] == [b"a = 1", b"a = 3"]
     assert [file.content for file in files["rabbitmq"]] == [b"a = 1", b"a = 2", b"a = 4"]
 
@@ -285,11 +285,11 @@ def test_a_large_folder_is_read_in_time(tmp_path: Path) -> None:
     ],
 )
 def test_braces(pattern: str, stands_for: list[str]) -> None:
-    assert without_braces(pattern) == stands_for
+    assert expand_braces(pattern) == stands_for
 
 
 def test_a_pattern_stays_within_a_part_of_a_path() -> None:
     assert matches("/etc/a/b.conf", "/etc/*/[a-c]?conf")
     assert not matches("/etc/a/b.conf", "/etc/*")
     with pytest.raises(ValueError, match="more than 1000"):
-        without_braces("{a,b}" * 20)
+        expand_braces("{a,b}" * 20)

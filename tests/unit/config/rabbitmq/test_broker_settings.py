@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.lint.consistency import across, refuse_another_port
-from pytest_rmqha.config.loading.folder import files_of_members
+from pytest_rmqha.config.loading.folder import load_members
 from pytest_rmqha.config.loading.origin import imported_definitions, loaded_definitions
 from pytest_rmqha.config.loading.passwords import passwords_of
 from pytest_rmqha.config.rabbitmq.broker_settings import settings_of
@@ -375,7 +375,7 @@ def test_a_member_of_a_topology_has_its_variables(tmp_path: Path) -> None:
     spec = BrokerSpec("rmq1", "mq1.example.org", "192.0.2.1", environment=(("RABBITMQ_NODE_PORT", "5673"),))
     topology = Topology("t", (spec,), (), None, "192.0.2.0/24", "192.0.2.254", "n")
 
-    (files,) = files_of_members(topology, [tmp_path], None).values()
+    (files,) = load_members(topology, [tmp_path], None).values()
 
     assert amqp_ports([files]) == (5673,)
     assert member_of(files).host == "mq1"

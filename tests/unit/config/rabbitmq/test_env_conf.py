@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.lint.consistency import settings_said
+from pytest_rmqha.config.lint.consistency import check_settings
 from pytest_rmqha.config.rabbitmq.broker_environment import may_be_set
 from pytest_rmqha.config.rabbitmq.broker_settings import settings_of
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
@@ -38,7 +38,7 @@ def broker(text: str) -> list[ConfigFile]:
 )
 def test_what_is_plain_is_read(text: str) -> None:
     assert amqp_ports([broker(text)]) == (5673,)
-    assert [*settings_said(broker(text))] == []
+    assert [*check_settings(broker(text))] == []
 
 
 @pytest.mark.parametrize(
@@ -58,7 +58,7 @@ def test_what_is_plain_is_read(text: str) -> None:
     ],
 )
 def test_what_only_a_shell_can_tell_is_said_once_with_its_line(text: str, said: str) -> None:
-    (found,) = settings_said(broker(text))
+    (found,) = check_settings(broker(text))
 
     assert (found.place, found.severity) == ("/mine/rabbitmq-env.conf:2", UNCHECKED)
     assert said in found.text

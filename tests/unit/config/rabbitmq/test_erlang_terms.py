@@ -17,9 +17,9 @@ from pytest_rmqha.config.rabbitmq.erlang_terms import (
     NUMBER,
     STRING,
     TUPLE,
+    ErlangSyntaxError,
     Term,
-    Unreadable,
-    terms,
+    parse_terms,
 )
 from tests.support.file_variants import QUICK, between
 
@@ -42,11 +42,11 @@ from tests.support.file_variants import QUICK, between
     ],
 )
 def test_a_term(text: str, kind: str, said: str) -> None:
-    assert terms(f"{text}.") == [Term(kind, 1, said)]
+    assert parse_terms(f"{text}.") == [Term(kind, 1, said)]
 
 
 def test_lists_tuples_and_maps_know_their_lines() -> None:
-    found = terms("%% ours\n{a, [1,\n 2 | b]}.\n#{a => {}}.")
+    found = parse_terms("%% ours\n{a, [1,\n 2 | b]}.\n#{a => {}}.")
 
     one = Term(LIST, 2, "", (Term(NUMBER, 2, "1"), Term(NUMBER, 3, "2"), Term(ATOM, 3, "b")))
     pair = Term(TUPLE, 4, "", (Term(ATOM, 4, "a"), Term(TUPLE, 4)))
@@ -70,15 +70,15 @@ def test_lists_tuples_and_maps_know_their_lines() -> None:
     ],
 )
 def test_what_cannot_be_read_is_told_by_its_line_and_without_a_password(text: str, line: int, why: str) -> None:
-    with pytest.raises(Unreadable) as told:
-        terms(text)
+    with pytest.raises(ErlangSyntaxError) as told:
+        parse_terms(text)
     assert (told.value.line, told.value.why) == (line, why)
 
 
 def test_time_grows_with_the_text_only() -> None:
     def took(times: int) -> float:
         begun = time.process_time()
-        terms(f"[{','.join(['{rabbit, [{heartbeat, 20}]}'] * times)}].")
+        parse_terms(f"[{','.join(['{rabbit, [{heartbeat, 20}]}'] * times)}].")
         return time.process_time() - begun
 
     assert took(4000) < 40 * max(took(500), 0.005)
@@ -108,4 +108,4 @@ def test_white_space_comments_and_line_ends_change_nothing(tokens: list[str], da
     gaps = itertools.cycle(data.draw(st.lists(between("%"), min_size=1, max_size=4)))
     typed = "".join(gap + token for gap, token in zip(gaps, tokens, strict=False))
 
-    assert list(map(bare, terms(f"{typed}.\r\n"))) == list(map(bare, terms(f"{''.join(tokens)}.")))
+    assert list(map(bare, parse_terms(f"{typed}.\r\n"))) == list(map(bare, parse_terms(f"{''.join(tokens)}.")))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.config.lint.consistency import across
-from pytest_rmqha.config.rabbitmq.rabbitmq_conf import settings_in
+from pytest_rmqha.config.rabbitmq.rabbitmq_conf import parse_settings
 from pytest_rmqha.config.source.findings import WARNING
 from tests.support.rewritten import by_other_hands, file
 
@@ -28,7 +28,7 @@ from tests.support.rewritten import by_other_hands, file
     ],
 )
 def test_a_line(line: str, read_as: dict[str, str]) -> None:
-    assert {key: value for _, key, value in settings_in(file("rabbitmq.conf", line))} == read_as
+    assert {key: value for _, key, value in parse_settings(file("rabbitmq.conf", line))} == read_as
 
 
 def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
@@ -39,7 +39,7 @@ def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
         "load_definitions": "/d.json",
     }
     for text in by_other_hands([("log.file = false", [f"{key} = {value}" for key, value in stated.items()])], "#"):
-        values = {key: " ".join(value.split()) for _, key, value in settings_in(file("rabbitmq.conf", text))}
+        values = {key: " ".join(value.split()) for _, key, value in parse_settings(file("rabbitmq.conf", text))}
         assert values == stated | {"log.file": "false"}
 
 
@@ -51,7 +51,7 @@ def test_a_file_that_its_program_cannot_read_is_named_in_one_sentence(encoding: 
     conf = file("rabbitmq.conf", "\nheartbeat = 0\n".encode(encoding))
     first, *others = across({"rmq1": [conf]}, {}, {}, "3.10")
 
-    assert list(settings_in(conf)) == [(2, "heartbeat", "0")]
+    assert list(parse_settings(conf)) == [(2, "heartbeat", "0")]
     assert "not detected" in (others[0] if said else first).text
     if said:
         assert (first.line, first.severity, len(others)) == (1, WARNING, 1)

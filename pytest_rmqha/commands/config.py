@@ -34,26 +34,16 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     export = actions.add_parser("export", help="write the reference configuration into a new or empty folder")
     export.add_argument("folder", metavar="DIR")
     export.set_defaults(run=run_export)
-    check = actions.add_parser(
-        "check", help="check the files with RabbitMQ, HAProxy and keepalived, without starting a stack"
-    )
+    check = actions.add_parser("check", help="check a configuration folder without starting a stack")
     check.add_argument("folder", metavar="DIR")
     check.add_argument("--topology", "--rmq-topology", metavar="NAME|FILE", help="shipped topology or Compose file")
     for role, alias in (("broker", "--rmq-image"), ("balancer", "--rmq-balancer-image")):
-        check.add_argument(
-            f"--{role}-image", alias, metavar="IMAGE", help=f"{role} image to use instead of the default"
-        )
+        check.add_argument(f"--{role}-image", alias, metavar="IMAGE", help=f"{role} image instead of the default")
     check.set_defaults(run=run_check)
     for action in (export, check):
-        action.add_argument(
-            "--version",
-            "--rmq-version",
-            metavar="SERIES",
-            help=f"RabbitMQ release series: {', '.join(LINES)} (default: RMQ_VERSION or {REFERENCE})",
-        )
-        action.add_argument(
-            "--store", "--rmq-store", metavar="STORE", help="metadata store: mnesia or khepri (RabbitMQ 4.0 to 4.2)"
-        )
+        series = f"RabbitMQ release series: {', '.join(LINES)} (default: RMQ_VERSION or {REFERENCE})"
+        action.add_argument("--version", "--rmq-version", metavar="SERIES", help=series)
+        action.add_argument("--store", "--rmq-store", metavar="STORE", help="mnesia or khepri (RabbitMQ 4.0 to 4.2)")
 
 
 def run_export(arguments: argparse.Namespace) -> int:
@@ -87,12 +77,7 @@ def plan_export(files: Configuration) -> dict[str, Path]:
     found: dict[str, Path] = {}
     for members in (files.brokers, files.balancers):
         for name in sorted({file.name for member_files in members.values() for file in member_files}):
-            copies = {
-                service: file
-                for service, member_files in members.items()
-                for file in reversed(member_files)
-                if file.name == name
-            }
+            copies = {service: f for service, owned in members.items() for f in reversed(owned) if f.name == name}
             if len(copies) == len(members) and len({(f.sha256, f.mode) for f in copies.values()}) == 1:
                 found[name] = next(iter(copies.values())).origin
             else:
@@ -146,13 +131,9 @@ def _resolve_settings(**given: str | None) -> Settings:
     if given.get("config") == "":
         raise UserInputError("DIR", "nothing", "a folder", "name the folder with your files")
     here = Path.cwd()
-    environment = {
-        option.environment: os.environ.get(option.environment, "") for option in KNOBS if option.name in given
-    }
+    environment = {opt.environment: os.environ.get(opt.environment, "") for opt in KNOBS if opt.name in given}
     try:
-        settings = resolve(
-            lambda option: given.get(option.name), environment, lambda _: None, here=here, beside_ini=here
-        )
+        settings = resolve(lambda opt: given.get(opt.name), environment, lambda _: None, here=here, beside_ini=here)
         if settings.image is None:
             settings.refuse_other_store()
         return settings

@@ -65,7 +65,7 @@ def test_clients_of_a_vip_that_does_not_lead_to_amqp_are_not_asked_for(
 
     result.stdout.fnmatch_lines(
         [
-            "AMQP is not behind the VIP: the test clients connect to the brokers directly*",
+            "AMQP is not behind the VIP: the test clients try each broker*",
             "left out, *AMQP is not behind the VIP: V18*",
         ]
     )

@@ -73,21 +73,13 @@ def _reject_hiding_mount(what: str, mount: Mount) -> None:
     hidden = [place for place in (*CONFIGURATION, *FOLDERS) if PurePosixPath(place).is_relative_to(target)]
     around = [place for place in FOLDERS if target.is_relative_to(place)]
     if hidden or around:
-        raise UserInputError(
-            what,
-            mount.target,
-            f"no mount that hides {', '.join(hidden[:3])}" if hidden else f"no mount inside {around[0]}",
-            "supply these files with --rmq-config, and remove the mount",
-        )
-    if mount.kind == "bind" and any(
-        PurePosixPath(place).is_relative_to(target) or target.is_relative_to(place) for place in PER_RUN_DATA
-    ):
-        raise UserInputError(
-            what,
-            f"host path {mount.source} mounted at {mount.target}",
-            "no host path there, because each run starts with empty disks and a new Erlang cookie",
-            "remove the mount, or use a plain volume if the broker needs a separate disk",
-        )
+        expected = f"no mount that hides {', '.join(hidden[:3])}" if hidden else f"no mount inside {around[0]}"
+        raise UserInputError(what, mount.target, expected, "supply these files with --rmq-config, and remove the mount")
+    overlaps = any(PurePosixPath(path).is_relative_to(target) or target.is_relative_to(path) for path in PER_RUN_DATA)
+    if mount.kind == "bind" and overlaps:
+        expected = "no host path there, because each run starts with empty disks and a new Erlang cookie"
+        remedy = "remove the mount, or use a plain volume if the broker needs a separate disk"
+        raise UserInputError(what, f"host path {mount.source} mounted at {mount.target}", expected, remedy)
 
 
 def _describe_external_data(mount: Mount, volumes: Mapping[str, Any]) -> str:
@@ -127,12 +119,7 @@ def _list_mounts(services: Mapping[str, Any], service: str, seen: frozenset[str]
         kind, _, rest = str(entry).partition(":")
         read_only = str(entry).endswith(":ro")
         if kind == "container":
-            yield Mount(
-                "volumes",
-                f"volumes of container {rest.partition(':')[0]}",
-                "their original paths",
-                read_only,
-            )
+            yield Mount("volumes", f"volumes of container {rest.partition(':')[0]}", "their original paths", read_only)
         elif kind not in seen:
             for mount in _list_mounts(services, kind, seen | {service}):
                 yield Mount(mount.kind, mount.source, mount.target, mount.read_only or read_only)
@@ -143,9 +130,8 @@ def _parse_short_mount(text: str) -> Mount:
     if ":" not in text:
         return Mount("volume", "", text)
     source, target, *options = text.split(":")
-    return Mount(
-        "bind" if source[:1] in ("/", ".", "~") else "volume", source, target, "ro" in ",".join(options).split(",")
-    )
+    kind = "bind" if source[:1] in ("/", ".", "~") else "volume"
+    return Mount(kind, source, target, "ro" in ",".join(options).split(","))
 
 
 def reject_swarm_features(
@@ -158,12 +144,10 @@ def reject_swarm_features(
         declared = body.get("scale"), deploy.get("replicas") if isinstance(deploy, Mapping) else None
         scale = next((str(one) for one in declared if one is not None), "1")
         if scale != "1" or "{{" in hostname:
-            raise UserInputError(
-                f"service {service} in topology {name}",
-                f"{scale} replicas" if scale != "1" else f"host name {hostname}, a template that only Swarm expands",
-                "one container with its own host name and address",
-                "define a separate service for each broker and balancer",
-            )
+            got = f"{scale} replicas" if scale != "1" else f"host name {hostname}, a template that only Swarm expands"
+            expected = "one container with its own host name and address"
+            remedy = "define a separate service for each broker and balancer"
+            raise UserInputError(f"service {service} in topology {name}", got, expected, remedy)
     networks = config.get("networks")
     for network, declared in networks.items() if isinstance(networks, Mapping) else ():
         if isinstance(declared, Mapping) and declared.get("driver") == "overlay":
@@ -186,20 +170,14 @@ def reject_config_overrides(name: str, services: Mapping[str, Any], members: Ite
     for service in members:
         image = str(services[service].get("image") or "")
         if BITNAMI.search(image):
-            raise UserInputError(
-                f"image of service {service} in topology {name}",
-                image,
-                "an image that reads its configuration from /etc/rabbitmq, which Bitnami's does not",
-                "use an official image such as rabbitmq:4.2-management, and set its options in rabbitmq.conf",
-            )
+            expected = "an image that reads its configuration from /etc/rabbitmq, which Bitnami's does not"
+            remedy = "use an official image such as rabbitmq:4.2-management, and set its options in rabbitmq.conf"
+            raise UserInputError(f"image of service {service} in topology {name}", image, expected, remedy)
         for variable, value in read_environment(services[service]):
             if FILE_VARIABLE.fullmatch(variable) and value and not _is_standard_path(value):
-                raise UserInputError(
-                    f"environment of service {service} in topology {name}",
-                    variable,
-                    "no variable that makes the broker read configuration files other than the standard ones",
-                    "supply the file with --rmq-config, and remove the variable",
-                )
+                expected = "no variable that makes the broker read configuration files other than the standard ones"
+                remedy = "supply the file with --rmq-config, and remove the variable"
+                raise UserInputError(f"environment of service {service} in topology {name}", variable, expected, remedy)
             if OBSOLETE_VARIABLE.fullmatch(variable) and value:
                 raise UserInputError(
                     f"environment of service {service} in topology {name}",
@@ -221,11 +199,8 @@ def read_container_settings(config: Mapping[str, Any], service: str, dns: Pairs 
     """Return a service's variables, its read-only mounts, and the hosts it knows from ``extra_hosts`` and ``dns``."""
     body = (config.get("services") or {}).get(service) or {}
     declared = body.get("extra_hosts") or {}
-    pairs = (
-        declared.items()
-        if isinstance(declared, Mapping)
-        else (re.split("[=:]", str(one), maxsplit=1) for one in declared)
-    )
+    split = (re.split("[=:]", str(entry), maxsplit=1) for entry in declared)
+    pairs = declared.items() if isinstance(declared, Mapping) else split
     known = ((str(name), str(address).strip("[]")) for name, address in pairs)
     hosts = tuple(one for one in known if one[1] != "host-gateway")
     return read_environment(body), read_only_of_host(config, service), (*hosts, *dns)
@@ -247,7 +222,5 @@ def list_dns_names(config: Mapping[str, Any], network: str, members: Collection[
 def read_environment(service: Mapping[str, Any]) -> Pairs:
     """Return a service's variables. One without a value is returned as empty."""
     declared = service.get("environment") or {}
-    pairs = (
-        declared.items() if isinstance(declared, Mapping) else (str(entry).partition("=")[::2] for entry in declared)
-    )
+    pairs = declared.items() if isinstance(declared, Mapping) else (str(one).partition("=")[::2] for one in declared)
     return tuple((str(key), "" if value is None else str(value)) for key, value in pairs)

@@ -59,19 +59,16 @@ def _expand_braced(text: str, environment: Mapping[str, str]) -> tuple[str, str]
         found = BRACED.fullmatch(text, 2, end)
     if found is None:
         fragment = re.split(r"(?<=\})|\n", text)[0]  # cut here, because a password may follow
-        raise InterpolationError(
-            fragment, "$NAME, ${NAME} or ${NAME:-default}", "correct it, or write $$ for a dollar sign"
-        )
+        remedy = "correct it, or write $$ for a dollar sign"
+        raise InterpolationError(fragment, "$NAME, ${NAME} or ${NAME:-default}", remedy)
     name, sign, word = found["name"], found["sign"] or "", found["word"] or ""
     value = environment.get(name)
     is_set = bool(value) if sign.startswith(":") else value is not None
     if sign.endswith("?") and not is_set:
         reason = filled_in(word, environment)
-        raise InterpolationError(
-            f"no value for the variable {name}" + (f" ({reason})" if reason else ""),
-            "a value, because the file marks it as required",
-            f"set {name} in the environment, or in the .env file beside the Compose file",
-        )
+        got = f"no value for the variable {name}" + (f" ({reason})" if reason else "")
+        remedy = f"set {name} in the environment, or in the .env file beside the Compose file"
+        raise InterpolationError(got, "a value, because the file marks it as required", remedy)
     if (sign.endswith("-") and not is_set) or (sign.endswith("+") and is_set):
         value = filled_in(word, environment)
     return value or "", text[found.end() :]

@@ -30,12 +30,9 @@ def from_compose(config: Mapping[str, Any], name: str) -> Topology:
     brokers = [s for s, role in roles.items() if role == "broker"]
     balancers = [s for s, role in roles.items() if role == "balancer"]
     if not brokers:
-        raise UserInputError(
-            f"brokers of topology {name}",
-            f"none among {_format_names(services)}",
-            "at least one service with the label rmqha.role: broker",
-            "add the label to each service that runs RabbitMQ",
-        )
+        expected = "at least one service with the label rmqha.role: broker"
+        remedy = "add the label to each service that runs RabbitMQ"
+        raise UserInputError(f"brokers of topology {name}", f"none among {_format_names(services)}", expected, remedy)
     members = (*brokers, *balancers)
     reject_swarm_features(name, config, services, members)
     network = _read_network(name, services, members)
@@ -50,18 +47,13 @@ def from_compose(config: Mapping[str, Any], name: str) -> Topology:
     names = {s: _read_hostname(name, s, services[s]) for s in members}
     _require_unique(name, list(names.items()), "host name")
     dns = list_dns_names(config, network, members)
+    extras = {s: read_container_settings(config, s, dns) for s in members}
+    types = {s: _read_node_type(name, s, labels[s]) for s in brokers}
+    limits = {s: _read_nofile(services[s]) for s in balancers}
     return Topology(
         name=name,
-        brokers=tuple(
-            BrokerSpec(
-                s, names[s], addresses[s], _read_node_type(name, s, labels[s]), *read_container_settings(config, s, dns)
-            )
-            for s in brokers
-        ),
-        balancers=tuple(
-            BalancerSpec(s, names[s], addresses[s], _read_nofile(services[s]), *read_container_settings(config, s, dns))
-            for s in balancers
-        ),
+        brokers=tuple(BrokerSpec(s, names[s], addresses[s], types[s], *extras[s]) for s in brokers),
+        balancers=tuple(BalancerSpec(s, names[s], addresses[s], limits[s], *extras[s]) for s in balancers),
         vip=vip,
         subnet=str(subnet),
         gateway=gateway,
@@ -77,16 +69,10 @@ def _read_images(
     found = []
     for role, members in roles:
         declared = {str(services[s]["image"]): s for s in members if services[s].get("image")}
-        if (
-            len({image if not image.startswith(SHIPPED_IMAGE_PREFIX) else SHIPPED_IMAGE_PREFIX for image in declared})
-            > 1
-        ):
-            raise UserInputError(
-                f"images of the {role}s of topology {name}",
-                _format_names(f"{image} ({service})" for image, service in declared.items()),
-                f"one image for all {role}s",
-                "use the same image in each service; mixed versions are not supported",
-            )
+        if len({SHIPPED_IMAGE_PREFIX if image.startswith(SHIPPED_IMAGE_PREFIX) else image for image in declared}) > 1:
+            got = _format_names(f"{image} ({service})" for image, service in declared.items())
+            remedy = "use the same image in each service; mixed versions are not supported"
+            raise UserInputError(f"images of the {role}s of topology {name}", got, f"one image for all {role}s", remedy)
         found += [(role, image) for image in declared if not image.startswith(SHIPPED_IMAGE_PREFIX)]
     return tuple(found)
 
@@ -106,12 +92,9 @@ def _format_names(names: Iterable[str]) -> str:
 def _read_services(name: str, config: Mapping[str, Any]) -> Mapping[str, Mapping[str, Any]]:
     services = config.get("services") or {}
     if not isinstance(services, Mapping) or not all(isinstance(body or {}, Mapping) for body in services.values()):
-        raise UserInputError(
-            f"services of topology {name}",
-            "something other than a mapping of services",
-            "service names, each with a mapping of image, hostname, labels and networks",
-            "correct the Compose file",
-        )
+        got = "something other than a mapping of services"
+        expected = "service names, each with a mapping of image, hostname, labels and networks"
+        raise UserInputError(f"services of topology {name}", got, expected, "correct the Compose file")
     return {str(service): body or {} for service, body in services.items()}
 
 
@@ -123,12 +106,9 @@ def _reject_unlabelled_members(
     for service, body in services.items():
         similar = by_image.get(body.get("image")) if body.get("image") else None
         if roles[service] is None and similar is not None and network in (body.get("networks") or {}):
-            raise UserInputError(
-                f"label rmqha.role of service {service} in topology {name}",
-                "none",
-                f"{roles[similar]}, as on {similar}, which uses the same image",
-                f"add the label, or remove the service from network {network} if it is not part of the stack",
-            )
+            expected = f"{roles[similar]}, as on {similar}, which uses the same image"
+            remedy = f"add the label, or remove the service from network {network} if it is not part of the stack"
+            raise UserInputError(f"label rmqha.role of service {service} in topology {name}", "none", expected, remedy)
 
 
 def _read_labels(service: Mapping[str, Any]) -> Mapping[str, str]:
@@ -141,12 +121,9 @@ def _read_labels(service: Mapping[str, Any]) -> Mapping[str, str]:
 def _read_role(name: str, service: str, labels: Mapping[str, str]) -> str | None:
     role = labels.get("rmqha.role")
     if role is not None and role not in ROLES:
-        raise UserInputError(
-            f"label rmqha.role of service {service} in topology {name}",
-            role,
-            ", ".join(ROLES),
-            f"{_suggest_label(role, ROLES)}, or remove the label if the service is not part of the stack",
-        )
+        what = f"label rmqha.role of service {service} in topology {name}"
+        remedy = f"{_suggest_label(role, ROLES)}, or remove the label if the service is not part of the stack"
+        raise UserInputError(what, role, ", ".join(ROLES), remedy)
     return role
 
 
@@ -158,24 +135,18 @@ def _suggest_label(text: str, known: Iterable[str]) -> str:
 def _read_node_type(name: str, service: str, labels: Mapping[str, str]) -> str:
     node_type = labels.get("rmqha.node-type", "disc")
     if node_type not in NODE_TYPES:
-        raise UserInputError(
-            f"label rmqha.node-type of service {service} in topology {name}",
-            node_type,
-            ", ".join(NODE_TYPES),
-            f"{_suggest_label(node_type, NODE_TYPES)}; without the label a broker is a disc node",
-        )
+        what = f"label rmqha.node-type of service {service} in topology {name}"
+        remedy = f"{_suggest_label(node_type, NODE_TYPES)}; without the label a broker is a disc node"
+        raise UserInputError(what, node_type, ", ".join(NODE_TYPES), remedy)
     return node_type
 
 
 def _read_hostname(name: str, service: str, body: Mapping[str, Any]) -> str:
     hostname = body.get("hostname")
     if not hostname:
-        raise UserInputError(
-            f"host name of service {service} in topology {name}",
-            "none",
-            "a host name, which brokers and balancers use to find each other",
-            f"add 'hostname: {service}' to the service",
-        )
+        what = f"host name of service {service} in topology {name}"
+        expected = "a host name, which brokers and balancers use to find each other"
+        raise UserInputError(what, "none", expected, f"add 'hostname: {service}' to the service")
     return str(hostname)
 
 
@@ -184,21 +155,15 @@ def _read_network(name: str, services: Mapping[str, Any], members: Iterable[str]
     for service in members:
         networks = list(services[service].get("networks") or {})
         if len(networks) != 1:
-            raise UserInputError(
-                f"networks of service {service} in topology {name}",
-                _format_names(networks) if networks else "none",
-                "exactly one",
-                "keep one network, with an ipv4_address; a second one would bypass network faults",
-            )
+            what = f"networks of service {service} in topology {name}"
+            remedy = "keep one network, with an ipv4_address; a second one would bypass network faults"
+            raise UserInputError(what, _format_names(networks) if networks else "none", "exactly one", remedy)
         if first is None:
             first = (service, networks[0])
         elif networks[0] != first[1]:
-            raise UserInputError(
-                f"network of service {service} in topology {name}",
-                networks[0],
-                f"{first[1]}, the network of service {first[0]}",
-                "put all brokers and balancers on one network",
-            )
+            what = f"network of service {service} in topology {name}"
+            expected = f"{first[1]}, the network of service {first[0]}"
+            raise UserInputError(what, networks[0], expected, "put all brokers and balancers on one network")
     assert first is not None, "there is at least one member"
     return first[1]
 
@@ -224,13 +189,11 @@ def _require_in_subnet(what: str, address: str, subnet: ipaddress.IPv4Network) -
     except ValueError:
         raise UserInputError(what, address, f"an IPv4 address in {subnet}", "correct the address") from None
     if parsed not in subnet:
-        raise UserInputError(
-            what, address, f"an address in {subnet}", "correct the address or the subnet of the network"
-        )
+        remedy = "correct the address or the subnet of the network"
+        raise UserInputError(what, address, f"an address in {subnet}", remedy)
     if parsed in (subnet.network_address, subnet.broadcast_address):
-        raise UserInputError(
-            what, address, f"neither the first nor the last address of {subnet}", "choose another address"
-        )
+        expected = f"neither the first nor the last address of {subnet}"
+        raise UserInputError(what, address, expected, "choose another address")
     return address
 
 
@@ -255,19 +218,13 @@ def _read_vip(name: str, labels: Mapping[str, Mapping[str, str]], subnet: ipaddr
     for service, found in labels.items():
         label = found.get("rmqha.vip", "").replace(" ", "")
         if not label:
-            raise UserInputError(
-                f"label rmqha.vip of balancer {service} in topology {name}",
-                "none",
-                f"an address in {subnet}",
-                "set the label to the VIP that keepalived manages, the same on each balancer",
-            )
+            what = f"label rmqha.vip of balancer {service} in topology {name}"
+            remedy = "set the label to the VIP that keepalived manages, the same on each balancer"
+            raise UserInputError(what, "none", f"an address in {subnet}", remedy)
         if agreed is not None and label != agreed[1]:
-            raise UserInputError(
-                f"label rmqha.vip of balancer {service} in topology {name}",
-                label,
-                f"{agreed[1]}, as on balancer {agreed[0]}",
-                "name the same VIP on each balancer",
-            )
+            what = f"label rmqha.vip of balancer {service} in topology {name}"
+            expected = f"{agreed[1]}, as on balancer {agreed[0]}"
+            raise UserInputError(what, label, expected, "name the same VIP on each balancer")
         agreed = (service, label)
     what = f"label rmqha.vip of topology {name}"
     if agreed is not None and "," in agreed[1]:
@@ -290,10 +247,7 @@ def _require_unique(name: str, owners: Iterable[tuple[str, str]], what: str = "a
     seen: dict[str, str] = {}
     for owner, value in owners:
         if value in seen:
-            raise UserInputError(
-                f"{what} of {owner} in topology {name}",
-                value,
-                f"a unique {what}, but {seen[value]} already uses this one",
-                f"give each service its own {what}",
-            )
+            expected = f"a unique {what}, but {seen[value]} already uses this one"
+            remedy = f"give each service its own {what}"
+            raise UserInputError(f"{what} of {owner} in topology {name}", value, expected, remedy)
         seen[value] = owner

@@ -47,9 +47,8 @@ def _merge_environment(service: Mapping[str, Any], name: str, file: Path, known:
         if path.is_file():
             from_files |= read_env_file(path, from_files, {**set_here, **known})
         elif is_required:
-            raise UserInputError(
-                f"env_file of service {name} in Compose file {file}", path, "a file", "create it, or remove the entry"
-            )
+            what = f"env_file of service {name} in Compose file {file}"
+            raise UserInputError(what, path, "a file", "create it, or remove the entry")
     return {**service, "environment": {**from_files, **set_here}}
 
 

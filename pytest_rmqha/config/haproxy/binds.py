@@ -229,9 +229,8 @@ def listens(files: Iterable[ConfigFile], environment: Mapping[str, str] | None =
 
 def is_open(section: Section) -> bool:
     """Return whether other hosts can reach the section, unlike an inner proxy of a chain."""
-    return any(
-        not (address.startswith(LOOPBACK) or NO_TCP_PORT.match(address)) for _, _, address in addresses_of(section)
-    )
+    addresses = (address for _, _, address in addresses_of(section))
+    return any(not (address.startswith(LOOPBACK) or NO_TCP_PORT.match(address)) for address in addresses)
 
 
 def binds(section: Section, port: int | None) -> bool:

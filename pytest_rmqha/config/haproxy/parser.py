@@ -88,12 +88,8 @@ def _decode_escape(escaped: re.Match[str]) -> str:
 
 def typed(words: Iterable[str]) -> str:
     """Join words into a normalised line for pattern matching, with quotes only where needed."""
-    return " ".join(
-        '"' + "".join(_ESCAPES.get(character, character) for character in word) + '"'
-        if _NEEDS_QUOTES.search(word)
-        else word
-        for word in words
-    )
+    escapes = str.maketrans(_ESCAPES)
+    return " ".join(f'"{word.translate(escapes)}"' if _NEEDS_QUOTES.search(word) else word for word in words)
 
 
 def expand_variables(word: str, environment: Mapping[str, str]) -> str:
@@ -340,9 +336,8 @@ def _overrides(child: Section, words: Sequence[str], defaults: Section) -> bool:
         return True
     between = [child, *child.ancestors()]
     key = _get_setting_key(words)
-    return bool(key) and any(
-        _get_setting_key(own) == key for s in between[: between.index(defaults)] for _, _, own in s.lines
-    )
+    below = between[: between.index(defaults)]
+    return bool(key) and any(_get_setting_key(own) == key for section in below for _, _, own in section.lines)
 
 
 def _get_setting_key(words: Sequence[str]) -> tuple[str, ...]:
@@ -380,10 +375,5 @@ def idle_limits(
 
 def waiting_servers(haproxy: ConfigFile) -> frozenset[str]:
     """Return "backend/server" for each backup server."""
-    return frozenset(
-        f"{section.name}/{name}"
-        for section in sections_in(haproxy)
-        for server in section.servers
-        if server.waits
-        for name in server.names
-    )
+    backups = ((section, server) for section in sections_in(haproxy) for server in section.servers if server.waits)
+    return frozenset(f"{section.name}/{name}" for section, server in backups for name in server.names)

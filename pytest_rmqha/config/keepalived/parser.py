@@ -85,9 +85,8 @@ def find_expanded_paths(files: Sequence[ConfigFile], host: str = "") -> Iterator
     for name in [host] if host else sorted({"*", *(found[2] for found in conditions if found)}):
         reading = read(files, name)
         yield from ((line.file, path) for line, path in reading.included)
-        yield from (
-            (line.file, path) for line in reading.lines for path in find_paths(WITH_PARAMETER.sub("", line.text))
-        )
+        for line in reading.lines:
+            yield from ((line.file, path) for path in find_paths(WITH_PARAMETER.sub("", line.text)))
 
 
 @dataclass

@@ -116,10 +116,8 @@ def vrrp_of(files: Sequence[ConfigFile], host: str | None = None) -> Vrrp | None
         tracked = find_tracked_checks(name.partition(" ")[2], inside, known, reading.is_whole)
         instance = _build_instance(name, line, inside, tracked, version, strict)
         instances.append(replace(instance, is_whole=reading.is_whole))
-    passed_over = (
-        *reading.passed_over,
-        *((line, f"{name} is already defined, so keepalived ignores this block") for name, line in duplicates),
-    )
+    ignored = [(line, f"{name} is already defined, so keepalived ignores this block") for name, line in duplicates]
+    passed_over = (*reading.passed_over, *ignored)
     unread, unused = tuple(reading.unread), find_unused_check_lines(known)
     return Vrrp(reading.files[0], security, user, tuple(instances), unread, passed_over, unused)
 
@@ -208,9 +206,8 @@ def find_tracked_checks(
     """Return an instance's checks. ``inside`` holds its own statements, and ``known`` those of the entire file."""
     group = _find_sync_group(name, known)
     unknown = {s.words[0]: s.line for s in _find_undefined_checks((*inside, *group), known) if is_whole}
-    own, from_group = (
-        {c: one for c, one in _find_weights(where, known) if c not in unknown} for where in (inside, group)
-    )
+    own = {check: one for check, one in _find_weights(inside, known) if check not in unknown}
+    from_group = {check: one for check, one in _find_weights(group, known) if check not in unknown}
     priorities = [s.words[1] for s in inside if s.words[0] == "priority" and len(s.block) == 1 and len(s.words) > 1]
     if priorities[-1:] == [OWNER]:
         reason = f"it has a weight, and {name} has priority {OWNER}"
@@ -219,9 +216,8 @@ def find_tracked_checks(
     else:
         return Tracked({**from_group, **own}, {}, unknown)
     left_out = {check: (line, reason) for check, (line, weight) in own.items() if weight}
-    return Tracked(
-        {**from_group, **{check: one for check, one in own.items() if check not in left_out}}, left_out, unknown
-    )
+    kept = {check: one for check, one in own.items() if check not in left_out}
+    return Tracked({**from_group, **kept}, left_out, unknown)
 
 
 def find_unused_check_lines(known: Sequence[Statement]) -> frozenset[ReadLine]:
@@ -248,9 +244,7 @@ def _find_sync_group(name: str, known: Iterable[Statement]) -> list[Statement]:
     for s in known:
         if s.block and s.block[0].split()[:1] == ["vrrp_sync_group"]:
             groups.setdefault(s.block[0], []).append(s)
-    return next(
-        (group for group in groups.values() if any(s.block[1:] == ("group",) and name in s.words for s in group)), []
-    )
+    return next((g for g in groups.values() if any(s.block[1:] == ("group",) and name in s.words for s in g)), [])
 
 
 def _find_weights(

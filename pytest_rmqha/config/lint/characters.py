@@ -56,9 +56,7 @@ def check_quotes(broker: Sequence[ConfigFile], series: str) -> Iterator[Finding]
             if quote == '"':
                 yield about(file, number, "the double quotes become part of the value; remove them", SOURCE)
             elif () < numbered(series) < STRIPS_QUOTES_SINCE:
-                text = (
-                    "before RabbitMQ 3.13.7, single quotes become part of the value and do not protect #; remove them"
-                )
+                text = "before RabbitMQ 3.13.7, single quotes become part of the value and # ends it; remove them"
                 yield about(file, number, text, SOURCE)
     environment = named(broker, "rabbitmq-env.conf")
     ends = environment.content.split(b"\n") if environment else []

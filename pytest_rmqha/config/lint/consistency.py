@@ -9,12 +9,7 @@ from pytest_rmqha.config.haproxy.parser import has_unexpanded_variable, idle_lim
 from pytest_rmqha.config.keepalived.parser import ReadLine
 from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance, is_ipv4, vrrp_of
 from pytest_rmqha.config.lint.characters import check_characters, check_quotes
-from pytest_rmqha.config.lint.definitions import (
-    check_definitions,
-    check_policies,
-    check_replicas,
-    check_transient_queues,
-)
+from pytest_rmqha.config.lint.definitions import check_definitions, check_policies, check_replicas, check_transient
 from pytest_rmqha.config.lint.health_checks import check_httpchk_credentials, check_httpchk_port
 from pytest_rmqha.config.lint.peers import check_peers, check_preferred_nodes
 from pytest_rmqha.config.loading.origin import Files
@@ -50,16 +45,14 @@ def check_heartbeats(broker: Files, balancer: Files, series: str) -> list[Findin
     text = setting.value if setting else "60"
     heartbeat = int(text) if text.isdecimal() else None
     if setting and heartbeat == 0:
-        found.append(
-            about(setting.file, setting.line, "heartbeat is 0, so dead connections are not detected", HEARTBEATS)
-        )
+        text = "heartbeat is 0, so dead connections are not detected"
+        found.append(about(setting.file, setting.line, text, HEARTBEATS))
     if haproxy and heartbeat:
         for number, which, limit in idle_limits(haproxy, amqp_ports([broker]), member_of(balancer).environment):
             if limit < 2 * heartbeat:
                 text = f"timeout {which} of {limit:g} s is shorter than two heartbeats of {heartbeat} s"
-                found.append(
-                    about(haproxy, number, f"{text}, so a late heartbeat disconnects an idle client", HEARTBEATS)
-                )
+                text += ", so a late heartbeat disconnects an idle client"
+                found.append(about(haproxy, number, text, HEARTBEATS))
     kind = settings.values.get("cluster_formation.node_type")
     if kind and kind.value == "ram" and KHEPRI in Line(series).stores:
         text = "RAM nodes are deprecated, and Khepri does not support them"
@@ -84,9 +77,8 @@ def check_settings(broker: Files) -> Iterator[Finding]:
                 yield about(environment, number, text, "", UNCHECKED)
     if classic := named(broker, "rabbitmq.config"):
         for other in filter(None, (named(broker, name) for name in ("rabbitmq.conf", "advanced.config"))):
-            yield about(
-                other, 0, f"RabbitMQ ignores this file because {classic.name} exists", "rabbit_prelaunch_conf.erl"
-            )
+            text = f"RabbitMQ ignores this file because {classic.name} exists"
+            yield about(other, 0, text, "rabbit_prelaunch_conf.erl")
 
 
 def check_vrrp(
@@ -103,22 +95,17 @@ def check_vrrp(
         found += _check_balancer(vrrp, vip, [one for other in read if other != name for one in read[other].instances])
         is_read = vrrp.instances and not vrrp.unread
         if vip and is_read and not any(vip in one.vips for one in vrrp.instances):
-            found.append(
-                _warn_at(vrrp.instances[0].line, f"no instance lists the VIP {vip}, so {name} never takes it over")
-            )
+            text = f"no instance lists the VIP {vip}, so {name} never takes it over"
+            found.append(_warn_at(vrrp.instances[0].line, text))
         others = {address: other for other, address in addresses.items() if other != name}
         for instance in (instance for instance in vrrp.instances if instance.source in others):
-            text = (
-                f"unicast_src_ip of {instance.name} is the address of {others[instance.source]}, so peers ignore {name}"
-            )
+            owner = others[instance.source]
+            text = f"unicast_src_ip of {instance.name} is the address of {owner}, so peers ignore {name}"
             found.append(_warn_at(instance.values["unicast_src_ip"][0], text))
         for other, peer_vrrp in read.items():
             for local, peer in ((m, i) for m in vrrp.instances for i in peer_vrrp.instances if m.vips & i.vips):
-                found += (
-                    [*_compare_settings(local, peer, other), *_compare_addresses(local, peer, other)]
-                    if name < other
-                    else []
-                )
+                if name < other:
+                    found += [*_compare_settings(local, peer, other), *_compare_addresses(local, peer, other)]
                 source = peer.speaks_from(addresses.get(other, ""), addresses.values())
                 if name != other and (local.peers or peer.peers) and source not in local.peers:
                     text = f"unicast_peer of {local.name} does not list {source} ({other})"
@@ -141,13 +128,10 @@ def _check_balancer(vrrp: Vrrp, vip: str, peer_instances: list[VrrpInstance]) ->
                 text = f"weight {weight} of {check} cannot move the VIP because {instance.name} uses nopreempt"
                 yield _warn_at(line, f"{text}; remove the weight so that a failed check releases the VIP")
         ignored = [(check, line, reason) for check, (line, reason) in instance.tracked.left_out.items()]
-        ignored += [
-            (check, line, "it is not defined before this line") for check, line in instance.tracked.unknown.items()
-        ]
+        ignored += [(check, line, "it is not defined earlier") for check, line in instance.tracked.unknown.items()]
         for check, line, reason in ignored:
-            yield _warn_at(
-                line, f"keepalived ignores the check {check} because {reason}; a frozen HAProxy keeps the VIP"
-            )
+            text = f"keepalived ignores the check {check} because {reason}; a frozen HAProxy keeps the VIP"
+            yield _warn_at(line, text)
         if instance.deaf:
             text = f"{instance.deaf.text.split()[0]} makes {instance.name} drop packets that clients send to its VIPs"
             yield _warn_at(instance.deaf, text)
@@ -209,9 +193,7 @@ def check_ignored_text(haproxy: ConfigFile) -> Iterator[Finding]:
                 reason = "a variable outside double quotes is not expanded; put the word in double quotes"
                 yield about(haproxy, number, reason, "HAProxy manual, 2.3")
             if words[:2] == ["stats", "uri"] and len(words) > 3:
-                text = (
-                    f"the stats URI is {words[2]}, and HAProxy ignores {' '.join(words[3:])}; check for a stray space"
-                )
+                text = f"the stats URI is {words[2]}, and HAProxy ignores {' '.join(words[3:])}; remove the space"
                 yield about(haproxy, number, text, "cfgparse-listen.c")
 
 
@@ -234,7 +216,7 @@ def across(
     for files in brokers.values():
         found += check_quotes(files, series)
         found += [*check_definitions(files, series), *check_policies(files, series, imported)]
-        found += [*check_replicas(files, len(brokers)), *check_transient_queues(files)]
+        found += [*check_replicas(files, len(brokers)), *check_transient(files)]
     for files in brokers.values():
         for balancer in balancers.values() or [()]:
             found += check_heartbeats(files, balancer, series)
@@ -243,11 +225,8 @@ def across(
     found += check_preferred_nodes(brokers, series)
     ports = management_ports(brokers.values())
     for cfg in filter(None, map(haproxy_text, balancers.values())):
-        found += [
-            *check_httpchk_credentials(cfg, ports),
-            *check_httpchk_port(cfg, amqp_ports(brokers.values())),
-            *check_ignored_text(cfg),
-        ]
+        found += [*check_httpchk_credentials(cfg, ports), *check_httpchk_port(cfg, amqp_ports(brokers.values()))]
+        found += check_ignored_text(cfg)
     return list(dict.fromkeys(found + check_vrrp(balancers, addresses, hosts or {}, vip)))
 
 
@@ -260,9 +239,6 @@ def refuse_another_port(files: Files, port: int) -> None:
         configured += [(environment, number, found) for number, line_ports in ports for found in line_ports]
     for file, number, found in configured:
         if not found.isdecimal() or int(found) != port:
-            raise UserInputError(
-                f"distribution port in {file.where(number)}",
-                found,
-                f"the default {port}, because the proxies between brokers forward only that port and epmd's",
-                "remove the setting for this run; it does not affect the results",
-            )
+            expected = f"the default {port}, because the proxies between brokers forward only that port and epmd's"
+            remedy = "remove the setting for this run; it does not affect the results"
+            raise UserInputError(f"distribution port in {file.where(number)}", found, expected, remedy)

@@ -126,7 +126,7 @@ def check_replicas(files: Files, brokers: int) -> Iterator[Finding]:
             yield about(file, number, f"{text}; set {SIZE_HINT} = {brokers} to wait for all brokers", DEFINITIONS)
 
 
-def check_transient_queues(files: Files) -> Iterator[Finding]:
+def check_transient(files: Files) -> Iterator[Finding]:
     """Report queues that are neither durable nor auto-delete."""
     for file in imported_definitions(files):
         for queue in definitions_of(file).get("queues", []):

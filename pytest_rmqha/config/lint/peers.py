@@ -18,8 +18,7 @@ CLASSIC = ("classic_config", "classic", "config")
 """The names of the backend that reads a static list of nodes (rabbit.schema)."""
 PLATFORMS: Mapping[str, str] = {"k8s": "Kubernetes", "kubernetes": "Kubernetes", "aws": "AWS"}
 KUBERNETES_API_UNTIL = (4, 1)
-"""From this series on, the plugin joins the peer ending in ``-0`` without an API call (rabbit_peer_discovery_k8s.erl).
-"""
+"""From 4.1 on, the plugin joins the peer ending in ``-0`` without an API call (rabbit_peer_discovery_k8s.erl)."""
 FORMATION = "rabbitmq.com/docs/cluster-formation"
 PREFERRED = "cluster_partition_handling.pause_if_all_down.nodes."
 KEY, DEFAULT_STRATEGY = "cluster_partition_handling", "ignore"
@@ -45,9 +44,7 @@ def check_peers(brokers: Mapping[str, Files], series: str) -> Iterator[Finding]:
         name = backend.value.removeprefix("rabbit_peer_discovery_")
         platform = PLATFORMS.get(name, "")
         if platform and (platform != "Kubernetes" or () < numbered(series) < KUBERNETES_API_UNTIL):
-            text = (
-                f"peer discovery by {name} needs {platform}, which is unavailable in a run, so each broker boots alone"
-            )
+            text = f"peer discovery by {name} needs {platform}, which a run lacks, so each broker boots alone"
             remedy = f"list the brokers for this run, starting with {NODES}1 = {next(iter(nodes.values()))}"
             yield about(backend.file, backend.line, f"{text}; {remedy}", FORMATION)
     if len(nodes) < 2 or "" in nodes.values() or any(one and _is_a_service(one.value) for one in backends.values()):
@@ -86,9 +83,8 @@ def check_preferred_nodes(brokers: Mapping[str, Files], series: str) -> Iterator
         for one in unknown:
             effect = " and no node ever pauses" if len(unknown) == len(listed) else ""
             text = f"{one.value} is not a broker of this stack, so pause_if_all_down ignores it{effect}"
-            yield about(
-                one.file, one.line, f"{text}; the brokers are {', '.join(nodes)}", "rabbitmq.com/docs/partitions"
-            )
+            text += f"; the brokers are {', '.join(nodes)}"
+            yield about(one.file, one.line, text, "rabbitmq.com/docs/partitions")
 
 
 def _get_node_name(files: Files) -> str:

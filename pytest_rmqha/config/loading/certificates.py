@@ -32,9 +32,8 @@ class Lacking:
     @property
     def said(self) -> Finding:
         text = f"{self.path} is in neither the folder nor the image; the run generates a certificate instead"
-        return about(
-            self.file, self.line, f"{text}, so your certificate's names and dates are not tested", "image inspection"
-        )
+        text += ", so your certificate's names and dates are not tested"
+        return about(self.file, self.line, text, "image inspection")
 
 
 def lacking(
@@ -51,12 +50,8 @@ def lacking(
         name = expand_variables(raw, environment or {})
         path = PurePosixPath(name)
         is_supplied = any(own == path or path in own.parents for own in supplied)
-        if (
-            path.is_absolute()
-            and "$" not in name
-            and not is_supplied
-            and not any(path.is_relative_to(place) for place in mounted)
-        ):
+        is_mounted = any(path.is_relative_to(place) for place in mounted)
+        if path.is_absolute() and "$" not in name and not is_supplied and not is_mounted:
             is_folder = may_be_folder and (name.endswith("/") or path.suffix in ("", ".d"))
             found.setdefault(str(path), Lacking(file, line, str(path), is_folder))
     return tuple(found.values())

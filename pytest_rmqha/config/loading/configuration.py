@@ -66,9 +66,7 @@ class Configuration:
     @property
     def definitions(self) -> list[ConfigFile]:
         """Return each definitions file that reaches the cluster, in import order."""
-        files = {
-            file.origin: file for member_files in self.brokers.values() for file in imported_definitions(member_files)
-        }
+        files = {file.origin: file for broker in self.brokers.values() for file in imported_definitions(broker)}
         return [*files.values(), *([self.imported] if self.imported is not None else [])]
 
     @cached_property
@@ -106,10 +104,8 @@ class Configuration:
         if self.own is None:
             return []
         later = {"cluster": [self.imported]} if self.imported is not None and is_own(self.imported, self.own) else {}
-        lines = [
-            *describe_origins(self.own, {**self.members, **later}),
-            *describe_omitted_files(self.folders, self.own, self.brokers),
-        ]
+        lines = describe_origins(self.own, {**self.members, **later})
+        lines += describe_omitted_files(self.folders, self.own, self.brokers)
         if self.export is not None:
             lines.append(f"{self.export.name} is imported after the cluster has formed: none of your settings loads it")
         endpoints = format_header_lines(self.services) if self.topology.vip else []

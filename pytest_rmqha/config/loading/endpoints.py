@@ -39,10 +39,8 @@ def services_of(
     known = environments or {}
     reject_loopback_only([(files, known.get(name, {})) for name, files in brokers.items()])
     each = [read_listeners(files, known.get(name)) for name, files in brokers.items()]
-    amqp, management = (
-        _choose_most_common([one.amqp for one in each]),
-        _choose_most_common([one.management for one in each]),
-    )
+    amqp = _choose_most_common([one.amqp for one in each])
+    management = _choose_most_common([one.management for one in each])
     if not balancers:
         return Services(amqp[0], management[0], None, None)
     bound = [list(bound_by(files, known.get(name, {}))) for name, files in balancers.items()]
@@ -50,12 +48,10 @@ def services_of(
     amqp_at_vip = _choose_vip_endpoint(bound, amqp, DEFAULT_AMQP_PORTS, vip or "", aside)
     management_at_vip = _choose_vip_endpoint(bound, management, DEFAULT_MANAGEMENT_PORTS, vip or "", aside)
     if amqp_at_vip is None and (other := next((one for one in aside if one.way_to(amqp, DEFAULT_AMQP_PORTS)), None)):
-        raise UserInputError(
-            f"AMQP in {other.file.where(other.line)}",
-            f"{other.host}:{other.port}, which is on a different VIP",
-            f"AMQP on {vip}, the VIP that the test clients use",
-            f"give each balancer the label rmqha.vip: {other.host} in the Compose file (--rmq-topology)",
-        )
+        got = f"{other.host}:{other.port}, which is on a different VIP"
+        expected = f"AMQP on {vip}, the VIP that the test clients use"
+        remedy = f"give each balancer the label rmqha.vip: {other.host} in the Compose file (--rmq-topology)"
+        raise UserInputError(f"AMQP in {other.file.where(other.line)}", got, expected, remedy)
     if amqp_at_vip is None and management_at_vip is None:
         amqp_at_vip = AMQP  # a VIP that leads to no broker is a mistake that the scenarios must expose
     taken = {way.port for way in (amqp_at_vip, management_at_vip) if way}
@@ -70,9 +66,7 @@ def format_header_lines(services: Services) -> list[str]:
     others = [f"{name} on {way}" for name, way, default in behind if way is not None and way != default]
     found = [f"at the VIP: {', '.join(others)}"] if others else []
     if services.amqp_at_vip is None:
-        found.append(
-            "AMQP is not behind the VIP: the test clients connect to the brokers directly, trying each in turn"
-        )
+        found.append("AMQP is not behind the VIP: the test clients try each broker in turn")
     if services.others:
         found.append(f"behind the VIP but not tested: {format_list(services.others, MAX_SHOWN)}")
     return found
@@ -138,9 +132,8 @@ def _choose_vip_endpoint(
     local = LOOPBACK if any(one.way_to(ways, default) for one in aside) else ()
     balancers = [[one for one in binds if one not in aside and not one.host.startswith(local)] for binds in balancers]
     found = [{way: one for one in binds if (way := one.way_to(ways, default))} for binds in balancers]
-    everywhere = [way for way in found[0] if all(way in other for other in found)] or [
-        w for by_way in found for w in by_way
-    ]
+    offered = [way for by_way in found for way in by_way]
+    everywhere = [way for way in found[0] if all(way in other for other in found)] or offered
     if not everywhere:
         unread = any(one.port is None for binds in balancers for one in binds)
         return Way(default[0], prefix=ways[0].prefix) if unread else None
@@ -160,16 +153,10 @@ def _reject_unusable_bind(bound: Bind) -> None:
     """Raise UserInputError if the test clients cannot connect to this bind."""
     what = f"service behind the VIP in {bound.file.where(bound.line)}"
     if bound.expects_proxy:
-        raise UserInputError(
-            what,
-            "accept-proxy, which requires the PROXY protocol from every client",
-            "a bind that accepts clients directly, because a run has no proxy in front of the balancers",
-            "remove accept-proxy for this run, or add a bind without it",
-        )
+        got = "accept-proxy, which requires the PROXY protocol from every client"
+        expected = "a bind that accepts clients directly, because a run has no proxy in front of the balancers"
+        raise UserInputError(what, got, expected, "remove accept-proxy for this run, or add a bind without it")
     if bound.asks_certificate:
-        raise UserInputError(
-            what,
-            "verify required, which requires a certificate from every client",
-            "a bind that accepts clients without a certificate, because the test clients have none",
-            "write 'verify optional' for this run",
-        )
+        got = "verify required, which requires a certificate from every client"
+        expected = "a bind that accepts clients without a certificate, because the test clients have none"
+        raise UserInputError(what, got, expected, "write 'verify optional' for this run")

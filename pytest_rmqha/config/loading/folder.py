@@ -62,9 +62,7 @@ def _list_used_files(
 ) -> Iterator[Path]:
     """Yield the files that a member with any of these roles would read."""
     for role in roles:
-        yield from (
-            file.origin for file in select_member_files({folder: files}, member, role, members=members).values()
-        )
+        yield from (f.origin for f in select_member_files({folder: files}, member, role, members=members).values())
 
 
 def check_folder(folder: Path, topology: Topology) -> None:
@@ -73,9 +71,8 @@ def check_folder(folder: Path, topology: Topology) -> None:
     files = load_members(topology, [folder], None)
     read = {file.origin for member_files in files.values() for file in member_files}
     below, names = files_below(folder), _list_member_names(topology)
-    _reject_unused_folders(
-        folder, topology, {*owners.values()}, read.union(_list_used_files(folder, below, members=names))
-    )
+    used = read.union(_list_used_files(folder, below, members=names))
+    _reject_unused_folders(folder, topology, {*owners.values()}, used)
     for member, place in ((m, owners[m.service]) for m in topology.members if m.service in owners):
         role = "broker" if member in topology.brokers else "balancer"
         unused = [path for path in configuration_in(place) if path not in read]
@@ -97,12 +94,9 @@ def _map_member_folders(folder: Path, topology: Topology) -> dict[str, Path]:
     for place in _list_folders(folder):
         member = next((m for m in topology.members if place.name in (m.service, m.hostname)), None)
         if member is not None and member.service in owners:
-            raise UserInputError(
-                f"sub-folders of the configuration {folder}",
-                f"{owners[member.service].name} and {place.name}",
-                f"one sub-folder for {member.service}",
-                "merge the two",
-            )
+            what = f"sub-folders of the configuration {folder}"
+            got = f"{owners[member.service].name} and {place.name}"
+            raise UserInputError(what, got, f"one sub-folder for {member.service}", "merge the two")
         if member is not None:
             owners[member.service] = place
     return owners
@@ -110,9 +104,8 @@ def _map_member_folders(folder: Path, topology: Topology) -> dict[str, Path]:
 
 def _reject_unused_folders(folder: Path, topology: Topology, owned: Collection[Path], read: Collection[Path]) -> None:
     """Raise UserInputError for unused files in a sub-folder that is not named after a member."""
-    members = ", ".join(
-        m.service if m.service == m.hostname else f"{m.service} ({m.hostname})" for m in topology.members
-    )
+    hosts = (m.service if m.service == m.hostname else f"{m.service} ({m.hostname})" for m in topology.members)
+    members = ", ".join(hosts)
     for place in (place for place in _list_folders(folder) if place not in owned):
         unused = [path for path in configuration_in(place) if path not in read]
         if unused:
@@ -134,12 +127,9 @@ def _reject_shadowed_files(folder: Path, topology: Topology, shadowed: Collectio
             m.service for m in topology.members if any((folder / at / name).is_file() for at in (m.service, m.hostname))
         ]
         if owners and not NOT_CONFIGURATION.fullmatch(path.name):
-            raise UserInputError(
-                f"configuration {folder}",
-                f"{name}, which no host reads because it is overridden for {', '.join(owners)}",
-                "top-level files that at least one host reads",
-                f"remove {name} from the top level or from the hosts' sub-folders",
-            )
+            got = f"{name}, which no host reads because it is overridden for {', '.join(owners)}"
+            remedy = f"remove {name} from the top level or from the hosts' sub-folders"
+            raise UserInputError(f"configuration {folder}", got, "top-level files that at least one host reads", remedy)
 
 
 def _require_main_haproxy_file(folder: Path, files: Mapping[str, Sequence[ConfigFile]]) -> None:
@@ -147,12 +137,10 @@ def _require_main_haproxy_file(folder: Path, files: Mapping[str, Sequence[Config
     for service, member_files in files.items():
         more = [file for file in member_files if is_drop_in(file, "balancer")]
         if more and not any(file.target == BALANCER_TARGETS["haproxy.cfg"] for file in member_files):
-            raise UserInputError(
-                f"configuration {folder}",
-                f"{more[0].origin.relative_to(folder)} of {service} without a haproxy.cfg",
-                f"a haproxy.cfg, which HAProxy reads before {DROP_INS['balancer']}",
-                "rename the first file that your HAProxy service loads to haproxy.cfg",
-            )
+            got = f"{more[0].origin.relative_to(folder)} of {service} without a haproxy.cfg"
+            expected = f"a haproxy.cfg, which HAProxy reads before {DROP_INS['balancer']}"
+            remedy = "rename the first file that your HAProxy service loads to haproxy.cfg"
+            raise UserInputError(f"configuration {folder}", got, expected, remedy)
 
 
 def _list_folders(place: Path) -> list[Path]:

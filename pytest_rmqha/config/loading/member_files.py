@@ -35,9 +35,8 @@ def layered(
     Broker settings in the user's folder ``own`` are never mixed with the reference's, which could hide slow failure
     detection or a missing setting. Other reference files fill gaps, but never satisfy a path in a user's file.
     """
-    return select_member_files(
-        {folder: files_below(folder) for folder in folders}, member, role, hostname, own, members, environment
-    )
+    listed = {folder: files_below(folder) for folder in folders}
+    return select_member_files(listed, member, role, hostname, own, members, environment)
 
 
 def select_member_files(
@@ -77,9 +76,8 @@ def _split_layers(
 def _find_replaced_files(user_files: Tree, other_languages: Collection[str]) -> tuple[str, ...]:
     """Return the reference settings files that the user's files replace."""
     more = (read_file(path, target) for target, path in user_files.matching(DROP_INS["broker"]).items())
-    if user_files.at(BROKER_TARGETS["rabbitmq.config"]) or any(
-        detect_language(file) not in {"", *other_languages} for file in more
-    ):
+    has_drop_ins = (detect_language(file) not in {"", *other_languages} for file in more)
+    if user_files.at(BROKER_TARGETS["rabbitmq.config"]) or any(has_drop_ins):
         return "rabbitmq.conf", "advanced.config"
     return ("advanced.config",) if user_files.at(BROKER_TARGETS["rabbitmq.conf"]) else ()
 
@@ -90,13 +88,8 @@ class _Collector:
     def __init__(
         self, tree: Tree, role: str, own: Path | None, other_languages: Collection[str], environment: Mapping[str, str]
     ) -> None:
-        self.tree, self.role, self.own, self.other_languages, self.environment = (
-            tree,
-            role,
-            own,
-            other_languages,
-            environment,
-        )
+        self.tree, self.role, self.own = tree, role, own
+        self.other_languages, self.environment = other_languages, environment
         self.found: dict[str, ConfigFile] = {}
         self.targets: set[str] = set()
         self.visited: set[tuple[str, bool]] = set()
@@ -106,9 +99,7 @@ class _Collector:
         unread = self._add_files(standard) + self._add_files(self.tree.matching(DROP_INS[self.role]))
         is_balancer = self.role == "balancer"
         haproxy = find_haproxy_paths(list(self.found.values()), self.environment) if is_balancer else HaproxyPaths()
-        from_user = any(
-            file.name.endswith(".cfg") and self._is_user_supplied(file.origin) for file in self.found.values()
-        )
+        from_user = any(f.name.endswith(".cfg") and self._is_user_supplied(f.origin) for f in self.found.values())
         unread += [new for path in haproxy.named for new in self._add_path(path, from_user)]
         self._follow(unread, haproxy)
         while more := self._add_computed_path(host):
@@ -121,14 +112,10 @@ class _Collector:
     def _add_computed_path(self, host: str) -> list[ConfigFile]:
         """Add the files of the next path that depends on parameters or variables. They may affect later paths."""
         files = list(self.found.values())
-        paths = (
-            find_expanded_paths(files, host)
-            if self.role == "balancer"
-            else env_conf_of(files, self.environment).sourced
-        )
-        return next(
-            filter(None, (self._add_path(path, self._is_user_supplied(file.origin)) for file, path in paths)), []
-        )
+        is_broker = self.role == "broker"
+        paths = env_conf_of(files, self.environment).sourced if is_broker else find_expanded_paths(files, host)
+        added = (self._add_path(path, self._is_user_supplied(file.origin)) for file, path in paths)
+        return next(filter(None, added), [])
 
     def _list_script_folders(self) -> list[str]:
         """Return the folders that hold scripts. A script may load its neighbours by names that only a shell resolves."""
@@ -139,11 +126,8 @@ class _Collector:
         """Add the files that the ``unread`` files refer to, transitively."""
         while unread:
             file = unread.pop()
-            paths = (
-                expand_crt_list(file, haproxy)
-                if file.target in haproxy.lists
-                else find_references(file, self.environment)
-            )
+            is_list = file.target in haproxy.lists
+            paths = expand_crt_list(file, haproxy) if is_list else find_references(file, self.environment)
             for path in paths:
                 unread += self._add_path(path, self._is_user_supplied(file.origin))
 
@@ -157,9 +141,7 @@ class _Collector:
             places = self._match_pattern(path)
         else:
             places = {path: one} if one else self.tree.below(path)
-        return self._add_files(
-            {at: file for at, file in places.items() if self._is_user_supplied(file) or not from_user}
-        )
+        return self._add_files({at: f for at, f in places.items() if self._is_user_supplied(f) or not from_user})
 
     def _match_pattern(self, pattern: str) -> dict[str, Path]:
         try:

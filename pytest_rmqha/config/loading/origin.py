@@ -55,17 +55,12 @@ def describe_omitted_files(folders: Sequence[Path], own: Path, files: Mapping[st
     """Return a header line for reference files that are omitted although the user has no file of that name."""
     reference = [folder for folder in folders if folder != own]
     found = []
-    customised = [
-        broker for broker in files.values() if any(is_own(file, own) and is_settings_file(file) for file in broker)
-    ]
-    if any((folder / CONF).is_file() for folder in reference) and any(
-        named(broker, CONF) is None for broker in customised
-    ):
-        found.append(f"{CONF} (your settings are in other files)")
-    if any((folder / ADVANCED).is_file() for folder in reference) and any(
-        named(broker, ADVANCED) is None for broker in customised
-    ):
-        found.append(f"{ADVANCED} (used only with the reference rabbitmq.conf)")
+    customised = [broker for broker in files.values() if any(is_own(f, own) and is_settings_file(f) for f in broker)]
+    reasons = {CONF: "your settings are in other files", ADVANCED: "used only with the reference rabbitmq.conf"}
+    for name, reason in reasons.items():
+        is_shipped = any((folder / name).is_file() for folder in reference)
+        if is_shipped and any(named(broker, name) is None for broker in customised):
+            found.append(f"{name} ({reason})")
     if topology_to_import(reference, None, []) is not None and topology_to_import(folders, own, files.values()) is None:
         found.append(f"{TOPOLOGY_FILE} (used only with the reference definitions)")
     return [f"reference files not used: {', '.join(found)}"] if found else []

@@ -63,9 +63,8 @@ class Tree:
 
     @cached_property
     def _folders(self) -> Collection[str]:
-        return {
-            parent.as_posix() for layer in self.layers for name in layer for parent in PurePosixPath(name).parents[:-1]
-        }
+        names = (name for layer in self.layers for name in layer)
+        return {parent.as_posix() for name in names for parent in PurePosixPath(name).parents[:-1]}
 
     def at(self, target: str) -> Path | None:
         """Return the file for an absolute container path."""

@@ -48,12 +48,9 @@ def node_name(files: Sequence[ConfigFile], hostname: str, environment: Mapping[s
     value, place = _get_raw_variable("NODENAME", files, environment)
     name = _FULL_HOSTNAME.sub(hostname, _SHORT_HOSTNAME.sub(hostname.partition(".")[0], value))
     if re.search(rf"[$`{LITERAL}]", name):
-        raise UserInputError(
-            f"node name in {place}",
-            value.replace(LITERAL, "$"),
-            "a literal name, or one that uses only $(hostname) or $HOSTNAME",
-            "write the literal name in a rabbitmq-env.conf in that broker's sub-folder",
-        )
+        expected = "a literal name, or one that uses only $(hostname) or $HOSTNAME"
+        remedy = "write the literal name in a rabbitmq-env.conf in that broker's sub-folder"
+        raise UserInputError(f"node name in {place}", value.replace(LITERAL, "$"), expected, remedy)
     name = name if "@" in name else f"{name or 'rabbit'}@{host}"
     _validate_name_form(name, is_long, place or f"host name {hostname}")
     return name

@@ -73,9 +73,8 @@ class _Reader:
         """Read a file in rabbitmq.conf syntax. A later setting overrides an earlier one, even an included one."""
         self.read += [] if file in self.read else [file]
         entries: list[tuple[int, Setting | str]] = [(n, path) for n, path in find_includes(file, CUTTLEFISH_INCLUDE)]
-        entries += [
-            (n, Setting(key, self._resolve_value(file, n, value), file, n)) for n, key, value in parse_settings(file)
-        ]
+        for n, key, value in parse_settings(file):
+            entries.append((n, Setting(key, self._resolve_value(file, n, value), file, n)))
         for number, what in sorted(entries, key=lambda one: one[0]):
             if isinstance(what, Setting):
                 self.values.pop(what.key, None)
@@ -154,9 +153,8 @@ def _parse_arguments(files: MemberFiles) -> Iterator[Setting]:
 
 def _find_variable_listener(files: MemberFiles) -> Setting | None:
     """Return the default listener that NODE_IP_ADDRESS and NODE_PORT define (rabbit_env.erl)."""
-    address, port = (
-        find_effective_assignment(name, files, files.environment) for name in ("NODE_IP_ADDRESS", "NODE_PORT")
-    )
+    address = find_effective_assignment("NODE_IP_ADDRESS", files, files.environment)
+    port = find_effective_assignment("NODE_PORT", files, files.environment)
     port = port if port and port.value.isdecimal() else None
     number = port.value if port else str(AMQP.port)
     if address and address.value != "auto" and re.fullmatch(r"[\w.:-]+", address.value):

@@ -77,13 +77,8 @@ def check_json(file: ConfigFile, series: str) -> Iterator[Finding]:
     except UnicodeDecodeError as error:
         at = file.content.count(b"\n", 0, error.start) + 1
         reason = f"invalid UTF-8: {error.reason} at byte {error.start}"
-        yield about(
-            file,
-            at,
-            f"{reason}; RabbitMQ up to 3.10 substitutes �, and later versions reject the file",
-            SOURCE,
-            severity,
-        )
+        text = f"{reason}; RabbitMQ up to 3.10 substitutes �, and later versions reject the file"
+        yield about(file, at, text, SOURCE, severity)
     text = convert_to_utf8(file.content).decode(errors="replace")
     try:
         json.loads(text)

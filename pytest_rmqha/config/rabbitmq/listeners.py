@@ -34,22 +34,18 @@ def read_listeners(files: Sequence[ConfigFile], environment: Mapping[str, str] |
     amqp = _find_amqp_listeners(values)
     if not amqp:
         off = values["listeners.tcp"]
-        raise UserInputError(
-            f"AMQP in {off.file.where(off.line)}",
-            f"{off.key} = {off.value}, and no listeners.ssl",
-            "a broker with a plain or TLS listener for AMQP",
-            "set listeners.ssl.default = 5671 with its ssl_options, or enable listeners.tcp for this run",
-        )
+        got = f"{off.key} = {off.value}, and no listeners.ssl"
+        expected = "a broker with a plain or TLS listener for AMQP"
+        remedy = "set listeners.ssl.default = 5671 with its ssl_options, or enable listeners.tcp for this run"
+        raise UserInputError(f"AMQP in {off.file.where(off.line)}", got, expected, remedy)
     management = _find_management_listeners(values)
     for listener, key in ((amqp[0], "ssl_options"), (management[0], "management.ssl")):
         setting = values.get(f"{key}.fail_if_no_peer_cert")
         if listener.tls and setting is not None and setting.value == "true":
-            raise UserInputError(
-                f"TLS in {setting.file.where(setting.line)}",
-                f"{setting.key} = true, and no listener without TLS",
-                "a listener that accepts a password alone, because the test clients have no certificate",
-                f"set {setting.key} = false for this run",
-            )
+            what = f"TLS in {setting.file.where(setting.line)}"
+            got = f"{setting.key} = true, and no listener without TLS"
+            expected = "a listener that accepts a password alone, because the test clients have no certificate"
+            raise UserInputError(what, got, expected, f"set {setting.key} = false for this run")
     return Listeners(tuple(amqp), tuple(management))
 
 
@@ -58,10 +54,8 @@ def _read_values(files: Sequence[ConfigFile], environment: Mapping[str, str] | N
 
 
 def _find_amqp_listeners(values: Mapping[str, Setting]) -> list[Way]:
-    return [
-        *_find_listeners(values, "listeners.tcp", AMQP.port),
-        *_find_listeners(values, "listeners.ssl", None, tls=True),
-    ]
+    plain = _find_listeners(values, "listeners.tcp", AMQP.port)
+    return plain + _find_listeners(values, "listeners.ssl", None, tls=True)
 
 
 def reject_loopback_only(brokers: Sequence[tuple[Sequence[ConfigFile], Mapping[str, str]]]) -> None:
@@ -70,10 +64,8 @@ def reject_loopback_only(brokers: Sequence[tuple[Sequence[ConfigFile], Mapping[s
     If only some brokers are restricted, that is a mistake for the scenarios to find.
     """
     each = [[one for key, one in _read_values(*broker).items() if key.startswith("listeners.")] for broker in brokers]
-    if all(
-        listeners and all(one.key == BY_VARIABLES and one.value.startswith(LOOPBACK) for one in listeners)
-        for listeners in each
-    ):
+    is_local = ([one.key == BY_VARIABLES and one.value.startswith(LOOPBACK) for one in broker] for broker in each)
+    if all(flags and all(flags) for flags in is_local):
         address, where = variable_of("NODE_IP_ADDRESS", *brokers[0])
         expected = "an address that other hosts can reach"
         raise UserInputError(f"AMQP address from {where}", address, expected, "remove the variable")
@@ -81,28 +73,20 @@ def reject_loopback_only(brokers: Sequence[tuple[Sequence[ConfigFile], Mapping[s
 
 def amqp_ports(members: Iterable[Sequence[ConfigFile]]) -> tuple[int, ...]:
     """Return the AMQP ports of all brokers, given the files of each member."""
-    found = {
-        listener.port
-        for settings in map(settings_of, members)
-        if settings.files
-        for listener in _find_amqp_listeners(settings.values)
-    }
+    brokers = (settings.values for settings in map(settings_of, members) if settings.files)
+    found = {listener.port for values in brokers for listener in _find_amqp_listeners(values)}
     return tuple(sorted(found)) or (AMQP.port,)
 
 
 def management_ports(members: Iterable[Sequence[ConfigFile]]) -> tuple[int, ...]:
-    return tuple(
-        sorted(
-            {listener.port for files in members for listener in _find_management_listeners(settings_of(files).values)}
-        )
-    )
+    brokers = (settings_of(files).values for files in members)
+    return tuple(sorted({listener.port for values in brokers for listener in _find_management_listeners(values)}))
 
 
 def plugin_ports(members: Iterable[Sequence[ConfigFile]]) -> frozenset[int]:
     """Return the ports on which brokers may serve protocols other than AMQP and the management API."""
-    configured = [
-        one for files in members for one in settings_of(files).values.values() if _PLUGIN_PORT_KEY.fullmatch(one.key)
-    ]
+    settings = (one for files in members for one in settings_of(files).values.values())
+    configured = [one for one in settings if _PLUGIN_PORT_KEY.fullmatch(one.key)]
     return PLUGIN_PORTS.union(int(port) for one in configured if (port := _parse_port(one.value)))
 
 

@@ -34,9 +34,6 @@ def refuse_without_management(files: Sequence[ConfigFile]) -> None:
             return
         plugins, place = {part.text for part in found[0].parts}, file.where(found[0].line) if file else ""
     if plugins != {"ALL"} and plugins.isdisjoint(WITH_MANAGEMENT):
-        raise UserInputError(
-            f"plugins in {place}",
-            ", ".join(sorted(filter(None, plugins))) or "none",
-            "a list that includes rabbitmq_management, because the tests use its HTTP API",
-            "add rabbitmq_management for this run",
-        )
+        got = ", ".join(sorted(filter(None, plugins))) or "none"
+        expected = "a list that includes rabbitmq_management, because the tests use its HTTP API"
+        raise UserInputError(f"plugins in {place}", got, expected, "add rabbitmq_management for this run")

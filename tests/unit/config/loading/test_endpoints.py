@@ -68,7 +68,7 @@ def test_what_is_behind_the_vip_is_read_from_haproxy(haproxy: str, amqp: Way | N
         (Services(management_at_vip=None), []),
         (
             Services(amqp_at_vip=None),
-            ["AMQP is not behind the VIP: the test clients connect to the brokers directly, trying each in turn"],
+            ["AMQP is not behind the VIP: the test clients try each broker in turn"],
         ),
     ],
 )

@@ -89,7 +89,7 @@ CASES = {
     ),
     "the broadcast address": (
         spoiled("198.18.7.12", "198.18.7.255"),
-        "address of service mq2 in topology own: got 198.18.7.255; expected neither the first nor the last address of 198.18.7.0/24. To do: take another one.",
+        "address of service mq2 in topology own: got 198.18.7.255; expected neither the first nor the last address of 198.18.7.0/24. To do: choose another address.",
     ),
     "an address outside the subnet": (
         spoiled("198.18.7.12", "198.18.8.12"),
@@ -105,11 +105,11 @@ CASES = {
     ),
     "a member on two networks": (
         spoiled("{stack: {ipv4_address: 198.18.7.12}}", "{stack: {ipv4_address: 198.18.7.12}, default: {}}"),
-        "networks of service mq2 in topology own: got default, stack; expected exactly one. To do: leave one network, *",
+        "networks of service mq2 in topology own: got default, stack; expected exactly one. To do: keep one network, *",
     ),
     "members on different networks": (
         spoiled("{stack: {ipv4_address: 198.18.7.22}}", "[default]"),
-        "network of service lb2 in topology own: got default; expected stack, where service mq1 is. To do: put all brokers and balancers on one network.",
+        "network of service lb2 in topology own: got default; expected stack, the network of service mq1. To do: put all brokers and balancers on one network.",
     ),
     "no subnet": (
         spoiled("ipam: {config: [{subnet: 198.18.7.0/24}]}", "internal: true"),
@@ -129,7 +129,7 @@ CASES = {
     ),
     "two different VIPs": (
         spoiled("hostname: lb2\n    labels: {rmqha.role: balancer, rmqha.vip: 198.18.7.20}", "hostname: lb2\n    labels: {rmqha.role: balancer, rmqha.vip: 198.18.7.29}"),
-        "label rmqha.vip of balancer lb2 in topology own: got 198.18.7.29; expected 198.18.7.20, as balancer lb1 says. To do: name the same VIP on each balancer.",
+        "label rmqha.vip of balancer lb2 in topology own: got 198.18.7.29; expected 198.18.7.20, as on balancer lb1. To do: name the same VIP on each balancer.",
     ),
     "a VIP that is no address": (
         GOOD.replace("198.18.7.20", "vip.example"),
@@ -162,7 +162,7 @@ IN_A_PLAN = {
     ),
     "a service that is a word": (
         "services: {mq1: rabbitmq}\n",
-        "services of topology own: got {'mq1': 'rabbitmq'}; expected names, each with a mapping of image, *",
+        "services of topology own: got something other than a mapping of services; expected service names, each with a mapping of image, *",
     ),
     "a tab where YAML wants blanks": (
         "services:\n\tmq1: {}\n",

@@ -84,7 +84,7 @@ def test_a_file_as_people_save_it_reads_like_a_clean_one(read: Read, saved: byte
             ":7: measure: .*no exception is possible",
         ),
         ("measure: publishing\n    seconds: 40", "measure: boot\n    seconds: 40", r":3: .*of silent_partition; "),
-        ("    owner: Müller", "\towner: Müller", ":9: indentation: got a tab; expected blanks"),
+        ("    owner: Müller", "\towner: Müller", ":9: indentation: got a tab; expected spaces"),
         ("seconds: 80", "seconds: 80 s", r":8: seconds: got '80 s'; .*write 80\."),
         ("seconds: 80", "seconds: 80,5", r":8: seconds: got '80,5'; .*write 80\.5\."),
         ("seconds: 80", "seconds: 0", ":8: seconds: got '0'; expected a number above 0"),
@@ -120,7 +120,7 @@ def test_what_is_wrong_is_told_with_file_line_and_remedy(read: Read, old: str, n
         (b"# nothing agreed yet\n", ":1: the file: got nothing"),
         (b"- a\n- b\n", ":1: the file: got a list; expected objectives, deviations"),
         (b"P2 is fine\n", ":1: the file: got 'P2 is fine'"),
-        (CLEAN.encode("latin-1"), r":9: text: got the byte b'\\xfc'; expected UTF-8"),
+        (CLEAN.encode("latin-1"), r":9: text: got the byte 0xFC; expected UTF-8"),
         (b"objectives: []\n\x07\n", r":2: text: got the character U\+0007"),
         (
             CLEAN.encode() + CLEAN[CLEAN.index("  - scenario") :].encode(),

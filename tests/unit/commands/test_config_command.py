@@ -127,7 +127,7 @@ def test_the_exit_code_of_a_check(
 
     assert cli.main(["config", "check", str(tmp_path)]) == code
     out = capsys.readouterr().out.splitlines()
-    assert out[0].startswith(f"configuration {tmp_path}: haproxy.cfg yours; ")
+    assert out[0].startswith(f"configuration {tmp_path}: haproxy.cfg from this folder; ")
     assert (len(out), out[-1]) == (2 + len(severities), last)
 
 

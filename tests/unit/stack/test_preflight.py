@@ -156,7 +156,7 @@ def vrrp(**others: str) -> ConfigFile:
         ({}, {"vrid": "8"}, "virtual_router_id 9 here, 8 on lb2"),
         ({"advert": "2"}, {}, "advert_int 2 here, 1 on lb2"),
         ({}, {"secret": "zzz"}, "passwords differ"),
-        ({"peer": "198.18.40.99"}, {}, "unicast_peer of a lacks 198.18.40.44 (lb2)"),
+        ({"peer": "198.18.40.99"}, {}, "unicast_peer of a does not list 198.18.40.44 (lb2)"),
         ({}, {"user": ""}, "without script_user"),
     ],
 )
@@ -220,14 +220,14 @@ def policy(pattern: str, vhost: str, **definition: object) -> dict[str, Any]:
     [
         ('{"vhosts": [\n {"name": "a"},\n ]}', 3, ERROR, "invalid JSON"),
         ("[]", 0, ERROR, "expected a JSON object"),
-        ('{"queues": {"a": 1}}', 0, ERROR, "queues: a list of objects"),
+        ('{"queues": {"a": 1}}', 0, ERROR, "queues: expected a list of objects"),
         (
             '{"queues": [{"name": "a", "vhost": "/"}], "bindings": [{"vhost": "/"}]}',
             1,
             WARNING,
             "bindings: an entry lacks source",
         ),
-        ('{"permissions": [{"user": "a", "vhost": "/"}]}', 1, ERROR, "permissions: a: without configure, write, read"),
+        ('{"permissions": [{"user": "a", "vhost": "/"}]}', 1, ERROR, "permissions: a lacks configure, write, read"),
     ],
 )
 def test_definitions_that_cannot_be_imported(text: str, line: int, severity: str, words: str) -> None:
@@ -331,7 +331,7 @@ def test_a_policy_that_reaches_no_queue() -> None:
         "policies": [policy("^ha", "/"), policy("^z", "app")],
     }
     found = definitions(json.dumps(body))
-    assert [("in vhost app it would match" in f.text) for f in found] == [True, False]
+    assert [("it would match in vhost app" in f.text) for f in found] == [True, False]
     assert "matches no queue defined in vhost app" in found[1].text
 
 

@@ -298,7 +298,7 @@ def test_who_speaks_from_another_network_is_looked_for_there() -> None:
         ADDRESSES,
         "3.10",
     )
-    assert "unicast_peer of A lacks 10.9.0.4 (lb2)" in found.text
+    assert "unicast_peer of A does not list 10.9.0.4 (lb2)" in found.text
 
 
 def test_a_file_that_was_copied_to_the_other_host_speaks_from_the_wrong_address() -> None:

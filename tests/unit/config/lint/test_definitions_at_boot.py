@@ -56,7 +56,7 @@ def test_a_policy_needs_no_priority_and_a_pattern() -> None:
     policy = {"vhost": "/", "name": "p", "definition": {"max-length": 9}}
     found = importable(file("definitions.json", json.dumps({"policies": [policy, {**policy, "pattern": "."}]})), "4.2")
 
-    assert [(f.severity, f.text) for f in found] == [(ERROR, "policies: p: without pattern")]
+    assert [(f.severity, f.text) for f in found] == [(ERROR, "policies: p lacks pattern")]
 
 
 def test_permissions_for_somebody_or_something_that_is_not_declared() -> None:

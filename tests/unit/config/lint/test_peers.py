@@ -86,7 +86,7 @@ def test_a_list_that_is_nowhere_is_told_once() -> None:
 def test_a_service_that_no_run_has(backend: str, line: str, asked: list[str]) -> None:
     found = said(f"{BACKEND}{backend}", line=line)
 
-    assert [text.partition(" asks ")[2].partition(",")[0] for _, text in found] == asked
+    assert [text.partition(" needs ")[2].partition(",")[0] for _, text in found] == asked
 
 
 @pytest.mark.parametrize(

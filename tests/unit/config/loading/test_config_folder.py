@@ -222,8 +222,8 @@ def test_a_sub_folder_may_have_the_host_name(tmp_path: Path) -> None:
             ["rmq1/rabbitmq.conf", "rabbitmq01/rabbitmq.conf"],
             "rabbitmq01 and rmq1; expected one sub-folder for rmq1",
         ),
-        (["rmq1/haproxy.cfg"], "rmq1/haproxy.cfg; expected files that rmq1, a broker, reads"),
-        (["lb1/errors/503.http"], "lb1/errors/503.http; expected files that lb1, a balancer, reads"),
+        (["rmq1/haproxy.cfg"], "rmq1/haproxy.cfg; expected files that broker rmq1 reads"),
+        (["lb1/errors/503.http"], "lb1/errors/503.http; expected files that balancer lb1 reads"),
     ],
 )
 def test_a_sub_folder_that_would_go_untested_is_refused(tmp_path: Path, files: list[str], message: str) -> None:
@@ -315,7 +315,7 @@ def test_the_header_says_whose_each_file_is() -> None:
         "rmq1": [ours],
     }
     assert describe_origins(MINE, split) == [
-        "configuration /mine: haproxy.cfg, keepalived.conf (of lb1) yours; keepalived.conf (of lb2), rabbitmq.conf from the reference"
+        "configuration /mine: haproxy.cfg, keepalived.conf (on lb1) from this folder; keepalived.conf (on lb2), rabbitmq.conf from the reference"
     ]
 
 

@@ -74,8 +74,8 @@ def test_encoding_white_space_order_and_what_jsx_forgives_change_nothing() -> No
 @pytest.mark.parametrize(
     ("line", "said"),
     [
-        ("3.10", ["queues: q: without durable, auto_delete", "exchanges: x: without durable, auto_delete"]),
-        ("3.11", ["exchanges: x: without durable, auto_delete"]),
+        ("3.10", ["queues: q lacks durable, auto_delete", "exchanges: x lacks durable, auto_delete"]),
+        ("3.11", ["exchanges: x lacks durable, auto_delete"]),
         ("4.2", []),
         ("4.3", []),
     ],

@@ -65,7 +65,7 @@ def preflight(
             except TROUBLE as error:
                 found.append(Finding(member.service, 0, UNCHECKED, f"the engine: {str(error)[:300]}", "docker"))
             else:
-                found += [*read(role, member.service, output, its), *(one.said for one in certificates)]
+                found += [*read(role, member.service, output, its), *(one.finding for one in certificates)]
     brokers = {m.service: files[m.service] for m in topology.brokers}
     balancers = {m.service: files[m.service] for m in topology.balancers}
     addresses = {m.service: m.address for m in topology.balancers}

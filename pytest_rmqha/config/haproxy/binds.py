@@ -55,7 +55,7 @@ class Bind:
         return is_used and self.port is not None and not self.host.startswith(LOOPBACK)
 
     @property
-    def asks_certificate(self) -> bool:
+    def requires_certificate(self) -> bool:
         return ("verify", "required") in itertools.pairwise(self.options)
 
     @property
@@ -63,7 +63,7 @@ class Bind:
         """Return whether the PROXY protocol is required. Upstream proxies send it, but clients do not."""
         return "accept-proxy" in self.options
 
-    def way_to(self, ways: Sequence[Way], default_ports: Sequence[int]) -> Way | None:
+    def find_route(self, ways: Sequence[Way], default_ports: Sequence[int]) -> Way | None:
         """Return how a client reaches a broker service through this address, or None if it leads elsewhere.
 
         A default port counts for its service even if no broker listens on it, so that the scenarios find the mistake.
@@ -138,7 +138,7 @@ def _follow_chain(front: Section, port: int | None, sections: Sequence[Section])
     found = _Chain([], reachable != {*backends_of(front)}, any(end.is_http and _redirects(end, port) for end in ends))
     rest = [section for section in sections if section is not front]  # prevents endless loops
     for server in (server for end in ends for server in end.servers):
-        uses_tls = server.last_of("ssl", "no-ssl") == "ssl"
+        uses_tls = server.find_last("ssl", "no-ssl") == "ssl"
         link = _find_link(server.address, rest)
         if link is None:
             found.servers.append((_parse_port(server.address), uses_tls, ()))
@@ -157,7 +157,7 @@ def find_unchecked_links(sections: Sequence[Section]) -> Iterator[str]:
     """Yield "backend/server" for unchecked servers that point to the same HAProxy process, and so need no check."""
     for section in sections:
         for server in section.servers:
-            if server.last_of("check", "no-check") != "check" and _find_link(server.address, sections):
+            if server.find_last("check", "no-check") != "check" and _find_link(server.address, sections):
                 yield from (f"{section.name}/{name}" for name in server.names)
 
 

@@ -139,7 +139,7 @@ class Server:
     address: str
     options: list[str]
 
-    def last_of(self, *words: str) -> str:
+    def find_last(self, *words: str) -> str:
         """Return whichever of the words, such as ``check`` and ``no-check``, comes last, or "" if there is none."""
         return next((word for word in reversed(self.options) if word in words), "")
 
@@ -159,12 +159,12 @@ class Server:
 
     @property
     def is_checked(self) -> bool:
-        return self.last_of("check", "no-check") == "check" or bool(self.last_of("track", "agent-check"))
+        return self.find_last("check", "no-check") == "check" or bool(self.find_last("track", "agent-check"))
 
     @property
     def waits(self) -> bool:
         """Return whether this is a backup server, which is used only when all others are down."""
-        return self.last_of("backup", "no-backup") == "backup"
+        return self.find_last("backup", "no-backup") == "backup"
 
 
 @dataclass(eq=False)

@@ -48,19 +48,19 @@ class Statement:
 class Reading:
     """The files and lines that keepalived reads, in order.
 
-    ``unread`` holds lines that could not be parsed, ``passed_over`` the includes that keepalived ignores (with the
+    ``unread`` holds lines that could not be parsed, ``skipped`` the includes that keepalived ignores (with the
     reason), ``elsewhere`` the includes that are not in the folder, and ``included`` each include with its path.
     """
 
     files: list[ConfigFile] = field(default_factory=list)
     lines: list[ReadLine] = field(default_factory=list)
     unread: list[ReadLine] = field(default_factory=list)
-    passed_over: list[tuple[ReadLine, str]] = field(default_factory=list)
+    skipped: list[tuple[ReadLine, str]] = field(default_factory=list)
     elsewhere: list[ReadLine] = field(default_factory=list)
     included: list[tuple[ReadLine, str]] = field(default_factory=list)
 
     @property
-    def is_whole(self) -> bool:
+    def is_complete(self) -> bool:
         """Return whether every line that keepalived reads is available and was parsed."""
         return not self.unread and not self.elsewhere
 
@@ -125,11 +125,11 @@ class _Reader:
         if not found and not WILDCARD.search(pattern) and pattern.startswith("/"):  # it may be in the image
             self.found.elsewhere.append(line)
         elif not found:
-            self.found.passed_over.append((line, f"no file in the folder matches {pattern}, so nothing is included"))
+            self.found.skipped.append((line, f"no file in the folder matches {pattern}, so nothing is included"))
         for other in found:
             if other.mode & 0o111:
                 reason = f"keepalived ignores {other.target} because it is executable; run chmod -x {other.name}"
-                self.found.passed_over.append((line, reason))
+                self.found.skipped.append((line, reason))
             else:
                 self.read(other, depth + 1)
 

@@ -39,7 +39,7 @@ class VrrpInstance:
     """A VRRP instance. ``values`` maps keywords to (line, value); addresses have no prefix length.
 
     ``advertised`` holds the VIPs in its advertisements. ``deaf`` is the line, if any, that makes the holder drop
-    packets sent to the VIP. ``is_whole`` is set if all included files are available.
+    packets sent to the VIP. ``is_complete`` is set if all included files are available.
     """
 
     name: str
@@ -51,7 +51,7 @@ class VrrpInstance:
     version: str = "2"
     advertised: frozenset[str] = frozenset()
     deaf: ReadLine | None = None
-    is_whole: bool = True
+    is_complete: bool = True
 
     @property
     def weights(self) -> Weights:
@@ -83,7 +83,7 @@ class VrrpInstance:
 class Vrrp:
     """A balancer's VRRP configuration. ``security`` is the line that enables script security, if any.
 
-    ``unread`` holds lines that could not be parsed, ``passed_over`` those that keepalived ignores (with the reason),
+    ``unread`` holds lines that could not be parsed, ``skipped`` those that keepalived ignores (with the reason),
     and ``unused`` the lines of checks that no instance tracks.
     """
 
@@ -92,7 +92,7 @@ class Vrrp:
     script_user: bool
     instances: tuple[VrrpInstance, ...]
     unread: tuple[ReadLine, ...]
-    passed_over: tuple[tuple[ReadLine, str], ...] = ()
+    skipped: tuple[tuple[ReadLine, str], ...] = ()
     unused: frozenset[ReadLine] = frozenset()
 
 
@@ -113,13 +113,13 @@ def vrrp_of(files: Sequence[ConfigFile], host: str | None = None) -> Vrrp | None
     instances = []
     for name, line in first.items():
         inside = [s for s in known if s.heading == line and s.block[:1] == (name,)]
-        tracked = find_tracked_checks(name.partition(" ")[2], inside, known, reading.is_whole)
+        tracked = find_tracked_checks(name.partition(" ")[2], inside, known, reading.is_complete)
         instance = _build_instance(name, line, inside, tracked, version, strict)
-        instances.append(replace(instance, is_whole=reading.is_whole))
+        instances.append(replace(instance, is_complete=reading.is_complete))
     ignored = [(line, f"{name} is already defined, so keepalived ignores this block") for name, line in duplicates]
-    passed_over = (*reading.passed_over, *ignored)
+    skipped = (*reading.skipped, *ignored)
     unread, unused = tuple(reading.unread), find_unused_check_lines(known)
-    return Vrrp(reading.files[0], security, user, tuple(instances), unread, passed_over, unused)
+    return Vrrp(reading.files[0], security, user, tuple(instances), unread, skipped, unused)
 
 
 def vips_beside(
@@ -201,11 +201,11 @@ def address_of(word: str) -> str:
 
 
 def find_tracked_checks(
-    name: str, inside: Sequence[Statement], known: Sequence[Statement], is_whole: bool = True
+    name: str, inside: Sequence[Statement], known: Sequence[Statement], is_complete: bool = True
 ) -> Tracked:
     """Return an instance's checks. ``inside`` holds its own statements, and ``known`` those of the entire file."""
     group = _find_sync_group(name, known)
-    unknown = {s.words[0]: s.line for s in _find_undefined_checks((*inside, *group), known) if is_whole}
+    unknown = {s.words[0]: s.line for s in _find_undefined_checks((*inside, *group), known) if is_complete}
     own = {check: one for check, one in _find_weights(inside, known) if check not in unknown}
     from_group = {check: one for check, one in _find_weights(group, known) if check not in unknown}
     priorities = [s.words[1] for s in inside if s.words[0] == "priority" and len(s.block) == 1 and len(s.words) > 1]

@@ -65,7 +65,7 @@ def check_settings(broker: Files) -> Iterator[Finding]:
     settings = settings_of(broker)
     for file, number, reason in (*settings.unread, *find_unevaluated(broker)):
         yield about(file, number, reason, "", UNCHECKED)
-    for file, number, reason in settings.passed_over:
+    for file, number, reason in settings.skipped:
         yield about(file, number, reason, "cuttlefish_conf.erl")
     if address := settings.values.get("definitions.https.url"):
         text = "remote definitions are not checked and may be unreachable in a run; use load_definitions with a file"
@@ -119,7 +119,7 @@ def _check_balancer(vrrp: Vrrp, vip: str, peer_instances: list[VrrpInstance]) ->
         yield _warn_at(vrrp.security, text)
     for line in vrrp.unread:
         yield about(line.file, line.number, f"could not be parsed: {line.text}", "", UNCHECKED)
-    for line, reason in vrrp.passed_over:
+    for line, reason in vrrp.skipped:
         yield _warn_at(line, reason)
     for instance in vrrp.instances:
         partners = [one for one in peer_instances if one.vips & instance.vips]
@@ -167,7 +167,7 @@ def _get_shared_settings(instance: VrrpInstance) -> Mapping[str, tuple[ReadLine,
     included file that is not available.
     """
     defaults = {"version": instance.version, **SHARED_DEFAULTS}
-    needed = ("auth_type", "auth_pass") if instance.is_whole else ("auth_type",)
+    needed = ("auth_type", "auth_pass") if instance.is_complete else ("auth_type",)
     has_auth = all(instance.values.get(key, (None, ""))[1] for key in needed)
     configured = {key: one for key, one in instance.values.items() if has_auth or not key.startswith("auth_")}
     return {key: configured.get(key, (instance.line, value)) for key, value in defaults.items()}

@@ -30,7 +30,7 @@ class Lacking:
         return f"{self.path}/rmqha.pem" if self.is_folder else self.path
 
     @property
-    def said(self) -> Finding:
+    def finding(self) -> Finding:
         text = f"{self.path} is in neither the folder nor the image; the run generates a certificate instead"
         text += ", so your certificate's names and dates are not tested"
         return about(self.file, self.line, text, "image inspection")

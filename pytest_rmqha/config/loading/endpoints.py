@@ -47,7 +47,9 @@ def services_of(
     aside = [one for binds in bound for one in binds if one.host in other_vips]
     amqp_at_vip = _choose_vip_endpoint(bound, amqp, DEFAULT_AMQP_PORTS, vip or "", aside)
     management_at_vip = _choose_vip_endpoint(bound, management, DEFAULT_MANAGEMENT_PORTS, vip or "", aside)
-    if amqp_at_vip is None and (other := next((one for one in aside if one.way_to(amqp, DEFAULT_AMQP_PORTS)), None)):
+    if amqp_at_vip is None and (
+        other := next((one for one in aside if one.find_route(amqp, DEFAULT_AMQP_PORTS)), None)
+    ):
         got = f"{other.host}:{other.port}, which is on a different VIP"
         expected = f"AMQP on {vip}, the VIP that the test clients use"
         remedy = f"give each balancer the label rmqha.vip: {other.host} in the Compose file (--rmq-topology)"
@@ -129,9 +131,9 @@ def _choose_vip_endpoint(
     If a bind cannot be parsed, the default port is assumed. ``aside`` holds the binds on other VIPs. Any other address
     that misses the VIP is a mistake for the scenarios to find.
     """
-    local = LOOPBACK if any(one.way_to(ways, default) for one in aside) else ()
+    local = LOOPBACK if any(one.find_route(ways, default) for one in aside) else ()
     balancers = [[one for one in binds if one not in aside and not one.host.startswith(local)] for binds in balancers]
-    found = [{way: one for one in binds if (way := one.way_to(ways, default))} for binds in balancers]
+    found = [{way: one for one in binds if (way := one.find_route(ways, default))} for binds in balancers]
     offered = [way for by_way in found for way in by_way]
     everywhere = [way for way in found[0] if all(way in other for other in found)] or offered
     if not everywhere:
@@ -142,7 +144,7 @@ def _choose_vip_endpoint(
     def rank(way: Way) -> tuple[bool, ...]:
         bind = places[way]
         misses_vip = bind.host not in (*EVERYWHERE, vip)
-        return bind.expects_proxy, bind.asks_certificate, misses_vip, way.tls, way.port not in default
+        return bind.expects_proxy, bind.requires_certificate, misses_vip, way.tls, way.port not in default
 
     best = min(everywhere, key=rank)
     _reject_unusable_bind(places[best])
@@ -156,7 +158,7 @@ def _reject_unusable_bind(bound: Bind) -> None:
         got = "accept-proxy, which requires the PROXY protocol from every client"
         expected = "a bind that accepts clients directly, because a run has no proxy in front of the balancers"
         raise UserInputError(what, got, expected, "remove accept-proxy for this run, or add a bind without it")
-    if bound.asks_certificate:
+    if bound.requires_certificate:
         got = "verify required, which requires a certificate from every client"
         expected = "a bind that accepts clients without a certificate, because the test clients have none"
         raise UserInputError(what, got, expected, "write 'verify optional' for this run")

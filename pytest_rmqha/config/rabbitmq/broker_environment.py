@@ -135,15 +135,15 @@ def find_effective_assignment(
 
 def may_be_set(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> bool:
     """Return whether a variable is set, even if only under a condition that needs a shell to evaluate."""
-    doubtful = {one.name.removeprefix(PREFIX) for one in env_conf_of(files, environment).doubtful}
-    return name in doubtful or find_effective_assignment(name, files, environment) is not None
+    conditional = {one.name.removeprefix(PREFIX) for one in env_conf_of(files, environment).conditional}
+    return name in conditional or find_effective_assignment(name, files, environment) is not None
 
 
 def find_unevaluated(files: Sequence[ConfigFile]) -> Iterator[tuple[ConfigFile, int, str]]:
     """Yield (file, line, reason) for relevant values that need a shell. Node names are validated separately."""
     conf = env_conf_of(files, member_of(files).environment)
     yield from conf.unread
-    for one in filter(_is_relevant, conf.doubtful):
+    for one in filter(_is_relevant, conf.conditional):
         yield one.file, one.line, f"cannot determine without a shell whether {one.name} is set; assuming it is not"
     for one in filter(_is_relevant, conf.last.values()):
         if re.search("[$`]", one.added) and not one.name.endswith("NODENAME"):

@@ -52,13 +52,13 @@ class Setting:
 class Settings:
     """A broker's effective settings, and the files they came from in reading order.
 
-    ``unread`` holds (file, line, reason) for what could not be parsed, and ``passed_over`` for what RabbitMQ ignores.
+    ``unread`` holds (file, line, reason) for what could not be parsed, and ``skipped`` for what RabbitMQ ignores.
     """
 
     files: tuple[ConfigFile, ...]
     values: Mapping[str, Setting]
     unread: tuple[tuple[ConfigFile, int, str], ...] = ()
-    passed_over: tuple[tuple[ConfigFile, int, str], ...] = ()
+    skipped: tuple[tuple[ConfigFile, int, str], ...] = ()
 
 
 @dataclass
@@ -67,7 +67,7 @@ class _Reader:
     read: list[ConfigFile] = field(default_factory=list)
     values: dict[str, Setting] = field(default_factory=dict)
     unread: list[tuple[ConfigFile, int, str]] = field(default_factory=list)
-    passed_over: list[tuple[ConfigFile, int, str]] = field(default_factory=list)
+    skipped: list[tuple[ConfigFile, int, str]] = field(default_factory=list)
 
     def read_conf(self, file: ConfigFile, depth: int = 0) -> None:
         """Read a file in rabbitmq.conf syntax. A later setting overrides an earlier one, even an included one."""
@@ -85,7 +85,7 @@ class _Reader:
                 for other in included:
                     self.read_conf(other, depth + 1)
             else:
-                self.passed_over.append((file, number, f"no file in the folder matches {what}, so nothing is included"))
+                self.skipped.append((file, number, f"no file in the folder matches {what}, so nothing is included"))
 
     def _resolve_value(self, file: ConfigFile, line: int, value: str) -> str:
         """Replace ``$(<FILE)`` with the content of that file (cuttlefish_conf.erl)."""
@@ -188,4 +188,4 @@ def _read_settings(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, st
     if not any(key.startswith("listeners.tcp") for key in reading.values) and (one := _find_variable_listener(files)):
         reading.values[one.key] = arguments[one.key] = one
     reading.read += dict.fromkeys(one.file for one in arguments.values())
-    return Settings(tuple(reading.read), reading.values, tuple(reading.unread), tuple(reading.passed_over))
+    return Settings(tuple(reading.read), reading.values, tuple(reading.unread), tuple(reading.skipped))

@@ -36,12 +36,12 @@ class Assignment:
 class EnvConf:
     """The result of reading rabbitmq-env.conf.
 
-    ``made`` holds the certain assignments in order, and ``doubtful`` the conditional ones. ``sourced`` holds (file,
+    ``made`` holds the certain assignments in order, and ``conditional`` the conditional ones. ``sourced`` holds (file,
     sourced path). ``unread`` holds (file, line, reason) for commands that could assign anything.
     """
 
     made: list[Assignment] = field(default_factory=list)
-    doubtful: list[Assignment] = field(default_factory=list)
+    conditional: list[Assignment] = field(default_factory=list)
     sourced: list[tuple[ConfigFile, str]] = field(default_factory=list)
     unread: list[tuple[ConfigFile, int, str]] = field(default_factory=list)
     files: dict[str, ConfigFile] = field(default_factory=dict)
@@ -130,7 +130,7 @@ class _Reader:
             if is_sure:
                 self.found.made.append(one)
             else:
-                self.found.doubtful.append(one)
+                self.found.conditional.append(one)
 
     def _source(self, path: str, file: ConfigFile, line: int, is_sure: bool) -> None:
         if path.startswith("/") and "$" not in path:

@@ -21,10 +21,10 @@ BY_ID = {stack.id: stack for stack in PUBLIC_STACKS}
 HARMS = {stack.id: stack for stack in PUBLIC_STACKS if isinstance(stack, Mutant)}
 SAID = {
     "quorum-loaded-alone": r"definitions\.json:\d+: warning: events: declared by the first broker before the others join",
-    "nopreempt-weight": r"lb1/keepalived\.conf:15: warning: weight 2 of chk_haproxy beside nopreempt",
-    "master-and-nopreempt": r"lb1/keepalived\.conf:15: warning: weight -20 of chk_haproxy beside nopreempt",
+    "nopreempt-weight": r"lb1/keepalived\.conf:15: warning: weight 2 of chk_haproxy cannot move the VIP",
+    "master-and-nopreempt": r"lb1/keepalived\.conf:15: warning: weight -20 of chk_haproxy cannot move the VIP",
     "vip-of-one": r"lb2/keepalived\.conf:\d+: warning: no instance lists the VIP 198\.18\.40\.46, so lb2 never",
-    "advanced-heartbeat": r"advanced\.config:6: warning: heartbeat 0",
+    "advanced-heartbeat": r"advanced\.config:6: warning: heartbeat is 0",
     "windows-definitions": r"definitions\.json:1: warning: begins with a byte order mark",
 }
 """All that is said before a run; of the others nothing is."""

@@ -60,7 +60,7 @@ def test_lines_under_a_condition_are_named() -> None:
     (found,) = across({}, {"lb1": [cfg]}, {}, "3.10")
 
     assert (found.line, found.severity) == (4, UNCHECKED)
-    assert found.text.startswith(".if defined(FAST) is not evaluated")
+    assert found.text.startswith(".if defined(FAST) # x is not evaluated")
 
 
 def test_time_outs_of_another_service_are_no_warning_where_amqp_has_a_port_of_its_own() -> None:

@@ -87,7 +87,9 @@ def test_a_variable_counts_in_double_quotes_and_in_addresses(line: str, words: l
 )
 def test_a_variable_that_stays_as_it_is_written_is_named(line: str, is_told: bool) -> None:
     cfg = file("haproxy.cfg", f"listen mq\n  {line}\n", "/etc/haproxy/haproxy.cfg")
-    told = [(found.line, found.text.partition(" stays")[0]) for found in across({}, {"lb1": [cfg]}, {}, "3.10")]
+    told = [
+        (found.line, found.text.partition(" is not expanded")[0]) for found in across({}, {"lb1": [cfg]}, {}, "3.10")
+    ]
     assert told == ([(2, "a variable outside double quotes")] if is_told else [])
 
 

@@ -23,7 +23,7 @@ from tests.support.rewritten import file
     ],
 )
 def test_what_a_web_page_has_instead_of_quotes_blanks_and_dashes_is_named(name: str, line: str, character: str) -> None:
-    found = [(f.line, f.text.partition(",")[0]) for f in across({}, {"lb1": [file(name, line)]}, {}, "3.10")]
+    found = [(f.line, f.text.partition(" is read")[0]) for f in across({}, {"lb1": [file(name, line)]}, {}, "3.10")]
     assert found == ([(line.count("\n") + 1, character)] if character else [])
 
 
@@ -52,7 +52,7 @@ def test_a_template_that_nobody_has_filled_in_is_named(name: str, line: str, is_
         ("rabbitmq.conf", 'default_pass = "ab" # c', "4.0", "the double quotes"),
         ("rabbitmq.conf", "default_pass = a'b", "3.10", ""),
         ("conf.d/10-a.conf", "cluster_name = 'a b'", "3.10", "before RabbitMQ 3.13.7, single quotes"),
-        ("rabbitmq-env.conf", "NODENAME=rabbit@mq\r", "3.10", "a carriage return"),
+        ("rabbitmq-env.conf", "NODENAME=rabbit@mq\r", "3.10", "the line ends with a carriage return"),
         ("rabbitmq-env.conf", 'NODENAME="rabbit@mq"', "3.10", ""),
         ("rabbitmq.conf", "heartbeat = 20\r", "3.10", ""),
     ],

@@ -26,7 +26,9 @@ def file(name: str, text: str) -> ConfigFile:
     ],
 )
 def test_another_port_is_refused_with_its_line(name: str, line: str) -> None:
-    with pytest.raises(UserInputError, match=rf"distribution port in /mine/{name}:2: got 9100; expected the default 25672"):
+    with pytest.raises(
+        UserInputError, match=rf"distribution port in /mine/{name}:2: got 9100; expected the default 25672"
+    ):
         first = "%% first" if name.endswith(".config") else "# first"
         refuse_another_port([file(name, f"{first}\n{line}\n")], 25672)
 

@@ -1,4 +1,4 @@
-"""What programs import by this name; it is in ``session.capabilities``."""
+"""Public re-exports of ``session.capabilities``."""
 
 from pytest_rmqha.session.capabilities import CAPABILITIES, Lack
 

@@ -1,7 +1,7 @@
-"""Service levels, one table: how long clients may wait in which situation. Safety is in none of its rows.
+"""Service level objectives: how long clients may have to wait in each situation.
 
-A lost message, a second leader and a second holder of the VIP have no budget and no exception. What is here is a matter of
-agreement: a stack with sound default settings keeps ``seconds``, our own reference keeps ``reference``.
+Safety has no objective: a lost message, a second leader or a second VIP holder always fails. The limits here can be
+changed by an agreement.
 """
 
 from __future__ import annotations
@@ -26,37 +26,32 @@ FAULT_ELSEWHERE = "fault_elsewhere"
 SILENT_CLIENT = "silent_client"
 
 SITUATIONS: Mapping[str, str] = {
-    BROKER_KILL: "a broker is killed, stopped or taken out",
-    BROKER_FREEZE: "a broker stands still; clients of its queues for half the tick time, before anybody may miss it",
+    BROKER_KILL: "a broker is killed, stopped or removed",
+    BROKER_FREEZE: "a broker is frozen; clients of its queues wait for half the tick time, too short for its peers to notice",
     BALANCER_FAILOVER: "the balancer that holds the VIP fails",
-    BALANCER_HANDOVER: "keepalived is stopped in good order on the balancer that holds the VIP",
-    CLEAN_PARTITION: "links between brokers are cut, and both ends are told",
-    SILENT_PARTITION: "links between brokers swallow everything: only the tick time tells",
-    ISOLATED_BROKER: "a broker without its peers that does not pause (Khepri): the balancers have to drain it",
-    COLD_START: "the whole cluster was down and starts",
-    REJOIN: "a broker has left the cluster and joins again",
-    MEMORY_ALARM: "a broker's memory alarm is over",
-    FAULT_ELSEWHERE: "something happens in another vhost",
-    SILENT_CLIENT: "a client says nothing any more",
+    BALANCER_HANDOVER: "keepalived is stopped gracefully on the balancer that holds the VIP",
+    CLEAN_PARTITION: "links between brokers are cut, and both ends see the connection close",
+    SILENT_PARTITION: "links between brokers drop all traffic, which is detected only after the tick time",
+    ISOLATED_BROKER: "an isolated broker does not pause (Khepri), so the balancers must drain it",
+    COLD_START: "the cluster starts after all brokers were down",
+    REJOIN: "a broker rejoins the cluster after leaving it",
+    MEMORY_ALARM: "a broker's memory alarm clears",
+    FAULT_ELSEWHERE: "a fault occurs in another virtual host",
+    SILENT_CLIENT: "a client stops responding",
 }
 
-TICK_TIME, HEARTBEAT = 60.0, 60.0
-"""RabbitMQ's own defaults, in seconds."""
-LATEST = 1.25
-"""Erlang notices a silent peer after the tick time, more or less a quarter of it."""
-RECONNECT = 15.0
-"""What is left for everybody to be served elsewhere, once a broker is known to be gone."""
-SHORT_TICK = 10.0
-"""The tick time that is advised to whom a long one costs an outage."""
-ANOTHER_BOOT = 40
-"""Seconds that each broker beyond three adds to a cold start: they are stopped one after the other and boot on the same machine."""
-LISTENING = 5.0
-"""A consumer only listens: it may learn of a move so much later than a publisher."""
+# All times are in seconds.
+TICK_TIME, HEARTBEAT = 60.0, 60.0  # RabbitMQ's defaults
+LATEST = 1.25  # Erlang detects a silent peer after the tick time, plus or minus a quarter
+RECONNECT = 15.0  # for clients to be served elsewhere once a broker is known to be down
+SHORT_TICK = 10.0  # the tick time to recommend where a long one causes an outage
+ANOTHER_BOOT = 40  # added to a cold start per broker beyond three: they stop in turn and boot on one machine
+LISTENING = 5.0  # a consumer only receives, so it may notice a failover this much later than a publisher
 
 
 @dataclass(frozen=True)
 class Objective:
-    """``seconds``: on any stack. ``reference``: on our own, whose settings are made for it."""
+    """A time limit: ``seconds`` for any stack with sound defaults, ``reference`` for the tuned reference stack."""
 
     situation: str
     measure: str
@@ -70,7 +65,7 @@ def _row(situation: str, measure: str, seconds: float, reference: float | None =
 
 TABLE: tuple[Objective, ...] = (
     _row(BROKER_KILL, "publishing", RECONNECT),
-    _row(BROKER_KILL, "noticed", 15, 6),  # ours: fall 2 × (inter 1 s + timeout check 2 s)
+    _row(BROKER_KILL, "noticed", 15, 6),  # reference: fall 2 × (inter 1 s + timeout check 2 s)
     _row(BROKER_KILL, "recovery", 15),
     _row(BROKER_FREEZE, "publishing", TICK_TIME / 2 + RECONNECT, 15),
     _row(BROKER_FREEZE, "noticed", 15, 8),
@@ -78,7 +73,7 @@ TABLE: tuple[Objective, ...] = (
     _row(BALANCER_FAILOVER, "connecting", 10),
     _row(BALANCER_FAILOVER, "failover", 10),
     _row(BALANCER_FAILOVER, "recovery", 10),
-    # VRRP takes 0.4 to 0.6 s (skew time); the rest is the stop's own exec and what our looking takes
+    # VRRP takes 0.4 to 0.6 s (skew time); the rest covers the stop command and the probe
     _row(BALANCER_HANDOVER, "failover", 10, 2),
     _row(CLEAN_PARTITION, "publishing", 15),
     _row(CLEAN_PARTITION, "noticed", 10),
@@ -97,43 +92,43 @@ TABLE: tuple[Objective, ...] = (
 )
 ROWS: Mapping[tuple[str, str], Objective] = {(row.situation, row.measure): row for row in TABLE}
 FOLLOWING = ("delivery", "connecting")
-"""Without a row of their own they follow ``publishing`` of the same situation."""
+"""Metrics that are derived from ``publishing`` of the same situation unless they have their own row."""
 
 
 def measures_of(situation: str) -> tuple[str, ...]:
-    """What can be agreed of a situation."""
+    """Return the metrics that have an objective in this situation."""
     own = [row.measure for row in TABLE if row.situation == situation]
     return tuple(dict.fromkeys([*own, *(FOLLOWING if "publishing" in own else ())]))
 
 
 def delivery_after(publishing: float) -> float:
-    """How long a consumer may get nothing where a publisher may wait so long: 5 s longer, and never less than 20 s.
+    """Return the delivery limit for a publishing limit: 5 s longer, and at least 20 s.
 
-    Of an address that moved it learns from its next heartbeat, 10 s later at most, and a mirror's consumers come back after
-    its publishers. Measured where publishers have 15 s or less: 10.7 s at most (V1, N1, P2); where they have 25 s: 11.2 s;
-    where they have 120 s: 73 s, as long as the publishers. Nothing needs a budget of its own.
+    A consumer detects a moved VIP at its next heartbeat, at most 10 s later, and consumers of a mirrored queue resume
+    after its publishers. Longest measured gaps: 10.7 s with a publishing limit of up to 15 s (V1, N1, P2), 11.2 s with
+    25 s, and 73 s (the same as the publishers) with 120 s.
     """
     return max(publishing, RECONNECT) + LISTENING
 
 
 def connecting_after(publishing: float) -> float:
-    """How long a new connection may wait where a publisher may wait so long."""
+    """Return the limit for a new connection that follows from a publishing limit."""
     return max(publishing, RECONNECT)
 
 
 @dataclass(frozen=True)
 class Objectives:
-    """What counts in this run. ``agreed``: (situation, measure) -> seconds, and wins over the table. ``brokers``: of the cluster."""
+    """The limits of one run. ``agreed`` maps (situation, metric) to seconds and overrides the table."""
 
     agreed: Mapping[tuple[str, str], float] = field(default_factory=dict)
     is_reference: bool = False
     brokers: int = 3
 
     def __call__(self, situation: str, measure: str) -> float:
-        """Seconds of a machine as fast as ours."""
+        """Return the limit in seconds, before ``--rmq-budget-scale`` is applied."""
         if measure not in measures_of(situation):
             known = ", ".join(measures_of(situation) or SITUATIONS)
-            raise UserInputError("objective", f"{situation}, {measure}", known, "use one of these")
+            raise UserInputError("objective", f"{situation}, {measure}", known, "use one of these names")
         if (situation, measure) in self.agreed:
             return self.agreed[situation, measure]
         if row := ROWS.get((situation, measure)):
@@ -144,11 +139,11 @@ class Objectives:
 
     @property
     def longest_absence(self) -> tuple[float, str]:
-        """The most seconds that consumers may be kept away, and in which situation."""
+        """The longest time for which consumers may be without deliveries, and its situation."""
         return max((self(one, "delivery"), one) for one in SITUATIONS if "delivery" in measures_of(one))
 
     def rows(self) -> list[dict[str, object]]:
-        """Every one of them as it counts here, JSON-able."""
+        """Return all effective objectives as JSON-serialisable rows."""
         return [
             {
                 "situation": situation,
@@ -162,20 +157,20 @@ class Objectives:
 
 
 def told_hold(timeout: float) -> str:
-    """What a long ``consumer_disconnected_timeout`` (seconds) costs, or nothing where it is short."""
+    """Describe the cost of a long ``consumer_disconnected_timeout`` (seconds); return "" if it is short."""
     if timeout <= SHORT_TICK:
         return ""
     return (
-        f"messages that consumers on a lost broker hold, and a queue whose single active consumer was there, wait {timeout:.0f} s; "
-        f"consumer_disconnected_timeout {SHORT_TICK * 1000:.0f} makes it {SHORT_TICK:g} s"
+        f"after a broker is lost, its consumers' unacknowledged messages and single active consumer queues wait {timeout:.0f} s; "
+        f"consumer_disconnected_timeout {SHORT_TICK * 1000:.0f} reduces this to {SHORT_TICK:g} s"
     )
 
 
 def told_cost(outage: float, tick_time: float) -> str:
-    """What a long tick time costs, as a sentence, or nothing where it is short. ``outage``: what clients waited, seconds."""
+    """Describe the cost of a long tick time, given the measured outage in seconds; return "" if it is short."""
     if tick_time <= SHORT_TICK or not math.isfinite(outage) or outage <= SHORT_TICK * LATEST:
         return ""
     return (
-        f"a silent cut leaves clients without service for {outage:.0f} s; "
-        f"net_ticktime {SHORT_TICK:g} makes it about {SHORT_TICK:g} s"
+        f"a silent partition leaves clients without service for {outage:.0f} s; "
+        f"net_ticktime {SHORT_TICK:g} reduces this to about {SHORT_TICK:g} s"
     )

@@ -1,8 +1,4 @@
-"""The pytest plugin: options, header, markers, which scenarios run and in which order, and what they came to.
-
-Thin on purpose: each hook hands over to a module of ``session/``. Fixtures are in ``stack_fixture``, ``stage_fixture`` and
-``fixtures`` there.
-"""
+"""The pytest plugin's hooks. Each delegates to a module of ``session/``, which also holds the fixtures."""
 
 from __future__ import annotations
 
@@ -51,7 +47,7 @@ from pytest_rmqha.stack import from_settings
 from pytest_rmqha.topology import Topology
 from pytest_rmqha.waiting import scale_budgets
 
-# A module comes after those that it imports: pytest can't rewrite the assertions of what was imported before.
+# Each module follows those that it imports, because pytest cannot rewrite assertions in an imported module.
 pytest_plugins = (
     "pytest_rmqha.session.stack_fixture",
     "pytest_rmqha.session.stage_fixture",
@@ -66,42 +62,41 @@ def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     group = parser.getgroup("rmqha", "RabbitMQ high availability")
-    for knob in KNOBS:
-        text = f"{knob.help} (environment {knob.environment}, ini {knob.ini}" + (
-            f", default {knob.default})" if knob.default else ")"
-        )
-        if knob.is_flag:
-            group.addoption(knob.option, dest=knob.ini, action="store_const", const="1", default=None, help=text)
+    for option in KNOBS:
+        default = f", default {option.default}" if option.default else ""
+        text = f"{option.help} (environment {option.environment}, ini {option.ini}{default})"
+        if option.is_flag:
+            group.addoption(option.option, dest=option.ini, action="store_const", const="1", default=None, help=text)
         else:
-            group.addoption(knob.option, dest=knob.ini, metavar=knob.metavar, default=None, help=text)
-        parser.addini(knob.ini, knob.help, default="")
+            group.addoption(option.option, dest=option.ini, metavar=option.metavar, default=None, help=text)
+        parser.addini(option.ini, option.help, default="")
 
 
-def settings_of(config: pytest.Config) -> Settings:
-    """The checked settings of a session."""
+def read_settings(config: pytest.Config) -> Settings:
+    """Read and validate the settings from the command line, the environment and the ini file."""
 
-    def option(knob: Knob) -> str | None:
-        value = config.getoption(knob.ini)
+    def from_command_line(option: Knob) -> str | None:
+        value = config.getoption(option.ini)
         return None if value is None else str(value)
 
-    def ini(knob: Knob) -> str | None:
-        return str(config.getini(knob.ini)) or None
+    def from_ini(option: Knob) -> str | None:
+        return str(config.getini(option.ini)) or None
 
     beside_ini = config.inipath.parent if config.inipath else config.rootpath
-    return resolve(option, os.environ, ini, here=config.invocation_params.dir, beside_ini=beside_ini)
+    return resolve(from_command_line, os.environ, from_ini, here=config.invocation_params.dir, beside_ini=beside_ini)
 
 
 def pytest_configure(config: pytest.Config) -> None:
     for function in MARKERS.values():
         config.addinivalue_line("markers", " ".join((function.__doc__ or "").split()))
-    # What pika 1.5 proposes instead is not in the older versions that we take, too.
+    # The replacement that pika 1.5 suggests does not exist in the older supported versions.
     config.addinivalue_line("filterwarnings", "ignore:BlockingConnection is deprecated:DeprecationWarning")
-    # Nobody asks whose certificate a member of the run has (adapters/http).
+    # adapters/http does not verify the certificates of the stack's own members.
     config.addinivalue_line(
         "filterwarnings", "ignore:Unverified HTTPS request:urllib3.exceptions.InsecureRequestWarning"
     )
     try:
-        settings = resumed_run.begin(config, settings_of(config))
+        settings = resumed_run.begin(config, read_settings(config))
     except UserInputError as error:
         raise pytest.UsageError(str(error)) from None
     started = time.time()
@@ -133,21 +128,19 @@ def pytest_report_header(config: pytest.Config) -> list[str]:
 
 
 def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
-    """Whose files are judged, member by member: the topology is known only now."""
+    """Report the engine, images and configuration under test, which are known only after collection."""
     settings = config.stash[SETTINGS]
     if CONFIGURATION not in config.stash:
         return []
     files = config.stash[CONFIGURATION]
     engine = [config.stash[ENGINE]] if ENGINE in config.stash else []
     stated = images_stated(settings, files.topology)
-    images = [f"image of the {role}s: {tag}, as the compose file says" for role, tag in stated]
+    images = [f"{role} image: {tag} (from the Compose file)" for role, tag in stated]
     if (source := settings.sources["version"]).startswith(OF_IMAGE):
-        images.append(f"RabbitMQ line: {settings.line}, {source}")
+        images.append(f"RabbitMQ series: {settings.line}, {source}")
     if settings.config is None:
-        ours = (
-            [] if settings.is_reference else ["configuration: all of it from the reference; --rmq-config brings yours"]
-        )
-        return [*engine, *images, *ours, *of_two_said(files.brokers, settings.line)]
+        hint = [] if settings.is_reference else ["configuration: reference files only; use --rmq-config to test yours"]
+        return [*engine, *images, *hint, *of_two_said(files.brokers, settings.line)]
     return [*engine, *images, *files.origin(), *of_two_said(files.brokers, settings.line), *config_base.lines(config)]
 
 
@@ -172,7 +165,7 @@ def pytest_runtestloop(session: pytest.Session) -> object:
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
-    """Also called for a session that was refused: that one has no run and writes nothing."""
+    """Start the run. pytest also calls this after a usage error, in which case nothing is written."""
     config = session.config
     config.stash[CHOSEN] = chosen = [item for item in session.items if is_scenario(item)]
     if chosen and not only_looking(config) and not hasattr(config, "workerinput"):
@@ -184,7 +177,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 @pytest.hookimpl(wrapper=True, trylast=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, object]:
-    """Innermost, so that only the test's own verdicts count: the audit that follows is nobody's assertion."""
+    """Require a verdict from the test. As the innermost wrapper, it does not count the audit that follows."""
     if not is_scenario(pyfuncitem):
         return (yield)
     with held_to_a_verdict(pyfuncitem):
@@ -193,18 +186,18 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, o
 
 @pytest.hookimpl(wrapper=True, trylast=True)
 def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object, object]:
-    """A scenario whose fixture skips has no verdict, in every report."""
+    """Report a scenario as undecided if one of its fixtures skips."""
     try:
         return (yield)
-    except pytest.skip.Exception as left:
+    except pytest.skip.Exception as skipped:
         if not is_scenario(item):
             raise
-        raise left_by(left) from None
+        raise left_by(skipped) from None
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
-    """A scenario that is no plain function ran unwatched: that is no verdict, in every report."""
+    """Report a scenario as undecided if it is not a plain function, because its verdicts were not recorded."""
     result = yield
     if is_scenario(item):
         refuse_unwatched(item)
@@ -229,7 +222,7 @@ def pytest_runtest_makereport(
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_testnodedown(node: Any) -> None:
-    """A worker of pytest-xdist says that it had scenarios: an error there could not stop the session in plain words."""
+    """Note that a pytest-xdist worker collected scenarios; a worker cannot report a usage error itself."""
     if getattr(node, "workeroutput", {}).get(collecting.DROPPED):
         node.config.stash[PARALLEL] = True
 

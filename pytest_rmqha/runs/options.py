@@ -1,4 +1,4 @@
-"""The table of options: one row makes an option with its environment and ini twins, its line in the header and in the manual."""
+"""The table of options. Each row defines a command-line option, its environment variable and its ini key."""
 
 from __future__ import annotations
 
@@ -6,8 +6,7 @@ from dataclasses import dataclass
 
 from pytest_rmqha.catalogue import PROFILES as PROFILES
 from pytest_rmqha.expectations.line import LINES, REFERENCE, STORES
-from pytest_rmqha.runs import parsers as values
-from pytest_rmqha.runs.parsers import read_run, read_shard
+from pytest_rmqha.runs import parsers
 
 WHEN = ("never", "on-failure", "always")
 LANGUAGES = ("en", "zh")
@@ -15,11 +14,11 @@ LANGUAGES = ("en", "zh")
 
 @dataclass(frozen=True)
 class Knob:
-    """One row of the table. ``default`` is text like any other value; an empty one means "not set"."""
+    """An option. ``default`` is parsed like any other value; an empty default means "not set"."""
 
     name: str
     default: str
-    read: values.Reader
+    read: parsers.Reader
     metavar: str
     help: str
 
@@ -37,80 +36,43 @@ class Knob:
 
     @property
     def is_flag(self) -> bool:
-        return self.read is values.flag
+        return self.read is parsers.flag
 
 
+# fmt: off
 KNOBS: tuple[Knob, ...] = (
-    Knob("topology", "3node", values.topology, "NAME|FILE", "shape of the stack: a shipped one or a compose file"),
-    Knob(
-        "version",
-        REFERENCE,
-        values.one_of(*LINES),
-        "LINE",
-        f"RabbitMQ line: {', '.join(LINES)}; read off the image where you bring one that says it",
-    ),
-    Knob(
-        "store",
-        "",
-        values.one_of_or_none(*STORES),
-        "STORE",
-        "metadata store of the brokers, mnesia or khepri, where the line has both (4.0 to 4.2); the line's own when not given",
-    ),
-    Knob("image", "", values.image, "IMAGE", "RabbitMQ image instead of the line's own: your own, or an official one"),
-    Knob(
-        "upgrade_to",
-        "",
-        values.line_or_image(*LINES),
-        "LINE|IMAGE",
-        "upgrade the running cluster to this line or image, broker by broker and under load, at the end of the run (R9)",
-    ),
-    Knob(
-        "balancer_image", "", values.image, "IMAGE", "balancer image (haproxy and keepalived) instead of the line's own"
-    ),
-    Knob("client_image", "", values.image, "IMAGE", "load client image instead of ours"),
-    Knob("toxiproxy_image", "", values.image, "IMAGE", "link proxy image instead of ours"),
-    Knob("config", "", values.configuration, "DIR", "folder with the configuration to judge, instead of the reference"),
-    Knob(
-        "config_base",
-        "",
-        values.deployed,
-        "DIR",
-        "the configuration that is deployed now: what its difference to --rmq-config touches runs first",
-    ),
-    Knob(
-        "agreement", "", values.agreement, "FILE", "what was agreed: own service levels and accepted deviations (YAML)"
-    ),
-    Knob("profile", "gate", values.one_of(*PROFILES), "PROFILE", "how much to run: gate, nightly or weekly"),
-    Knob(
-        "seed",
-        "",
-        values.whole_number,
-        "NUMBER",
-        "seed of what scenarios draw from Python's random and the fixture rmq_random, begun anew for each test; "
-        "drawn and printed when not given",
-    ),
-    Knob(
-        "deadline",
-        "",
-        values.minutes,
-        "MINUTES",
-        "end the session after so many minutes as an interrupt does: evidence kept, nothing left standing, exit code 2",
-    ),
-    Knob(
-        "keep", "never", values.one_of(*WHEN), "WHEN", "leave the stack running at the end: never, on-failure, always"
-    ),
-    Knob("reuse", "", values.run_name, "RUN", "run on the stack that RUN has kept"),
-    Knob("reports", "reports", values.folder, "DIR", "folder for results; each run makes its own in it"),
-    Knob("budget_scale", "1", values.factor, "FACTOR", "multiplies every budget, for slow machines"),
-    Knob(
-        "dump",
-        "on-failure",
-        values.one_of(*WHEN),
-        "WHEN",
-        "keep logs and states as evidence: always, on-failure, never",
-    ),
-    Knob("shard", "", read_shard, "I/N", "run part I of N: plays are dealt out so that the parts take about as long"),
-    Knob("resume", "", read_run, "RUN", "leave out what RUN (a name in the reports folder, or a path) has settled"),
-    Knob("lang", "en", values.one_of(*LANGUAGES), "LANG", "language of the sign-off document: en or zh (Chinese)"),
-    Knob("plan", "0", values.flag, "", "list what would run and why the rest would not; needs no docker"),
+    Knob("topology", "3node", parsers.topology, "NAME|FILE", "topology of the stack: a shipped name or a Compose file"),
+    Knob("version", REFERENCE, parsers.one_of(*LINES), "SERIES",
+         f"RabbitMQ release series: {', '.join(LINES)}; detected from your image if that states its version"),
+    Knob("store", "", parsers.one_of_or_none(*STORES), "STORE",
+         "metadata store, mnesia or khepri, for series that support both (4.0 to 4.2; default: that of the series)"),
+    Knob("image", "", parsers.image, "IMAGE", "RabbitMQ image (default: chosen by --rmq-version)"),
+    Knob("upgrade_to", "", parsers.line_or_image(*LINES), "SERIES|IMAGE",
+         "end the run with a rolling upgrade under load to this release series or image (R9)"),
+    Knob("balancer_image", "", parsers.image, "IMAGE",
+         "image with HAProxy and keepalived (default: chosen by --rmq-version)"),
+    Knob("client_image", "", parsers.image, "IMAGE", "load client image (default: the shipped one)"),
+    Knob("toxiproxy_image", "", parsers.image, "IMAGE", "Toxiproxy image for broker links (default: the shipped one)"),
+    Knob("config", "", parsers.configuration, "DIR", "folder with the configuration to test (default: the reference)"),
+    Knob("config_base", "", parsers.deployed, "DIR",
+         "currently deployed configuration; scenarios affected by its differences from --rmq-config run first"),
+    Knob("agreement", "", parsers.agreement, "FILE", "YAML file with your service levels and accepted deviations"),
+    Knob("profile", "gate", parsers.one_of(*PROFILES), "PROFILE", "set of scenarios to run: gate, nightly or weekly"),
+    Knob("seed", "", parsers.whole_number, "NUMBER",
+         "seed for Python's random module and the rmq_random fixture, reset for each test (default: random, printed)"),
+    Knob("deadline", "", parsers.minutes, "MINUTES",
+         "interrupt the session after this many minutes: evidence is kept, the stack is removed, the exit code is 2"),
+    Knob("keep", "never", parsers.one_of(*WHEN), "WHEN",
+         "leave the stack running after the run: never, on-failure or always"),
+    Knob("reuse", "", parsers.run_name, "RUN", "use the stack that RUN left running"),
+    Knob("reports", "reports", parsers.folder, "DIR", "folder for results; each run creates a subfolder"),
+    Knob("budget_scale", "1", parsers.factor, "FACTOR", "multiply all time limits by this factor, for slow machines"),
+    Knob("dump", "on-failure", parsers.one_of(*WHEN), "WHEN",
+         "save logs and node state as evidence: never, on-failure or always"),
+    Knob("shard", "", parsers.read_shard, "I/N", "split the experiments into N shards of similar duration and run shard I"),
+    Knob("resume", "", parsers.read_run, "RUN",
+         "deselect the tests that already have a result in RUN (a name in the reports folder, or a path)"),
+    Knob("lang", "en", parsers.one_of(*LANGUAGES), "LANG", "language of verdict.html: en or zh (Chinese)"),
+    Knob("plan", "0", parsers.flag, "", "list the selected and deselected tests without running them; needs no Docker"),
 )
+# fmt: on

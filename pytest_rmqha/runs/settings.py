@@ -1,6 +1,6 @@
-"""What a run was asked to do, read by the table of ``options``.
+"""The settings of a run, each with its source.
 
-Precedence: option ``--rmq-x``, environment ``RMQ_X``, ini ``rmq_x``, default. Each value remembers which it was.
+Precedence: option ``--rmq-x``, environment variable ``RMQ_X``, ini key ``rmq_x``, default.
 """
 
 from __future__ import annotations
@@ -14,29 +14,28 @@ from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.config.source import shipped as config_shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import LINES, Line, stretches
-from pytest_rmqha.runs import parsers as values
 from pytest_rmqha.runs.options import KNOBS as KNOBS
 from pytest_rmqha.runs.options import LANGUAGES as LANGUAGES
 from pytest_rmqha.runs.options import PROFILES as PROFILES
 from pytest_rmqha.runs.options import WHEN as WHEN
 from pytest_rmqha.runs.options import Knob as Knob
-from pytest_rmqha.runs.parsers import Shard
+from pytest_rmqha.runs.parsers import BadValue, Shard
 from pytest_rmqha.topology import Topology
 
 DEFAULT = "default"
 WITHOUT_MIRRORS = "4.0"
 OF_IMAGE = "read off "
-"""How the source of a line begins that an image has told."""
+"""The prefix of the source of a release series that was detected from an image."""
 
 
 @dataclass(frozen=True)
 class Settings:
-    """Checked values, one field a knob; ``sources``: name -> "option", "environment RMQ_X", "ini" or "default".
+    """Validated values, one field per option.
 
-    ``upgrade_line``: the line that ``upgrade_to`` stands for, once its image was looked at; empty where that is not known.
+    ``sources`` maps each name to "option", "environment RMQ_X", "ini" or "default". ``upgrade_line`` is the release
+    series of ``upgrade_to``; it is empty until the image has been inspected.
     """
 
     topology: str
@@ -67,12 +66,12 @@ class Settings:
 
     @property
     def line(self) -> Line:
-        """The RabbitMQ line on its metadata store. UserInputError as ``refuse_other_store`` has it."""
+        """The release series with its metadata store. Raises UserInputError if the two do not match."""
         self.refuse_other_store()
         return Line(self.version, self.store or "")
 
     def refuse_other_store(self) -> None:
-        """UserInputError where the line can't run on the store that was asked for."""
+        """Raise UserInputError if the release series does not support the requested metadata store."""
         line = Line(self.version)
         if self.store and self.store not in line.stores:
             source = self.sources["store"]
@@ -80,14 +79,15 @@ class Settings:
             raise UserInputError(
                 {"option": "--rmq-store", "ini": "ini rmq_store"}.get(source, source),
                 f"{self.store} with RabbitMQ {line.name}",
-                f"{line.store}, the only metadata store of that line",
-                f"leave it out, or take one of the lines {both}, which run on both",
+                f"{line.store}, the only metadata store of that series",
+                f"omit the option, or use a series that supports both stores ({both})",
             )
 
     @property
     def files_like(self) -> str:
-        """The line whose reference files the brokers get. Before an upgrade to a line without mirrored queues these have no mirrors
-        any more: whoever upgrades has moved them.
+        """The series whose reference files the brokers use.
+
+        Before an upgrade to a series without mirrored queues, the files must already be free of mirroring.
         """
         loses_mirrors = self.line.has_mirrors and self.upgrade_line and not Line(self.upgrade_line).has_mirrors
         return WITHOUT_MIRRORS if loses_mirrors else self.line.configured_like
@@ -102,44 +102,44 @@ class Settings:
 
     @property
     def topology_is_own(self) -> bool:
-        """Whether somebody brought the compose file."""
+        """Whether the Compose file is user-supplied."""
         return self.topology not in shipped.topologies()
 
     @property
     def is_reference(self) -> bool:
-        """Whether this is our own stack with our own configuration: demonstrations and variants run on no other."""
+        """Whether both topology and configuration are shipped ones, as demonstrations and variants require."""
         return self.config is None and not self.topology_is_own
 
     def seed_of(self, nodeid: str) -> str:
-        """What one test's random numbers begin with: the same in each run with this seed, whatever else runs."""
+        """Return the seed of one test, which does not depend on the other tests of the run."""
         return f"{self.seed} {nodeid}"
 
     def as_dict(self) -> dict[str, dict[str, object]]:
-        """name -> value and source, JSON-able, for the manifest."""
+        """Return the value and source of each setting, for the manifest."""
         plain: dict[str, dict[str, object]] = {}
-        for knob in KNOBS:
-            value = getattr(self, knob.name)
-            plain[knob.name] = {
+        for option in KNOBS:
+            value = getattr(self, option.name)
+            plain[option.name] = {
                 "value": str(value) if isinstance(value, Path | Shard) else value,
-                "source": self.sources[knob.name],
+                "source": self.sources[option.name],
             }
         return plain
 
     def header(self) -> list[str]:
-        """Topology and seed always, every other value when it is not the default; each with its source."""
+        """Format the topology, the seed and every value that is not the default, each with its source."""
         shown = [
-            f"{knob.name} {getattr(self, knob.name)} ({self.sources[knob.name]})"
-            for knob in KNOBS
-            if knob.name in ("topology", "seed") or self.sources[knob.name] != DEFAULT
+            f"{option.name} {getattr(self, option.name)} ({self.sources[option.name]})"
+            for option in KNOBS
+            if option.name in ("topology", "seed") or self.sources[option.name] != DEFAULT
         ]
         return ["rmqha: " + ", ".join(shown)]
 
     def rerun_command(self, arguments: Sequence[str], program: str = "pytest") -> str:
-        """A command line that repeats this run: ``arguments`` as given, the environment's part and the seed."""
+        """Return a command line that repeats this run, including environment settings and the seed."""
         words = [
-            f"{knob.environment}={shlex.quote(str(getattr(self, knob.name)))}"
-            for knob in KNOBS
-            if self.sources[knob.name].startswith("environment") and knob.name != "seed"
+            f"{option.environment}={shlex.quote(str(getattr(self, option.name)))}"
+            for option in KNOBS
+            if self.sources[option.name].startswith("environment") and option.name != "seed"
         ]
         program = "rmqha run --" if os.environ.get("RMQHA_RUNNER") else program
         words += [program, *(shlex.quote(argument) for argument in arguments)]
@@ -148,71 +148,68 @@ class Settings:
         return " ".join(words)
 
 
-Ask = Callable[[Knob], str | None]
+Lookup = Callable[[Knob], str | None]
 
 
 def resolve(
-    option: Ask,
+    from_command_line: Lookup,
     environment: Mapping[str, str],
-    ini: Ask,
+    ini: Lookup,
     *,
     here: Path,
     beside_ini: Path,
     draw: Callable[[], int] | None = None,
 ) -> Settings:
-    """Reads every knob from the first place that sets it; UserInputError for the first bad value."""
+    """Read each option from the first source that sets it. Raise UserInputError for the first invalid value."""
     found: dict[str, Any] = {}
     sources: dict[str, str] = {}
-    for knob in KNOBS:
-        text, source, label = _first(knob, option, environment, ini)
-        sources[knob.name] = source
-        if knob.name == "seed" and source == DEFAULT:
-            found["seed"] = (draw or _draw)()
+    for option in KNOBS:
+        text, source, label = _find_value(option, from_command_line, environment, ini)
+        sources[option.name] = source
+        if option.name == "seed" and source == DEFAULT:
+            found["seed"] = (draw or _draw_seed)()
             continue
         try:
-            found[knob.name] = knob.read(text, beside_ini if source == "ini" else here)
-        except values.BadValue as bad:
-            raise UserInputError(label, text, bad.allowed, bad.remedy) from None
+            found[option.name] = option.read(text, beside_ini if source == "ini" else here)
+        except BadValue as invalid:
+            raise UserInputError(label, text, invalid.allowed, invalid.remedy) from None
         except OSError as error:
-            remedy = f"give this user the right to it: {error.filename}: {error.strerror}"
-            raise UserInputError(label, text, "a place that this user can look at", remedy) from None
+            remedy = f"grant this user access: {error.filename}: {error.strerror}"
+            raise UserInputError(label, text, "a path that this user can read", remedy) from None
     more = {"sources", "upgrade_line"}
     assert set(found) | more == {field.name for field in fields(Settings)}, "table and dataclass differ"
     return Settings(**found, sources=sources)
 
 
-def _first(knob: Knob, option: Ask, environment: Mapping[str, str], ini: Ask) -> tuple[str, str, str]:
-    """(text, source, what an error calls it)"""
-    given = option(knob)
-    if given is not None:
-        return given, "option", knob.option
-    if environment.get(knob.environment):
-        return (
-            environment[knob.environment].strip(),
-            f"environment {knob.environment}",
-            f"environment {knob.environment}",
-        )
-    written = ini(knob)
-    if written:
-        return written.strip(), "ini", f"ini {knob.ini}"
-    return knob.default, DEFAULT, f"default of {knob.option}"
+def _find_value(
+    option: Knob, from_command_line: Lookup, environment: Mapping[str, str], ini: Lookup
+) -> tuple[str, str, str]:
+    """Return the option's text, its source, and the label for error messages."""
+    if (given := from_command_line(option)) is not None:
+        return given, "option", option.option
+    if environment.get(option.environment):
+        source = f"environment {option.environment}"
+        return environment[option.environment].strip(), source, source
+    if written := ini(option):
+        return written.strip(), "ini", f"ini {option.ini}"
+    return option.default, DEFAULT, f"default of {option.option}"
 
 
-def _draw() -> int:
+def _draw_seed() -> int:
     return random.SystemRandom().randrange(1, 2**31)
 
 
 def image_overrides(settings: Settings, topology: Topology) -> dict[str, str]:
-    """role -> image, of those that were named: by an option, or else by the compose file."""
-    return dict(topology.images) | _images_named(settings)
+    """Return the image for each role that an option or, failing that, the Compose file specifies."""
+    return dict(topology.images) | _get_option_images(settings)
 
 
 def images_stated(settings: Settings, topology: Topology) -> list[tuple[str, str]]:
-    """(role, image) of those that are taken from the compose file."""
-    return [(role, image) for role, image in topology.images if role not in _images_named(settings)]
+    """Return (role, image) for the images that come from the Compose file."""
+    return [(role, image) for role, image in topology.images if role not in _get_option_images(settings)]
 
 
-def _images_named(settings: Settings) -> dict[str, str]:
+def _get_option_images(settings: Settings) -> dict[str, str]:
     named = {
         "broker": settings.image,
         "balancer": settings.balancer_image,
@@ -223,10 +220,7 @@ def _images_named(settings: Settings) -> dict[str, str]:
 
 
 def configuration_folders(settings: Settings) -> list[Path]:
-    """What is read for each member, later ones winning: the reference, the line's, the topology's, the user's."""
-    shipped = config_shipped.compose_folder()
-    folders = [
-        shipped / "reference",
-        *(shipped / name for name in (f"lines/{settings.files_like}", settings.topology_name)),
-    ]
+    """Return the configuration folders by rising precedence: reference, release series, topology, user."""
+    names = ("reference", f"lines/{settings.files_like}", settings.topology_name)
+    folders = [shipped.compose_folder() / name for name in names]
     return [*folders, settings.config] if settings.config is not None else folders

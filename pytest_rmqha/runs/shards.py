@@ -1,7 +1,7 @@
-"""One part of the run out of N: plays are dealt out so that each part takes about as long.
+"""Splitting a run into shards of similar duration.
 
-Every part is worked out by itself, on another machine maybe, so only what all of them know may decide: the plays that run
-and the costs of the shipped table, never what one machine has measured.
+Each shard computes the split independently, possibly on another machine. The split therefore depends only on the
+selected experiments and their declared durations, never on local measurements.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from pytest_rmqha.results.model import Reason
 
 ON_EVERY_STACK = frozenset({"G10", "G11"})
-"""Ids that are asked of each part's own stack: what is whole at the start, and what the faults of *this* part left of it."""
+"""Ids that run in every shard, because they check the shard's own stack before and after its faults."""
 
 
 def dealt(costs: Mapping[str, float], count: int) -> dict[str, int]:
-    """Name -> the part (from 1) that it belongs to: the dearest first, each to the part that has least so far.
+    """Map each name to a shard (from 1), assigning the longest first to the least loaded shard.
 
-    The same for the same costs, whatever the order of the mapping. The longest part is at most a third longer than the
-    best possible one (Graham's bound for this rule).
+    The result does not depend on the order of ``costs``. The longest shard is at most a third longer than the optimum
+    (Graham's bound).
     """
     loads = [0.0] * count
     parts: dict[str, int] = {}
@@ -30,17 +30,17 @@ def dealt(costs: Mapping[str, float], count: int) -> dict[str, int]:
     return parts
 
 
-def asked_in(count: int, struck: Iterable[int], *, after_faults: bool) -> frozenset[int]:
-    """The parts in which a test of ``ON_EVERY_STACK`` is asked. ``struck``: those that inject a fault before it.
+def asked_in(count: int, with_faults: Iterable[int], *, after_faults: bool) -> frozenset[int]:
+    """Return the shards that run a test of ``ON_EVERY_STACK``. ``with_faults`` are those that inject a fault before it.
 
-    One that looks at what faults have left is not asked where there is none: it would prove nothing there. Where no part
-    strikes it is asked in all, and says so itself.
+    A test that checks the state after faults proves nothing in a shard without faults. If no shard has any, it runs in
+    all of them and reports that itself.
     """
-    return (frozenset(struck) if after_faults else frozenset()) or frozenset(range(1, count + 1))
+    return (frozenset(with_faults) if after_faults else frozenset()) or frozenset(range(1, count + 1))
 
 
 def digest(nodeids: Iterable[str]) -> str:
-    """What was cut into parts, so that a merge can tell whether the parts are of one whole."""
+    """Return a digest of the sharded tests, with which a merge checks that its shards belong together."""
     return hashlib.sha256("\n".join(sorted(nodeids)).encode()).hexdigest()[:16]
 
 
@@ -49,12 +49,12 @@ def why_elsewhere(part: int, count: int) -> Reason:
 
 
 def missing(shards: Sequence[Mapping[str, object]]) -> list[str]:
-    """Sentences about what does not fit together: parts of another whole, and parts that are not there."""
+    """Return a message for each missing shard, or one if the shards do not belong together."""
     if not shards:
         return []
-    wholes = {(shard.get("count"), shard.get("of")) for shard in shards}
-    if len(wholes) > 1:
-        return ["the shards are not parts of one whole: other tests, or another number of parts"]
+    splits = {(shard.get("count"), shard.get("of")) for shard in shards}
+    if len(splits) > 1:
+        return ["the shards do not belong together: their tests or shard counts differ"]
     count = int(str(shards[0]["count"]))
-    there = {int(str(shard["index"])) for shard in shards}
-    return [f"shard {n}/{count} is not among the runs" for n in range(1, count + 1) if n not in there]
+    present = {int(str(shard["index"])) for shard in shards}
+    return [f"shard {n}/{count} is not among the runs" for n in range(1, count + 1) if n not in present]

@@ -1,1 +1,1 @@
-"""What only pytest needs: markers, selection, fixtures, the live line, the summary."""
+"""The pytest-specific parts: markers, selection, fixtures, the live status line and the summary."""

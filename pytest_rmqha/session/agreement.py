@@ -1,4 +1,4 @@
-"""The session's agreement: read before anything starts, and asked while a scenario asserts."""
+"""The session's agreement, which is read before the stack starts and consulted when a check fails."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from pytest_rmqha.waiting import grant_grace
 
 
 def agree(config: pytest.Config, scenarios: Collection[str]) -> None:
-    """Takes in ``--rmq-agreement``. UserInputError when the file can't be used."""
+    """Load ``--rmq-agreement``. Raise UserInputError if the file is invalid."""
     settings = config.stash[SETTINGS]
     config.stash[AGREEMENT] = read_agreement(settings.agreement, scenarios) if settings.agreement else Agreement()
     grant_grace(config.stash[AGREEMENT].grace)
@@ -26,12 +26,12 @@ def agree(config: pytest.Config, scenarios: Collection[str]) -> None:
 
 
 def note_what_counts(config: pytest.Config) -> None:
-    """Into the manifest, once the topology is known."""
+    """Record the effective agreement in the manifest. The topology must be known."""
     config.stash[RUN].facts["agreement"] = config.stash[AGREEMENT].as_dict(objectives_of(config))
 
 
 def objectives_of(config: pytest.Config) -> Objectives:
-    """A session without scenarios has looked at no topology."""
+    """Return the objectives of the session. A session without scenarios has no topology and assumes three brokers."""
     agreed = config.stash.get(AGREEMENT, Agreement()).objectives
     brokers = len(config.stash[TOPOLOGY].brokers) if TOPOLOGY in config.stash else 3
     return Objectives(agreed, config.stash[SETTINGS].is_reference, brokers)
@@ -39,7 +39,7 @@ def objectives_of(config: pytest.Config) -> Objectives:
 
 @contextmanager
 def asked_of(item: pytest.Item) -> Iterator[None]:
-    """In the block a broken service level of this test is accepted if the agreement has it, as of the day the run began."""
+    """Accept missed service levels that the agreement lists for this test, as of the day on which the run started."""
     agreement = item.config.stash.get(AGREEMENT, Agreement())
     day = datetime.fromtimestamp(item.config.stash[RUN].started).date()
 

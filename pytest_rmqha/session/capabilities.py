@@ -1,162 +1,134 @@
-"""What a stack can be asked to show: capability -> why it lacks it, or nothing when it has it.
+"""The capabilities for ``rmq_requires``. Each is a function that returns why the stack lacks it, or "".
 
-What the files of a configuration or an option decide (``reference``, ``vip_amqp``, ``vip_management``, ``upgrade``) is asked by
-``selection``.
-
-``rmq_requires("mirrors", "vip")`` names what a scenario needs; a scenario that needs what is lacking is left out, with
-this reason.
+``reference``, ``vip_amqp``, ``vip_management`` and ``upgrade`` also depend on options or configuration files, which
+``selection`` checks.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.expectations.line import KHEPRI, LINES, MNESIA, Line, stretches
 from pytest_rmqha.topology import Topology
 
 Lack = Callable[[Topology, str], str]
-OfLine = Callable[[Topology, Line], str]
+SeriesCheck = Callable[[Topology, Line], str]
 
 
-def _on_store(store: str) -> OfLine:
-    def lack(_topology: Topology, line: Line) -> str:
-        if line.store == store:
+def _require_store(store: str) -> SeriesCheck:
+    def check(_topology: Topology, series: Line) -> str:
+        if series.store == store:
             return ""
-        if store in line.stores:
-            return f"line {line.name} runs on {line.store} here, --rmq-store={store} changes that"
-        able = stretches([name for name in LINES if store in Line(name).stores])
-        return f"line {line.name} has no {store.capitalize()}, lines {able} have"
+        if store in series.stores:
+            return f"requires --rmq-store={store} (RabbitMQ {series.name} uses {series.store} in this run)"
+        supported = stretches([name for name in LINES if store in Line(name).stores])
+        return f"requires {store.capitalize()} (RabbitMQ {supported}, not {series.name})"
 
-    return lack
-
-
-def _mirrors(_topology: Topology, line: Line) -> str:
-    able = stretches([name for name in LINES if Line(name).has_mirrors])
-    return "" if line.has_mirrors else f"line {line.name} has no mirrored queues, lines {able} have"
+    return check
 
 
-def _brokers(least: int) -> Lack:
-    return lambda t, _line: (
-        "" if len(t.brokers) >= least else f"{t.name} has {len(t.brokers)} of the {least} brokers it takes"
-    )
+def _require_mirrors(_topology: Topology, series: Line) -> str:
+    supported = stretches([name for name in LINES if Line(name).has_mirrors])
+    return "" if series.has_mirrors else f"requires mirrored queues (RabbitMQ {supported}, not {series.name})"
 
 
-def _exactly(number: int, why: str = "") -> Lack:
-    return lambda t, _line: (
-        "" if len(t.brokers) == number else f"{t.name} has {len(t.brokers)} brokers, it takes exactly {number}{why}"
-    )
+def _count(topology: Topology, noun: str) -> int:
+    if noun == "balancer":
+        return len(topology.balancers)
+    return sum(noun in ("broker", f"{broker.node_type} node") for broker in topology.brokers)
 
 
-def _majority(topology: Topology, _line: str) -> str:
-    """What is left of the cluster when one broker dies has to be more than half of it."""
-    brokers = len(topology.brokers)
-    return "" if brokers > 2 else f"of {brokers} in {topology.name} no majority is left when one dies"
+def _require(number: int, noun: str, *, exactly: bool = False, why: str = "") -> Lack:
+    """Require a number of members. ``noun`` is "broker", "balancer", "disc node" or "ram node"."""
+
+    def check(topology: Topology, _series: str) -> str:
+        found = _count(topology, noun)
+        if found == number or (found > number and not exactly):
+            return ""
+        required = format_count(number, noun.replace("ram", "RAM"))
+        return f"requires {'exactly' if exactly else 'at least'} {required}{why} ({topology.name} has {found})"
+
+    return check
 
 
-def _balancers(least: int) -> Lack:
-    return lambda t, _line: (
-        "" if len(t.balancers) >= least else f"{t.name} has {len(t.balancers)} of the {least} balancers it takes"
-    )
+def _require_vip(topology: Topology, _series: str) -> str:
+    return "" if topology.vip else f"requires a VIP ({topology.name} has none)"
 
 
-def _vip(topology: Topology, _line: str) -> str:
-    return "" if topology.vip else f"{topology.name} has no VIP"
+def _require_ram(topology: Topology, series: Line) -> str:
+    if not series.has_ram_nodes:
+        store = "" if series.store_is_by_default else f" on {series.store}"
+        return f"requires RAM nodes, which RabbitMQ {series.name} does not support{store}"
+    return "" if _count(topology, "ram node") else f"requires a RAM node ({topology.name} has disc nodes only)"
 
 
-def _ram(topology: Topology, line: Line) -> str:
-    if not line.has_ram_nodes:
-        return f"line {line.name} has no RAM nodes{'' if line.store_is_by_default else f' on {line.store}'}"
-    return "" if any(b.node_type == "ram" for b in topology.brokers) else f"{topology.name} has disc nodes only"
+def _require_all_disc(topology: Topology, _series: str) -> str:
+    return f"requires disc nodes only ({topology.name} has RAM nodes)" if _count(topology, "ram node") else ""
 
 
-def _no_ram(topology: Topology, _line: str) -> str:
-    return f"{topology.name} has RAM nodes" if any(b.node_type == "ram" for b in topology.brokers) else ""
+def _require_no_mirrors(_topology: Topology, series: Line) -> str:
+    return f"requires a series without mirrored queues (not {series.name})" if series.has_mirrors else ""
 
 
-def _one_disc(topology: Topology, _line: str) -> str:
-    discs = sum(b.node_type == "disc" for b in topology.brokers)
-    return "" if discs == 1 else f"{topology.name} has {discs} disc nodes, it takes a single one"
+def _require_stranded_publishers(_topology: Topology, series: Line) -> str:
+    reason = f"on RabbitMQ {series.name} a publisher with default settings recovers, so the promise runs instead"
+    return "" if series.strands_publishers else reason
 
 
-def _two_rams(topology: Topology, _line: str) -> str:
-    rams = sum(b.node_type == "ram" for b in topology.brokers)
-    return "" if rams >= 2 else f"{topology.name} has {rams} of the 2 RAM nodes it takes"
+def _require_no_stranded_publishers(_topology: Topology, series: Line) -> str:
+    reason = f"on RabbitMQ {series.name} a publisher with default settings may stall, so only the demonstration applies"
+    return reason if series.strands_publishers else ""
 
 
-def _discs(least: int) -> Lack:
-    def lack(topology: Topology, _line: str) -> str:
-        discs = sum(b.node_type == "disc" for b in topology.brokers)
-        return "" if discs >= least else f"{topology.name} has {discs} of the {least} disc nodes it takes"
-
-    return lack
-
-
-def _stranded_publishers(_topology: Topology, line: Line) -> str:
-    return (
-        ""
-        if line.strands_publishers
-        else f"line {line.name} serves an ordinary publisher again, which is a promise there"
-    )
-
-
-def _no_stranded_publishers(_topology: Topology, line: Line) -> str:
-    return (
-        f"line {line.name} may leave an ordinary publisher without confirms, which is shown"
-        if line.strands_publishers
-        else ""
-    )
-
-
-OF_LINE: Mapping[str, OfLine] = {
-    "mirrors": _mirrors,
-    "no_mirrors": lambda _t, line: f"line {line.name} still has mirrored queues" if line.has_mirrors else "",
-    "mnesia": _on_store(MNESIA),
-    "khepri": _on_store(KHEPRI),
-    "ram": _ram,
-    "stranded_publishers": _stranded_publishers,
-    "no_stranded_publishers": _no_stranded_publishers,
+SERIES_CHECKS: Mapping[str, SeriesCheck] = {
+    "mirrors": _require_mirrors,
+    "no_mirrors": _require_no_mirrors,
+    "mnesia": _require_store(MNESIA),
+    "khepri": _require_store(KHEPRI),
+    "ram": _require_ram,
+    "stranded_publishers": _require_stranded_publishers,
+    "no_stranded_publishers": _require_no_stranded_publishers,
 }
-"""Those that the line and its metadata store decide."""
+"""The capabilities that depend on the release series and its metadata store."""
 
 
-def _by_default(lack: OfLine) -> Lack:
-    return lambda topology, line: lack(topology, Line(line))
+def _on_default_store(check: SeriesCheck) -> Lack:
+    return lambda topology, series: check(topology, Line(series))
 
 
 CAPABILITIES: Mapping[str, Lack] = {
-    **{name: _by_default(lack) for name, lack in OF_LINE.items()},
-    "reference": lambda _topology, _line: "",
-    "upgrade": lambda _topology, _line: "",
-    "vip_amqp": _vip,
-    "vip_management": _vip,
-    "quorum": lambda _topology, _line: "",
-    "single": _exactly(1),
-    "links": _brokers(2),
-    "two_nodes": _brokers(2),
-    "majority": _majority,
-    "three_nodes": _exactly(3, ", each with a part of its own and a replica of every queue"),
-    "five_nodes": _brokers(5),
-    "balancers": _balancers(1),
-    "two_balancers": _balancers(2),
-    "vip": _vip,
-    "all_disc": _no_ram,
-    "two_discs": _discs(2),
-    "one_disc": _one_disc,
-    "two_rams": _two_rams,
+    **{name: _on_default_store(check) for name, check in SERIES_CHECKS.items()},
+    "reference": lambda _topology, _series: "",
+    "upgrade": lambda _topology, _series: "",
+    "vip_amqp": _require_vip,
+    "vip_management": _require_vip,
+    "quorum": lambda _topology, _series: "",
+    "single": _require(1, "broker", exactly=True),
+    "links": _require(2, "broker"),
+    "two_nodes": _require(2, "broker"),
+    "majority": _require(3, "broker", why=", so that a majority remains when one fails"),
+    "three_nodes": _require(3, "broker", exactly=True, why=", each with its own role and a replica of every queue"),
+    "five_nodes": _require(5, "broker"),
+    "balancers": _require(1, "balancer"),
+    "two_balancers": _require(2, "balancer"),
+    "vip": _require_vip,
+    "all_disc": _require_all_disc,
+    "two_discs": _require(2, "disc node"),
+    "one_disc": _require(1, "disc node", exactly=True),
+    "two_rams": _require(2, "ram node"),
 }
 
 
 def lacking(
-    needed: tuple[str, ...], topology: Topology, line: Line | str, more: Mapping[str, Lack] | None = None
+    needed: tuple[str, ...], topology: Topology, series: Line | str, more: Mapping[str, Lack] | None = None
 ) -> str:
-    """Why the stack cannot show what is needed, all reasons in one line; empty when it can. A line's name alone stands for
-    the line on its own store.
-    """
-    line = Line(line) if isinstance(line, str) else line
+    """Return why the stack lacks the capabilities, or "". A series given by name uses its default store."""
+    series = Line(series) if isinstance(series, str) else series
     table = {**CAPABILITIES, **(more or {})}
 
-    def lack(name: str) -> str:
-        of_line = OF_LINE.get(name) if name not in (more or {}) else None
-        return of_line(topology, line) if of_line else table[name](topology, line.name)
+    def check(name: str) -> str:
+        series_check = SERIES_CHECKS.get(name) if name not in (more or {}) else None
+        return series_check(topology, series) if series_check else table[name](topology, series.name)
 
-    return "; ".join(dict.fromkeys(reason for reason in map(lack, needed) if reason))
+    return "; ".join(dict.fromkeys(reason for reason in map(check, needed) if reason))

@@ -1,8 +1,8 @@
-"""Ctrl-C and SIGTERM end a session alike: teardown runs, reports are written. Left alone, pytest dies of SIGTERM without.
+"""Handles Ctrl-C and SIGTERM alike, so that teardown runs and reports are written. By default SIGTERM kills pytest.
 
-While a stack stands they are *deferred* to the next safe point (a poll of ``await_match``), for at most ``GRACE`` seconds: a
-KeyboardInterrupt that strikes in the moment in which a lock is taken leaves the lock taken for ever. Seen once in four
-interrupts: the lock was that of the HTTP connections to the engine, and the teardown waited for it until it was killed.
+While a stack is running, a signal is deferred to the next safe point (a poll of ``await_match``), for at most
+``GRACE`` seconds. A KeyboardInterrupt raised just as a lock is acquired leaves it locked. That happened in one of four
+interrupts, with the lock of the Docker connection pool, and made the teardown hang.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
 
 class CleanStop:
-    """Installed in the main thread only; elsewhere, ``install`` and ``restore`` do nothing.
+    """The signal handler of a session. ``install`` and ``restore`` do nothing outside the main thread.
 
-    The first signal interrupts, and so does a deadline (``end_after``). A later SIGTERM must not break the teardown that the
-    first has begun; a second Ctrl-C does.
+    The first signal or the deadline interrupts the session. A later SIGTERM lets the teardown finish; a second Ctrl-C
+    aborts it.
     """
 
     def __init__(self, grace: float = GRACE) -> None:
@@ -42,9 +42,7 @@ class CleanStop:
         if threading.current_thread() is not threading.main_thread():
             return
         for number in SIGNALS:
-            if (
-                signal.getsignal(number) is not signal.SIG_IGN
-            ):  # as a shell leaves SIGINT to what runs in the background
+            if signal.getsignal(number) is not signal.SIG_IGN:  # shells ignore SIGINT in background jobs
                 self._before[number] = signal.signal(number, self._stop)
         waiting.at_safe_points(self.check)
 
@@ -58,14 +56,14 @@ class CleanStop:
         waiting.at_safe_points(None)
 
     def end_after(self, minutes: float) -> None:
-        """The session is interrupted then as by a signal, once; ``ended_by`` says so in a sentence. Call it after ``install``."""
+        """Interrupt the session after this time and set ``ended_by``. Call ``install`` first."""
         if signal.SIGTERM in self._before:
             self._deadline = threading.Timer(minutes * 60, self._deadline_has_passed, (minutes,))
             self._deadline.daemon = True
             self._deadline.start()
 
     def forget_deadline(self) -> None:
-        """What there was to do is done: what is left is taking down."""
+        """Cancel the deadline, so that it cannot interrupt the teardown."""
         if self._deadline is not None:
             self._deadline.cancel()
 
@@ -75,7 +73,7 @@ class CleanStop:
             signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
 
     def check(self) -> None:
-        """A safe point: nothing is half done here. Raises what was deferred; in another thread it does nothing."""
+        """Raise a deferred interrupt. Call this at safe points; it does nothing outside the main thread."""
         if self._pending is not None and threading.current_thread() is threading.main_thread():
             self._raise()
 
@@ -100,7 +98,7 @@ class CleanStop:
             print(f"rmqha: {name} again: already cleaning up", file=sys.stderr)
 
     def _force(self) -> None:
-        """No safe point came: whatever the main thread waits in has to end now."""
+        """Interrupt the main thread, because it has not reached a safe point within the grace period."""
         if self._pending is not None:
             self._is_forced = True
             signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)

@@ -1,9 +1,8 @@
-"""Which play a test asks for and which faults a play injects, read from their code: nothing is run.
+"""Finds the experiments that a test observes and the faults that they inject, by inspecting code without running it.
 
-``observe(play)`` is decided when a test runs, so no mark says it. But a play is a module-level function of the stage, and
-a test that observes it names it: it is found among the names that the test's code object refers to, those of its nested
-functions, of the helpers beside it that it calls, and among its parameters. Limit: a play that is looked up by text
-(``getattr``, a registry) is not seen; such a test counts as a play of its own.
+``observe(experiment)`` is called at run time, so no marker names the experiment. It is found among the test's
+parameters and the names used by the test, its nested functions and its helpers. An experiment that is looked up
+dynamically (``getattr``, a registry) is not found; such a test counts as an experiment of its own.
 """
 
 from __future__ import annotations
@@ -22,15 +21,15 @@ from pytest_rmqha.experiment import get_declaration
 from pytest_rmqha.runs.estimates import Estimate, estimate_without_history
 from pytest_rmqha.session.markers import MARKS
 
-OURS = "pytest_rmqha"
-Asked = tuple[FunctionType | str, str | None]
+PACKAGE = "pytest_rmqha"
+GroupKey = tuple[FunctionType | str, str | None]
 
 
 @dataclass(frozen=True)
 class Play:
-    """Tests that share one fault, in the order in which they run.
+    """The tests that share an experiment, in running order.
 
-    ``name``: the play's own, or the node id of a test that plays by itself. ``faults``: names and what each does.
+    ``name`` is that of the experiment, or the node id of a test that uses none. ``faults`` holds names and descriptions.
     """
 
     name: str
@@ -48,72 +47,75 @@ class Play:
 
 
 def plays_of(items: Sequence[pytest.Item]) -> list[Play]:
-    """Every item in exactly one play, plays in the order of their first item.
+    """Group the items by experiment and variant, in the order of each group's first item.
 
-    A test that observes two plays ties them together: they are one ``Play``, named after the first. A play is run once for
-    each variant.
+    A test that observes two experiments joins them into one group, which is named after the first.
     """
-    groups: list[tuple[list[pytest.Item], dict[Asked, None]]] = []
+    groups: list[tuple[list[pytest.Item], dict[GroupKey, None]]] = []
     for item in items:
         variant = item.stash[MARKS].variant
-        asked: dict[Asked, None] = dict.fromkeys((play, variant) for play in (asked_by(item) or (item.nodeid,)))
-        mine: list[pytest.Item] = []
-        for group in [group for group in groups if group[1].keys() & asked.keys()]:
+        keys: dict[GroupKey, None] = dict.fromkeys(
+            (experiment, variant) for experiment in (asked_by(item) or (item.nodeid,))
+        )
+        merged: list[pytest.Item] = []
+        for group in [group for group in groups if group[1].keys() & keys.keys()]:
             groups.remove(group)
-            mine, asked = mine + group[0], {**group[1], **asked}
-        groups.append(([*mine, item], asked))
-    place = {item: number for number, item in enumerate(items)}
-    found = [_play(sorted(group, key=place.__getitem__), tuple(asked)) for group, asked in groups]
-    return sorted(found, key=lambda play: place[play.items[0]])
+            merged, keys = merged + group[0], {**group[1], **keys}
+        groups.append(([*merged, item], keys))
+    position = {item: number for number, item in enumerate(items)}
+    found = [_build_group(sorted(group, key=position.__getitem__), tuple(keys)) for group, keys in groups]
+    return sorted(found, key=lambda experiment: position[experiment.items[0]])
 
 
-def _play(items: list[pytest.Item], asked: tuple[Asked, ...]) -> Play:
-    plays = [(play, variant) for play, variant in asked if isinstance(play, FunctionType)]
-    sources = [play for play, _ in plays] or [function for item in items if (function := _function(item)) is not None]
+def _build_group(items: list[pytest.Item], keys: tuple[GroupKey, ...]) -> Play:
+    experiments = [(experiment, variant) for experiment, variant in keys if isinstance(experiment, FunctionType)]
+    sources = [experiment for experiment, _ in experiments] or [
+        function for item in items if (function := _get_test_function(item)) is not None
+    ]
     faults = dict.fromkeys(fault for source in sources for fault in faults_of(source))
     name = items[0].nodeid
-    if plays:
-        first, variant = plays[0]
+    if experiments:
+        first, variant = experiments[0]
         name = f"{first.__name__} [{variant}]" if variant else first.__name__
     marks = items[0].stash[MARKS]
     declared = get_declaration(sources[0]).get_seconds(marks.variant) if sources else None
     estimate = estimate_without_history(declared, marks.profile)
-    return Play(name, tuple(items), estimate, tuple((fault.__name__, _in_short(fault)) for fault in faults))
+    return Play(name, tuple(items), estimate, tuple((fault.__name__, _summarise(fault)) for fault in faults))
 
 
 def asked_by(item: pytest.Item) -> list[FunctionType]:
-    """The plays that a test may observe, in the order in which its code names them; none when it plays by itself."""
-    function = _function(item)
+    """Return the experiments that a test may observe, in the order in which its code names them."""
+    function = _get_test_function(item)
     if function is None:
         return []
     given = getattr(getattr(item, "callspec", None), "params", {}).values()
-    named = [*_reached(function), *(value for value in given if isinstance(value, FunctionType))]
-    return list(dict.fromkeys(play for play in named if is_play(play)))
+    named = [*_find_reachable(function), *(value for value in given if isinstance(value, FunctionType))]
+    return list(dict.fromkeys(experiment for experiment in named if is_play(experiment)))
 
 
 def words_of(item: pytest.Item) -> frozenset[str]:
     """Every text that stands in a test's own code, such as the measures whose lines it names."""
-    function = _function(item)
-    codes = list(_codes(function.__code__)) if function is not None else []
+    function = _get_test_function(item)
+    codes = list(_walk_code(function.__code__)) if function is not None else []
     symptoms = [symptom for symptom in Symptom if any(symptom.name in code.co_names for code in codes)]
     return frozenset((*symptoms, *(text for code in codes for text in code.co_consts if isinstance(text, str))))
 
 
 def faults_of(function: FunctionType) -> list[FunctionType]:
-    """Functions that make a ``Fault``, named by a play or by what it calls outside the package: ours, and a suite's own."""
-    return [found for found in _reached(function) if _makes_a_fault(found)]
+    """Return the ``Fault`` factories that a function uses, directly or through helpers outside this package."""
+    return [found for found in _find_reachable(function) if _returns_fault(found)]
 
 
 def injects(function: FunctionType) -> bool:
-    """Whether its code, or what it calls outside the package, names the injector at all."""
-    reached = [function, *(found for found in _reached(function) if not _inside(found))]
-    return any("inject" in code.co_names for found in reached for code in _codes(found.__code__))
+    """Return whether a function, or a helper of it outside this package, refers to ``inject``."""
+    reached = [function, *(found for found in _find_reachable(function) if not _is_in_package(found))]
+    return any("inject" in code.co_names for found in reached for code in _walk_code(found.__code__))
 
 
-@cache  # a session asks it of each function some thirty times
+@cache  # called about thirty times per function in a session
 def is_play(function: FunctionType) -> bool:
-    """A function of one argument, the stage: called so, or annotated so."""
-    if _inside(function):
+    """Return whether a function is an experiment: its only required parameter is named ``stage`` or is a ``Stage``."""
+    if _is_in_package(function):
         return False
     try:
         parameters = list(inspect.signature(function).parameters.values())
@@ -123,33 +125,33 @@ def is_play(function: FunctionType) -> bool:
     if len(needed) != 1 or function.__name__.startswith(("test", "_")):
         return False
     annotation = needed[0].annotation
-    said = annotation if isinstance(annotation, str) else getattr(annotation, "__name__", "")
-    return needed[0].name == "stage" or said.rpartition(".")[2] == "Stage"
+    type_name = annotation if isinstance(annotation, str) else getattr(annotation, "__name__", "")
+    return needed[0].name == "stage" or type_name.rpartition(".")[2] == "Stage"
 
 
-def _function(item: pytest.Item) -> FunctionType | None:
+def _get_test_function(item: pytest.Item) -> FunctionType | None:
     found = inspect.unwrap(getattr(item, "function", None) or (lambda: None))
     return found if isinstance(found, FunctionType) and isinstance(item, pytest.Function) else None
 
 
-def _reached(start: FunctionType) -> list[FunctionType]:
-    """Functions that ``start`` names, and those that its helpers name; a play's own code is a play's business."""
+def _find_reachable(start: FunctionType) -> list[FunctionType]:
+    """Return the functions that ``start`` names, directly or through helpers. Experiments are not entered."""
     found: dict[FunctionType, None] = {}
     waiting = [start]
     seen = {start}
     while waiting:
-        for function in _named(waiting.pop(0)):
+        for function in _find_named(waiting.pop(0)):
             found.setdefault(function)
-            if function not in seen and not _inside(function) and not is_play(function):
+            if function not in seen and not _is_in_package(function) and not is_play(function):
                 seen.add(function)
                 waiting.append(function)
     return list(found)
 
 
-def _named(function: FunctionType) -> Iterator[FunctionType]:
-    """Plain functions behind the names in a function's code; ``module.name`` is followed one step."""
-    names = list(dict.fromkeys(name for code in _codes(function.__code__) for name in code.co_names))
-    known: dict[str, Any] = {**function.__globals__, **_closed_over(function)}
+def _find_named(function: FunctionType) -> Iterator[FunctionType]:
+    """Yield the plain functions that a function's code names. ``module.name`` is followed by one step."""
+    names = list(dict.fromkeys(name for code in _walk_code(function.__code__) for name in code.co_names))
+    known: dict[str, Any] = {**function.__globals__, **_get_closure(function)}
     values = [known[name] for name in [*names, *function.__code__.co_freevars] if name in known]
     modules = [value for value in values if isinstance(value, ModuleType)]
     values += [vars(module)[name] for module in modules for name in names if name in vars(module)]
@@ -159,14 +161,14 @@ def _named(function: FunctionType) -> Iterator[FunctionType]:
             yield plain
 
 
-def _codes(code: CodeType) -> Iterator[CodeType]:
+def _walk_code(code: CodeType) -> Iterator[CodeType]:
     yield code
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from _codes(constant)
+            yield from _walk_code(constant)
 
 
-def _closed_over(function: FunctionType) -> dict[str, Any]:
+def _get_closure(function: FunctionType) -> dict[str, Any]:
     found: dict[str, Any] = {}
     for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
         try:
@@ -176,16 +178,18 @@ def _closed_over(function: FunctionType) -> dict[str, Any]:
     return found
 
 
-def _inside(function: Callable[..., object]) -> bool:
-    return function.__module__ == OURS or function.__module__.startswith(OURS + ".")
+def _is_in_package(function: Callable[..., object]) -> bool:
+    return function.__module__ == PACKAGE or function.__module__.startswith(PACKAGE + ".")
 
 
-def _makes_a_fault(function: FunctionType) -> bool:
-    made = function.__annotations__.get("return")
-    said = made if isinstance(made, str) else getattr(made, "__name__", "")
-    return said.rpartition(".")[2] == "Fault" and not (_inside(function) and function.__name__.startswith("_"))
+def _returns_fault(function: FunctionType) -> bool:
+    annotation = function.__annotations__.get("return")
+    type_name = annotation if isinstance(annotation, str) else getattr(annotation, "__name__", "")
+    return type_name.rpartition(".")[2] == "Fault" and not (
+        _is_in_package(function) and function.__name__.startswith("_")
+    )
 
 
-def _in_short(function: FunctionType) -> str:
-    """The first paragraph: its first line alone may end in the middle of a sentence."""
+def _summarise(function: FunctionType) -> str:
+    """Return the first paragraph of the docstring; the first line alone may end mid-sentence."""
     return " ".join((inspect.getdoc(function) or "").partition("\n\n")[0].split())

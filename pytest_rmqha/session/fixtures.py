@@ -1,4 +1,4 @@
-"""Fixtures that hand out what there is already: of the session its settings, shape and clock, of the stage its parts."""
+"""Fixtures that expose the settings, topology and timeline of the session, and the parts of the stage."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ from pytest_rmqha.vip import Vip
 
 @pytest.fixture(scope="session")
 def rmq_settings(request: pytest.FixtureRequest) -> Settings:
-    """The checked options of this run."""
+    """The validated settings of this run."""
     return request.config.stash[SETTINGS]
 
 
 @pytest.fixture(scope="session")
 def rmq_topology(request: pytest.FixtureRequest, rmq_settings: Settings) -> Topology:
-    """The declared shape of the stack, read through ``docker compose config``."""
+    """The topology of the stack, as read by ``docker compose config``."""
     if TOPOLOGY in request.config.stash:
         return request.config.stash[TOPOLOGY]
     return from_compose(read_config(rmq_settings.topology_file, {}), rmq_settings.topology_name)
@@ -43,34 +43,35 @@ def rmq_topology(request: pytest.FixtureRequest, rmq_settings: Settings) -> Topo
 
 @pytest.fixture(scope="session")
 def rmq_timeline(rmq_stack: Stack) -> Timeline:
-    """Every event of the run on one clock."""
+    """All events of the run, on one clock."""
     return rmq_stack.timeline
 
 
 @pytest.fixture
 def rmq_budget(request: pytest.FixtureRequest) -> Budgets:
-    """``rmq_budget("publishing", default)``: what ``rmq_slo`` states for this test, or else the default.
+    """The time limits of this test. A limit set by ``rmq_slo`` takes precedence.
 
-    ``rmq_budget.of("broker_killed", "publishing")``: the same with what is agreed for that situation as the default.
+    ``rmq_budget("publishing", default)`` falls back to ``default``, and ``rmq_budget.of("broker_killed", "publishing")``
+    to the objective for that situation.
     """
     return Budgets(request.node.stash[MARKS].budgets, objectives_of(request.config))
 
 
 @pytest.fixture
 def rmq_cluster(rmq_stage: Stage) -> Cluster:
-    """The brokers, in the scenario's own vhost."""
+    """The brokers, accessed through the scenario's own virtual host."""
     return rmq_stage.cluster
 
 
 @pytest.fixture
 def rmq_balancers(rmq_stage: Stage) -> tuple[Balancer, ...]:
-    """The balancers, in the order of the compose file."""
+    """The balancers, in the order of the Compose file."""
     return rmq_stage.balancers
 
 
 @pytest.fixture
 def rmq_vip(rmq_stage: Stage) -> Vip:
-    """The virtual address."""
+    """The virtual IP address."""
     return rmq_stage.vip
 
 
@@ -82,13 +83,13 @@ def rmq_links(rmq_stage: Stage) -> Links:
 
 @pytest.fixture
 def rmq_chaos(rmq_stage: Stage) -> Chaos:
-    """The only injector."""
+    """The fault injector. All faults are injected and healed through it."""
     return rmq_stage.chaos
 
 
 @pytest.fixture
 def rmq_workload(rmq_stage: Stage) -> Callable[..., Any]:
-    """``rmq_workload("queue", …)``: the standard load on declared queues."""
+    """A factory for the standard workload on declared queues: ``rmq_workload("queue", ...)``."""
     return rmq_stage.workload
 
 
@@ -100,5 +101,5 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.fixture
 def rmq_random(request: pytest.FixtureRequest) -> random.Random:
-    """Random numbers of this test alone, the same again with the same ``--rmq-seed``."""
+    """A random number generator for this test, reproducible with ``--rmq-seed``."""
     return random.Random(request.config.stash[SETTINGS].seed_of(request.node.nodeid))

@@ -1,4 +1,4 @@
-"""Hooks for somebody's own conftest.py: more scenarios and capabilities, another topology, the results."""
+"""Hooks that a conftest.py or another plugin can implement."""
 
 from __future__ import annotations
 
@@ -16,24 +16,34 @@ if TYPE_CHECKING:
 
 @pytest.hookspec(firstresult=True)
 def pytest_rmqha_topology(config: pytest.Config) -> Topology | None:
-    """The stack's shape, asked once a session if scenarios were collected; None leaves it to the compose file."""
+    """Return the topology of the stack, or None to read it from the Compose file of ``--rmq-topology``.
+
+    Called once after collection, if there are scenarios. The first result that is not None is used.
+    """
 
 
 @pytest.hookspec
 def pytest_rmqha_scenarios(config: pytest.Config) -> Iterable[Scenario]:  # type: ignore[empty-body]
-    """Scenario ids beside the catalogue's. Use chapters from 10 on and an id that the catalogue has not."""
+    """Return additional scenarios, so that ``rmq_scenario`` accepts their ids.
+
+    Use ids that are not in the catalogue, and chapters from 10 upwards. May be called several times during collection.
+    """
 
 
 @pytest.hookspec
 def pytest_rmqha_capabilities(config: pytest.Config) -> Mapping[str, Lack]:  # type: ignore[empty-body]
-    """Names for ``rmq_requires`` beside ours: name -> function of (topology, line): why it is lacking, or ""."""
+    """Return additional capabilities for ``rmq_requires``, as a mapping from name to function.
+
+    The function receives the topology and the release series ("3.13"). It returns "" if the stack has the capability,
+    and otherwise the reason for deselecting the test.
+    """
 
 
 @pytest.hookspec
 def pytest_rmqha_scenario_ended(config: pytest.Config, record: ScenarioRecord) -> None:
-    """A scenario has its outcome, teardown included."""
+    """Receive the outcome and measurements of a scenario test. Called once per test, after its teardown."""
 
 
 @pytest.hookspec
 def pytest_rmqha_manifest(config: pytest.Config, manifest: dict[str, Any]) -> None:
-    """The manifest is about to be written; add what belongs to the run."""
+    """Add JSON-serialisable entries to ``manifest``, in place. Called before the manifest is written."""

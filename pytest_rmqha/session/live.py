@@ -1,7 +1,4 @@
-"""The live status of one session: what is shown (``status``), where (``display``), and what tells it.
-
-``follow`` gives it the stack's timeline; ``rates_from`` a callable that it asks for the load's rates.
-"""
+"""Displays the live status line: redrawn in place on a terminal, and printed periodically elsewhere."""
 
 from __future__ import annotations
 
@@ -22,10 +19,10 @@ from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.status import Status, Step
 from pytest_rmqha.timeline import Timeline
 
-EVERY = 0.5
+REDRAW_INTERVAL = 0.5
 HEARTBEAT = 30.0
-ROOM = "\x1bD\x1b[A"  # scroll by one if need be, and be where we were
-DRAW = ROOM + "\x1b7\r\n{}\x1b[K\x1b8"  # below the reporter's line, the cursor back on it
+MAKE_ROOM = "\x1bD\x1b[A"  # scroll by one line if necessary, keeping the cursor position
+DRAW = MAKE_ROOM + "\x1b7\r\n{}\x1b[K\x1b8"  # write below the reporter's line, then restore the cursor
 WIPE = "\x1b[J"
 
 OUTPUT: pytest.StashKey[int] = pytest.StashKey()
@@ -33,32 +30,31 @@ LIVE: pytest.StashKey[Display] = pytest.StashKey()
 
 
 def prepare(config: pytest.Config) -> None:
-    """While nothing is captured: keep a way to what the terminal reporter writes to."""
-    fd = duplicate_of_output()
-    if fd is not None:
-        config.stash[OUTPUT] = fd
+    """Duplicate the terminal's file descriptor. This must be called while output is not captured."""
+    with contextlib.suppress(OSError, ValueError, AttributeError):
+        config.stash[OUTPUT] = os.dup(sys.stdout.fileno())
 
 
 def begin(config: pytest.Config, items: Sequence[pytest.Item], estimates: Estimates) -> None:
-    """Show these scenarios from now on; nothing is shown without a terminal reporter, or with -qq."""
+    """Start the display, unless there is no terminal reporter or -qq is given."""
     silent = not config.pluginmanager.hasplugin("terminalreporter") or config.get_verbosity() < -1
     if silent or OUTPUT not in config.stash or not items:
         return
     fd = config.stash[OUTPUT]
-    status = Status(steps_of(items, estimates), estimates.bring_up().seconds)
+    status = Status(_build_steps(items, estimates), estimates.bring_up().seconds)
     config.stash[LIVE] = Display(status, fd, terminal=is_terminal(fd, config, os.environ))
     config.pluginmanager.register(config.stash[LIVE], "rmqha-display")
     config.stash[LIVE].start()
 
 
 def follow(config: pytest.Config, timeline: Timeline) -> None:
-    """The phases that are shown are this timeline's."""
+    """Show the phases of this timeline."""
     if LIVE in config.stash:
         timeline.subscribe(config.stash[LIVE].status.heard)
 
 
 def rates_from(config: pytest.Config, rates: Callable[[], str]) -> None:
-    """``rates`` is asked in the display's own thread, up to twice a second, so it may not wait: see ``LoadRates``."""
+    """Show these rates. The display thread calls ``rates`` up to twice a second, so it must not block."""
     if LIVE in config.stash:
         config.stash[LIVE].status.rates = rates
 
@@ -72,26 +68,17 @@ def end(config: pytest.Config) -> None:
         del config.stash[OUTPUT]
 
 
-def steps_of(items: Sequence[pytest.Item], estimates: Estimates) -> list[Step]:
-    """In the order in which they run."""
-    costs = {
-        nodeid: (play.nodeids[0], estimates.of(play.nodeids, play.estimate).seconds)
-        for play in plays_of(items)
-        for nodeid in play.nodeids
+def _build_steps(items: Sequence[pytest.Item], estimates: Estimates) -> list[Step]:
+    durations = {
+        nodeid: (experiment.nodeids[0], estimates.of(experiment.nodeids, experiment.estimate).seconds)
+        for experiment in plays_of(items)
+        for nodeid in experiment.nodeids
     }
-    return [Step(item.nodeid, " ".join(item.stash[MARKS].ids), *costs[item.nodeid]) for item in items]
-
-
-def duplicate_of_output() -> int | None:
-    """A descriptor of what the terminal reporter writes to; to be asked while nothing is captured. None: it has none."""
-    try:
-        return os.dup(sys.stdout.fileno())
-    except (OSError, ValueError, AttributeError):
-        return None
+    return [Step(item.nodeid, " ".join(item.stash[MARKS].ids), *durations[item.nodeid]) for item in items]
 
 
 def is_terminal(fd: int, config: pytest.Config, environment: Mapping[str, str]) -> bool:
-    """Whether one line may be drawn over and over: not where tests or log lines write to the terminal themselves."""
+    """Return whether the line can be redrawn in place, which it cannot if tests or logging write to the terminal."""
     shared = config.getoption("capture", "fd") == "no" or config.getoption("log_cli_level", None) or _log_cli(config)
     plain = environment.get("TERM", "dumb") in ("", "dumb") or environment.get("CI", "") not in ("", "0", "false")
     return os.isatty(fd) and not shared and not plain
@@ -105,25 +92,25 @@ def _log_cli(config: pytest.Config) -> bool:
 
 
 class Display:
-    """A plugin of one session: ``status`` is shown while a test of it runs. ``fd`` stays the caller's."""
+    """A plugin that shows ``status`` while a test runs. The caller keeps ownership of ``fd``."""
 
     def __init__(self, status: Status, fd: int, *, terminal: bool, every: float | None = None) -> None:
         self.status = status
         self._fd = fd
         self._terminal = terminal
-        self._every = every or (EVERY if terminal else HEARTBEAT)
+        self._every = every or (REDRAW_INTERVAL if terminal else HEARTBEAT)
         self._lock = threading.Lock()
         self._open = 0
         self._drawn = False
-        self._fresh = False
-        self._over = threading.Event()
+        self._at_line_start = False
+        self._stopped = threading.Event()
         self._thread = threading.Thread(target=self._run, name="rmqha-display", daemon=True)
 
     def start(self) -> None:
         self._thread.start()
 
     def stop(self) -> None:
-        self._over.set()
+        self._stopped.set()
         if self._thread.is_alive():
             self._thread.join(timeout=2)
         with self._lock:
@@ -131,23 +118,23 @@ class Display:
 
     def _run(self) -> None:
         due = now() + self._every
-        while not self._over.wait(min(self._every, EVERY)):
+        while not self._stopped.wait(min(self._every, REDRAW_INTERVAL)):
             if now() >= due and self._show():
                 due = now() + self._every
 
     def _show(self) -> bool:
-        """False when this is no moment to show anything."""
+        """Draw the status; return False if it must not be shown at the moment."""
         line = clean(self.status.line(self._columns() - 1 if self._terminal else None))
         with self._lock:
             if self._open <= 0 or self._fd < 0:
                 return False
-            self._write(DRAW.format(self._cut(line)) if self._terminal else self._beat(line))
+            self._write(DRAW.format(self._cut(line)) if self._terminal else self._format_heartbeat(line))
             self._drawn = self._terminal
         return True
 
-    def _beat(self, line: str) -> str:
-        """On a line of its own: the reporter's has begun and not ended, unless the last thing there is ours."""
-        begin, self._fresh = "" if self._fresh else "\n", True
+    def _format_heartbeat(self, line: str) -> str:
+        """Format a heartbeat line. It starts with a newline if the reporter's current line is unfinished."""
+        begin, self._at_line_start = "" if self._at_line_start else "\n", True
         return f"{begin}rmqha {datetime.now(UTC):%H:%M:%S}Z {line}\n"
 
     def _columns(self) -> int:
@@ -165,16 +152,16 @@ class Display:
             os.write(self._fd, text.encode(errors="replace"))
 
     @contextlib.contextmanager
-    def showing(self, on: bool = True) -> Iterator[None]:
-        """In the block the screen is ours; afterwards nothing of ours is left below the reporter's line."""
+    def showing(self) -> Iterator[None]:
+        """Allow drawing during the block, and erase the status line afterwards."""
         with self._lock:
-            self._open += on
-            self._fresh = False
+            self._open += 1
+            self._at_line_start = False
         try:
             yield
         finally:
             with self._lock:
-                self._open -= on
+                self._open -= 1
                 self._wipe()
 
     def _wipe(self) -> None:
@@ -206,7 +193,7 @@ class Display:
             return (yield)
 
     def pytest_enter_pdb(self) -> None:
-        """The screen belongs to whoever debugs."""
+        """Stop drawing while the debugger uses the terminal."""
         with self._lock:
             self._open -= 1000
             self._wipe()

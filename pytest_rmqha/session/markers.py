@@ -1,7 +1,6 @@
-"""The markers of a scenario. Each is a function: its signature is the marker's, its result is what the marker means.
+"""The scenario markers. Each is a function whose signature is that of the marker and which validates its arguments.
 
-``read(item)`` calls them for everything a test carries and returns one ``Marks``; what is wrong comes back as text
-that names the test, the marker and the remedy.
+The first line of each docstring appears in ``pytest --markers`` and docs/options.md.
 """
 
 from __future__ import annotations
@@ -27,75 +26,72 @@ from pytest_rmqha.session.capabilities import CAPABILITIES
 
 
 def rmq_scenario(*ids: str, kind: str | None = None) -> tuple[tuple[str, ...], str | None]:
-    """rmq_scenario("N1", "V11", kind=None): ids of the catalogue that this test answers, a report line each."""
+    """rmq_scenario("N1", "V11", kind=None): the scenario ids that this test checks; each is reported separately."""
     if not ids or not all(isinstance(name, str) for name in ids):
-        raise UserInputError(
-            "scenario ids",
-            repr(ids) if ids else "none",
-            "at least one id of the catalogue",
-            'write e.g. rmq_scenario("N1")',
-        )
+        given = ", ".join(map(repr, ids)) or "none"
+        raise UserInputError("scenario ids", given, "one or more ids as strings", 'write e.g. rmq_scenario("N1")')
     if kind is not None and kind not in catalogue.KINDS:
         raise UserInputError(
-            "kind", repr(kind), " or ".join(catalogue.KINDS), "correct it, or leave it out for the catalogue's own"
+            "kind", repr(kind), " or ".join(catalogue.KINDS), "correct it, or omit it to use the catalogue's kind"
         )
     return ids, kind
 
 
 def rmq_fresh_cluster() -> bool:
-    """rmq_fresh_cluster(): this test gets a cluster that was just built; such tests run last."""
+    """rmq_fresh_cluster(): run this test on a newly built cluster; such tests run last."""
     return True
 
 
 def rmq_requires(*capabilities: str) -> tuple[str, ...]:
-    """rmq_requires("mirrors", "vip", ...): what the stack must have, or the test is left out with the reason."""
+    """rmq_requires("mirrors", "vip", ...): deselect this test, with a reason, unless the stack has these capabilities."""
     if not capabilities or not all(isinstance(name, str) for name in capabilities):
-        raise UserInputError(
-            "capabilities", repr(capabilities) if capabilities else "none", ", ".join(CAPABILITIES), "name at least one"
-        )
+        given = ", ".join(map(repr, capabilities)) or "none"
+        raise UserInputError("capabilities", given, ", ".join(CAPABILITIES), "name at least one")
     return capabilities
 
 
 def rmq_slo(**budgets: float) -> Mapping[str, float]:
-    """rmq_slo(publishing=15, ...): budgets of this test in seconds, instead of the profile's."""
+    """rmq_slo(publishing=15, ...): time limits for this test in seconds, overriding the objectives."""
     for name, value in budgets.items():
         if name not in BUDGETS:
-            raise _unknown("budget", name, BUDGETS)
+            raise _build_unknown_error("budget", name, BUDGETS)
         if isinstance(value, bool) or not isinstance(value, int | float) or not 0 < value < math.inf:
-            raise UserInputError(f"budget {name}", repr(value), "seconds, a number above 0", "correct it")
+            raise UserInputError(f"budget {name}", repr(value), "a number of seconds above 0", "correct it")
     if not budgets:
         raise UserInputError("budgets", "none", ", ".join(BUDGETS), "name at least one")
     return budgets
 
 
 def rmq_allows_log(pattern: str, *, reason: str) -> AllowedLog:
-    """rmq_allows_log(pattern, reason="..."): a regular expression for log lines that this test causes on purpose."""
+    """rmq_allows_log(pattern, reason="..."): allow log lines that match this regular expression, because the test causes them."""
     if not isinstance(pattern, str):
-        raise UserInputError("pattern", repr(pattern), "a regular expression as text", "correct it")
+        raise UserInputError("pattern", repr(pattern), "a regular expression as a string", "correct it")
     if not isinstance(reason, str) or not reason.strip():
-        raise UserInputError("reason", repr(reason), "a sentence", "say why the line is expected")
+        raise UserInputError("reason", repr(reason), "a sentence", "explain why the log line is expected")
     try:
         compiled = re.compile(pattern)
     except re.error as error:
         raise UserInputError("pattern", repr(pattern), "a regular expression", f"correct it: {error}") from None
     if compiled.search(""):
-        raise UserInputError("pattern", repr(pattern), "one that an empty line does not match", "name the line")
+        raise UserInputError(
+            "pattern", repr(pattern), "a pattern that does not match an empty line", "make it more specific"
+        )
     return AllowedLog(compiled, reason)
 
 
 def rmq_variant(name: str) -> str:
-    """rmq_variant("autoheal"): the folder with the few configuration files that this test needs to differ."""
+    """rmq_variant("autoheal"): run this test with a shipped variant, which replaces some reference configuration files."""
     if not isinstance(name, str) or not re.fullmatch(r"[\w.-]+", name):
-        raise UserInputError("variant", repr(name), "the name of a folder of variants", "use letters, digits, dashes")
+        raise UserInputError("variant", repr(name), "the name of a variant", "use letters, digits and hyphens")
     if name not in shipped.variants():
-        raise _unknown("variant", name, shipped.variants())
+        raise _build_unknown_error("variant", name, shipped.variants())
     return name
 
 
 def rmq_profile(name: str) -> str:
-    """rmq_profile("nightly"): the smallest profile that has this test; without the marker that is gate."""
+    """rmq_profile("nightly"): the smallest profile that includes this test (default: gate)."""
     if name not in PROFILES:
-        raise _unknown("profile", name, PROFILES)
+        raise _build_unknown_error("profile", name, PROFILES)
     return name
 
 
@@ -107,7 +103,7 @@ MARKERS: Mapping[str, Callable[..., Any]] = {
 
 @dataclass(frozen=True)
 class Marks:
-    """Everything the markers of one test say, the inner ones winning. No scenarios: the test is none of ours."""
+    """The combined markers of a test; inner markers take precedence. An ordinary test has no ``scenarios``."""
 
     scenarios: tuple[Scenario, ...] = ()
     kind: str = catalogue.PROMISE
@@ -131,34 +127,29 @@ def read(
     scenarios: Mapping[str, Scenario] | None = None,
     capabilities: Collection[str] = tuple(CAPABILITIES),
 ) -> tuple[Marks, list[str]]:
-    """What the test's markers mean and what is wrong with them; ``scenarios`` are ids beside the catalogue's."""
-    said: dict[str, list[Any]] = {name: [] for name in MARKERS}
-    wrong: list[str] = []
+    """Return a test's combined markers and an error message for each invalid one. ``scenarios`` are user-defined."""
+    values: dict[str, list[Any]] = {name: [] for name in MARKERS}
+    errors: list[str] = []
     for mark in item.iter_markers():
         if not mark.name.startswith("rmq_"):
             continue
         try:
             if mark.name not in MARKERS:
-                raise _unknown("marker", mark.name, MARKERS)
-            said[mark.name].append(_call(mark))
+                raise _build_unknown_error("marker", mark.name, MARKERS)
+            values[mark.name].append(_evaluate(mark))
         except UserInputError as error:
-            wrong.append(f"{item.nodeid}: marker {mark.name}: {error}")
-    lonely = [name for name, values in said.items() if values] if not said["rmq_scenario"] else []
-    if lonely and not wrong:
-        alone = UserInputError(
-            f"{item.nodeid}: marker {lonely[0]}",
-            "it without rmq_scenario",
-            "both: alone it means nothing",
-            "name the ids of the test with rmq_scenario",
-        )
-        wrong.append(str(alone))
+            errors.append(f"{item.nodeid}: marker {mark.name}: {error}")
+    orphaned = [name for name, results in values.items() if results] if not values["rmq_scenario"] else []
+    if orphaned and not errors:
+        where, remedy = f"{item.nodeid}: marker {orphaned[0]}", "add rmq_scenario with the ids of the test"
+        errors.append(str(UserInputError(where, "no rmq_scenario marker", "both markers together", remedy)))
     try:
-        return _put_together(said, scenarios or {}, capabilities), wrong
+        return _combine(values, scenarios or {}, capabilities), errors
     except UserInputError as error:
-        return Marks(), [*wrong, f"{item.nodeid}: {error}"]
+        return Marks(), [*errors, f"{item.nodeid}: {error}"]
 
 
-def _call(mark: pytest.Mark) -> Any:
+def _evaluate(mark: pytest.Mark) -> Any:
     function = MARKERS[mark.name]
     try:
         inspect.signature(function).bind(*mark.args, **mark.kwargs)
@@ -169,32 +160,32 @@ def _call(mark: pytest.Mark) -> Any:
     return function(*mark.args, **mark.kwargs)
 
 
-def _put_together(said: Mapping[str, list[Any]], more: Mapping[str, Scenario], capabilities: Collection[str]) -> Marks:
-    """``said`` holds, per marker, the innermost first."""
-    names = dict.fromkeys(name for ids, _ in reversed(said["rmq_scenario"]) for name in ids)
+def _combine(values: Mapping[str, list[Any]], more: Mapping[str, Scenario], capabilities: Collection[str]) -> Marks:
+    """Combine the results of the markers. ``values`` lists them per marker, innermost first."""
+    names = dict.fromkeys(name for ids, _ in reversed(values["rmq_scenario"]) for name in ids)
     scenarios = tuple(catalogue.find(name, more) for name in names)
-    kind = next((kind for _, kind in said["rmq_scenario"] if kind), None)
-    requires = tuple(dict.fromkeys(name for names_ in reversed(said["rmq_requires"]) for name in names_))
+    kind = next((kind for _, kind in values["rmq_scenario"] if kind), None)
+    requires = tuple(dict.fromkeys(name for names_ in reversed(values["rmq_requires"]) for name in names_))
     for name in requires:
         if name not in capabilities:
-            raise _unknown("marker rmq_requires: capability", name, capabilities)
+            raise _build_unknown_error("marker rmq_requires: capability", name, capabilities)
     budgets: dict[str, float] = {}
-    for outer in reversed(said["rmq_slo"]):
+    for outer in reversed(values["rmq_slo"]):
         budgets.update(outer)
     return Marks(
         scenarios=scenarios,
-        kind=_kind(scenarios, kind),
-        fresh_cluster=bool(said["rmq_fresh_cluster"]),
+        kind=_choose_kind(scenarios, kind),
+        fresh_cluster=bool(values["rmq_fresh_cluster"]),
         requires=requires,
         budgets=budgets,
-        allowed_logs=tuple(said["rmq_allows_log"]),
-        variant=next(iter(said["rmq_variant"]), None),
-        profile=next(iter(said["rmq_profile"]), PROFILES[0]),
+        allowed_logs=tuple(values["rmq_allows_log"]),
+        variant=next(iter(values["rmq_variant"]), None),
+        profile=next(iter(values["rmq_profile"]), PROFILES[0]),
     )
 
 
-def _kind(scenarios: tuple[Scenario, ...], stated: str | None) -> str:
-    """One kind a test: promises and demonstrations are never mixed. What the test states wins over the catalogue."""
+def _choose_kind(scenarios: tuple[Scenario, ...], stated: str | None) -> str:
+    """Return the kind that the test states, or else the one that its scenarios share."""
     kinds = {stated} if stated else {scenario.kind for scenario in scenarios}
     if len(kinds) > 1:
         raise UserInputError(
@@ -206,6 +197,6 @@ def _kind(scenarios: tuple[Scenario, ...], stated: str | None) -> str:
     return kinds.pop() if kinds else catalogue.PROMISE
 
 
-def _unknown(what: str, got: object, known: Collection[str]) -> UserInputError:
+def _build_unknown_error(what: str, got: object, known: Collection[str]) -> UserInputError:
     close = difflib.get_close_matches(str(got), known, n=1, cutoff=0.6)
     return UserInputError(what, repr(got), ", ".join(known), f"write {close[0]}" if close else "use one of these")

@@ -1,4 +1,4 @@
-"""One fault, several scenario ids: what a play on the stage saw, kept so that each id can assert on it by itself."""
+"""Runs each experiment once and keeps its observation, so that several tests can assert on it."""
 
 from __future__ import annotations
 
@@ -31,9 +31,10 @@ from pytest_rmqha.workload.history import History
 
 @dataclass
 class Observed:
-    """What a play returned or raised, its history and the timeline so far (states of before are where its lanes begin).
+    """The result or error of an experiment, with its histories and the timeline so far.
 
-    ``history`` is that of its last load, ``earlier`` has those of the others.
+    ``history`` is that of the last workload, and ``earlier`` holds the others. ``events`` starts before the experiment,
+    because the chart needs the initial states.
     """
 
     name: str
@@ -51,9 +52,9 @@ class Observed:
 
     @staticmethod
     def of(stage: Stage, result: Any, error: BaseException | None, *, is_over: bool = True) -> Observed:
-        """``is_over``: the play came to its end. One that was broken off has not consumed what it parked."""
+        """Capture the stage. ``is_over`` is False if the experiment was aborted before it drained its queues."""
         landed = tuple(f.title for f in stage.chaos.landed)
-        with contextlib.suppress(HarnessError):  # a broker that can't be asked has no lane of its own
+        with contextlib.suppress(HarnessError):  # an unreachable broker gets no lane in the chart
             stage.stack.note_changes(stage.started, stage.cluster.vhost)
         ended = clock.now()
         so_far = tuple(stage.timeline.between(0, ended))
@@ -83,7 +84,7 @@ class Observed:
         return [max(same, key=lambda outage: outage.seconds) for same in zip(*by_load, strict=False)]
 
     def properties(self) -> list[tuple[str, str]]:
-        """For JUnit: the faults that landed, how much was sent, each outage by phases, and latencies."""
+        """Return the JUnit properties: injected faults, message counts, outages by phase and latencies."""
         rows = [("rmq.play", self.name), ("rmq.faults", "; ".join(self.landed))]
         if self.history is not None:
             streams = [stream for history in (*self.earlier, self.history) for stream in history.streams]
@@ -95,7 +96,7 @@ class Observed:
         return rows
 
     def performance(self) -> list[dict[str, Any]]:
-        """Rows for Allure's ``performance.json``; none without a load."""
+        """Return the rows for Allure's ``performance.json``; there are none without a workload."""
         if self.history is None:
             return []
         last = max((event.at for event in self.events), default=self.began)
@@ -104,63 +105,63 @@ class Observed:
 
 
 class Observations:
-    """Each play runs once a session and variant."""
+    """A cache that runs each experiment once per session and variant."""
 
     def __init__(self) -> None:
         self._seen: dict[tuple[Callable[[Stage], Any], str | None], Observed] = {}
 
     def of(
         self,
-        play: Callable[[Stage], Any],
+        experiment: Callable[[Stage], Any],
         open_lease: Callable[[], AbstractContextManager[Stage]],
         variant: str | None = None,
     ) -> Observed:
-        if (play, variant) not in self._seen:
-            self._seen[play, variant] = self._run(play, open_lease)
-        return self._seen[play, variant]
+        if (experiment, variant) not in self._seen:
+            self._seen[experiment, variant] = self._run(experiment, open_lease)
+        return self._seen[experiment, variant]
 
     @staticmethod
-    def _run(play: Callable[[Stage], Any], open_lease: Callable[[], AbstractContextManager[Stage]]) -> Observed:
+    def _run(experiment: Callable[[Stage], Any], open_lease: Callable[[], AbstractContextManager[Stage]]) -> Observed:
         stage: Stage | None = None
         result: Any = None
         is_over = False
         try:
             with open_lease() as stage:
-                result = play(stage)
+                result = experiment(stage)
                 is_over = True
         except (KeyboardInterrupt, SystemExit):
             raise
-        except BaseException as error:  # pytest.fail and pytest.skip are none of Exception's
+        except BaseException as error:  # pytest.fail and pytest.skip do not derive from Exception
             if stage is None:
-                return Observed(play.__name__, None, error, None, (), (), clock.now(), clock.now())
+                return Observed(experiment.__name__, None, error, None, (), (), clock.now(), clock.now())
             return Observed.of(stage, None, error, is_over=is_over)
         return Observed.of(stage, result, None)
 
 
 def present(seen: Observed, folder: Path) -> Measured:
-    """Write the plot and the ledger's summary of a play (once), attach both to the current test, and return its numbers."""
+    """Write the experiment's chart and ledger summary once, attach them to the current test and return its figures."""
     if seen.shown:
         allure.replay(seen.landed, seen.name)
     seen.shown = True
     if seen.history is None:
         return Measured()
     if not seen.files:
-        place = folder / "scenarios"
-        place.mkdir(parents=True, exist_ok=True)
-        seen.files["timeline.svg"] = place / f"{seen.name}.svg"
+        directory = folder / "scenarios"
+        directory.mkdir(parents=True, exist_ok=True)
+        seen.files["timeline.svg"] = directory / f"{seen.name}.svg"
         seen.files["timeline.svg"].write_text(
             plot(seen.history, seen.events, title=seen.name, anchor=clock.utc(seen.began))
         )
-        seen.files["ledger.txt"] = place / f"{seen.name}.txt"
+        seen.files["ledger.txt"] = directory / f"{seen.name}.txt"
         seen.files["ledger.txt"].write_text("\n".join(summary(h, seen.events) for h in (*seen.earlier, seen.history)))
         for path in seen.files.values():
             mask_file(path)
     for name, path in seen.files.items():
         allure.attach_file(path, name)
     loads = [figures(history, seen.events) for history in (*seen.earlier, seen.history)]
-    longest = max(loads, key=lambda load: _stood_still(load) or 0.0)
+    longest = max(loads, key=lambda load: _find_longest_gap(load) or 0.0)
     return Measured(
-        outage=_stood_still(longest),
+        outage=_find_longest_gap(longest),
         lost=sum(load.lost for load in loads),
         duplicated=sum(load.duplicated for load in loads),
         unknown=sum(load.unknown for load in loads),
@@ -171,8 +172,8 @@ def present(seen: Observed, folder: Path) -> Measured:
     )
 
 
-def _stood_still(load: Figures) -> float | None:
-    """The longest stretch of any client, whatever it waited for; None where nothing ran."""
+def _find_longest_gap(load: Figures) -> float | None:
+    """Return the longest gap in publishing or delivery, or None if no client ran."""
     return max((s for s in (load.longest_outage, load.longest_delivery_gap) if s is not None), default=None)
 
 
@@ -180,12 +181,12 @@ def show(item: pytest.Item, seen: Observed) -> None:
     run = item.config.stash[RUN]
     try:
         item.stash[MEASURED] = replace(present(seen, run.folder), play=seen.name)
-        of_plays = run.facts.setdefault("outages", {})
-        assert isinstance(of_plays, dict)
-        of_plays[seen.name] = noted(seen.outages())
+        by_experiment = run.facts.setdefault("outages", {})
+        assert isinstance(by_experiment, dict)
+        by_experiment[seen.name] = noted(seen.outages())
         item.user_properties += seen.properties()
         allure.write_performance(item.config.getoption("allure_report_dir", None), seen.name, seen.performance())
-    except Exception as error:  # a picture that can't be drawn must not hide the verdict
+    except Exception as error:  # a charting error must not hide the verdict
         item.add_report_section(
-            "call", "rmqha", f"no plot and no ledger for {seen.name}: {type(error).__name__}: {error}"
+            "call", "rmqha", f"could not write the chart and ledger of {seen.name}: {type(error).__name__}: {error}"
         )

@@ -1,4 +1,4 @@
-"""The order in which scenarios run: on the reference chapter by chapter, on somebody's own files the short questions first."""
+"""The running order: by chapter on the reference stack, short experiments first on a user-supplied configuration."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ from pytest_rmqha.session.selection import in_order
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
 
 SHORT = 30.0
-"""Seconds. Longer plays keep the order of their chapters."""
+"""The limit in seconds for a short experiment. Longer ones stay in chapter order."""
 
 BEGIN, BETWEEN, END = range(3)
 
 Rank = Callable[[Play], int]
-"""How much a play has to do with what was changed; 0 is the most."""
+"""How closely an experiment relates to the configuration change; 0 is the closest."""
 
 
 def of_session(config: pytest.Config, items: Sequence[pytest.Item]) -> list[pytest.Item]:
-    """UsageError where ``--rmq-config-base`` can't be used."""
+    """Return the items in running order. Raise UsageError if ``--rmq-config-base`` is unusable."""
     by_chapter = in_order(items)
     changes = noted_changes(config)
     if config.stash[SETTINGS].config is None:
@@ -33,25 +33,25 @@ def of_session(config: pytest.Config, items: Sequence[pytest.Item]) -> list[pyte
 
 
 def short_ones_first(items: Sequence[pytest.Item], rank: Rank) -> list[pytest.Item]:
-    """``items`` in the order of ``selection.in_order``, sorted play by play: G10, then by ``rank``, and in each rank the short
-    plays before the long ones. Variants, fresh clusters and the promises about the whole run keep their places behind them.
+    """Reorder the result of ``selection.in_order``: G10 first, then by ``rank``, with short experiments first in each rank.
 
-    Of the short ones those of the balancers come first. They cut every client, and then the idle clients of G1 have their
-    ninety seconds in peace while brokers are struck one by one; the other way round the run would wait for them at its end.
+    Variants, fresh clusters and the promises about the entire run stay at the end. Short balancer experiments come
+    first because they disconnect every client. The idle clients of G1 can then complete their 90 s during the broker
+    faults, instead of delaying the end of the run.
     """
-    place = {item: number for number, item in enumerate(items)}
+    position = {item: number for number, item in enumerate(items)}
 
-    def key(play: Play) -> tuple[Any, ...]:
-        first, marks = place[play.items[0]], play.items[0].stash[MARKS]
-        scenarios = [scenario for item in play.items for scenario in item.stash[MARKS].scenarios]
-        if "G10" in play.ids:
+    def key(experiment: Play) -> tuple[Any, ...]:
+        first, marks = position[experiment.items[0]], experiment.items[0].stash[MARKS]
+        scenarios = [scenario for item in experiment.items for scenario in item.stash[MARKS].scenarios]
+        if "G10" in experiment.ids:
             return BEGIN, first
         if marks.variant or marks.fresh_cluster or all(one.runs_with == AT_THE_END for one in scenarios):
             return END, first
-        seconds = play.estimate.seconds
+        seconds = experiment.estimate.seconds
         if seconds > SHORT:
-            return BETWEEN, rank(play), True, first
-        is_balancers = min(one.turn for one in scenarios) == BALANCERS
-        return BETWEEN, rank(play), False, bool(play.faults), not is_balancers, seconds, first
+            return BETWEEN, rank(experiment), True, first
+        is_balancer_test = min(one.turn for one in scenarios) == BALANCERS
+        return BETWEEN, rank(experiment), False, bool(experiment.faults), not is_balancer_test, seconds, first
 
-    return [item for play in sorted(plays_of(items), key=key) for item in play.items]
+    return [item for experiment in sorted(plays_of(items), key=key) for item in experiment.items]

@@ -1,4 +1,4 @@
-"""A test's lease of the session's stack: its own through ``rmq_stage``, or one with others of its play by ``rmq_observe``."""
+"""The fixtures that lease the stack: ``rmq_stage`` for one test, ``rmq_observe`` for an experiment shared by tests."""
 
 from __future__ import annotations
 
@@ -29,20 +29,20 @@ MOST_REBUILDS = 2
 
 STAGE: pytest.StashKey[Stage] = pytest.StashKey()
 LEFT: pytest.StashKey[bool] = pytest.StashKey()
-PLAY: pytest.StashKey[Observed] = pytest.StashKey()
+OBSERVED: pytest.StashKey[Observed] = pytest.StashKey()
 _LEASE: pytest.StashKey[Any] = pytest.StashKey()
 
 
-def _chaos_of(stack: Stack) -> Chaos:
+def _create_chaos(stack: Stack) -> Chaos:
     return Chaos(stack.timeline, on_step=allure.step)
 
 
 @pytest.fixture
 def rmq_stage(request: pytest.FixtureRequest, rmq_stack: Stack) -> Stage:
-    """A scenario's own lease of the stack; it is left, healed and judged inside the test's call."""
+    """The stage, leased for this test alone. The stack is healed and audited within the test's call phase."""
     marks = request.node.stash[MARKS]
     make_ready(rmq_stack, marks)
-    leased = lease(rmq_stack, request.node.name, lambda: _chaos_of(rmq_stack), marks.allowed_logs)
+    leased = lease(rmq_stack, request.node.name, lambda: _create_chaos(rmq_stack), marks.allowed_logs)
     stage = leased.__enter__()
     request.node.stash[STAGE] = stage
     request.node.stash[_LEASE] = leased
@@ -51,7 +51,7 @@ def rmq_stage(request: pytest.FixtureRequest, rmq_stack: Stack) -> Stage:
 
 
 def _leave_uncalled(request: pytest.FixtureRequest, leased: Any) -> None:
-    """The test was never called: another fixture failed, which is left as usual, or the session ends."""
+    """End the lease of a test that was never called, because another fixture failed or the session is ending."""
     if LEFT in request.node.stash:
         return
     stop = request.config.stash.get(CLEAN_STOP, None)
@@ -62,7 +62,7 @@ def _leave_uncalled(request: pytest.FixtureRequest, leased: Any) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, object]:
-    """Leave a scenario's lease inside its call phase, so that what does not come back whole fails the scenario itself."""
+    """End the lease within the call phase, so that a stack that does not recover fails the scenario itself."""
     if MARKS in pyfuncitem.stash and pyfuncitem.stash[MARKS].ids:
         allure_view.begin(pyfuncitem)
     leased, run = pyfuncitem.stash.get(_LEASE, None), pyfuncitem.config.stash[RUN]
@@ -71,9 +71,9 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, o
             return (yield)
         except ENDS_THE_SESSION:
             raise
-        except BaseException as error:  # pytest.fail is none of Exception's
-            if PLAY in pyfuncitem.stash:
-                seen = pyfuncitem.stash[PLAY]
+        except BaseException as error:  # pytest.fail does not derive from Exception
+            if OBSERVED in pyfuncitem.stash:
+                seen = pyfuncitem.stash[OBSERVED]
                 stack = pyfuncitem.config.stash[STACK]
                 known = failure_evidence.of_play(stack, run.folder, seen.name, error, seen.began, seen.ended)
                 if known and isinstance(error, InvariantNotUpheld):
@@ -108,10 +108,10 @@ def _rmq_observations() -> Observations:
 def rmq_observe(
     request: pytest.FixtureRequest, rmq_stack: Stack, _rmq_observations: Observations
 ) -> Callable[[Callable[[Stage], Any]], Any]:
-    """``observe(play)``: runs ``play(stage)`` on the first call of the session and returns what it saw on every call.
+    """``rmq_observe(experiment)`` runs ``experiment(stage)`` once per session and returns its result on every call.
 
-    One fault may answer several scenario ids: each keeps its own test and assertion on the same observation. What
-    ``play`` raises, and a stack that does not come back whole, fails every one of them.
+    One fault can thus serve several scenarios, each with its own test. If the experiment raises or the stack does not
+    recover, all of these tests fail.
     """
 
     def observe(play: Callable[[Stage], Any]) -> Any:
@@ -120,7 +120,7 @@ def rmq_observe(
         @contextlib.contextmanager
         def open_lease() -> Iterator[Stage]:
             make_ready(rmq_stack, marks)
-            leased = lease(rmq_stack, play.__name__, lambda: _chaos_of(rmq_stack), marks.allowed_logs)
+            leased = lease(rmq_stack, play.__name__, lambda: _create_chaos(rmq_stack), marks.allowed_logs)
             files = request.config.stash.get(CONFIGURATION, None)
             with watch_for_overload(leased, files.queue_count if files else 0) as stage:
                 stage.demonstrates = request.config.stash[SETTINGS].is_reference
@@ -128,7 +128,7 @@ def rmq_observe(
                 yield stage
 
         seen = _rmq_observations.of(play, open_lease, variant=marks.variant)
-        request.node.stash[PLAY] = seen
+        request.node.stash[OBSERVED] = seen
         show(request.node, seen)
         # After a loss, nothing is excused: an undecided time limit would end the test before it reports the loss.
         if seen.overload and not request.node.stash.get(MEASURED, Measured()).lost:
@@ -140,10 +140,10 @@ def rmq_observe(
 
 
 def make_ready(stack: Stack, marks: Marks) -> None:
-    """A new cluster where the scenario asks for one or the old one can't be healed, and the variant that it asks for."""
+    """Rebuild the cluster if it is dirty or the test requires a fresh one, and switch to the variant of the test."""
     if stack.failed_rebuilds >= MOST_REBUILDS:
         pytest.exit(
-            f"the stack could not be built anew {MOST_REBUILDS} times in a row: nothing more can be judged",
+            f"rebuilding the stack failed {MOST_REBUILDS} times in a row; the remaining scenarios cannot run",
             returncode=pytest.ExitCode.TESTS_FAILED,
         )
     if stack.worn or (marks.fresh_cluster and stack.leases):

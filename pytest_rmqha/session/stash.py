@@ -1,4 +1,4 @@
-"""The keys under which the parts of the plugin find each other's things in a pytest session."""
+"""The pytest stash keys that the parts of the plugin share."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ RUN: pytest.StashKey[Run] = pytest.StashKey()
 RECORDS: pytest.StashKey[list[ScenarioRecord]] = pytest.StashKey()
 LEFT_OUT: pytest.StashKey[list[LeftOut]] = pytest.StashKey()
 MANIFEST: pytest.StashKey[Manifest] = pytest.StashKey()
-"""As it was built at the end of the session; a session that was refused has none."""
+"""The final manifest; not set after a usage error."""
 MEASURED: pytest.StashKey[Measured] = pytest.StashKey()
 CHOSEN: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
-"""The scenarios of the session, as they run."""
+"""The selected scenarios, in running order."""
 ACCEPTED: pytest.StashKey[bool] = pytest.StashKey()
-"""There once nothing was refused: only then the session has a run."""
+"""Set once collection has ended without a usage error; only then does the session have a run."""
 NOT_CHOSEN: pytest.StashKey[dict[str, Marks]] = pytest.StashKey()
 PARALLEL: pytest.StashKey[bool] = pytest.StashKey()
 
 
 def only_looking(config: pytest.Config) -> bool:
-    """No scenario runs: a plan or a collection was asked for."""
+    """Return whether the session only plans or collects."""
     return config.stash[SETTINGS].plan or bool(config.getoption("collectonly"))

@@ -1,4 +1,4 @@
-"""What goes on at this moment, from what the session and the timeline tell, and one line that says it."""
+"""Tracks the progress of a session from its tests and timeline events, and formats it as one line."""
 
 from __future__ import annotations
 
@@ -7,53 +7,54 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from threading import Lock
 
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.clock import now
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.waiting import Wait, awaited
 
 BRING_UP = "bring-up: "
-FAULT = {
+FAULT_PHASES = {
     "fault.injected": "fault injected",
-    "fault.seen": "fault seen in effect",
+    "fault.seen": "fault in effect",
     "fault.healed": "healing",
     "fault.gone": "fault gone",
 }
-STALE = 10.0
-LEAST_SPAN = 1.0
-LEAST_WORDS = 9
-WORDS = re.compile(" confirmed| delivered")
+STALE_AFTER = 10.0
+MIN_SAMPLE_INTERVAL = 1.0
+MIN_CHARACTERS = 9
+RATE_WORDS = re.compile(" confirmed| delivered")
 
 
 @dataclass(frozen=True)
 class Step:
-    """One test of the session: what the line calls it, and the play that it asks for with its estimated seconds."""
+    """A test of the session, with its label, its experiment and the estimated duration of that experiment."""
 
     nodeid: str
     label: str
-    play: str
+    experiment: str
     seconds: float
 
 
 class LoadRates:
-    """Rates from counters that somebody hands in now and then; nothing while they are older than 10 s."""
+    """Message rates, computed from periodic samples of the workload's counters."""
 
     def __init__(self, clock: Callable[[], float] = now) -> None:
         self._clock = clock
         self._seen: list[tuple[float, int, int]] = []
 
     def counted(self, at: float, confirmed: int, delivered: int) -> None:
-        """Totals of the running load at a moment (monotonic). Totals that fall are another load's. From any thread."""
+        """Record the totals at a monotonic time, from any thread. Lower totals mean that a new workload has started."""
         last = self._seen[-1:]
         if last and (confirmed < last[0][1] or delivered < last[0][2]):
             last = []
-        if last and at - last[0][0] < LEAST_SPAN:
+        if last and at - last[0][0] < MIN_SAMPLE_INTERVAL:
             return
         self._seen = [*last, (at, confirmed, delivered)]
 
     def __call__(self) -> str:
-        """``298/s confirmed, 301/s delivered``, or nothing."""
+        """Return ``298/s confirmed, 301/s delivered``, or "" without recent samples."""
         seen = self._seen
-        if len(seen) < 2 or self._clock() - seen[1][0] > STALE or seen[1][0] <= seen[0][0]:
+        if len(seen) < 2 or self._clock() - seen[1][0] > STALE_AFTER or seen[1][0] <= seen[0][0]:
             return ""
         (then, confirmed, delivered), (at, confirmed_now, delivered_now) = seen
         span = at - then
@@ -61,7 +62,7 @@ class LoadRates:
 
 
 class Status:
-    """Thread-safe: the session and the timeline tell, a display asks. ``rates`` is asked for text in the display's thread."""
+    """The thread-safe state behind the status line. ``rates`` is called in the display thread."""
 
     def __init__(
         self,
@@ -74,19 +75,19 @@ class Status:
     ) -> None:
         self.rates = rates
         self._steps = {step.nodeid: (number, step) for number, step in enumerate(steps, 1)}
-        self._costs = {step.play: step.seconds for step in steps}
+        self._costs = {step.experiment: step.seconds for step in steps}
         self._bring_up = bring_up
         self._awaits = awaits
         self._clock = clock
         self._lock = Lock()
         self._began = self._current_began = clock()
         self._current: Step | None = None
-        self._paid: set[str] = set()
+        self._finished: set[str] = set()
         self._is_up = False
         self._phase = "bring-up"
 
     def begin(self, nodeid: str) -> None:
-        """A test of ours begins; another is passed over."""
+        """Note the start of a test. Tests that are not scenarios are ignored."""
         if nodeid not in self._steps:
             return
         with self._lock:
@@ -97,12 +98,12 @@ class Status:
     def end(self, nodeid: str) -> None:
         with self._lock:
             if self._current is not None and self._current.nodeid == nodeid:
-                self._paid.add(self._current.play)
+                self._finished.add(self._current.experiment)
                 self._is_up = True
                 self._current, self._phase = None, "between scenarios"
 
     def heard(self, event: Event) -> None:
-        """An event of the timeline."""
+        """Update the phase from a timeline event."""
         phase = self._phase_of(event)
         if phase is None:
             return
@@ -112,53 +113,59 @@ class Status:
                 self._is_up, self._current_began = True, event.at
 
     def _phase_of(self, event: Event) -> str | None:
-        if event.kind in FAULT:
-            return f"{FAULT[event.kind]}: {event.subject}"
+        if event.kind in FAULT_PHASES:
+            return f"{FAULT_PHASES[event.kind]}: {event.subject}"
         if event.kind == "wait.begin" and event.subject.startswith((BRING_UP, "steady state")):
             return event.subject
         if event.kind == "scenario.begin":
             return "no fault yet"
-        return "scenario over" if event.kind == "scenario.end" else None
+        return "scenario finished" if event.kind == "scenario.end" else None
 
     def left(self) -> float:
-        """Estimated seconds until the session ends; a play that takes longer than estimated counts nothing more."""
+        """Estimate the seconds until the session ends. An overdue experiment counts as zero."""
         with self._lock:
             now_ = self._clock()
-            current = self._current.play if self._current else ""
-            ahead = sum(cost for play, cost in self._costs.items() if play not in self._paid and play != current)
+            current = self._current.experiment if self._current else ""
+            ahead = sum(
+                cost
+                for experiment, cost in self._costs.items()
+                if experiment not in self._finished and experiment != current
+            )
             spent = now_ - self._current_began if self._is_up else 0.0
-            here = 0.0 if current in self._paid else max(0.0, self._costs.get(current, 0.0) - spent)
+            here = 0.0 if current in self._finished else max(0.0, self._costs.get(current, 0.0) - spent)
             bring_up = 0.0 if self._is_up else max(0.0, self._bring_up - (now_ - self._began))
             return ahead + here + bring_up
 
     def line(self, width: int | None = None) -> str:
-        """Scenario and number, phase, what is awaited and for how long yet, rates, what is left of the session.
+        """Format the scenario, the phase, the current wait, the rates and the remaining time.
 
-        In ``width`` characters the words of phase and wait are cut first, so that every number is still there at 80.
+        To fit ``width``, the phase and the wait are shortened first, so that all numbers remain visible at 80 columns.
         """
         with self._lock:
             step, phase = self._current, self._phase
         where = (
-            f"{self._steps[step.nodeid][0]}/{len(self._steps)} {step.label}" if step else f"{len(self._steps)} tests"
+            f"{self._steps[step.nodeid][0]}/{len(self._steps)} {step.label}"
+            if step
+            else format_count(len(self._steps), "test")
         )
-        wait, rates, left = self._awaits(), self._rates_told(), f"session: about {_span(self.left())} left"
+        wait, rates, left = self._awaits(), self._read_rates(), f"session: about {_format_duration(self.left())} left"
 
-        def told(phase: str, what: str, rates: str, left: str) -> str:
-            awaits = [f"awaits {what}, {wait.left:.0f} s left"] if wait is not None else []
+        def join(phase: str, what: str, rates: str, left: str) -> str:
+            awaits = [f"awaiting {what}, {wait.left:.0f} s left"] if wait is not None else []
             return " | ".join(_printable(part) for part in [f"[{where}] {phase}", *awaits, rates, left] if part)
 
         what = wait.what if wait is not None else ""
-        if width is None or len(told(phase, what, rates, left)) <= width:
-            return told(phase, what, rates, left)
-        rates, left = WORDS.sub("", rates), left.removeprefix("session: about ")
-        what = _cut(what, len(told(phase, what, rates, left)) - width)
-        phase = _cut(phase, len(told(phase, what, rates, left)) - width)
-        return told(phase, what, rates, left)
+        if width is None or len(join(phase, what, rates, left)) <= width:
+            return join(phase, what, rates, left)
+        rates, left = RATE_WORDS.sub("", rates), left.removeprefix("session: about ")
+        what = _cut(what, len(join(phase, what, rates, left)) - width)
+        phase = _cut(phase, len(join(phase, what, rates, left)) - width)
+        return join(phase, what, rates, left)
 
-    def _rates_told(self) -> str:
+    def _read_rates(self) -> str:
         try:
             return self.rates()
-        except Exception:  # who only looks must not harm the run: a status line without rates says so by having none
+        except Exception:  # the status line must never break the run
             return ""
 
 
@@ -167,10 +174,10 @@ def _printable(text: str) -> str:
 
 
 def _cut(text: str, excess: int) -> str:
-    """``excess`` characters less, if so many are left to go."""
-    keep = max(len(text) - excess - 1, LEAST_WORDS)
+    """Shorten the text by ``excess`` characters, but keep a readable minimum."""
+    keep = max(len(text) - excess - 1, MIN_CHARACTERS)
     return text if excess <= 0 or keep + 1 >= len(text) else f"{text[:keep].rstrip()}…"
 
 
-def _span(seconds: float) -> str:
+def _format_duration(seconds: float) -> str:
     return f"{seconds / 60:.0f} min" if seconds >= 90 else f"{seconds:.0f} s"

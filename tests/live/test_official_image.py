@@ -144,7 +144,7 @@ def test_a_scenario_is_green_on_the_real_broker_of_a_line_that_our_images_do_not
     seen = run_with(management(line))
 
     assert seen.code == 0, seen.output[-4000:]
-    assert f"RabbitMQ line: {line} " in seen.output
+    assert f"RabbitMQ series: {line} " in seen.output
     assert list(seen.outcomes.values()) == ["passed"], seen.output[-4000:]
 
 

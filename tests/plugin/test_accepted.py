@@ -136,7 +136,7 @@ def test_a_file_that_is_not_there_is_named(session: Session) -> None:
     result = session(scenario("holds()"), "--rmq-agreement=agred.yaml")
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
-    assert re.search(r"--rmq-agreement: got agred\.yaml; .*agred\.yaml is not there", result.stderr.str())
+    assert re.search(r"--rmq-agreement: got agred\.yaml; .*agred\.yaml does not exist", result.stderr.str())
 
 
 def test_what_a_setting_costs_is_said_of_a_green_run(agreed: Agreed) -> None:

@@ -115,7 +115,7 @@ def test_what_is_wrong_in_the_deployed_files_stops_nothing(
 def test_a_folder_that_is_not_there_is_refused(session: Session, change: Change) -> None:
     result = session(MEASURED, change("haproxy.cfg", "defaults\n")[0], "--rmq-config-base=nowhere")
     assert result.ret == pytest.ExitCode.USAGE_ERROR
-    result.stderr.fnmatch_lines(["ERROR: --rmq-config-base: got nowhere; *not there: name the folder*"])
+    result.stderr.fnmatch_lines(["ERROR: --rmq-config-base: got nowhere; *does not exist: correct the path*"])
 
 
 def test_what_is_deployed_alone_says_nothing(session: Session, change: Change) -> None:

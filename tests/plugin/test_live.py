@@ -30,7 +30,7 @@ def test_it(request, monkeypatch):
     timeline.add("fault.seen", "SIGKILL rmq3")
     print("said by the test")
     until = time.monotonic() + 1.2
-    seen = lambda: any("awaits a leader" in text for text in shown) if shows else time.monotonic() > until
+    seen = lambda: any("awaiting a leader" in text for text in shown) if shows else time.monotonic() > until
     await_match(seen, bool, what="a leader", within=seconds(60))
     holds()
 
@@ -56,9 +56,9 @@ def test_in_a_pipe_plain_lines(fast: Session, capture: str) -> None:
     result = fast(SLOW, f"--capture={capture}")
 
     assert result.ret == pytest.ExitCode.OK
-    phase = r"rmqha \d\d:\d\d:\d\dZ \[1/2 N1\] fault seen in effect: SIGKILL rmq3"
+    phase = r"rmqha \d\d:\d\d:\d\dZ \[1/2 N1\] fault in effect: SIGKILL rmq3"
     result.stdout.re_match_lines(
-        [rf"{phase} \| awaits a leader, \d+ s left \| 300/s confirmed \| session: about \d+ (s|min) left$"]
+        [rf"{phase} \| awaiting a leader, \d+ s left \| 300/s confirmed \| session: about \d+ (s|min) left$"]
     )
     text = "\n".join(result.outlines)
     assert "\r" not in text and "\x1b" not in text
@@ -113,9 +113,7 @@ def on_a_terminal(pytester: pytest.Pytester, *options: str) -> str:
 def test_on_a_terminal_one_line_below_the_reporters(session: Session, pytester: pytest.Pytester) -> None:
     session(SLOW, "--collect-only")
     text = on_a_terminal(pytester)
-    assert re.search(
-        r"\x1b7\r\r\n\[1/2 N1\] fault seen in[^|]*… \| awaits a leader, \d+ s left \| .* (s|min) left", text
-    )
+    assert re.search(r"\x1b7\r\r\n\[1/2 N1\] fault in[^|]*… \| awaiting a leader, \d+ s left \| .* (s|min) left", text)
     assert text.rindex("\x1b[J") > text.rindex("\x1b8")
     assert "rmqha 1" not in text and "said by the test" not in text
 
@@ -123,5 +121,5 @@ def test_on_a_terminal_one_line_below_the_reporters(session: Session, pytester: 
 def test_a_terminal_that_tests_write_to_gets_plain_lines(fast: Session, pytester: pytest.Pytester) -> None:
     fast(SLOW, "--collect-only")
     text = on_a_terminal(pytester, "-s")
-    assert "Z [1/2 N1] fault seen in effect" in text
+    assert "Z [1/2 N1] fault in effect" in text
     assert "\x1b7" not in text

@@ -52,7 +52,7 @@ def _literal(message: str) -> str:
 def test_a_marker_without_a_scenario_means_nothing(session: Session) -> None:
     result = session("@pytest.mark.rmq_fresh_cluster\ndef test_it(): pass")
     assert result.ret == pytest.ExitCode.USAGE_ERROR
-    result.stderr.fnmatch_lines(["*test_it: marker rmq_fresh_cluster: got it without rmq_scenario; expected both*"])
+    result.stderr.fnmatch_lines(["*test_it: marker rmq_fresh_cluster: got no rmq_scenario marker; expected both*"])
 
 
 def test_all_wrong_markers_are_listed_at_once(session: Session) -> None:
@@ -75,7 +75,7 @@ def test_workers_of_xdist_run_no_scenario(session: Session) -> None:
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stdout.fnmatch_lines(
-        ["ERROR: -n: got workers; expected -n0 with scenarios, one cluster at a time*To do: run without -n."]
+        ["ERROR: -n: got workers; expected -n0, because scenarios share one cluster*To do: run without -n."]
     )
     result.stdout.no_fnmatch_line("*passed*")
 

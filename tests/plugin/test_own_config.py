@@ -23,8 +23,8 @@ def test_files_that_are_named_by_absolute_path_are_taken(session: Session, pytes
 @pytest.mark.parametrize(
     ("name", "text", "message"),
     [
-        ("ca.pem", "x", "nothing reads ca.pem, so it would go untested: *name it by its absolute path*"),
-        ("lb1/keepalive.conf", "x", "nothing reads lb1/keepalive.conf*write keepalived.conf*"),
+        ("ca.pem", "x", "no program reads ca.pem, so it would not be tested: *refer to it by its absolute path*"),
+        ("lb1/keepalive.conf", "x", "no program reads lb1/keepalive.conf*write keepalived.conf*"),
     ],
 )
 def test_a_file_that_would_go_untested_ends_the_session(
@@ -52,7 +52,7 @@ def test_who_keeps_the_management_off_the_vip_is_not_asked_for_it(
     result = session(f"{SCENARIO}\n\n{needs}", "--rmq-config=theirs", "--rmq-plan")
 
     text = result.stdout.str()
-    assert ("no haproxy.cfg leads to it: the management is not behind the VIP" in text) is not runs, text
+    assert ("requires the management API behind the VIP, which no haproxy.cfg provides" in text) is not runs, text
 
 
 def test_clients_of_a_vip_that_does_not_lead_to_amqp_are_not_asked_for(
@@ -66,6 +66,6 @@ def test_clients_of_a_vip_that_does_not_lead_to_amqp_are_not_asked_for(
     result.stdout.fnmatch_lines(
         [
             "AMQP is not behind the VIP: the test clients try each broker*",
-            "left out, *AMQP is not behind the VIP: V18*",
+            "left out, requires AMQP behind the VIP, *: V18*",
         ]
     )

@@ -31,7 +31,7 @@ def test_five_brokers_are_asked_what_three_are_asked(line: str, more: set[str]) 
     runs, said = planned(EXAMPLE / "compose.yaml", f"--rmq-config={EXAMPLE / 'config'}", f"--rmq-version={line}")
 
     assert runs >= WITH_A_MAJORITY | more
-    assert "it takes exactly 3" not in said
+    assert "requires exactly 3" not in said
 
 
 @pytest.mark.parametrize("brokers", [2, 4])
@@ -46,5 +46,7 @@ def test_two_brokers_have_no_majority_to_ask_for_and_four_have(tmp_path: Path, b
     asked = WITH_A_MAJORITY | {"S2", "S10", "P2", "P3"}
     assert runs & asked == (asked if brokers == 4 else set())
     assert runs >= {"V1", "V2", "V4", "V6"}, "no broker dies there"
-    assert ("of 2 in some no majority is left when one dies" in said) == (brokers == 2)
-    assert f"some has {brokers} brokers, it takes exactly 3, each with a part of its own" in said
+    assert ("so that a majority remains when one fails (some has 2)" in said) == (brokers == 2)
+    assert (
+        f"requires exactly 3 brokers, each with its own role and a replica of every queue (some has {brokers})" in said
+    )

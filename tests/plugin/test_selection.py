@@ -39,8 +39,8 @@ def test_what_is_left_out_is_listed_with_its_reason(session: Session) -> None:
     result.assert_outcomes(passed=3, deselected=3)
     result.stdout.fnmatch_lines_random(
         [
-            "left out, line 4.0 has no mirrored queues, lines 3.8 to 3.13 have: N6",
-            "left out, three has disc nodes only; three has 3 of the 5 brokers it takes: C2",
+            "left out, requires mirrored queues (RabbitMQ 3.8 to 3.13, not 4.0): N6",
+            "left out, requires a RAM node (three has disc nodes only); requires at least 5 brokers (three has 3): C2",
             "1 scenario runs only with --rmq-profile=nightly: L8",
         ]
     )
@@ -53,8 +53,8 @@ def test_somebodys_own_configuration_meets_promises_only(session: Session, pytes
 
     result.stdout.fnmatch_lines_random(
         [
-            "left out, a demonstration sets an unsafe thing itself: it runs on *: N8 C2 (2 tests)",
-            "left out, variant preempt changes the reference configuration*: P2",
+            "left out, demonstrations run only on the reference stack: N8 C2 (2 tests)",
+            "left out, variant preempt applies only to the reference configuration: P2",
             "*: passed (L8)",
         ]
     )
@@ -74,7 +74,9 @@ def test_what_the_command_line_leaves_out_is_listed_too(session: Session) -> Non
 def test_files_that_were_named_are_not_the_whole(session: Session) -> None:
     result = session(SCENARIOS, "test_scenarios.py")
     result.stdout.fnmatch_lines(
-        ["INCOMPLETE: nothing red, but * promises were not part of the run: *; only test_scenarios.py was asked."]
+        [
+            "INCOMPLETE: nothing red, but * promises were not part of the run: *; the run was limited to test_scenarios.py."
+        ]
     )
 
 
@@ -179,5 +181,5 @@ def test_the_plan_runs_nothing_and_needs_no_docker(
             "*a synchronised replica takes over from a killed queue leader*",
         ]
     )
-    result.stdout.fnmatch_lines(["left out, line 4.3 has no mirrored queues*"])
+    result.stdout.fnmatch_lines(["left out, requires mirrored queues (*, not 4.3)*"])
     assert not (pytester.path / "reports").exists()

@@ -13,17 +13,17 @@ CASES = {
     "an unknown version": (("images", "list", "--version=3.7"), "rmqha: RabbitMQ line: got 3.7; expected 3.8, 3.9, 3.10, 3.11, 3.12, 3.13, 4.0, 4.1, 4.2, 4.3. To do: *"),
     "a registry with its scheme": (
         ("images", "build", "--registry=https://registry.example.org"),
-        "rmqha: --registry: got https://registry.example.org; expected a registry prefix such as registry.example.org/mirror. To do: leave out https:// and blanks.",
+        "rmqha: --registry: got https://registry.example.org; expected a registry prefix such as registry.example.org/mirror. To do: remove https:// and spaces.",
     ),
     "an image with a blank": (
         ("images", "build", "--broker-image=My Image"),
-        "rmqha: --broker-image: got My Image; expected an image reference such as rabbitmq:3.13-management. To do: check for blanks and capital letters.",
+        "rmqha: --broker-image: got My Image; expected an image reference such as rabbitmq:3.13-management. To do: remove spaces and capital letters.",
     ),
     "a run that has nothing on the engine": (
         ("clean", "--run=20260101-000000-abcd"),
         "rmqha: --run: got 20260101-000000-abcd; expected a run with something on the engine; there is none. To do: name one of these, or leave --run out *",
     ),
-    "a configuration that is not there": (("config", "check", "nowhere"), "rmqha: DIR: got nowhere; expected a readable folder *is not there: name the folder."),
+    "a configuration that is not there": (("config", "check", "nowhere"), "rmqha: DIR: got nowhere; expected a readable folder *does not exist: correct the path."),
 }  # fmt: skip
 
 

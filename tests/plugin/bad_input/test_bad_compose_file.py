@@ -199,7 +199,7 @@ def test_an_image_that_it_states_is_the_one_that_is_run(world: World) -> None:
 def test_an_image_that_it_states_is_named_in_the_header_unless_an_option_names_another(world: World) -> None:
     world.write("own.yaml", GOOD.replace("rmqha/balancer:bookworm", "mine/balancer:1"))
     world.environment["PATH"] = ""
-    line = "image of the balancers: mine/balancer:1, as the compose file says"
+    line = "balancer image: mine/balancer:1 (from the Compose file)"
 
     assert line in world.pytest("--rmq-topology=./own.yaml", "--rmq-plan").out
     said = world.pytest("--rmq-topology=./own.yaml", "--rmq-plan", "--rmq-balancer-image=mine/other:2")
@@ -212,4 +212,4 @@ def test_a_shipped_topology_is_planned_without_docker(world: World) -> None:
     said = world.pytest("--rmq-topology=3node", "--rmq-plan")
 
     assert said.code == 0 and "N1 " in said.out, said
-    assert "image of the" not in said.out
+    assert "(from the Compose file)" not in said.out

@@ -210,8 +210,8 @@ def test_an_image_whose_line_lacks_its_balancer(world: World) -> None:
 def test_a_store_that_the_line_can_not_run_on(world: World) -> None:
     world.refuses(
         world.pytest("--rmq-store=khepri"),
-        "ERROR: --rmq-store: got khepri with RabbitMQ 3.10; expected mnesia, the only metadata store of that line. "
-        "To do: leave it out, or take one of the lines 4.0 to 4.2, which run on both.",
+        "ERROR: --rmq-store: got khepri with RabbitMQ 3.10; expected mnesia, the only metadata store of that series. "
+        "To do: omit the option, or use a series that supports both stores (4.0 to 4.2).",
     )
 
 

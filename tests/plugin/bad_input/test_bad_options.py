@@ -6,8 +6,8 @@ import pytest
 
 from tests.plugin.bad_input.conftest import World
 
-SHARD = "; expected I/N with I from 1 to N, and N up to 99. To do: write e.g. 1/3 for the first part of three."
-TOPOLOGY = "; expected 1node, 2disc1ram, 3node*, or the path of a compose file. To do: "
+SHARD = "; expected I/N with I from 1 to N, and N up to 99. To do: write e.g. 1/3 for the first of three shards."
+TOPOLOGY = "; expected 1node, 2disc1ram, 3node*, or the path of a Compose file. To do: "
 CASES = {
     "part nothing of nothing": ("--rmq-shard=0/0", f"--rmq-shard: got 0/0{SHARD}"),
     "part nothing": ("--rmq-shard=0/3", f"--rmq-shard: got 0/3{SHARD}"),
@@ -15,14 +15,14 @@ CASES = {
     "too many parts": ("--rmq-shard=1/100", f"--rmq-shard: got 1/100{SHARD}"),
     "a part in words": ("--rmq-shard=first", f"--rmq-shard: got first{SHARD}"),
     "a negative part": ("--rmq-shard=-1/3", f"--rmq-shard: got -1/3{SHARD}"),
-    "more parts than plays": ("--rmq-shard=1/2", "--rmq-shard: got 1/2; expected at most 1 shards. To do: 1 plays run, *take fewer shards."),
+    "more parts than plays": ("--rmq-shard=1/2", "--rmq-shard: got 1/2; expected at most 1 shard, *. To do: use fewer shards."),
     "an unknown topology": ("--rmq-topology=4nodes", f"--rmq-topology: got 4nodes{TOPOLOGY}write *node."),
     "a topology that resembles nothing": ("--rmq-topology=prod", f"--rmq-topology: got prod{TOPOLOGY}name one of these, or write a path as ./prod.yaml."),
     "a folder as topology": ("--rmq-topology=./docker", f"--rmq-topology: got ./docker{TOPOLOGY}there is no file */docker."),
     "no topology": ("--rmq-topology=", f"--rmq-topology: got *{TOPOLOGY}*"),
     "an infinite budget": ("--rmq-budget-scale=inf", "--rmq-budget-scale: got inf; expected a number above 0, up to 100. To do: use 1 *"),
     "no number as budget": ("--rmq-budget-scale=nan", "--rmq-budget-scale: got nan; expected a number above 0, up to 100. To do: *"),
-    "a negative seed": ("--rmq-seed=-1", "--rmq-seed: got -1; expected a whole number from 0 on. To do: copy *"),
+    "a negative seed": ("--rmq-seed=-1", "--rmq-seed: got -1; expected a non-negative integer. To do: copy *"),
     "a run to resume that is not there": ("--rmq-resume=20260101-000000-abcd", "--rmq-resume: got 20260101-000000-abcd; expected the name of a run *. To do: *"),
     "a run to resume with blanks": ("--rmq-resume=last run", "--rmq-resume: got last run; expected the name of a run *. To do: copy the name from the reports folder."),
 }  # fmt: skip
@@ -53,6 +53,6 @@ def test_a_verdict_is_never_retried_by_a_plugin_of_another_name(world: World) ->
     )
     world.refuses(
         world.pytest("--force-flaky"),
-        "ERROR: --force-flaky: got True; expected 0 with scenarios, because a verdict is never retried: a stack that loses "
-        "messages now and then is not safe. To do: remove --force-flaky (also from the ini file).",
+        "ERROR: --force-flaky: got True; expected 0, because a verdict is never retried: a stack that loses "
+        "messages occasionally is not safe. To do: remove --force-flaky (also from the ini file).",
     )

@@ -17,7 +17,7 @@ def test_a_file_where_the_reports_should_be(world: World) -> None:
     world.write("evidence", "x")
     world.refuses(
         world.pytest("--rmq-reports=evidence"),
-        f"ERROR: --rmq-reports: got evidence; expected a folder. To do: {world.place}/evidence is a file: name another place.",
+        f"ERROR: --rmq-reports: got evidence; expected a folder. To do: {world.place}/evidence is a file: choose another path.",
     )
 
 
@@ -26,7 +26,7 @@ def test_a_file_above_the_reports(world: World) -> None:
     world.refuses(
         world.pytest("--rmq-reports=evidence/here"),
         f"ERROR: --rmq-reports: got {world.place}/evidence/here; expected a folder that can be made. To do: "
-        f"{world.place}/evidence is a file: name another place.",
+        f"{world.place}/evidence is a file: choose another path.",
     )
 
 
@@ -73,10 +73,10 @@ def test_a_limit_on_what_may_be_written(world: World) -> None:
 CONFIGURATION = "ERROR: --rmq-config: got theirs; expected a readable folder with rabbitmq.conf, *. To do: "
 MEMBER = "expected a host of topology 3node: rmq1, rmq2, rmq3, lb1, lb2. To do: rename the sub-folder after a service or host name *"
 FOLDERS = {
-    "an empty folder": ((), CONFIGURATION + "* holds none of them: name the folder that does."),
-    "notes only": (("README.md",), CONFIGURATION + "* holds none of them: name the folder that does."),
-    "a misspelt file": (("rabitmq.conf", "haproxy.cfg"), CONFIGURATION + "nothing reads rabitmq.conf, *: write rabbitmq.conf."),
-    "a file that nothing names": (("rabbitmq.conf", "old.txt"), CONFIGURATION + "nothing reads old.txt, so it would go untested: *"),
+    "an empty folder": ((), CONFIGURATION + "* contains none of these files: give the folder that does."),
+    "notes only": (("README.md",), CONFIGURATION + "* contains none of these files: give the folder that does."),
+    "a misspelt file": (("rabitmq.conf", "haproxy.cfg"), CONFIGURATION + "no program reads rabitmq.conf, *: write rabbitmq.conf."),
+    "a file that nothing names": (("rabbitmq.conf", "old.txt"), CONFIGURATION + "no program reads old.txt, so it would not be tested: *"),
     "a member that does not exist": (
         ("rabbitmq.conf", "rmq9/rabbitmq.conf"),
         "ERROR: sub-folder of the configuration */theirs: got rmq9; " + MEMBER,
@@ -99,7 +99,7 @@ def test_a_configuration_folder_is_refused(world: World, names: tuple[str, ...],
 
 def test_a_file_instead_of_a_configuration_folder(world: World) -> None:
     world.write("theirs", "x")
-    world.refuses(world.pytest("--rmq-config=theirs"), CONFIGURATION + "*/theirs is a file: name the folder.")
+    world.refuses(world.pytest("--rmq-config=theirs"), CONFIGURATION + "*/theirs is a file: correct the path.")
 
 
 def test_a_configuration_file_that_is_a_link_to_nothing(world: World) -> None:

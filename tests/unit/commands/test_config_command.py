@@ -134,7 +134,7 @@ def test_the_exit_code_of_a_check(
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (["nowhere"], "DIR: got nowhere; *is not there"),
+        (["nowhere"], "DIR: got nowhere; *does not exist"),
         (["."], "DIR: got .; "),
         ([".", "--topology", "3nodes"], "--topology: got 3nodes"),
         ([".", "--version", "3.7"], "--version: got 3.7"),

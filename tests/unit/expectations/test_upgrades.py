@@ -85,7 +85,7 @@ def test_the_option_takes_a_line_or_an_image() -> None:
     assert asked().upgrade_to is None
     assert asked(upgrade_to="4.3").upgrade_to == "4.3"
     assert asked(upgrade_to=OFFICIAL.format("4.2")).upgrade_to == "rabbitmq:4.2-management"
-    with pytest.raises(UserInputError, match=r"--rmq-upgrade-to: got 4.4; expected one of the lines 3.8, "):
+    with pytest.raises(UserInputError, match=r"--rmq-upgrade-to: got 4.4; expected one of the series 3.8, "):
         asked(upgrade_to="4.4")
 
 

@@ -32,11 +32,15 @@ def test_every_answer_is_shown_on_its_lines() -> None:
     for answer in claims.answers():
         for name in answer.shown_by:
             missing = {*answer.covered} - known.get(name, set())
-            assert not missing, f"{name} does not run on {sorted(missing)}: {answer.says}"
-        assert answer.shown_by or answer in (claims.NO_MIRRORS, claims.NO_FLEETING) or answer.says == claims.NOT_TRIED
+            assert not missing, f"{name} does not run on {sorted(missing)}: {answer.conclusion}"
+        assert (
+            answer.shown_by
+            or answer in (claims.NO_MIRRORS, claims.NO_TRANSIENT)
+            or answer.conclusion == claims.NOT_TRIED
+        )
 
 
 def test_no_line_has_two_answers_to_one_claim() -> None:
     for of_title in claims.CLAIMS.values():
         for claim, found in of_title.items():
-            assert all(LINES.index(a.lines[1]) < LINES.index(b.lines[0]) for a, b in pairwise(found)), claim
+            assert all(LINES.index(a.series[1]) < LINES.index(b.series[0]) for a, b in pairwise(found)), claim

@@ -71,7 +71,7 @@ def test_a_line_and_its_store(given: dict[str, dict[str, str]], line: str) -> No
     [
         (
             {"option": {"version": "3.13", "store": "khepri"}},
-            "--rmq-store: got khepri with RabbitMQ 3.13; expected mnesia, the only metadata store of that line.",
+            "--rmq-store: got khepri with RabbitMQ 3.13; expected mnesia, the only metadata store of that series.",
         ),
         (
             {"option": {"version": "4.3"}, "environment": {"RMQ_STORE": "mnesia"}},
@@ -134,19 +134,19 @@ def test_a_folder_of_further_files_alone(name: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("files", "message"),
     [
-        ([], "holds none of them"),
-        (["README.md"], "holds none of them"),
-        (["topology.json", "a.pem"], "nothing reads a.pem"),
-        (["haproxy.cfg", "rabbitmq.cnf"], "nothing reads rabbitmq.cnf, .*write rabbitmq.conf"),
-        (["haproxy.cfg", "lb1/keepalive.conf"], "nothing reads lb1/keepalive.conf, .*write keepalived.conf"),
-        (["haproxy.cfg", "a.pem", "b.pem"], "nothing reads a.pem and 1 more"),
+        ([], "contains none of these files"),
+        (["README.md"], "contains none of these files"),
+        (["topology.json", "a.pem"], "no program reads a.pem"),
+        (["haproxy.cfg", "rabbitmq.cnf"], "no program reads rabbitmq.cnf, .*write rabbitmq.conf"),
+        (["haproxy.cfg", "lb1/keepalive.conf"], "no program reads lb1/keepalive.conf, .*write keepalived.conf"),
+        (["haproxy.cfg", "a.pem", "b.pem"], "no program reads a.pem and 1 more"),
         (
             ["haproxy.cfg", "haproxy.cfg.bak"],
-            "nothing reads haproxy.cfg.bak, .*haproxy.cfg stands beside it, so move it out",
+            "no program reads haproxy.cfg.bak, .*haproxy.cfg exists in the same folder, so move this file out",
         ),
-        (["a.pem", "rabbitmq.conf.txt"], "nothing reads rabbitmq.conf.txt and 1 more, .*write rabbitmq.conf"),
-        (["HAPROXY.CFG"], "nothing reads HAPROXY.CFG, .*write haproxy.cfg"),
-        (["lb1/keepalived.conf.j2"], "nothing reads lb1/keepalived.conf.j2, .*write keepalived.conf"),
+        (["a.pem", "rabbitmq.conf.txt"], "no program reads rabbitmq.conf.txt and 1 more, .*write rabbitmq.conf"),
+        (["HAPROXY.CFG"], "no program reads HAPROXY.CFG, .*write haproxy.cfg"),
+        (["lb1/keepalived.conf.j2"], "no program reads lb1/keepalived.conf.j2, .*write keepalived.conf"),
     ],
 )
 def test_a_file_that_nothing_reads_is_refused(tmp_path: Path, files: list[str], message: str) -> None:

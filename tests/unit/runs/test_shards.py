@@ -56,7 +56,7 @@ def test_what_is_missing_is_said() -> None:
     assert missing([part(1), part(2), part(3), part(2)]) == []
     assert missing([part(1), part(3)]) == ["shard 2/3 is not among the runs"]
     for other in (part(2, of="y"), part(2, count=4)):
-        assert "not parts of one whole" in missing([part(1), other])[0]
+        assert "do not belong together" in missing([part(1), other])[0]
 
 
 def test_the_digest_is_of_the_tests_whatever_their_order() -> None:

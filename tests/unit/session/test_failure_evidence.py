@@ -8,8 +8,8 @@ import pytest
 
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.session.failure_evidence import (
-    LINES,
-    LONGEST,
+    MAX_CHARACTERS,
+    MAX_LINES,
     attach,
     attached,
     end_of,
@@ -84,10 +84,10 @@ def test_what_was_kept_of_a_green_one_is_not_attached(tmp_path: Path, report: di
 def test_a_long_log_is_its_end_and_says_where_the_rest_is() -> None:
     lines = [f"line {number}\n" for number in range(1000)]
     shown = end_of("".join(lines), "evidence/p/rmq1-log.txt").splitlines(keepends=True)
-    assert shown[0] == "(the end; 800 lines before it are in evidence/p/rmq1-log.txt)\n"
-    assert shown[1:] == lines[-LINES:]
-    assert end_of("".join(lines[:LINES]), "x") == "".join(lines[:LINES])
-    assert len(end_of("x" * 10 * LONGEST, "x")) < LONGEST + 100
+    assert shown[0] == "(shortened by 800 lines; the full text is in evidence/p/rmq1-log.txt)\n"
+    assert shown[1:] == lines[-MAX_LINES:]
+    assert end_of("".join(lines[:MAX_LINES]), "x") == "".join(lines[:MAX_LINES])
+    assert len(end_of("x" * 10 * MAX_CHARACTERS, "x")) < MAX_CHARACTERS + 100
 
 
 def test_only_a_way_out_that_is_red_attaches(tmp_path: Path, report: dict[str, str]) -> None:

@@ -93,29 +93,33 @@ def three(*node_types: str) -> Topology:
     ("needed", "line", "reason"),
     [
         (("mirrors", "three_nodes", "links", "mnesia"), "3.10", ""),
-        (("mirrors",), "4.3", "line 4.3 has no mirrored queues, lines 3.8 to 3.13 have"),
-        (("no_mirrors",), "3.8", "line 3.8 still has mirrored queues"),
-        (("ram",), "4.3", "line 4.3 has no RAM nodes"),
+        (("mirrors",), "4.3", "requires mirrored queues (RabbitMQ 3.8 to 3.13, not 4.3)"),
+        (("no_mirrors",), "3.8", "requires a series without mirrored queues (not 3.8)"),
+        (("ram",), "4.3", "requires RAM nodes, which RabbitMQ 4.3 does not support"),
         (("stranded_publishers",), "3.13", ""),
-        (("stranded_publishers",), "4.0", "line 4.0 serves an ordinary publisher again, which is a promise there"),
+        (
+            ("stranded_publishers",),
+            "4.0",
+            "on RabbitMQ 4.0 a publisher with default settings recovers, so the promise runs instead",
+        ),
         (
             ("no_stranded_publishers",),
             "3.13",
-            "line 3.13 may leave an ordinary publisher without confirms, which is shown",
+            "on RabbitMQ 3.13 a publisher with default settings may stall, so only the demonstration applies",
         ),
         (("no_stranded_publishers",), "4.0", ""),
-        (("ram",), "3.10", "three has disc nodes only"),
-        (("mirrors", "mnesia", "ram"), "3.13", "three has disc nodes only"),
-        (("khepri",), "3.13", "line 3.13 has no Khepri, lines 4.0 to 4.3 have"),
-        (("mnesia",), "4.3", "line 4.3 has no Mnesia, lines 3.8 to 4.2 have"),
+        (("ram",), "3.10", "requires a RAM node (three has disc nodes only)"),
+        (("mirrors", "mnesia", "ram"), "3.13", "requires a RAM node (three has disc nodes only)"),
+        (("khepri",), "3.13", "requires Khepri (RabbitMQ 4.0 to 4.3, not 3.13)"),
+        (("mnesia",), "4.3", "requires Mnesia (RabbitMQ 3.8 to 4.2, not 4.3)"),
         (("mnesia", "no_mirrors"), "4.1", ""),
-        (("khepri",), "4.1", "line 4.1 runs on mnesia here, --rmq-store=khepri changes that"),
+        (("khepri",), "4.1", "requires --rmq-store=khepri (RabbitMQ 4.1 uses mnesia in this run)"),
         (("khepri",), "4.2", ""),
         (("khepri",), Line("4.0", "khepri"), ""),
-        (("mnesia",), Line("4.0", "khepri"), "line 4.0 runs on khepri here, --rmq-store=mnesia changes that"),
-        (("ram",), Line("4.0", "khepri"), "line 4.0 has no RAM nodes on khepri"),
-        (("vip", "five_nodes"), "3.10", "three has no VIP; three has 3 of the 5 brokers it takes"),
-        (("single",), "3.10", "three has 3 brokers, it takes exactly 1"),
+        (("mnesia",), Line("4.0", "khepri"), "requires --rmq-store=mnesia (RabbitMQ 4.0 uses khepri in this run)"),
+        (("ram",), Line("4.0", "khepri"), "requires RAM nodes, which RabbitMQ 4.0 does not support on khepri"),
+        (("vip", "five_nodes"), "3.10", "requires a VIP (three has none); requires at least 5 brokers (three has 3)"),
+        (("single",), "3.10", "requires exactly 1 broker (three has 3)"),
         (("majority",), "3.10", ""),
     ],
 )
@@ -124,7 +128,10 @@ def test_what_is_lacking_is_said(needed: tuple[str, ...], line: Line | str, reas
 
 
 def test_two_brokers_have_no_majority_when_one_dies() -> None:
-    assert lacking(("majority",), three("disc", "disc"), "3.10") == "of 2 in three no majority is left when one dies"
+    assert (
+        lacking(("majority",), three("disc", "disc"), "3.10")
+        == "requires at least 3 brokers, so that a majority remains when one fails (three has 2)"
+    )
 
 
 def test_every_capability_answers_on_every_topology() -> None:

@@ -34,7 +34,7 @@ def test_after_two_vain_rebuilds_nothing_more_is_judged() -> None:
         with pytest.raises(StackNotUp):
             make_ready(cast(Any, stack), cast(Any, marks))
 
-    with pytest.raises(pytest.exit.Exception, match="could not be built anew 2 times in a row") as ended:
+    with pytest.raises(pytest.exit.Exception, match="rebuilding the stack failed 2 times in a row") as ended:
         make_ready(cast(Any, stack), cast(Any, marks))
 
     assert (stack.tried, ended.value.returncode) == (2, pytest.ExitCode.TESTS_FAILED)

@@ -40,7 +40,7 @@ def test_the_phases_of_a_scenario() -> None:
     for kind, said in (
         ("scenario.begin", "no fault yet"),
         ("fault.injected", "fault injected: kill rmq3"),
-        ("fault.seen", "fault seen in effect: kill rmq3"),
+        ("fault.seen", "fault in effect: kill rmq3"),
         ("fault.healed", "healing: kill rmq3"),
         ("fault.gone", "fault gone: kill rmq3"),
         ("client", "fault gone: kill rmq3"),
@@ -51,7 +51,7 @@ def test_the_phases_of_a_scenario() -> None:
     happens(one, hands, "wait.begin", "steady state afterwards")
     assert "[1/3 N1] steady state afterwards |" in one.line()
     happens(one, hands, "scenario.end")
-    assert "scenario over" in one.line()
+    assert "scenario finished" in one.line()
 
     one.end("a")
     assert one.line().startswith("[3 tests] between scenarios")
@@ -62,7 +62,7 @@ def test_the_phases_of_a_scenario() -> None:
 def test_what_is_awaited_and_for_how_long_yet() -> None:
     hands = Hands()
     one = status(hands, Wait("every broker\nlistening", hands.at + 12, hands))
-    assert "| awaits every broker listening, 12 s left |" in one.line()
+    assert "| awaiting every broker listening, 12 s left |" in one.line()
     hands.at += 20
     assert "listening, 0 s left" in one.line()
 
@@ -134,7 +134,7 @@ def test_rates_that_fail_and_control_characters_harm_nobody() -> None:
     hands = Hands()
     one = status(hands, rates=lambda: str(1 / 0))
     happens(one, hands, "fault.seen", "\x1b[31mred\r\nfault")
-    assert "fault seen in effect: [31mred fault |" in one.line()
+    assert "fault in effect: [31mred fault |" in one.line()
 
 
 # where it comes from: the timeline and the polling loop

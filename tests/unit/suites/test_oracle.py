@@ -90,7 +90,7 @@ def test_a_long_tick_time_is_said_though_the_promise_was_kept(oracle: Any, tick_
 
     verdict = found["publishing_stalls_for_at_most(90 s)"](history)
 
-    cost = "a silent cut leaves clients without service for 68 s; net_ticktime 10 makes it about 10 s"
+    cost = "a silent partition leaves clients without service for 68 s; net_ticktime 10 reduces this to about 10 s"
     assert verdict.outcome is Outcome.HELD
     assert verdict.cost == (cost if says_so else "")
     assert verdict.reason.endswith(cost) is says_so

@@ -98,7 +98,7 @@ def test_brokers_talk_to_each_other_where_the_link_proxies_listen(files: Configu
 def test_scenarios_of_exactly_three_brokers_are_left_out_with_the_reason(files: Configuration) -> None:
     assert lacking(("five_nodes", "majority", "links", "vip"), files.topology, "3.10") == ""
     assert lacking(("three_nodes",), files.topology, "3.10") == (
-        "five has 5 brokers, it takes exactly 3, each with a part of its own and a replica of every queue"
+        "requires exactly 3 brokers, each with its own role and a replica of every queue (five has 5)"
     )
 
 

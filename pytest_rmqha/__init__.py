@@ -1,4 +1,4 @@
-"""Does a RabbitMQ stack behind haproxy and keepalived survive what it must? A pytest plugin that breaks it to see.
+"""A pytest plugin that tests a RabbitMQ cluster behind HAProxy and keepalived by injecting faults.
 
-Nothing is imported here: the load client's container imports ``pytest_rmqha.client`` with nothing but pika installed.
+Keep this module free of imports: the load client's container imports ``pytest_rmqha.client`` with only pika installed.
 """

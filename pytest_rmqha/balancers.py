@@ -1,4 +1,4 @@
-"""The balancers, live: a host with haproxy and keepalived on it, each of which can die or freeze on its own."""
+"""A running balancer is a host with HAProxy and keepalived, each of which can be killed or frozen separately."""
 
 from __future__ import annotations
 
@@ -11,19 +11,16 @@ from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.outside import BackendStates, Containers, Filter, Hosts
 
 UNRESOLVED = "MAINT (resolution)"
-"""haproxy finds no address for the server's name, and takes it out of service by itself."""
-OUT_ON_PURPOSE = ("MAINT", "DRAIN")
-"""``disabled`` and ``weight 0`` in somebody's haproxy.cfg: nothing here takes a server out of service at run time."""
-DISCARD = 9
+"""HAProxy reports this state for a server whose name does not resolve."""
+DISABLED_STATES = ("MAINT", "DRAIN")
+"""These states come from ``disabled`` and ``weight 0`` in haproxy.cfg; the harness never sets them."""
+DISCARD_PORT = 9
 SENT = 'cat /proc/uptime; exec pkill "$@"'
 
 
 @dataclass(frozen=True)
 class Balancer:
-    """One balancer host. ``states()`` answers what *this* haproxy thinks of the brokers.
-
-    ``elsewhere``: "backend/server" of other services behind it, which nobody starts for a run and nobody judges.
-    """
+    """One balancer host. ``elsewhere`` lists other services' "backend/server" names, which a run ignores."""
 
     service: str
     hostname: str
@@ -38,51 +35,46 @@ class Balancer:
         return self.service
 
     def kill(self) -> None:
-        """The whole host at once: haproxy, keepalived and the addresses are gone."""
+        """Kill the host: HAProxy, keepalived and its addresses disappear together."""
         self.containers.kill(self.service)
 
     def start(self) -> None:
-        """The host boots: both programs start as after boot."""
         self.containers.start(self.service)
 
     def state(self) -> str:
         return self.containers.state(self.service)
 
     def dialled(self) -> str:
-        """What another member of the network gets that dials a port of nobody's: refused (the host stands) or silent."""
-        return "unknown" if self.hosts is None else self.hosts.answer(self.address, DISCARD)
+        """Probe an unused port from another container. Return "refused" if the host is up, "silent" if not."""
+        return "unknown" if self.hosts is None else self.hosts.answer(self.address, DISCARD_PORT)
 
     def signal(self, program: str, signal: str) -> float | None:
-        """Send a signal to every process called exactly ``program``; the moment at which it was sent, where the host tells.
+        """Signal every process named ``program``, and return the monotonic time of the signal if it is known.
 
-        Until a container has begun a command a busy engine may take over a second.
-
-        Who is to be killed is stopped first: keepalived's VRRP process is told of its parent's death by a SIGTERM, and would
-        give the address back in the moment before its own SIGKILL comes (seen once).
+        The time is read in the container, because a busy engine may take over a second to start a command.
         """
         if signal == "KILL":
+            # Otherwise keepalived's VRRP process may get a SIGTERM when its parent dies, and release the VIP cleanly.
             self.containers.must(self.service, "pkill", "-STOP", "-x", program)
-        said = self.containers.must(self.service, "sh", "-c", SENT, "sh", f"-{signal}", "-x", program)
-        return clock.when_up_for(float(said.split()[0])) if said.strip() else None
+        uptime = self.containers.must(self.service, "sh", "-c", SENT, "sh", f"-{signal}", "-x", program)
+        return clock.when_up_for(float(uptime.split()[0])) if uptime.strip() else None
 
     def runs(self, program: str) -> bool:
-        """Is there a process called exactly ``program`` that is not stopped and not a zombie?"""
-        if self.state() != "running":
-            return False
-        return self._has(program, "R,S,D,I")
+        """Return whether a process named ``program`` exists and is neither stopped nor a zombie."""
+        return self.state() == "running" and self._has_process(program, "R,S,D,I")
 
     def has_stopped(self, program: str) -> bool:
-        """Is there one that a signal has stopped (state T)? A dead one is none."""
-        return self.state() == "running" and self._has(program, "T")
+        """Return whether a process named ``program`` is alive but stopped by a signal (state T)."""
+        return self.state() == "running" and self._has_process(program, "T")
 
-    def _has(self, program: str, states: str) -> bool:
-        answer = self.containers.exec_often(self.service, "pgrep", "-x", "-r", states, program)
-        if answer.code not in (0, 1):
-            raise ToolFailed(f"pgrep {program} in {self.service} ended with {answer.code}: {answer.err.strip()}")
-        return answer.code == 0
+    def _has_process(self, program: str, states: str) -> bool:
+        result = self.containers.exec_often(self.service, "pgrep", "-x", "-r", states, program)
+        if result.code not in (0, 1):
+            raise ToolFailed(f"pgrep {program} in {self.service} exited with code {result.code}: {result.err.strip()}")
+        return result.code == 0
 
     def boot(self, program: str) -> None:
-        """Start haproxy or keepalived again as the host's boot does (a signal to the image's first script)."""
+        """Restart ``haproxy`` or ``keepalived`` as at boot, by signalling the image's entrypoint script."""
         signal = {"haproxy": "USR1", "keepalived": "USR2"}[program]
         self.containers.must(self.service, "pkill", f"-{signal}", "-f", "^/bin/sh /usr/local/bin/start-balancer")
 
@@ -90,28 +82,25 @@ class Balancer:
         return self.page.states()
 
     def in_service(self) -> Mapping[str, str]:
-        """``backends`` without the servers that their own file keeps out of service, and those of other services."""
-        known = self.backends().items()
-        return {
-            server: state for server, state in known if state not in OUT_ON_PURPOSE and server not in self.elsewhere
-        }
+        """Return ``backends()`` without disabled or drained servers and those of other services."""
+        servers = self.backends().items()
+        return {name: state for name, state in servers if state not in DISABLED_STATES and name not in self.elsewhere}
 
     def unchecked(self) -> frozenset[str]:
-        """Servers in service whose first check has not ended: haproxy begins with all of them UP."""
+        """Return the servers in service whose first health check is pending. HAProxy reports them as UP."""
         waiting = {server for server, check in self.page.checks().items() if check == "INI"}
         return frozenset(waiting & self.in_service().keys()) if waiting else frozenset()
 
     def servers_of(self, broker: Node, port: int | None = None) -> frozenset[str]:
-        """ "backend/server" of each in service at the broker's address, with ``port`` at that port only, whatever it is called.
+        """Return the "backend/server" names in service at the broker's address, optionally at ``port`` only.
 
-        A server whose address haproxy does not tell is the broker's if it is called by its service or host name; its port is
-        then not known and it counts for any. ToolFailed when haproxy does not answer.
+        A server without a reported address is matched by name, on any port. Raise ToolFailed if HAProxy is unreachable.
         """
-        places, known = self.page.addresses(), self.in_service()
-        return frozenset(s for s, place in places.items() if s in known and _is_of(broker, s, place, port))
+        addresses, known = self.page.addresses(), self.in_service()
+        return frozenset(s for s, address in addresses.items() if s in known and _belongs_to(broker, s, address, port))
 
     def sees(self, broker: Node) -> frozenset[str]:
-        """The states this balancer has for one broker over all backends; empty when haproxy does not answer."""
+        """Return the broker's states across all backends, or an empty set if HAProxy does not respond."""
         try:
             states = self.backends()
             return frozenset(states[server] for server in self.servers_of(broker) if server in states)
@@ -119,8 +108,8 @@ class Balancer:
             return frozenset()
 
 
-def _is_of(broker: Node, server: str, place: str, port: int | None) -> bool:
-    host, _, number = place.rpartition(":")
+def _belongs_to(broker: Node, server: str, address: str, port: int | None) -> bool:
+    host, _, number = address.rpartition(":")
     if not host:
         return server.partition("/")[2] in (broker.service, broker.hostname, broker.hostname.partition(".")[0])
     return host.strip("[]") == broker.address and port in (None, int(number))

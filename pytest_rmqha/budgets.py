@@ -1,4 +1,4 @@
-"""The budgets of promises by name: what a test states for them wins over what is agreed, and that over the table."""
+"""Named time budgets. A test's own value overrides the agreement, which overrides the defaults."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from pytest_rmqha.objectives import Objectives, connecting_after, delivery_after
 from pytest_rmqha.waiting import Budget
 
 BUDGETS: Mapping[str, str] = {
-    "publishing": "longest stretch without a confirm",
-    "delivery": "longest stretch without a delivery",
-    "connecting": "until a new connection is served",
-    "failover": "until the other balancer holds the VIP",
-    "recovery": "from the end of the fault to steady state",
-    "boot": "from the start of the last needed node until clients are served",
-    "noticed": "from the fault until the stack acts on it",
+    "publishing": "longest interval without a publisher confirm",
+    "delivery": "longest interval without a delivery",
+    "connecting": "time until a new connection is served",
+    "failover": "time until the other balancer holds the VIP",
+    "recovery": "time from the end of the fault to steady state",
+    "boot": "time from the start of the last required node until clients are served",
+    "noticed": "time from the fault until the stack reacts to it",
 }
 
 
 @dataclass(frozen=True)
 class Budgets:
-    """``stated``: name -> seconds, from ``rmq_slo``. Called with a name and the scenario's default, it gives what counts."""
+    """Returns the effective budget for a name and a default. ``stated`` holds the seconds set by ``rmq_slo``."""
 
     stated: Mapping[str, float] = field(default_factory=dict)
     objectives: Objectives = field(default_factory=Objectives)
@@ -33,11 +33,11 @@ class Budgets:
         return Budget(self.stated.get(name, default.stated), name)
 
     def of(self, situation: str, measure: str) -> Budget:
-        """What counts in a situation of ``objectives.SITUATIONS``."""
+        """Return the effective budget for one of ``objectives.SITUATIONS``."""
         return self(measure, Budget(self.objectives(situation, measure)))
 
     def following(self, situation: str, measure: str, publishing: Budget) -> Budget:
-        """``delivery`` or ``connecting`` where publishers may wait for ``publishing``: as stated or agreed, else after that."""
+        """Return the ``delivery`` or ``connecting`` budget; unless set or agreed, it is derived from ``publishing``."""
         if (situation, measure) in self.objectives.agreed:
             return self.of(situation, measure)
         follow = delivery_after if measure == "delivery" else connecting_after

@@ -1,4 +1,4 @@
-"""What a scenario plays with: the stage, which is the session's one stack for as long as the scenario has it."""
+"""The stage: a scenario's access to the session's stack for the duration of its lease."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ LOAD_USER = "rmqha-load"
 
 
 class LeasedStack(Protocol):
-    """What a lease needs of the stack. ``leases`` counts them; ``worn``: one was left not whole, nothing heals it any more."""
+    """The part of the stack that a lease uses. ``worn`` means that it is unhealthy and needs a rebuild."""
 
     cluster: Cluster
     balancers: tuple[Balancer, ...]
@@ -66,11 +66,11 @@ class LeasedStack(Protocol):
 
 @dataclass
 class Stage:
-    """What one scenario plays with. ``allowed_logs``: lines in a member's log that it causes on purpose.
+    """The stack as one scenario sees it.
 
-    ``is_broken_off``: it ended in the middle. What it made is then left as it happened to be. ``is_used_up``: the stack is no longer
-    what the next scenario expects, whole or not, and is built anew for it. ``demonstrates``: whether anybody asks what an unsafe
-    thing costs; nobody does on a configuration that is not the reference.
+    ``allowed_logs`` matches the log lines that the scenario causes on purpose. ``is_broken_off`` is set if it was
+    aborted, and ``is_used_up`` if the stack must be rebuilt afterwards even when healthy. ``demonstrates`` enables
+    demonstrations of unsafe settings, which only run on the reference configuration.
     """
 
     name: str
@@ -85,9 +85,9 @@ class Stage:
     demonstrates: bool = True
     lossy_queues: tuple[LossyQueues, ...] = ()
     judges_classic_queues: bool = True
-    """If not, a classic queue that does not recover makes the next scenario rebuild the stack, and fails nothing."""
+    """If false, a classic queue that does not recover causes a rebuild instead of a failure."""
     overload: str = ""
-    """Set when the scenario has ended: why this machine was too slow for its time limits to count."""
+    """After the scenario, this explains why the machine was too slow for its time limits to count, if it was."""
 
     @property
     def balancers(self) -> tuple[Balancer, ...]:
@@ -95,7 +95,7 @@ class Stage:
 
     @property
     def other_vips(self) -> tuple[Vip, ...]:
-        """What the balancers move beside the VIP of RabbitMQ; whatever it serves, it has one holder."""
+        """Return the VIPs that the balancers manage besides RabbitMQ's. Each must have exactly one holder."""
         return self.stack.other_vips
 
     @property
@@ -107,12 +107,14 @@ class Stage:
     @property
     def links(self) -> Links:
         if self.stack.links is None:
-            raise HarnessError("this topology has no links; mark the scenario with rmq_requires('links')")
+            raise HarnessError(
+                "this topology has no links between brokers; mark the scenario with rmq_requires('links')"
+            )
         return self.stack.links
 
     @property
     def line(self) -> Line:
-        """What is true of the RabbitMQ line under test."""
+        """Return the RabbitMQ release series under test."""
         return self.stack.line
 
     @property
@@ -121,48 +123,40 @@ class Stage:
 
     @property
     def upgrade_line(self) -> Line:
-        """What the run was told to upgrade to."""
+        """Return the release series selected by ``--rmq-upgrade-to``."""
         if self.stack.upgrade_line is None:
-            raise HarnessError("nobody said what to upgrade to; mark the scenario with rmq_requires('upgrade')")
+            raise HarnessError("--rmq-upgrade-to is not set; mark the scenario with rmq_requires('upgrade')")
         return self.stack.upgrade_line
 
     def upgrade(self, node: Node) -> None:
-        """A stopped broker gets the version that the run was told to upgrade to, beside its data; it is not started."""
+        """Upgrade a stopped broker to the ``--rmq-upgrade-to`` version, keeping its data. It stays stopped."""
         self.is_used_up = True
         self.stack.upgrade(node.service)
 
     @property
     def events(self) -> tuple[Event, ...]:
-        """What happened since the scenario began."""
         return tuple(self.timeline.between(self.started, clock.now()))
 
     @property
     def services(self) -> Services:
-        """Where clients find AMQP and the management."""
         return self.cluster.nodes[0].services
 
     def workload(self, *queues: str, host: str | None = None, **options: Any) -> Workload:
-        """A load on declared queues, through the VIP unless ``host`` pins it to a broker's own address.
+        """Return a workload on declared queues that connects through the VIP, or directly to ``host``.
 
-        Where AMQP is not behind the VIP, its clients know the brokers and try them in turn.
+        If AMQP is not behind the VIP, the clients try the brokers in turn.
         """
         if self.stack.wire is None:
-            raise HarnessError("the load client is not connected: the stack never came up whole")
-        direct = self.services.amqp
-        way = direct if host and host != self.stack.front else self.services.front
-        access = Access(
-            host or self.stack.front,
-            LOAD_USER,
-            self.stack.load_password,
-            self.cluster.vhost,
-            way.port,
-            tls=way.tls,
-            direct=direct,
-        )
+            raise HarnessError("the load client is not connected: the stack never became healthy")
+        direct, front = self.services.amqp, self.stack.front
+        endpoint = direct if host and host != front else self.services.front
+        login = LOAD_USER, self.stack.load_password, self.cluster.vhost
+        access = Access(host or front, *login, endpoint.port, tls=endpoint.tls, direct=direct)
 
         def pending(more: Sequence[str] = ()) -> int:
-            """Messages in the workload's queues and in ``more``, unacknowledged ones included. A queue that can't be asked
-            counts as one, but one of ``more`` that is not there holds nothing.
+            """Count the messages in the workload's queues and in ``more``, including unacknowledged ones.
+
+            A queue that cannot be queried counts as one message; a missing queue in ``more`` counts as none.
             """
             total = 0
             for queue in dict.fromkeys((*queues, *more)):
@@ -182,7 +176,7 @@ class Stage:
         return workload
 
     def mirrored(self, name: str, *, home: Node | None = None, copies: int | None = None, **policy: Any) -> str:
-        """A durable queue with a mirror on every node, synchronised by itself and promoted only when in sync."""
+        """Declare a durable queue that is mirrored to every node, with automatic sync and ``when-synced`` promotion."""
         definition: dict[str, Any] = {
             "ha_mode": "all",
             "ha_sync_mode": "automatic",
@@ -192,18 +186,16 @@ class Stage:
         }
         self.cluster.policy(f"for-{name}", f"^{re.escape(name)}$", **definition)
         self.cluster.declare(name, home=home)
-        wanted = copies or (
-            len(self.cluster.nodes) if definition["ha_mode"] == "all" else int(definition.get("ha_params", 1))
-        )
-        self.cluster.await_synced(name, copies=wanted)
+        default = len(self.cluster.nodes) if definition["ha_mode"] == "all" else definition.get("ha_params", 1)
+        self.cluster.await_synced(name, copies=copies or int(default))
         return name
 
     def replicated(self, name: str, *, home: Node | None = None) -> str:
-        """A queue with a copy on every broker, as this line has them: mirrored where there is mirroring, else a quorum queue."""
+        """Declare a queue with a replica on every node: mirrored if the release series supports it, else quorum."""
         return self.mirrored(name, home=home) if self.line.has_mirrors else self.quorum(name, home=home)
 
     def quorum(self, name: str, *, home: Node | None = None) -> str:
-        """A quorum queue with a member on every node."""
+        """Declare a quorum queue with a member on every node."""
         brokers = len(self.cluster.nodes)
         more: dict[str, Any] = {"x_quorum_initial_group_size": brokers} if brokers > QUORUM_MEMBERS else {}
         self.cluster.declare(name, home=home, x_queue_type="quorum", **more)
@@ -211,37 +203,37 @@ class Stage:
         return name
 
     def detour_to_the_vip(self) -> Detour:
-        """The way of the load client to the VIP's AMQP port, to be put in with ``faults.detour.detoured``."""
-        way = self.services.amqp_at_vip
-        if way is None or way.tls:
-            raise NoVerdict("AMQP in the clear is not behind the VIP: whether a link proxy passes it on can't be seen")
-        return self.stack.detour("rmqha-client", f"{self.vip.address}:{way.port}")
+        """Return a detour from the load client to the VIP's AMQP port, for ``faults.detour.detoured``."""
+        endpoint = self.services.amqp_at_vip
+        if endpoint is None or endpoint.tls:
+            raise NoVerdict(
+                "the VIP does not serve AMQP without TLS, so traffic through a link proxy cannot be verified"
+            )
+        return self.stack.detour("rmqha-client", f"{self.vip.address}:{endpoint.port}")
 
     def detour_between(self, balancer: Balancer, broker: Node) -> Detour:
-        """The way of a balancer to a broker's AMQP port. NoVerdict if a check would not notice a proxy without a broker."""
-        place = f"{broker.address}:{broker.services.amqp.port}"
+        """Return a detour from a balancer to a broker's AMQP port. Raise NoVerdict unless it has an L7 check."""
+        address = f"{broker.address}:{broker.services.amqp.port}"
         checks, servers = balancer.page.checks(), balancer.servers_of(broker, broker.services.amqp.port)
         if not servers:
-            raise NoVerdict(f"{balancer} has no server at {place}")
-        if blind := [
-            f"{s} by {checks.get(s) or 'nothing'}" for s in sorted(servers) if not checks.get(s, "").startswith("L7")
-        ]:
+            raise NoVerdict(f"{balancer} has no server at {address}")
+        if weak := [s for s in sorted(servers) if not checks.get(s, "").startswith("L7")]:
+            found = ", ".join(f"{server} ({checks.get(server) or 'no check'})" for server in weak)
             raise NoVerdict(
-                f"{balancer} checks {', '.join(blind)}: an L4 check through a link proxy always succeeds, so it would show a "
-                "dead broker as UP"
+                f"{balancer} has no L7 health check for {found}: an L4 check through a link proxy always succeeds, "
+                "so it would report a dead broker as UP"
             )
-        return self.stack.detour(balancer.service, place)
+        return self.stack.detour(balancer.service, address)
 
     def name_through_the_vip(self) -> str:
-        """The cluster's name as the management API behind the VIP tells it."""
+        """Return the cluster name as reported by the management API behind the VIP."""
         return str(self.stack.api_at(self.vip.address).get("cluster-name")["name"])
 
     @property
     def histories(self) -> tuple[History, ...]:
-        """Of every load that has ended, in the order in which they were made."""
+        """Return the histories of the finished workloads, in order of creation."""
         return tuple(w._history for w in self.workloads if w._history is not None)
 
     @property
     def history(self) -> History | None:
-        """Of the last load."""
         return next(reversed(self.histories), None)

@@ -1,4 +1,4 @@
-"""A queue's replicas: who leads it, who has a copy, which copies are in sync, as the management API tells it."""
+"""The leader and replicas of a queue, as the management API reports them."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 @dataclass(frozen=True)
 class Replicas:
-    """A queue's replicas as one node reports them, as Erlang node names."""
+    """One node's report on a queue. Replicas are identified by Erlang node name."""
 
     leader: str | None
     members: frozenset[str]

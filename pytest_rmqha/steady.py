@@ -1,7 +1,4 @@
-"""Steady state: the one description of "whole", asked before and after every scenario.
-
-``problems`` answers with sentences; an empty list is steady. Nothing is repaired here and nothing is excused.
-"""
+"""Steady state: the definition of a healthy stack, checked before and after every scenario."""
 
 from __future__ import annotations
 
@@ -11,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from pytest_rmqha.balancers import UNRESOLVED, Balancer
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.expectations.line import QUORUM_MEMBERS
@@ -18,25 +16,25 @@ from pytest_rmqha.expectations.problems import Measure, Problem, blaming, hosts_
 from pytest_rmqha.links import Links
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.vip import Vip
-from pytest_rmqha.waiting import Budget, await_match, shortened
+from pytest_rmqha.waiting import Budget, await_match, format_error, format_value
 
-UNTOLD = "tells neither partitions nor alarms of"
-"""Statistics of a broker come some seconds after its boot."""
+NO_STATISTICS = "has not yet reported partitions and alarms for"
+"""A broker's statistics appear some seconds after it boots."""
 NO_CHECK = "no"
-"""The first word of haproxy's "no check"."""
+"""This is the first word of HAProxy's "no check" status."""
+MAX_REPORTED = 8
 MAX_QUEUE_PROBLEMS = 5
-"""Each doubtful queue costs a request. Hundreds of them would slow down the recovery that is being waited for."""
+"""Each suspect queue costs a request, and hundreds of requests would slow down the recovery."""
 OURS = "rmqha."
-"""How the vhosts of all scenarios begin. What a queue there lacks, no file has said."""
+"""Every scenario's vhost has this prefix. Problems with its queues are not caused by the user's files."""
 
 
 @dataclass(frozen=True)
 class SteadyState:
-    """Everything that has to be whole. ``vip`` and ``links`` are None where the topology has none; ``other_vips``: what the
-    balancers move besides.
+    """The health checks of a stack. ``vip`` and ``links`` are None if the topology has none.
 
-    ``broken_off``: the vhost of a scenario that ended in the middle. Mirrors there that only somebody's hand synchronises have
-    lost that hand, which is nothing that the stack did; all else in it is asked as everywhere.
+    ``broken_off`` is the vhost of an aborted scenario. Its manually synchronised mirrors may be unsynchronised, because
+    the scenario never got to synchronise them.
     """
 
     cluster: Cluster
@@ -48,22 +46,21 @@ class SteadyState:
     with_classic_queues: bool = True
 
     def problems(self, *, metadata: bool = True) -> list[Problem]:
-        """``metadata``: whether every broker has to export the same definitions; brokers of two versions write them differently."""
-        looks: list[Callable[[], list[Problem]]] = [self._members, self._queues]
-        looks += [self._metadata, self._vip] if metadata else [self._vip]
-        looks += [
-            lambda b=b: _told(lambda: self._backends(b), Measure.HAPROXY, b.service)  # type: ignore[misc]
+        """Return the current problems. Pass ``metadata=False`` for mixed versions, whose exports differ."""
+        probes: list[Callable[[], list[Problem]]] = [self._check_brokers, self._check_queues]
+        probes += [self._check_definitions, self._check_vips] if metadata else [self._check_vips]
+        probes += [
+            lambda b=b: _run_probe(lambda: self._check_backends(b), Measure.HAPROXY, b.service)  # type: ignore[misc]
             for b in self.balancers
         ]
         if self.vip is not None:
-            looks += [lambda b=b: _standing_by(b) for b in self.balancers]  # type: ignore[misc]
+            probes += [lambda b=b: _check_keepalived(b) for b in self.balancers]  # type: ignore[misc]
         if self.links is not None:
-            looks.append(lambda links=self.links: [Problem(cut) for cut in links.problems()])  # type: ignore[misc]
-        with ThreadPoolExecutor(max_workers=len(looks)) as pool:
-            found = [problem for told in pool.map(_told, looks) for problem in told]
-        if found and all(UNTOLD in problem for problem in found) and self.cluster.is_without_partitions_and_alarms():
-            return []
-        return found
+            probes.append(lambda links=self.links: [Problem(cut) for cut in links.problems()])  # type: ignore[misc]
+        with ThreadPoolExecutor(max_workers=len(probes)) as pool:
+            found = [problem for problems in pool.map(_run_probe, probes) for problem in problems]
+        only_lagging = found and all(NO_STATISTICS in problem for problem in found)
+        return [] if only_lagging and self.cluster.is_without_partitions_and_alarms() else found
 
     def wait(
         self,
@@ -83,7 +80,7 @@ class SteadyState:
 
         def is_healthy() -> bool:
             check()
-            seen[:] = _told(self.problems)
+            seen[:] = _run_probe(self.problems)
             return not seen
 
         try:
@@ -92,7 +89,8 @@ class SteadyState:
             state = f"did not become healthy within {within}" if within.seconds else "is not healthy"
             summary = f"the stack {state} {when}".rstrip()
             with blaming((problem.measure for problem in seen), self.find_hosts(seen)):
-                raise error(f"{summary}: {shortened('; '.join(seen))}") from None
+                more = f"; and {format_count(len(seen) - MAX_REPORTED, 'more problem')}" if seen[MAX_REPORTED:] else ""
+                raise error(f"{summary}: {'; '.join(seen[:MAX_REPORTED])}{more}") from None
 
     def find_hosts(self, problems: Sequence[Problem]) -> list[str]:
         """Return the services behind these problems, including a broker that every balancer has marked DOWN."""
@@ -103,17 +101,17 @@ class SteadyState:
                 return sorted({*hosts, *down})
         return hosts
 
-    def _members(self) -> list[Problem]:
-        everybody = {n.name: n.service for n in self.cluster.nodes}
+    def _check_brokers(self) -> list[Problem]:
+        services = {n.name: n.service for n in self.cluster.nodes}
         found: list[Problem] = []
         for node in self.cluster.nodes:
             if node.state() != "running":
-                found.append(Problem(f"container of {node} is {node.state()}", Measure.FORMED, [node.service]))
+                found.append(Problem(f"the container of {node} is {node.state()}", Measure.FORMED, [node.service]))
                 continue
-            found += [p.of(str(node)) for p in _told(lambda node=node: _view(node, everybody))]  # type: ignore[misc]
+            found += [p.of(str(node)) for p in _run_probe(lambda node=node: _check_view(node, services))]  # type: ignore[misc]
         return found
 
-    def _queues(self) -> list[Problem]:
+    def _check_queues(self) -> list[Problem]:
         node = self.cluster.any_answering()
         running = node.running_peers()
         found: list[Problem] = []
@@ -122,40 +120,44 @@ class SteadyState:
                 break
             if not self.with_classic_queues and queue.get("type", "classic") == "classic":
                 continue
-            replicas, name = Replicas.of(queue), f"queue {queue['name']} in {queue['vhost']}"
-            is_ours = str(queue["vhost"]).startswith(OURS)
+            replicas, name = Replicas.of(queue), f"queue {queue['name']} in vhost {queue['vhost']}"
+            is_test_queue = str(queue["vhost"]).startswith(OURS)
             if replicas.leader not in running:
-                found.append(Problem(f"{name} is {replicas.state} with leader {replicas.leader}"))
-            elif (replicas.state != "running" or "state" not in queue) and not _answers(node, queue):
-                # The state is what its leader last reported, and the leader in the record may be none.
-                state = queue.get("state", "led by nobody")
-                found.append(Problem(f"{name} is {state} with leader {replicas.leader}, and does not answer"))
+                found.append(
+                    Problem(
+                        f"{name} has no running leader (state {replicas.state}, last leader {replicas.leader or 'unknown'})"
+                    )
+                )
+            elif (replicas.state != "running" or "state" not in queue) and not _leader_responds(node, queue):
+                # The state is the leader's last report, and the recorded leader may no longer lead.
+                state = queue.get("state", "unknown")
+                found.append(Problem(f"{name} does not respond (state {state}, leader {replicas.leader})"))
             missing = replicas.members - replicas.in_sync
             if missing and queue.get("type") == "quorum":
-                missing -= _at_work(node, queue)
-            if missing and self._waits_for_a_hand(queue):
+                missing -= _find_active_members(node, queue)
+            if missing and self._awaits_manual_sync(queue):
                 missing = frozenset()
             if missing:
-                its = "" if is_ours or queue.get("type") == "quorum" else Measure.SYNCHRONISED
-                found.append(Problem(f"{name}: replicas on {', '.join(sorted(missing))} not in sync", its))
-            if few := _replica_count(queue, replicas, len(self.cluster.nodes)):
-                found.append(Problem(f"{name} has {few}", "" if is_ours else Measure.REPLICAS))
+                cause = "" if is_test_queue or queue.get("type") == "quorum" else Measure.SYNCHRONISED
+                found.append(Problem(f"{name} is not synchronised on {format_value(missing)}", cause))
+            if shortfall := _format_shortfall(queue, replicas, len(self.cluster.nodes)):
+                found.append(Problem(f"{name} has {shortfall}", "" if is_test_queue else Measure.REPLICAS))
         return found
 
-    def _waits_for_a_hand(self, queue: Mapping[str, Any]) -> bool:
-        """Without ``ha-sync-mode`` a mirror is synchronised by hand, too."""
+    def _awaits_manual_sync(self, queue: Mapping[str, Any]) -> bool:
+        """Return whether an aborted scenario left this queue with manual synchronisation, which is the default."""
         policy = queue.get("effective_policy_definition") or {}
-        is_left = bool(self.broken_off) and f"{queue['vhost']}.".startswith(f"{self.broken_off}.")
-        return is_left and "ha-mode" in policy and policy.get("ha-sync-mode") != "automatic"
+        is_abandoned = bool(self.broken_off) and f"{queue['vhost']}.".startswith(f"{self.broken_off}.")
+        return is_abandoned and "ha-mode" in policy and policy.get("ha-sync-mode") != "automatic"
 
-    def _metadata(self) -> list[Problem]:
+    def _check_definitions(self) -> list[Problem]:
         digests = {str(node): self.cluster.definitions_digest(node) for node in self.cluster.nodes}
         if len(set(digests.values())) > 1:
-            told = ", ".join(f"{n} {d[:8]}" for n, d in digests.items())
-            return [Problem(f"definitions differ between nodes: {told}")]
+            found = ", ".join(f"{node} has digest {digest[:8]}" for node, digest in digests.items())
+            return [Problem(f"definitions differ between nodes: {found}")]
         return []
 
-    def _vip(self) -> list[Problem]:
+    def _check_vips(self) -> list[Problem]:
         found = []
         for vip in (*((self.vip,) if self.vip else ()), *self.other_vips):
             holders = [holder.service for holder in vip.holders()]
@@ -164,28 +166,28 @@ class SteadyState:
                     Problem(f"no balancer holds the VIP {vip.address}", Measure.HAPROXY, map(str, vip.balancers))
                 )
             elif len(holders) > 1:
-                subject = f"{' and '.join(holders)} {'both' if len(holders) == 2 else 'all'}"
+                subject = f"{format_value(holders)} {'both' if len(holders) == 2 else 'all'}"
                 found.append(Problem(f"{subject} hold the VIP {vip.address}", Measure.HELD_ONCE, holders))
         return found
 
-    def _backends(self, balancer: Balancer) -> list[Problem]:
+    def _check_backends(self, balancer: Balancer) -> list[Problem]:
         states = balancer.in_service()
         if not states:
             return [Problem(f"{balancer} has no backends" + (" in service" if balancer.backends() else ""))]
-        blind = sorted(server for server, state in states.items() if state == NO_CHECK)
+        without_check = sorted(server for server, state in states.items() if state == NO_CHECK)
         down = sorted(server for server, state in states.items() if state not in ("UP", NO_CHECK, UNRESOLVED))
-        found = [Problem(f"{balancer} has {', '.join(down)} not UP", Measure.UP)] if down else []
-        if nameless := sorted(server for server, state in states.items() if state == UNRESOLVED):
-            found.append(Problem(f"{balancer} finds no address for the name of {', '.join(nameless)}"))
+        found = [Problem(f"{balancer} reports {format_value(down)} as not UP", Measure.UP)] if down else []
+        if unresolved := sorted(server for server, state in states.items() if state == UNRESOLVED):
+            found.append(Problem(f"{balancer} cannot resolve the address of {format_value(unresolved)}"))
         if unchecked := balancer.unchecked():
-            found.append(Problem(f"{balancer} has not looked at {', '.join(sorted(unchecked))} yet"))
-        if blind:
-            found.append(Problem(f"{balancer} never looks at {', '.join(blind)} (not checked)", Measure.CHECKED))
+            found.append(Problem(f"{balancer} has not finished its first health check of {format_value(unchecked)}"))
+        if without_check:
+            found.append(Problem(f"{balancer} has no health check for {format_value(without_check)}", Measure.CHECKED))
         return found
 
 
-def _answers(node: Node, queue: Mapping[str, Any]) -> bool:
-    """Does its leader answer now? A queue that synchronises does not, before it is done."""
+def _leader_responds(node: Node, queue: Mapping[str, Any]) -> bool:
+    """Return whether the queue's leader responds. It does not while the queue is synchronising."""
     try:
         node.api.counts(str(queue["vhost"]), str(queue["name"]))
     except HarnessError:
@@ -193,10 +195,10 @@ def _answers(node: Node, queue: Mapping[str, Any]) -> bool:
     return True
 
 
-def _at_work(node: Node, queue: Mapping[str, Any]) -> frozenset[str]:
-    """The members of a quorum queue that lead or follow now, as they say themselves; nobody where they can't be asked.
+def _find_active_members(node: Node, queue: Mapping[str, Any]) -> frozenset[str]:
+    """Return the members of a quorum queue that report themselves as leader or follower.
 
-    Who is online is what a leader last reported. One that was cut off, and does not pause, leaves its own report behind.
+    The ``online`` field is a leader's last report, and an isolated leader that does not pause leaves a stale one.
     """
     try:
         states = node.api.raft_states(str(queue["vhost"]), str(queue["name"]))
@@ -205,43 +207,39 @@ def _at_work(node: Node, queue: Mapping[str, Any]) -> frozenset[str]:
     return frozenset(member for member, state in states.items() if state in ("leader", "follower"))
 
 
-def _standing_by(balancer: Balancer) -> list[Problem]:
-    """A dead keepalived on the balancer that does not hold the VIP is seen by nobody until it would have to take over."""
-    return (
-        []
-        if balancer.runs("keepalived")
-        else [Problem(f"keepalived does not run on {balancer}", hosts=[balancer.service])]
-    )
+def _check_keepalived(balancer: Balancer) -> list[Problem]:
+    """Check keepalived itself: on the standby balancer, its death would go unnoticed until a failover."""
+    if balancer.runs("keepalived"):
+        return []
+    return [Problem(f"keepalived is not running on {balancer}", hosts=[balancer.service])]
 
 
-def _view(node: Node, everybody: Mapping[str, str]) -> list[Problem]:
-    """Return the problems that one broker sees. ``everybody`` maps node names to services."""
+def _check_view(node: Node, services: Mapping[str, str]) -> list[Problem]:
+    """Return the problems that one broker sees. ``services`` maps node names to services."""
     view = node.view()
     found: list[Problem] = []
     running = {name for name, n in view.items() if n.get("running")}
-    if running != everybody.keys():
+    if running != services.keys():
         # A broker in the majority points at the missing ones; one in a minority is itself the suspect.
-        has_majority = 2 * len(running) > len(everybody)
-        missing = [service for name, service in everybody.items() if has_majority and name not in running]
-        found.append(Problem(f"sees {sorted(running)} running instead of {sorted(everybody)}", Measure.FORMED, missing))
+        has_majority = 2 * len(running) > len(services)
+        missing = [service for name, service in services.items() if has_majority and name not in running]
+        text = f"sees {format_value(running)} running instead of {format_value(set(services))}"
+        found.append(Problem(text, Measure.FORMED, missing))
     for name, seen in view.items():
-        host = [everybody[name]] if name in everybody else []
-        # Just after a boot, or with statistics switched off, the keys are missing: nobody has looked yet.
+        host = [services[name]] if name in services else []
+        # The keys are missing just after a boot, and when statistics are disabled.
         if seen.get("running") and not {"partitions", "mem_alarm", "disk_free_alarm"} <= seen.keys():
-            found.append(Problem(f"{UNTOLD} {name} yet", hosts=host))
+            found.append(Problem(f"{NO_STATISTICS} {name}", hosts=host))
         if seen.get("partitions"):
-            found.append(Problem(f"sees {name} partitioned from {seen['partitions']}", Measure.HEALED))
+            found.append(Problem(f"sees {name} partitioned from {format_value(seen['partitions'])}", Measure.HEALED))
         for alarm, measure in (("mem", Measure.MEMORY), ("disk_free", Measure.DISK)):
             if seen.get(f"{alarm}_alarm"):
-                found.append(Problem(f"sees a {alarm} alarm on {name}", measure, host))
+                found.append(Problem(f"sees a {'memory' if alarm == 'mem' else 'disk'} alarm on {name}", measure, host))
     return found
 
 
-def _replica_count(queue: object, replicas: Replicas, nodes: int) -> str:
-    """How many of how many, if too few. A mirrored queue with ha-mode all needs a replica on every node, a quorum queue as
-    many as it began with.
-    """
-    assert isinstance(queue, dict)
+def _format_shortfall(queue: Mapping[str, Any], replicas: Replicas, nodes: int) -> str:
+    """Describe a lack of replicas compared with the policy or the quorum queue's initial size, if any."""
     policy = queue.get("effective_policy_definition") or {}
     wanted = nodes if policy.get("ha-mode") == "all" else 1
     if policy.get("ha-mode") == "exactly":
@@ -249,15 +247,13 @@ def _replica_count(queue: object, replicas: Replicas, nodes: int) -> str:
     if queue.get("type") == "quorum":
         wanted = int((queue.get("arguments") or {}).get("x-quorum-initial-group-size", QUORUM_MEMBERS))
     wanted = min(nodes, wanted)
-    return f"{len(replicas.members)} replicas of {wanted}" if len(replicas.members) < wanted else ""
+    count = len(replicas.members)
+    return f"{format_count(count, 'replica')} instead of {wanted}" if count < wanted else ""
 
 
-def _told(look: Callable[[], list[Problem]], measure: Measure | str = "", *hosts: str) -> list[Problem]:
-    """A look that fails is a problem of its own, told in one sentence; ``measure``: what is broken then.
-
-    Problems that name no host are attributed to ``hosts``.
-    """
+def _run_probe(probe: Callable[[], list[Problem]], measure: Measure | str = "", *hosts: str) -> list[Problem]:
+    """Run a probe and report its failure as a problem. Problems that name no host are attributed to ``hosts``."""
     try:
-        return [Problem(problem, problem.measure, problem.hosts or hosts) for problem in look()]
+        return [Problem(problem, problem.measure, problem.hosts or hosts) for problem in probe()]
     except (HarnessError, KeyError) as error:
-        return [Problem(f"{type(error).__name__}: {error}", measure, hosts)]
+        return [Problem(format_error(error), measure, hosts)]

@@ -1,7 +1,7 @@
-"""Every event of the run on one clock: faults, elections, VIP moves, backend states, client gaps, our own waits.
+"""The timeline records every event of a run on one clock: faults, elections, VIP moves, client outages and waits.
 
-Kinds: ``scenario.begin|end``, ``fault.injected|seen|healed|gone``, ``leader``, ``vip``, ``backend``, ``client``,
-``wait.begin|end``, ``boot``, ``note``. Nothing refuses another kind, so that a user's own watcher can add one.
+The built-in kinds are ``scenario.begin|end``, ``fault.injected|seen|healed|gone``, ``leader``, ``vip``, ``backend``,
+``client``, ``wait.begin|end``, ``boot`` and ``note``. A user's watcher may add others.
 """
 
 from __future__ import annotations
@@ -14,7 +14,6 @@ import threading
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from threading import Lock
 from types import MappingProxyType
 
 from pytest_rmqha import clock
@@ -25,7 +24,7 @@ JOURNAL = "timeline.partial.jsonl"
 
 @dataclass(frozen=True)
 class Event:
-    """``at``: monotonic seconds. ``data`` is whatever the kind needs, JSON-able by intention, read-only."""
+    """One event. ``at`` is in monotonic seconds; ``data`` is read-only and should be serialisable as JSON."""
 
     at: float
     kind: str
@@ -37,8 +36,8 @@ class Event:
         object.__setattr__(self, "data", MappingProxyType(dict(self.data)))
 
     def as_json(self) -> str:
-        """One line. What JSON doesn't know is written as its ``str()``."""
-        line = {
+        """Return the event as one line of JSON. Values that JSON cannot represent are converted with ``str()``."""
+        record = {
             "at": self.at,
             "utc": clock.utc(self.at).isoformat(timespec="milliseconds"),
             "kind": self.kind,
@@ -46,11 +45,11 @@ class Event:
             "text": masked_data(self.text),
             "data": masked_data(self.data),
         }
-        return json.dumps(line, default=str, ensure_ascii=False)
+        return json.dumps(record, default=str, ensure_ascii=False)
 
 
 class Timeline:
-    """Append-only and thread-safe. Events are handed out in the order of their time, not of their arrival."""
+    """An append-only, thread-safe event log. Events are returned in order of time, not of arrival."""
 
     def __init__(self) -> None:
         self._events: list[Event] = []
@@ -59,10 +58,9 @@ class Timeline:
         self._listeners: list[Callable[[Event], object]] = []
 
     def subscribe(self, listener: Callable[[Event], object]) -> Callable[[], None]:
-        """Tell ``listener`` each event from now on, in the thread that adds it; what is returned ends that.
+        """Call ``listener`` with each new event, in the thread that adds it. Return a function that unsubscribes it.
 
-        It must be quick and may not wait. One that raises is told nothing more, and a note says so: who only looks must
-        not harm the run.
+        The listener must not block. If it raises, it is unsubscribed and a note is recorded, so the run is unaffected.
         """
         with self._lock:
             self._listeners.append(listener)
@@ -73,7 +71,7 @@ class Timeline:
             self._listeners = [known for known in self._listeners if known is not listener]
 
     def add(self, kind: str, subject: str, text: str = "", at: float | None = None, **data: object) -> Event:
-        """Record one event, now or at a moment that was measured elsewhere on the same clock."""
+        """Record an event at the monotonic time ``at``, which defaults to now."""
         event = Event(clock.now() if at is None else at, kind, subject, text, data)
         with self._lock:
             self._events.append(event)
@@ -83,7 +81,7 @@ class Timeline:
                 listener(event)
             except Exception as error:
                 self._drop(listener)
-                self.add("note", "timeline", f"a listener is told nothing more: {type(error).__name__}: {error}")
+                self.add("note", "timeline", f"a listener was removed after it raised {type(error).__name__}: {error}")
         return event
 
     @property
@@ -92,18 +90,15 @@ class Timeline:
             return tuple(sorted(self._events, key=lambda event: event.at))
 
     def between(self, start: float, end: float) -> tuple[Event, ...]:
-        """Both ends included. Watchers record changes only: the state at ``start`` may be an event before it."""
+        """Return the events in this inclusive range. Watchers record only changes, so a state may predate ``start``."""
         return tuple(event for event in self.events if start <= event.at <= end)
 
     def last(self, kind: str, subject: str | None = None) -> Event | None:
-        for event in reversed(self.events):
-            if event.kind == kind and subject in (None, event.subject):
-                return event
-        return None
+        return next((e for e in reversed(self.events) if e.kind == kind and subject in (None, e.subject)), None)
 
     @contextlib.contextmanager
     def waiting(self, label: str) -> Iterator[None]:
-        """Put a wait of ours on the timeline. May be nested, the same label too: ``data['wait']`` pairs the events."""
+        """Record the block as a wait. Waits may be nested; ``data['wait']`` pairs each begin with its end."""
         number = next(self._waits)
         self.add("wait.begin", label, wait=number)
         try:
@@ -112,41 +107,39 @@ class Timeline:
             self.add("wait.end", label, wait=number)
 
     def to_jsonl(self, path: Path | str) -> None:
-        """One event a line: at, utc, kind, subject, text, data. What JSON doesn't know is written as its ``str()``."""
         Path(path).write_text("".join(event.as_json() + "\n" for event in self.events), encoding="utf-8")
 
 
 class Journal:
-    """Written while the run goes on, in the order of arrival; ``end`` takes it away, once the whole timeline is written.
+    """A file that receives events as they arrive, until the final timeline replaces it.
 
-    A disk that is full ends it with a note on the timeline, as any listener that fails.
+    If the disk is full, the journal stops and leaves a note on the timeline, like any failing listener.
     """
 
     def __init__(self, timeline: Timeline, folder: Path) -> None:
         self._timeline, self._path = timeline, folder / JOURNAL
         folder.mkdir(parents=True, exist_ok=True)
         self._file = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_APPEND, 0o644)
-        self._lock = Lock()
-        self._leave = timeline.subscribe(self._write)
+        self._lock = threading.Lock()
+        self._unsubscribe = timeline.subscribe(self._write)
 
     def _write(self, event: Event) -> None:
-        """One call, for events come from several threads, also one that is late."""
+        """Write the event in a single call. Events come from several threads, possibly after ``end``."""
         line = f"{event.as_json()}\n".encode()
         with self._lock:
             if self._file >= 0:
                 os.write(self._file, line)
 
-    def become(self, whole: Path) -> None:
-        """The end, as the whole timeline in that file; where it can't be written the journal stays."""
+    def become(self, path: Path) -> None:
+        """Write the final timeline to ``path`` and remove the journal. Keep the journal if writing fails."""
         is_written = False
         with contextlib.suppress(OSError):
-            self._timeline.to_jsonl(whole)
+            self._timeline.to_jsonl(path)
             is_written = True
         self.end(keep=not is_written)
 
     def end(self, *, keep: bool) -> None:
-        """``keep``: the timeline could not be written, so this is all there is."""
-        self._leave()
+        self._unsubscribe()
         with self._lock:
             os.close(self._file)
             self._file = -1

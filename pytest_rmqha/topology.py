@@ -1,8 +1,6 @@
-"""The declared shape of a stack, as frozen data: who is there, under which name and address, where the VIP is, and where
-clients find what it serves.
+"""The declared shape of a stack, as immutable data: its members, their addresses, the VIP and the endpoints.
 
-There is one description of a topology, its compose file; ``config.compose_file`` makes this of it. What is served is said by
-the configuration files; ``config.served`` reads it.
+The topology is read from the Compose file, and the endpoints from the configuration files.
 """
 
 from __future__ import annotations
@@ -16,9 +14,7 @@ Pairs = tuple[tuple[str, str], ...]
 
 @dataclass(frozen=True)
 class BrokerSpec:
-    """One broker. ``environment``: the variables that the compose file gives it; ``mounts``: what it mounts read-only of the
-    host, source and target; ``hosts``: name and address of those whom it knows beside the members.
-    """
+    """One broker. ``mounts`` holds read-only (source, target) pairs; ``hosts`` holds extra (name, address) pairs."""
 
     service: str
     hostname: str
@@ -31,7 +27,7 @@ class BrokerSpec:
 
 @dataclass(frozen=True)
 class BalancerSpec:
-    """One balancer: haproxy and keepalived in one container. ``nofile``: (soft, hard) limit of open files, None if not set."""
+    """One container with HAProxy and keepalived. ``nofile`` is its (soft, hard) limit of open files, if set."""
 
     service: str
     hostname: str
@@ -44,9 +40,9 @@ class BalancerSpec:
 
 @dataclass(frozen=True)
 class Topology:
-    """``network`` is the compose key of the one network of all members.
+    """The members of a stack. ``network`` is the Compose key of the network that they share.
 
-    ``images``: (role, image) of the members whose compose file names an image of its own; ``rmqha/…`` stands for the line's.
+    ``images`` holds (role, image) pairs for custom images; ``rmqha/…`` stands for the release series' default.
     """
 
     name: str
@@ -64,28 +60,28 @@ class Topology:
 
     @property
     def links(self) -> tuple[tuple[BrokerSpec, BrokerSpec], ...]:
-        """Every ordered pair of brokers: (who dials, who is dialled)."""
+        """Return every ordered (source, target) pair of brokers."""
         return tuple((a, b) for a in self.brokers for b in self.brokers if a != b)
 
     @property
     def is_joined_by_hand(self) -> bool:
-        """Whether the run joins brokers that have booted alone: there is no other way to RAM nodes that stay so."""
+        """Return whether the harness runs ``join_cluster``, the only way to get RAM nodes that keep their type."""
         return any(broker.node_type == "ram" for broker in self.brokers)
 
     def member(self, name: str) -> BrokerSpec | BalancerSpec:
-        """By service name or host name; an unknown one is a UserInputError."""
+        """Return the member with this service name or host name, or raise UserInputError."""
         for member in self.members:
             if name in (member.service, member.hostname):
                 return member
         known = ", ".join(m.service for m in self.members)
         raise UserInputError(
-            f"member of topology {self.name}", name, known, "use a service name or a host name of the compose file"
+            f"member of topology {self.name}", name, known, "use a service name or a host name from the Compose file"
         )
 
 
 @dataclass(frozen=True)
 class Way:
-    """One way in. ``prefix``: what each path begins with (the management's ``path_prefix``)."""
+    """A service endpoint. ``prefix`` is the management plugin's ``path_prefix``."""
 
     port: int
     tls: bool = False
@@ -95,7 +91,7 @@ class Way:
         return f"{'https' if self.tls else 'http'}://{host}:{self.port}{self.prefix}"
 
     def __str__(self) -> str:
-        return f"{self.port}{' by TLS' if self.tls else ''}{f' below {self.prefix}' if self.prefix else ''}"
+        return f"{self.port}{' with TLS' if self.tls else ''}{f' under {self.prefix}' if self.prefix else ''}"
 
 
 AMQP, MANAGEMENT = Way(5672), Way(15672)
@@ -103,9 +99,9 @@ AMQP, MANAGEMENT = Way(5672), Way(15672)
 
 @dataclass(frozen=True)
 class Services:
-    """``amqp`` and ``management``: at each broker; the same behind the VIP, None where it does not lead there.
+    """The AMQP and management endpoints on each broker and on the VIP (None if the VIP does not serve one).
 
-    ``others``: what is behind the VIP besides, each with its line; no client of the run goes there.
+    ``others`` describes the VIP's other services, each with its configuration line. The run does not use them.
     """
 
     amqp: Way = AMQP
@@ -116,7 +112,7 @@ class Services:
 
     @property
     def front(self) -> Way:
-        """By which clients come in: the VIP, or the brokers where AMQP is not behind it."""
+        """Return the endpoint that clients use: the VIP's, or the brokers' if AMQP is not behind the VIP."""
         return self.amqp_at_vip or self.amqp
 
 

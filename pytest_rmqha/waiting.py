@@ -1,51 +1,48 @@
-"""The one polling loop, and the length of time it is given.
+"""The polling loop that all waits use, and its time budgets.
 
-Idea: RabbitMQ's ``?awaitMatch`` (deps/rabbitmq_ct_helpers): poll on a monotonic clock and fail with what was last seen.
+It follows RabbitMQ's ``?awaitMatch`` (deps/rabbitmq_ct_helpers): poll on a monotonic clock and report the last value.
 """
 
 from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Mapping, Set
+from dataclasses import dataclass, field, fields, is_dataclass
+from numbers import Number
 from typing import TypeVar
 
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import BudgetSpent, UserInputError
 
 T = TypeVar("T")
-LONGEST_SHOWN = 600
+MAX_CHARACTERS, MAX_ITEMS = 600, 8
 
 
-class _Interrupts:
-    """Who is asked at each poll whether the session has been told to end."""
+class _Process:
+    """Settings that apply to every wait in this process."""
 
     check: Callable[[], None] | None = None
+    scale = 1.0
+    grace = 0.0
 
 
 def at_safe_points(check: Callable[[], None] | None) -> None:
-    """``check`` is called before each poll, where nothing is half done, and may raise; None ends that."""
-    _Interrupts.check = check
-
-
-class _Scale:
-    """What every budget of this process is multiplied by; one value, because one machine is as slow for all of them."""
-
-    factor = 1.0
+    """Call ``check`` before each poll, where it can safely raise to interrupt the session. None removes it."""
+    _Process.check = check
 
 
 def scale_budgets(factor: float) -> None:
-    """``--rmq-budget-scale``: from now on every budget, those made before included, is ``factor`` times as long."""
-    _Scale.factor = factor
+    """Multiply every budget, including existing ones, by ``factor`` (``--rmq-budget-scale``)."""
+    _Process.scale = factor
 
 
 @dataclass(frozen=True, order=True)
 class Budget:
-    """A length of time: finite, not negative. Passed as ``within=``; never a bare number.
+    """A finite, non-negative duration, passed as ``within=``.
 
-    ``stated`` is what was written, in seconds of a machine as fast as ours; ``seconds`` is what it comes to here.
-    ``measure``: the service level that it bounds, where it bounds one.
+    ``stated`` is the value as written, and ``seconds`` the value after ``--rmq-budget-scale``. ``measure`` names the
+    service level that it limits, if any.
     """
 
     stated: float
@@ -60,7 +57,7 @@ class Budget:
 
     @property
     def seconds(self) -> float:
-        return self.stated * _Scale.factor
+        return self.stated * _Process.scale
 
     def __str__(self) -> str:
         return f"{self.seconds:g} s"
@@ -70,24 +67,19 @@ def seconds(n: float) -> Budget:
     return Budget(n)
 
 
-class _Grace:
-    """Seconds that the session's agreement allows beyond a default service level, at most."""
-
-    seconds = 0.0
-
-
 def grant_grace(more: float) -> None:
-    _Grace.seconds = more
+    """Set the most seconds by which the session's agreement exceeds a default service level."""
+    _Process.grace = more
 
 
 def with_grace(budget: Budget) -> Budget:
-    """For how long to look at something whose time a verdict judges: whatever was agreed has to be seen to its end."""
-    return Budget(budget.stated + _Grace.seconds, budget.measure)
+    """Extend a budget by the agreement's grace, so that a wait does not end before an agreed limit does."""
+    return Budget(budget.stated + _Process.grace, budget.measure)
 
 
 @dataclass(frozen=True, eq=False)
 class Wait:
-    """A wait that goes on: for what, until when, and the clock that says so."""
+    """A wait in progress."""
 
     what: str
     deadline: float
@@ -95,16 +87,15 @@ class Wait:
 
     @property
     def left(self) -> float:
-        """Seconds until it is given up."""
         return max(0.0, self.deadline - self.clock())
 
 
-_GOING_ON: list[Wait] = []
+_ACTIVE_WAITS: list[Wait] = []
 
 
 def awaited() -> Wait | None:
-    """What ``await_match`` waits for at this moment, the innermost wait of all threads; may be asked from any thread."""
-    return next(iter(_GOING_ON[-1:]), None)
+    """Return the most recently started wait that is still in progress. This is safe to call from any thread."""
+    return next(iter(_ACTIVE_WAITS[-1:]), None)
 
 
 def await_match(
@@ -119,56 +110,79 @@ def await_match(
     clock: Callable[[], float] = now,
     sleep: Callable[[float], None] = time.sleep,
 ) -> T:
-    """Ask until the answer matches, and return that answer.
+    """Poll ``ask`` until its result satisfies ``matches``, and return that result.
 
-    ``what`` completes "waited in vain for …". Exceptions in ``ignore``, from ``ask`` or ``matches``, count as an answer
-    that doesn't match; all others pass through. Asks at least once, and a last time at the deadline. When time is over,
-    ``error`` is raised with what was waited for, what was last seen and for how long; its cause is the last exception
-    if that was the last answer. A hanging ``ask`` is not interrupted: give it a time-out of its own.
+    ``ask`` is called at least once, and a last time at the deadline. It is not interrupted, so it needs its own
+    time-out. An exception listed in ``ignore`` counts as no match. On time-out, ``error`` is raised with the last
+    result or exception. ``what`` completes the message "timed out after 10 s waiting for ...".
     """
     wait = Wait(what, clock() + within.seconds, clock)
-    _GOING_ON.append(wait)
+    _ACTIVE_WAITS.append(wait)
     try:
-        return _poll(ask, matches, wait, within, every, error, ignore, sleep)
+        while True:
+            if _Process.check is not None:
+                _Process.check()
+            is_last = clock() >= wait.deadline
+            result: object = None
+            cause: Exception | None = None
+            try:
+                result = value = ask()
+                if matches(value):
+                    return value
+            except ignore as caught:
+                cause = caught
+            if is_last:
+                raise error(f"timed out after {within} waiting for {what}{_format_last(result, cause)}") from cause
+            if (remaining := wait.deadline - clock()) > 0:
+                sleep(min(every, remaining))
     finally:
-        _GOING_ON.remove(wait)
+        _ACTIVE_WAITS.remove(wait)
 
 
-def _poll(
-    ask: Callable[[], T],
-    matches: Callable[[T], bool],
-    wait: Wait,
-    within: Budget,
-    every: float,
-    error: type[Exception],
-    ignore: tuple[type[Exception], ...],
-    sleep: Callable[[float], None],
-) -> T:
-    clock, deadline = wait.clock, wait.deadline
-    start = deadline - within.seconds
-    tries = 0
-    while True:
-        if _Interrupts.check is not None:
-            _Interrupts.check()
-        last_try = clock() >= deadline
-        tries += 1
-        failed: Exception | None = None
-        try:
-            answer = ask()
-            if matches(answer):
-                return answer
-            seen = repr(answer)
-        except ignore as caught:
-            failed = caught
-            seen = f"{type(caught).__name__}: {caught}"
-        if last_try:
-            spent = f"{clock() - start:.1f} s of {within}, {tries} {'try' if tries == 1 else 'tries'}"
-            raise error(f"waited in vain for {wait.what} ({spent}); last seen: {shortened(seen)}") from failed
-        remaining = deadline - clock()
-        if remaining > 0:
-            sleep(min(every, remaining))
+def _format_last(result: object, error: Exception | None) -> str:
+    if error is not None:
+        return f"; the last attempt failed: {shortened(format_error(error))}"
+    return "" if result is None or isinstance(result, bool) else f"; last seen: {shortened(format_value(result))}"
 
 
-def shortened(text: str, longest: int = LONGEST_SHOWN) -> str:
-    """At most ``longest`` characters, saying how many are left out."""
-    return text if len(text) <= longest else f"{text[:longest]}… and {len(text) - longest} more characters"
+def format_error(error: BaseException) -> str:
+    """Return an exception's message. ``str()`` of a KeyError would be the ``repr`` of its key."""
+    if isinstance(error, KeyError) and error.args:
+        return f"not found: {format_value(error.args[0])}"
+    return str(error) or type(error).__name__
+
+
+def format_value(value: object, *, nested: bool = False) -> str:
+    """Describe any value in words, without Python syntax: ``{"a": [1, 2], "b": None}`` is "a: (1 and 2), b: none"."""
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    if isinstance(value, float):
+        return f"{round(value, 3):.15g}"
+    if isinstance(value, bytes):
+        value = value.decode(errors="replace")
+    if isinstance(value, BaseException):
+        return format_error(value)
+    if value is None or (isinstance(value, Collection) and not value):
+        return "none"
+    if isinstance(value, Number) or type(value).__str__ is not object.__str__:
+        return " ".join(str(value).split())
+    if is_dataclass(value):
+        value = {one.name.replace("_", " "): getattr(value, one.name) for one in fields(value) if one.repr}
+    if isinstance(value, Mapping):
+        items = [f"{format_value(key)}: {format_value(item, nested=True)}" for key, item in value.items()]
+    elif isinstance(value, Collection):
+        items = [format_value(item, nested=True) for item in value]
+    else:
+        return f"an object of type {type(value).__name__}"
+    items = sorted(items) if isinstance(value, Set) else items
+    if len(items) > MAX_ITEMS:
+        items[MAX_ITEMS:] = [f"{len(items) - MAX_ITEMS} more"]
+    text = (
+        ", ".join(items) if isinstance(value, Mapping) or len(items) < 2 else f"{', '.join(items[:-1])} and {items[-1]}"
+    )
+    return f"({text})" if nested and (len(items) > 1 or isinstance(value, Mapping)) else text
+
+
+def shortened(text: str, longest: int = MAX_CHARACTERS) -> str:
+    """Limit a text to ``longest`` characters, and state its full length if it was cut."""
+    return text if len(text) <= longest else f"{text[:longest]} [truncated, {len(text)} characters in total]"

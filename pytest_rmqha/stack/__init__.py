@@ -1,1 +1,1 @@
-"""One run's stack: from the settings, up, watched, kept or taken down."""
+"""The lifecycle of a run's stack: creation from the settings, bring-up, monitoring and teardown."""

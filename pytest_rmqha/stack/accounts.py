@@ -1,4 +1,4 @@
-"""The secrets of one run: made anew each time, kept out of everything that is printed or kept."""
+"""The secrets generated for each run. They are masked in everything that is printed or saved."""
 
 from __future__ import annotations
 
@@ -16,8 +16,6 @@ CHECK_USER = "balancer-check"
 
 @dataclass(frozen=True)
 class Secrets:
-    """Made anew for each run; ``mask`` takes them out of any text that leaves the run."""
-
     cookie: str = field(default_factory=lambda: secrets.token_hex(16), repr=False)
     admin: str = field(default_factory=lambda: secrets.token_urlsafe(16), repr=False)
     statistics: str = field(default_factory=lambda: secrets.token_urlsafe(12), repr=False)
@@ -27,21 +25,20 @@ class Secrets:
 
     @property
     def basic_check(self) -> str:
-        """How the balancers' check logs in: ``Authorization: Basic`` wants user and password so."""
+        """Return the credentials of the balancers' health check, encoded for ``Authorization: Basic``."""
         return base64.b64encode(f"{CHECK_USER}:{self.check}".encode()).decode()
 
     @property
     def own(self) -> tuple[str, ...]:
-        """All of them, each as it may stand in a text."""
+        """Return every secret in each form in which it can appear in a text."""
         return (self.cookie, self.admin, self.statistics, self.vrrp, self.load, self.check, self.basic_check)
 
     def mask(self, text: str, stated: Collection[str] = ()) -> str:
-        """``stated``: passwords of somebody's own files; what is short or common stays, and a plain word counts as a whole."""
+        """Mask these secrets and the user's ``stated`` passwords, except short or common ones (see ``Values``)."""
         for value in self.own:
             text = text.replace(value, MASKED)
         return Values(stated).masked(text)
 
 
-def password_of(basic: str) -> str:
-    """Of what ``basic_check`` has made."""
+def decode_password(basic: str) -> str:
     return base64.b64decode(basic).decode().partition(":")[2]

@@ -1,11 +1,11 @@
-"""The steps of a bring-up, in their order: files are copied in, links stand, brokers listen, we are let in, queues are made."""
+"""The steps of bring-up: copy the files, start the link proxies, form the cluster, add users and import the definitions."""
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
+from typing import Any, TypeVar
 from urllib.parse import quote
 
 from pytest_rmqha.adapters.archives import FileToPut
@@ -15,17 +15,21 @@ from pytest_rmqha.config.keepalived.parser import read
 from pytest_rmqha.config.loading.origin import CONF, is_own, named
 from pytest_rmqha.config.rabbitmq.definitions import definitions_of
 from pytest_rmqha.config.source.config_file import ConfigFile, further_files
-from pytest_rmqha.errors import StackNotUp, ToolFailed, UserInputError
-from pytest_rmqha.expectations.line import KHEPRI, KHEPRI_FLAG, MNESIA
+from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp, ToolFailed, UserInputError
+from pytest_rmqha.expectations.line import KHEPRI, KHEPRI_FLAG, LINES, MNESIA, Line, stretches
 from pytest_rmqha.expectations.problems import Measure, blaming
+from pytest_rmqha.faults import membership
 from pytest_rmqha.stack.accounts import ADMIN, CHECK_USER
 from pytest_rmqha.stack.definitions import import_file
-from pytest_rmqha.stack.member_setup import Member, fill_in
+from pytest_rmqha.stack.member_setup import Member, generate_certificates
 from pytest_rmqha.stack.network import require_isolation
 from pytest_rmqha.stack.override import DATA, TOXIPROXY_HOST, host_of, proxies_for
 from pytest_rmqha.stack.parts import Parts
-from pytest_rmqha.waiting import Budget, await_match, seconds
+from pytest_rmqha.topology import Topology
+from pytest_rmqha.waiting import Budget, await_match, format_value, seconds, shortened
 
+T = TypeVar("T")
+RAM, DISC = "ram", "disc"
 BROKER_USER = "rabbitmq"
 CHECK_VARIABLE = b"${BROKER_CHECK}"
 ADD_ADMIN = (
@@ -35,15 +39,15 @@ ADD_ADMIN = (
 )
 
 
-def refuse_clash(stack: Parts) -> None:
-    """UserInputError when somebody else has the subnet; nothing of this run is on the engine yet."""
+def require_free_subnet(stack: Parts) -> None:
+    """Raise UserInputError if a network on the engine overlaps the topology's subnet."""
     clashing = stack.engine.clashing_networks(stack.topology.subnet)
     if clashing:
         raise UserInputError(
             f"subnet of topology {stack.topology.name}",
-            f"{stack.topology.subnet}, taken by {', '.join(clashing)}",
-            "a subnet that no network on this engine overlaps",
-            "end the other run (rmqha clean), remove that network, or give the topology another subnet",
+            f"{stack.topology.subnet}, already used by {', '.join(clashing)}",
+            "a subnet that overlaps no other Docker network",
+            "stop the other run (rmqha clean), remove that network, or give the topology another subnet",
         )
 
 
@@ -51,15 +55,15 @@ def check_network(stack: Parts) -> None:
     """Refuse a network that is not isolated, or that would drop the balancers' VRRP. No container has started yet."""
     (name,) = stack.engine.container(stack.nodes[0].service).attrs["NetworkSettings"]["Networks"]
     balancers = stack.configuration.balancers.values()
-    multicast = any(not any(line.text.startswith("unicast_peer") for line in read(its).lines) for its in balancers)
+    multicast = any(not any(line.text.startswith("unicast_peer") for line in read(files).lines) for files in balancers)
     require_isolation(stack.engine.client.networks.get(name).attrs, stack.topology, needs_multicast=multicast)
 
 
 def copy_files(stack: Parts, only: Collection[str] | None = None) -> None:
-    """Each member's configuration and secrets into its container, which need not have run yet; ``only`` these members'."""
+    """Copy the configuration and secrets into each member's container, or into those named in ``only``."""
     for broker in stack.topology.brokers:
         if only is None or broker.service in only:
-            fill_broker(stack, broker.service, stack.config_files[broker.service])
+            copy_broker_files(stack, broker.service, stack.config_files[broker.service])
     for balancer in stack.topology.balancers:
         if only is None or balancer.service in only:
             known = {
@@ -78,9 +82,9 @@ def copy_files(stack: Parts, only: Collection[str] | None = None) -> None:
             _copy(stack, balancer, secrets, stack.config_files[balancer.service])
 
 
-def fill_broker(stack: Parts, service: str, files: Sequence[ConfigFile]) -> None:
-    """Its configuration, the run's cookie and the password of our own user into the container."""
-    uid, gid = owner_of_data(stack, service)
+def copy_broker_files(stack: Parts, service: str, files: Sequence[ConfigFile]) -> None:
+    """Copy the configuration, the Erlang cookie and the administrator's password into a broker's container."""
+    uid, gid = read_broker_ids(stack, service)
     secrets = [
         FileToPut(f"{DATA}/.erlang.cookie", stack.secrets.cookie.encode(), 0o400, uid, gid),
         FileToPut("/run/rmqha/admin", stack.secrets.admin.encode(), 0o444),
@@ -88,16 +92,12 @@ def fill_broker(stack: Parts, service: str, files: Sequence[ConfigFile]) -> None
     _copy(stack, stack.topology.member(service), secrets, files)
 
 
-def owner_of_data(stack: Parts, service: str) -> tuple[int, int]:
-    """As whom the broker of this container runs."""
-    return ids_of(BROKER_USER, stack.engine.read(service, "/etc/passwd").decode(errors="replace"))
+def read_broker_ids(stack: Parts, service: str) -> tuple[int, int]:
+    return parse_user_ids(BROKER_USER, stack.engine.read(service, "/etc/passwd").decode(errors="replace"))
 
 
-def ids_of(user: str, passwd: str) -> tuple[int, int]:
-    """A user's numbers in an image (rabbitmq: 999 in official ones, 100 in their Alpine variant, about 100 in ours).
-
-    Root's where the image has no such user: its start script then has to see to the cookie itself.
-    """
+def parse_user_ids(user: str, passwd: str) -> tuple[int, int]:
+    """Return a user's UID and GID, or root's if it is missing; the entrypoint must then fix the cookie's owner."""
     for line in passwd.splitlines():
         name, *fields = line.split(":")
         if name == user and len(fields) >= 3 and fields[1].isdigit() and fields[2].isdigit():
@@ -107,8 +107,10 @@ def ids_of(user: str, passwd: str) -> tuple[int, int]:
 
 def _copy(stack: Parts, member: Member, secrets: Sequence[FileToPut], files: Sequence[ConfigFile]) -> None:
     service, engine = member.service, stack.engine
-    engine.put(service, [*secrets, *(FileToPut(f.target, f.content, f.mode) for f in files)])  # theirs win
-    fill_in(member, files, lambda path: engine.holds(service, path), lambda more: engine.put(service, more))
+    engine.put(service, [*secrets, *(FileToPut(f.target, f.content, f.mode) for f in files)])  # the user's files win
+    generate_certificates(
+        member, files, lambda path: engine.holds(service, path), lambda more: engine.put(service, more)
+    )
 
 
 def start_links(stack: Parts) -> None:
@@ -119,20 +121,48 @@ def start_links(stack: Parts) -> None:
     # The gateway forwards nothing, but it answers: check scripts ping it.
     addresses = [*(link.address for link in stack.link_map), stack.topology.gateway]
     script = "\n".join(f"ip addr add {address}/{prefix} dev eth0" for address in addresses) + "\nip -4 -o addr show"
-    answer = stack.engine.in_network_of("rmqha-toxiproxy", stack.images["balancer"], script)
-    missing = [address for address in addresses if f"{address}/" not in answer.out]
-    if answer.code != 0 or missing:
-        raise ToolFailed(f"the link proxies' addresses could not be set ({missing}): {answer.err.strip()[:300]}")
-    await_match(
-        stack.proxies.version,
-        bool,
-        what="toxiproxy's API",
-        within=seconds(10),
-        every=0.05,
-        error=ToolFailed,
-        ignore=(ToolFailed,),
-    )
+    result = stack.engine.in_network_of("rmqha-toxiproxy", stack.images["balancer"], script)
+    missing = [address for address in addresses if f"{address}/" not in result.out]
+    if result.code != 0 or missing:
+        raise ToolFailed(
+            f"could not assign the link proxies' addresses (missing: {format_value(missing)}): {shortened(result.err.strip(), 300)}"
+        )
+    version, what = stack.proxies.version, "the Toxiproxy API"
+    await_match(version, bool, what=what, within=seconds(10), every=0.05, error=ToolFailed, ignore=(ToolFailed,))
     stack.proxies.populate(proxies_for(stack.link_map))
+
+
+def refuse_ram_nodes(topology: Topology, line: Line) -> None:
+    """Raise UserInputError if the topology has RAM nodes and the release series does not support them."""
+    ram = [broker.service for broker in topology.brokers if broker.node_type == RAM]
+    if not ram or line.has_ram_nodes:
+        return
+    supported = stretches([name for name in LINES if Line(name).has_ram_nodes])
+    raise UserInputError(
+        f"node types of topology {topology.name}",
+        f"RAM nodes ({', '.join(ram)}) with RabbitMQ {line}",
+        f"disc nodes only, or one of the release series {supported}",
+        "select another series with --rmq-version, or use a topology without RAM nodes",
+    )
+
+
+def join_manually(stack: Parts) -> bool:
+    """Join each broker to the first disc node, or raise StackNotUp. Return whether the brokers were joined.
+
+    Nothing is done unless the topology has RAM nodes and every broker has booted on its own.
+    """
+    types = {broker.service: broker.node_type for broker in stack.topology.brokers}
+    first = next((node for node in stack.nodes if types[node.service] == DISC), None)
+    if RAM not in types.values() or first is None or stack.links is None:
+        return False
+    try:
+        if any(membership.running_by_itself(node) != {node.name} for node in stack.nodes):
+            return False
+        for node in stack.cluster.others(first):
+            membership.join_by_hand(stack.links, node, through=first, node_type=types[node.service])
+    except (InvariantNotUpheld, ToolFailed) as error:
+        raise StackNotUp(f"could not form the cluster with join_cluster: {error}") from error
+    return True
 
 
 def add_admin(stack: Parts) -> None:
@@ -140,151 +170,140 @@ def add_admin(stack: Parts) -> None:
 
 
 def add_check_user(stack: Parts) -> None:
-    """Whom a balancer's check asks the brokers as, where its haproxy.cfg has ``${BROKER_CHECK}``."""
+    """Create the user for HAProxy's health check if a haproxy.cfg refers to ``${BROKER_CHECK}``."""
     if any(CHECK_VARIABLE in file.content for files in stack.configuration.balancers.values() for file in files):
         stack.nodes[0].api.put_user(CHECK_USER, stack.secrets.check, tags="policymaker")
 
 
+def _await(probe: Callable[[], T], matches: Callable[[T], bool], what: str, within: Budget = seconds(60)) -> T:
+    return await_match(probe, matches, what=what, within=within, error=StackNotUp, ignore=(ToolFailed,))
+
+
 def await_statistics(stack: Parts) -> None:
-    """Every broker counts and tells; UserInputError where its image or its configuration has that switched off."""
+    """Wait for every broker's management API. Raise UserInputError if its statistics are disabled."""
     overviews = await_match(
         lambda: {str(node): node.api.get("overview") for node in stack.nodes},
         bool,
-        what="the overview of every broker",
+        what="the management API of every broker",
         within=seconds(60),
         error=StackNotUp,
         ignore=(ToolFailed, KeyError),
     )
-    refuse_without_statistics(overviews, stack.images["broker"])
+    require_statistics(overviews, stack.images["broker"])
 
 
-def refuse_without_statistics(overviews: Mapping[str, Mapping[str, Any]], image: str) -> None:
-    """``overviews``: broker -> its /api/overview. Official images without -management set this in conf.d, which wins
-    over rabbitmq.conf; /api/nodes then names no partition and no alarm, and every one would go unseen.
+def require_statistics(overviews: Mapping[str, Mapping[str, Any]], image: str) -> None:
+    """Raise UserInputError if a broker's ``/api/overview`` shows that statistics are disabled.
+
+    Official images without ``-management`` disable them in conf.d, which overrides rabbitmq.conf.
     """
-    silent = [broker for broker, overview in overviews.items() if overview.get("disable_stats")]
-    if silent:
+    disabled = [broker for broker, overview in overviews.items() if overview.get("disable_stats")]
+    if disabled:
         raise UserInputError(
-            "statistics of the management API",
-            f"switched off on {', '.join(silent)} (image {image})",
-            "brokers that report partitions, alarms and queue lengths: without them nothing can be judged",
-            "take the -management variant of the image, or switch them on in advanced.config: "
+            "management API statistics",
+            f"disabled on {', '.join(disabled)} (image {image})",
+            "brokers that report partitions, alarms and queue lengths, which the checks depend on",
+            "use the -management variant of the image, or enable them in advanced.config: "
             "[{rabbitmq_management_agent, [{disable_metrics_collector, false}]}]",
         )
 
 
 def import_topology(stack: Parts, check: Callable[[], None] = lambda: None) -> None:
-    """A quorum queue that is declared before all nodes have joined keeps too few replicas: wait, then import.
+    """Import the definitions once all nodes have joined; a quorum queue declared earlier gets too few replicas.
 
     ``check`` runs before each poll and may raise to end the wait.
     """
-    everybody = frozenset(n.name for n in stack.nodes)
+    all_nodes = frozenset(n.name for n in stack.nodes)
     views: dict[str, frozenset[str]] = {}
 
     def incomplete_views() -> str:
         check()
         views.update((node.service, node.running_peers()) for node in stack.nodes)
-        return "; ".join(f"{name} sees {', '.join(sorted(view))}" for name, view in views.items() if view != everybody)
+        return "; ".join(f"{name} sees {format_value(view)}" for name, view in views.items() if view != all_nodes)
 
-    in_a_minority = (n.service for n in stack.nodes if 2 * len(views.get(n.service, everybody)) <= len(everybody))
+    in_a_minority = (n.service for n in stack.nodes if 2 * len(views.get(n.service, all_nodes)) <= len(all_nodes))
     with blaming([Measure.FORMED], in_a_minority):
-        await_match(
-            incomplete_views,
-            lambda found: not found,
-            what="every broker seeing every broker",
-            within=seconds(60),
-            error=StackNotUp,
-            ignore=(ToolFailed,),
-        )
-    settle_store(stack)
-    _await_vhosts(stack, everybody)
+        _await(incomplete_views, lambda found: not found, "all brokers to join the cluster")
+    select_metadata_store(stack)
+    _await_vhosts(stack, all_nodes)
     api = stack.nodes[0].api
     if stack.configuration.export is not None:
-        _delete_guest_of_the_reference(stack)
+        _delete_default_guest(stack)
         import_file(api, stack.configuration.export, stack.timeline)
-        _await_vhosts(stack, everybody)
+        _await_vhosts(stack, all_nodes)
     if stack.imported is not None:
         entries = (entry for section in definitions_of(stack.imported).values() for entry in section)
         if any(entry.get("vhost") == "/" for entry in entries) and "/" not in {v["name"] for v in api.get("vhosts")}:
             api.put_vhost("/")  # a broker that loads definitions at boot creates no default vhost
         import_file(api, stack.imported, stack.timeline)
-    for vhost in api.get("vhosts", 30):  # queues are asked whether they answer
+    for vhost in api.get("vhosts", 30):  # the steady state check queries their queues
         api.put_permissions(vhost["name"], ADMIN)
 
 
-def _delete_guest_of_the_reference(stack: Parts) -> None:
-    """Our rabbitmq.conf creates guest once it no longer loads definitions. The export alone decides whether that user exists."""
+def _delete_default_guest(stack: Parts) -> None:
+    """Delete the guest user that the reference rabbitmq.conf creates: the export decides whether it exists."""
     settings = named(stack.config_files[stack.nodes[0].service], CONF)
-    if stack.own is not None and settings is not None and not is_own(settings, stack.own):
+    if (own := stack.configuration.own) is not None and settings is not None and not is_own(settings, own):
         with contextlib.suppress(KeyError):
             stack.nodes[0].api.ask("DELETE", "users/guest", timeout=15)
 
 
-def settle_store(stack: Parts) -> None:
-    """Every broker on the metadata store that this run judges; every broker sees every broker already.
+def select_metadata_store(stack: Parts) -> None:
+    """Put the formed cluster on the selected metadata store. Raise UserInputError if it ends up on the other one.
 
-    A blank broker of 4.0 or 4.1 begins on Mnesia, and its cluster is moved to Khepri as an operator does it: the flag takes all
-    members at once, and is refused while one is missing (enable_feature_flag_command.ex of v4.0.5; 4.0 and 4.1 want to be
-    told that it is meant, as --experimental). UserInputError where files or image have chosen the other store by themselves.
+    RabbitMQ 4.0 and 4.1 start on Mnesia. Enabling the Khepri flag needs ``--experimental`` and all members running
+    (enable_feature_flag_command.ex, v4.0.5).
     """
-    line = stack.line
-    if len(line.stores) == 1:
+    series = stack.line
+    if len(series.stores) == 1:
         return
-    if line.store == KHEPRI and not line.store_is_by_default and _stores(stack) != {KHEPRI}:
+    if series.store == KHEPRI and not series.store_is_by_default and _stores(stack) != {KHEPRI}:
         first = stack.nodes[0].service
         stack.engine.must(first, "rabbitmqctl", "enable_feature_flag", "--experimental", KHEPRI_FLAG)
-    found = await_match(
-        lambda: _stores(stack),
-        lambda stores: len(stores) == 1,
-        what="every broker on the same metadata store",
-        within=seconds(60),
-        error=StackNotUp,
-        ignore=(ToolFailed,),
-    )
-    if found != {line.store}:
+    found = _await(lambda: _stores(stack), lambda stores: len(stores) == 1, "all brokers to use one metadata store")
+    if found != {series.store}:
         raise UserInputError(
             "metadata store of the brokers",
-            f"{', '.join(found)}, once they run",
-            f"{line.store}, {'the default of' if line.store_is_by_default else 'as was asked for with'} RabbitMQ {line.name}",
-            f"add --rmq-store={', '.join(found)}, or correct what the files or the image say of the feature flag {KHEPRI_FLAG}",
+            f"{', '.join(found)} on the running brokers",
+            f"{series.store}, {'the default of' if series.store_is_by_default else 'as selected for'} RabbitMQ {series.name}",
+            f"add --rmq-store={', '.join(found)}, or correct the feature flag {KHEPRI_FLAG} in the configuration or the image",
         )
 
 
 def _stores(stack: Parts) -> set[str]:
-    """As each broker says. While the cluster moves, its flag is in no state, and it counts as on the old one."""
-    return {_store_of(node.api.get("feature-flags")) for node in stack.nodes}
+    """Return the metadata stores in use. A broker counts as on Mnesia until its migration is complete."""
+    return {KHEPRI if any(map(_is_khepri, node.api.get("feature-flags"))) else MNESIA for node in stack.nodes}
 
 
-def _store_of(flags: Sequence[Mapping[str, Any]]) -> str:
-    is_on = any(flag.get("name") == KHEPRI_FLAG and flag.get("state") == "enabled" for flag in flags)
-    return KHEPRI if is_on else MNESIA
+def _is_khepri(flag: Mapping[str, Any]) -> bool:
+    return flag.get("name") == KHEPRI_FLAG and flag.get("state") == "enabled"
 
 
-def other_files(stack: Parts, member: str) -> list[str]:
-    """Paths in a member's container whose content is not what this run's configuration has there."""
+def find_changed_files(stack: Parts, member: str) -> list[str]:
+    """Return the paths in a member's container whose content differs from the run's configuration."""
     return [f.target for f in stack.config_files[member] if stack.engine.read(member, f.target) != f.content]
 
 
-def refuse_other_files(stack: Parts) -> None:
-    """UserInputError when a member runs on something else than it was given: its image's start script wrote over it."""
+def require_unchanged_files(stack: Parts) -> None:
+    """Raise UserInputError if a member's entrypoint has overwritten its configuration files."""
     members = list(stack.config_files)
-    with ThreadPoolExecutor(max_workers=len(members)) as pool:  # one after the other: 1.3 s
-        found = dict(zip(members, pool.map(lambda member: other_files(stack, member), members), strict=True))
-    for member, other in found.items():
-        if other:
+    with ThreadPoolExecutor(max_workers=len(members)) as pool:  # sequential reads take 1.3 s
+        found = dict(zip(members, pool.map(lambda member: find_changed_files(stack, member), members), strict=True))
+    for member, changed in found.items():
+        if changed:
             raise UserInputError(
                 f"configuration of {member}",
-                f"other content at {', '.join(other)} once it runs",
-                "the files that it was given, byte for byte",
-                "take an image, an entrypoint and a command that leave them as they are",
+                f"modified files after startup ({', '.join(changed)})",
+                "the supplied files, unchanged",
+                "use an image, entrypoint and command that do not rewrite them",
             )
 
 
-def _await_vhosts(stack: Parts, everybody: frozenset[str]) -> None:
-    """A vhost's process starts on each node by itself; a queue declared before that is refused (seen on 3.8.9).
+def _await_vhosts(stack: Parts, all_nodes: frozenset[str]) -> None:
+    """Wait until every vhost runs on every node; until then, queue declarations fail (seen on 3.8.9).
 
-    Two brokers that import the same definitions at the same moment may leave one of them without it for good (once in some
-    forty cold starts of 3.10.8, more often on 3.8). That is no fault of the files: the broker is told to start it.
+    When two brokers import the same definitions at once, one may never start a vhost (about 1 in 40 cold starts on
+    3.10.8, more on 3.8). The configuration is not at fault, so the vhost is started explicitly.
     """
     api = stack.nodes[0].api
 
@@ -292,24 +311,18 @@ def _await_vhosts(stack: Parts, everybody: frozenset[str]) -> None:
         return [
             (vhost["name"], node)
             for vhost in api.get("vhosts")
-            for node in sorted(everybody)
+            for node in sorted(all_nodes)
             if vhost.get("cluster_state", {}).get(node) != "running"
         ]
 
-    def wait(within: Budget) -> None:
-        await_match(
-            not_running,
-            lambda found: not found,
-            what="every vhost running on every broker",
-            within=within,
-            error=StackNotUp,
-            ignore=(ToolFailed,),
-        )
+    def describe() -> list[str]:
+        return [f"vhost {name} is not running on {node}" for name, node in not_running()]
 
+    what = "every vhost to start on every broker"
     try:
-        wait(seconds(10))
+        _await(describe, lambda found: not found, what, seconds(10))
     except StackNotUp:
         for name, node in not_running():
-            stack.timeline.add("note", node, f"its vhost {name} did not start by itself and is started")
+            stack.timeline.add("note", node, f"vhost {name} did not start automatically; starting it")
             api.ask("POST", f"vhosts/{quote(name, safe='')}/start/{node}", timeout=20)
-        wait(seconds(50))
+        _await(describe, lambda found: not found, what, seconds(50))

@@ -15,7 +15,7 @@ from pytest_rmqha.waiting import seconds
 
 MAX_QUEUES = 2000
 BATCH_SIZES = {"queues": 50, "exchanges": 500, "bindings": 500, "parameters": 500}
-"""In the order of import. Parameters are last because a shovel declares its queues if they do not exist yet."""
+"""The sections are imported in this order. Parameters are last because a shovel declares missing queues."""
 BATCH_WITHIN = seconds(120)
 NEEDED_BY_QUEUES = ("operator_policy", "vhost-limits")
 
@@ -31,7 +31,7 @@ def refuse_too_many_queues(count: int) -> None:
 
 
 def import_file(api: BrokerApi, file: ConfigFile, timeline: Timeline) -> None:
-    """Import one file. UserInputError if the broker rejects it, NoVerdict if this machine is too slow for it."""
+    """Import one file. Raise UserInputError if the broker rejects it, and NoVerdict if the import times out."""
     __tracebackhide__ = True  # definitions hold passwords
     for progress, body in batches(parsed(file)):
         with timeline.waiting(f"bring-up: importing {file.name}: {progress}"):

@@ -1,4 +1,4 @@
-"""A stack as the settings ask for it: its images, its folders of configuration, its own place on the engine."""
+"""Builds a stack from the settings: its topology, configuration and images."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from pytest_rmqha.masking.known import learn
 from pytest_rmqha.masking.words import stated_under
 from pytest_rmqha.runs.folder import refuse_unwritable
 from pytest_rmqha.runs.settings import DEFAULT, OF_IMAGE, Settings, configuration_folders, image_overrides
-from pytest_rmqha.stack import bring_up, joining, kept, next_version
+from pytest_rmqha.stack import bring_up, kept, next_version
 from pytest_rmqha.stack.accounts import Secrets
 from pytest_rmqha.stack.definitions import refuse_too_many_queues
 from pytest_rmqha.stack.override import DISTRIBUTION_PORTS, refuse_without_room
@@ -48,14 +48,14 @@ from pytest_rmqha.topology import Topology
 
 
 def configuration(settings: Settings, topology: Topology) -> Configuration:
-    """The files that a run stands on. UserInputError where the folder of somebody's own is not one for these members."""
+    """Check and load the run's configuration. Raise UserInputError if the user's folder does not fit the topology."""
     if settings.config is not None:
         check_folder(settings.config, topology)
     return unchecked_configuration(settings, topology)
 
 
 def unchecked_configuration(settings: Settings, topology: Topology) -> Configuration:
-    """What the files state as a secret is masked from now on."""
+    """Load the run's configuration without checking it, and register its secrets for masking."""
     found = Configuration.read(topology, configuration_folders(settings), settings.config)
     read = [file for files in found.members.values() for file in files]
     learn(passwords_of(read if found.imported is None else [*read, found.imported]))
@@ -63,9 +63,9 @@ def unchecked_configuration(settings: Settings, topology: Topology) -> Configura
 
 
 def on_its_line(settings: Settings, topology: Topology) -> Settings:
-    """With the line of the brokers' image where somebody brought one that says it, and with that of the image to upgrade to.
+    """Return the settings with the release series of the broker image and of the upgrade target resolved.
 
-    UserInputError if another was stated, if the line can't run on the metadata store that was asked for, or can't be upgraded so.
+    Raise UserInputError if they conflict with the selected version, metadata store or upgrade path.
     """
     image = image_overrides(settings, topology).get("broker")
     version = image_store.version_in(image) if image else ""
@@ -77,16 +77,16 @@ def on_its_line(settings: Settings, topology: Topology) -> Settings:
         sources = settings.sources if is_stated else {**settings.sources, "version": f"{OF_IMAGE}{image}"}
         settings = replace(settings, version=fitting or settings.version, sources=sources)
     settings.refuse_other_store()
-    joining.refuse_ram_nodes(topology, settings.line)
-    return next_version.settled(settings, version or settings.version)
+    bring_up.refuse_ram_nodes(topology, settings.line)
+    return next_version.resolve_upgrade(settings, version or settings.version)
 
 
 def make_stack(
     settings: Settings, files: Configuration, run: str, reports: Path, say: Callable[[str], None] = lambda _: None
 ) -> Stack:
-    """The stack, not yet up: images are there or UserInputError; what dead runs left is swept.
+    """Create the stack without starting it, after checking the images and removing the leftovers of dead runs.
 
-    With ``--rmq-reuse`` it is the kept run's stack, with the secrets that stand in its containers.
+    With ``--rmq-reuse``, return the kept stack, with the secrets read from its containers.
     """
     topology = files.topology
     images = image_store.present(wanted(settings.version, image_overrides(settings, topology)))
@@ -96,7 +96,7 @@ def make_stack(
     if settings.reuse:
         name = settings.reuse
         if name in kept.kept_runs():
-            secrets = kept.secrets_of(Engine(name), topology)
+            secrets = kept.read_secrets(Engine(name), topology)
     learn(secrets.own)
     return Stack(
         run=name,
@@ -114,13 +114,10 @@ def make_stack(
 
 
 def checked(stack: Stack, settings: Settings) -> list[str]:
-    """What the programs' own checkers say of somebody's files, a line a finding; UserInputError where one refuses its file.
-
-    Nothing of the stack is started yet; the checkers run in containers of their own (about 3 s).
-    """
+    """Run the preflight on the user's files (about 3 s). Return its warnings, or raise UserInputError on errors."""
     if settings.config is None or settings.reuse:
         return []
-    bring_up.refuse_clash(stack)
+    bring_up.require_free_subnet(stack)
     labels = stack.engine.helper_labels
     found = preflight(
         stack.topology, stack.images, stack.config_files, labels, settings.version, imported=stack.imported
@@ -131,10 +128,9 @@ def checked(stack: Stack, settings: Settings) -> list[str]:
 
 
 def facts_of_files(stack: Stack) -> dict[str, object]:
-    """For the manifest, whether the stack comes up or not: SHA-256s of its files, and the commit of somebody's own folder."""
-    facts: dict[str, object] = {
-        "config_sha256": {member: digests(files) for member, files in stack.config_files.items()}
-    }
+    """Return the manifest entries that need no running stack: file digests and the commit of the user's folder."""
+    files = stack.config_files
+    facts: dict[str, object] = {"config_sha256": {member: digests(files[member]) for member in files}}
     if stack.imported is not None:
         facts["imported_sha256"] = {stack.imported.name: stack.imported.sha256}
     own = stack.configuration.own
@@ -144,7 +140,7 @@ def facts_of_files(stack: Stack) -> dict[str, object]:
 
 
 def facts_of(stack: Stack) -> dict[str, object]:
-    """For the manifest, once the stack stands: where the bring-up's time went, and its images."""
+    """Return the manifest entries of a running stack: bring-up times and images."""
     return {
         "bring_up": {label: round(took, 1) for label, took in stack.took.items()},
         "images": dict(stack.engine.image_digests()),
@@ -154,7 +150,7 @@ def facts_of(stack: Stack) -> dict[str, object]:
 
 
 def stand_up(stack: Stack, settings: Settings) -> None:
-    """Steady state, of a new stack or of the kept one. Its files are in the run's folder even if it never gets there."""
+    """Start the stack, or attach to the kept one. Its files are saved first, in case it never becomes healthy."""
     stack.keep_files()
     if settings.reuse:
         kept.attach(stack)
@@ -164,21 +160,21 @@ def stand_up(stack: Stack, settings: Settings) -> None:
 
 
 def refuse_files(files: Configuration) -> None:
-    """What files alone tell, without an engine: the subnet's room, the port of the links, and ways in that the run can't go."""
+    """Raise UserInputError for a configuration that cannot be tested, as far as the files alone show."""
     refuse_without_room(files.topology)
     refuse_too_many_queues(files.queue_count)
     refuse_same_node(files.node_names)
-    for of_broker in files.brokers.values():
-        refuse_without_passwords(of_broker)
-        refuse_without_management(of_broker)
+    for broker_files in files.brokers.values():
+        refuse_without_passwords(broker_files)
+        refuse_without_management(broker_files)
     _ = files.services
     if files.topology.links:
-        for of_broker in files.brokers.values():
-            refuse_another_port(of_broker, DISTRIBUTION_PORTS["dist"])
+        for broker_files in files.brokers.values():
+            refuse_another_port(broker_files, DISTRIBUTION_PORTS["dist"])
 
 
 def refuse_machine(settings: Settings, topology: Topology) -> None:
-    """What a real stack needs: room for its evidence, an engine that can be worked with, its images. Only looks."""
+    """Raise UserInputError unless the reports folder, the engine and the images are usable. Nothing is changed."""
     refuse_unwritable(settings.reports)
     engine_check.require_engine()
     found = image_store.present(wanted(settings.version, image_overrides(settings, topology)))
@@ -187,7 +183,7 @@ def refuse_machine(settings: Settings, topology: Topology) -> None:
 
 
 def declared_topology(settings: Settings, *, with_docker: bool) -> Topology:
-    """The shape that the compose file declares; without docker a file that includes or extends others can't be read."""
+    """Read the topology from the Compose file. A file that uses ``include`` or ``extends`` requires Docker."""
     file = settings.topology_file
     if with_docker:
         from pytest_rmqha.adapters.compose import read_config
@@ -197,25 +193,27 @@ def declared_topology(settings: Settings, *, with_docker: bool) -> Topology:
     try:
         config = yaml.load(file.read_bytes(), TabTolerantLoader)  # noqa: S506 - a SafeLoader
     except (OSError, ValueError, yaml.YAMLError) as error:
-        raise UserInputError("compose file", str(file), "a readable compose file", f"correct it: {error}") from None
+        raise UserInputError("compose file", str(file), "a readable Compose file", f"correct it: {error}") from None
     if not isinstance(config, dict):
-        raise UserInputError("compose file", str(file), "a mapping with services and networks", "name a compose file")
-    config = _filled_in(config, file)
+        raise UserInputError(
+            "compose file", str(file), "a mapping with services and networks", "specify a Compose file"
+        )
+    config = _resolve_compose(config, file)
     learn(stated_under(config))
     services = config.get("services")
     bodies = services.values() if isinstance(services, dict) else ()
     if "include" in config or any(isinstance(body, dict) and "extends" in body for body in bodies):
         raise UserInputError(
             "compose file",
-            f"{file} includes or extends other files",
-            "a file that can be read without docker",
-            f"give the plan the merged file: docker compose -f {file} config > merged.yaml",
+            f"{file}, which includes or extends other files",
+            "a file that can be read without Docker",
+            f"merge the files first and use the result: docker compose -f {file} config > merged.yaml",
         )
     return reader.from_compose(config, settings.topology_name)
 
 
-def _filled_in(config: dict[str, Any], file: Path) -> dict[str, Any]:
-    """With its variables, as compose knows them, and its services as compose would start them."""
+def _resolve_compose(config: dict[str, Any], file: Path) -> dict[str, Any]:
+    """Interpolate variables and resolve the services as Compose would."""
     known = known_variables(file, os.environ, Path.cwd())
     name = interpolated(config.get("name"), known, file, "name")
     known.setdefault(PROJECT, project_name(file, name))

@@ -1,19 +1,16 @@
-"""What stands in the ``/etc/hosts`` of each member, as operators fill it: the names of all members. Pure."""
+"""Computes the ``/etc/hosts`` entries through which the members find each other."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from pytest_rmqha.topology import Topology
-
-Known = tuple[tuple[str, str], ...]
-"""(name, address) of each."""
+from pytest_rmqha.topology import Pairs, Topology
 
 
 @dataclass(frozen=True)
 class LinkAddress:
-    """One direction of a pair: ``source`` dials ``target`` at ``address``, which is the toxiproxy container's."""
+    """One direction of a link: ``source`` reaches ``target`` through ``address`` on the Toxiproxy container."""
 
     source: str
     target: str
@@ -24,14 +21,14 @@ class LinkAddress:
         return f"{self.source}>{self.target}:{port_name}"
 
 
-def known_hosts(topology: Topology, links: Iterable[LinkAddress], nodes: Mapping[str, str]) -> Mapping[str, Known]:
-    """service -> whom it knows by which name. A broker finds its peers at the link proxies, by whatever name it dials them.
+def known_hosts(topology: Topology, links: Iterable[LinkAddress], nodes: Mapping[str, str]) -> Mapping[str, Pairs]:
+    """Return each service's (name, address) pairs. All names of a broker's peers resolve to the link proxies.
 
-    ``nodes``: broker -> its Erlang node, whose host may be called otherwise than the container. The engine itself writes down
-    a container's own host name.
+    ``nodes`` maps brokers to node names, whose host part may differ from the container's host name. Docker adds the
+    entry for a container's own host name.
     """
     by_link = {(link.source, link.target): link.address for link in links}
-    names = names_of_members(topology, nodes)
+    names = assign_names(topology, nodes)
     return {
         member.service: tuple(
             (name, by_link.get((member.service, other.service), other.address))
@@ -43,11 +40,8 @@ def known_hosts(topology: Topology, links: Iterable[LinkAddress], nodes: Mapping
     }
 
 
-def names_of_members(topology: Topology, nodes: Mapping[str, str]) -> Mapping[str, tuple[str, ...]]:
-    """service -> its names: host name, the short one, the service's, its node's host.
-
-    Each name is one member's: a host name wins over a node's, and that over another's short name or service.
-    """
+def assign_names(topology: Topology, nodes: Mapping[str, str]) -> Mapping[str, tuple[str, ...]]:
+    """Return each service's unique names. On a clash, host names win, then node hosts, short names and services."""
     owners: dict[str, str] = {}
     members = topology.members
     hosts = {m.service: nodes.get(m.service, "").partition("@")[2] for m in members}

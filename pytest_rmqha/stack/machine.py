@@ -1,4 +1,4 @@
-"""A machine made ready for a run: what it lacks is said at once, an engine is installed on request, images are got."""
+"""Prepares the machine for a run: checks its requirements, installs Docker on request and fetches the images."""
 
 from __future__ import annotations
 
@@ -19,48 +19,46 @@ Say = Callable[[str], None]
 
 
 def install_engine() -> None:
-    """As root on Debian; does nothing where an engine with compose answers. ToolFailed where it can't, and the script says why."""
+    """Install Docker and Compose if they are missing. This requires root on Debian; a failure raises ToolFailed."""
     try:
         code = subprocess.run(["bash", str(shipped.engine_script())]).returncode
     except OSError as error:
-        raise ToolFailed(f"no engine could be installed: bash can't be run ({error.strerror})") from error
+        raise ToolFailed(f"could not install Docker: bash cannot be run ({error.strerror})") from error
     if code != 0:
-        raise ToolFailed("no engine could be installed; the reason stands above")
+        raise ToolFailed("could not install Docker; see the output above")
 
 
 def make_ready(settings: Settings, *, registry: str | None, say: Say) -> None:
-    """ToolFailed where the machine lacks something, UserInputError for a wrong setting. Starts nothing of a stack."""
+    """Check the machine and fetch the images. Raise ToolFailed if it is unfit, UserInputError for a bad setting."""
     try:
         endpoint.resolve().validate()
     except UserInputError as error:
         raise ToolFailed(str(error)) from None
     say(endpoint.describe())
-    unknown = refuse_lacking(doctor.CHECKS, say)
+    unknown = check_requirements(doctor.CHECKS, say)
     get_images(settings, registry=registry, say=say)
-    refuse_lacking(unknown, say)
+    check_requirements(unknown, say)
 
 
-def refuse_lacking(checks: Sequence[Check], say: Say) -> list[Check]:
-    """One ToolFailed with everything that is missing. Returns what can't be known yet: some looks need an image."""
-    unknown, lacking = [], dict[str, str]()
+def check_requirements(checks: Sequence[Check], say: Say) -> list[Check]:
+    """Raise one ToolFailed for all unmet requirements. Return the undecided checks, which may need an image."""
+    unknown, unmet = [], dict[str, str]()
     for check in checks:
-        found, seen = doctor.run(check)
-        seen = seen.removeprefix(f"{check.name}: ")
-        if found is None:
+        passed, detail = doctor.run(check)
+        detail = detail.removeprefix(f"{check.name}: ")
+        if passed is None:
             unknown.append(check)
-        elif not found and check.stops:
-            lacking.setdefault(seen, f"  {check.name}: {seen}. To do: {check.remedy}.")
-        elif not found:
-            say(f"{check.name}: {seen}. It is tried all the same. If it fails: {check.remedy}")
-    if lacking:
-        raise ToolFailed(
-            "\n".join(["this machine lacks what a run needs, and nothing was started:", *lacking.values()])
-        )
+        elif not passed and check.stops:
+            unmet.setdefault(detail, f"  {check.name}: {detail}. To do: {check.remedy}.")
+        elif not passed:
+            say(f"{check.name}: {detail}. Continuing anyway. If it fails: {check.remedy}")
+    if unmet:
+        heading = "this machine does not meet the requirements, so nothing was started:"
+        raise ToolFailed("\n".join([heading, *unmet.values()]))
     return unknown
 
 
 def get_images(settings: Settings, *, registry: str | None, say: Say) -> None:
-    """Those of the run that are not here, pulled or built."""
     topology = from_settings.declared_topology(settings, with_docker=True)
     settings = from_settings.on_its_line(settings, topology)
     specs = [*wanted(settings.version, image_overrides(settings, topology)), *image_of(settings)]

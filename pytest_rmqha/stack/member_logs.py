@@ -1,4 +1,4 @@
-"""What the members' own logs say of a scenario: lines that nothing explains, lost peers, new leaders."""
+"""Reads the members' logs for unexpected lines, lost peers and leader changes."""
 
 from __future__ import annotations
 
@@ -25,32 +25,30 @@ PROMOTED = re.compile(
     r"queue '(?P<queue>[^']+)' in vhost '(?P<vhost>[^']+)': Promoting (?:mirror|slave) "
     r"<(?P<node>[^>]+?)(?:\.\d+){3}> to (?:leader|master)"
 )
-LINE = re.compile(
+PEER_CHANGE = re.compile(
     r"^(?P<at>\S+?)(?P<us>\.\d{1,6})?\d*Z .*?\b(?:(?P<app>rabbit on )?node) '?(?P<peer>[\w.-]+@[\w.-]+)'? (?P<state>down|up)\b"
 )
 
 
 @dataclass(frozen=True)
 class MemberLogs:
-    """Read from the engine when asked; ``since`` is in monotonic seconds."""
+    """The logs of all members, read from the engine on demand. ``since`` and ``until`` are monotonic times."""
 
     topology: Topology
     engine: Engine
     timeline: Timeline
     earlier: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
-    """service -> what containers said whose place another one has taken."""
+    """The logs of replaced containers, by service."""
     audited: dict[float, Mapping[str, str]] = field(default_factory=dict, compare=False, repr=False)
-    """since -> what the last audit read, for ``put_changes``: the engine goes through a whole log for each question."""
+    """The last audit's logs by ``since``, cached because the engine scans the entire log for each request."""
 
     def keep(self, service: str) -> None:
-        """Before its container is replaced: the engine forgets the log with it."""
+        """Save a service's log before its container is replaced, which discards it."""
         self.earlier[service] = self.earlier.get(service, "") + self.engine.logs(service, since=clock.utc(0))
 
     def unexplained(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]:
-        """A sentence for each member whose log since then has lines that nothing explains.
-
-        The moment is told by the wall clock as it is now: it may have been set since the run began.
-        """
+        """Return a message for each member that has logged unexpected lines."""
+        # Use the current wall clock, which may have been adjusted since the run began.
         began = datetime.fromtimestamp(time.time() - (clock.now() - since), tz=UTC)
         roles = [(b, "broker") for b in self.topology.brokers] + [(b, "balancer") for b in self.topology.balancers]
         logs = self._read([member.service for member, _ in roles], began)
@@ -60,34 +58,33 @@ class MemberLogs:
         return tuple(told(service, lines) for service, lines in unexplained.items() if lines)
 
     def diagnosed(self, since: float, until: float | None = None) -> tuple[str, ...]:
-        """A sentence for each broker whose log of that time tells of a trouble that the field knows."""
+        """Return a message for each broker whose log shows a known problem in that period."""
         end = clock.utc(until) if until is not None else None
         logs = self._read([broker.service for broker in self.topology.brokers], clock.utc(since), end)
         known = {service: diagnoses(log) for service, log in logs.items()}
         return tuple(f"{service}: {'; '.join(found)}" for service, found in known.items() if found)
 
-    def put_changes(self, since: float, vhost: str) -> None:
-        """On the timeline: what the brokers' logs say since then of their peers and of leaders in a vhost."""
+    def record_changes(self, since: float, vhost: str) -> None:
+        """Add the peer changes, and the leader changes in ``vhost``, from the brokers' logs to the timeline."""
         leaders: list[LeaderChange] = []
         logs = self.audited.pop(since, None) or self._read([b.service for b in self.topology.brokers], clock.utc(since))
         for service, log in logs.items():
             for at, peer, state in peer_changes(log):
                 self.timeline.add("peer", f"{service}/{peer}", state, _monotonic(at), state=state)
             leaders += leader_changes(log)
-        for change in in_order(leaders, vhost):
+        for change in deduplicate_changes(leaders, vhost):
             self.timeline.add("leader", change.queue, change.node, _monotonic(change.at))
 
     def _read(self, services: Sequence[str], since: datetime, until: datetime | None = None) -> Mapping[str, str]:
-        """Service -> its log, all at once: a play's end waits for them."""
+        """Return the log of each service. They are read in parallel, since every experiment waits for them."""
         with ThreadPoolExecutor(max_workers=max(1, len(services))) as pool:
-            now = dict(
-                zip(services, pool.map(lambda s: self.engine.logs(s, since=since, until=until), services), strict=True)
-            )
-        return {service: between(self.earlier.get(service, ""), since, until) + log for service, log in now.items()}
+            logs = list(pool.map(lambda service: self.engine.logs(service, since=since, until=until), services))
+        earlier = (between(self.earlier.get(service, ""), since, until) for service in services)
+        return {service: old + new for service, old, new in zip(services, earlier, logs, strict=True)}
 
 
 def between(log: str, since: datetime, until: datetime | None = None) -> str:
-    """The lines of that time, to the second; ``log`` with the engine's time in front of each line."""
+    """Return the lines of a timestamped log that fall in this period, to the second."""
     first, last = (moment.isoformat()[:SECOND] if moment else "9" for moment in (since, until))
     return "".join(line for line in log.splitlines(keepends=True) if first <= line[:SECOND] <= last)
 
@@ -98,7 +95,7 @@ def _monotonic(at: datetime) -> float:
 
 @dataclass(frozen=True)
 class LeaderChange:
-    """``at``: UTC. ``term``: Raft's, None for a mirror."""
+    """A new queue leader. ``at`` is in UTC; ``term`` is the Raft term, or None for a mirrored queue."""
 
     at: datetime
     vhost: str
@@ -108,10 +105,9 @@ class LeaderChange:
 
 
 def leader_changes(log: str) -> Iterator[LeaderChange]:
-    """Of each line; ``log`` with the engine's time in front of each line.
+    """Yield the leader changes in a timestamped log. Each follower logs its leader, and again when it returns.
 
-    Every follower says who its leader is, and says it again when it returns. Source: ra_server_proc.erl and
-    rabbit_mirror_queue_slave.erl, level info; 3.8 calls a mirror a slave.
+    Source: ra_server_proc.erl and rabbit_mirror_queue_slave.erl, level info; 3.8 calls a mirror a slave.
     """
     for line in log.splitlines():
         found = (ELECTED.search(line) or PROMOTED.search(line)) if "queue '" in line else None
@@ -122,29 +118,29 @@ def leader_changes(log: str) -> Iterator[LeaderChange]:
             yield LeaderChange(at, found["vhost"], found["queue"], found["node"], int(term) if term else None)
 
 
-def in_order(changes: Iterable[LeaderChange], vhost: str) -> list[LeaderChange]:
-    """Those of one vhost, each once: several brokers tell the same, and an old term is told late."""
-    told: dict[str, LeaderChange] = {}
+def deduplicate_changes(changes: Iterable[LeaderChange], vhost: str) -> list[LeaderChange]:
+    """Return one vhost's changes in order, without duplicates from other brokers or late reports of old terms."""
+    latest: dict[str, LeaderChange] = {}
     found = []
     for change in sorted(changes, key=lambda change: change.at):
-        known = told.get(change.queue)
+        known = latest.get(change.queue)
         is_late = known is not None and (change.term or 0) < (known.term or 0)
         if change.vhost != vhost or is_late or (known and (known.node, known.term) == (change.node, change.term)):
             continue
-        told[change.queue] = change
+        latest[change.queue] = change
         found.append(change)
     return found
 
 
 def peer_changes(log: str) -> Iterator[tuple[datetime, str, str]]:
-    """(UTC time, peer, ``down`` or ``up``) of each line; ``log`` with the engine's time in front of each line.
+    """Yield (UTC time, peer, "down" or "up") for each peer change in a timestamped log.
 
-    Down is whatever comes first, the lost link or the stopped application; up is the application. Source:
-    rabbit_node_monitor.erl, level info, the same text from 3.8 on.
+    A peer is down when its connection or its application goes, and up when its application starts. Source:
+    rabbit_node_monitor.erl, level info, unchanged since 3.8.
     """
     for line in log.splitlines():
-        # Thousands of lines are about clients; to let the pattern try each costs a play 0.2 s.
-        found = LINE.match(line) if "node" in line and (" down" in line or " up" in line) else None
+        # Thousands of lines are about clients; trying the pattern on each would cost 0.2 s per experiment.
+        found = PEER_CHANGE.match(line) if "node" in line and (" down" in line or " up" in line) else None
         if found and (found["state"] == "down" or found["app"]):
             at = datetime.fromisoformat(f"{found['at']}{found['us'] or ''}+00:00")
             yield at, found["peer"], found["state"]

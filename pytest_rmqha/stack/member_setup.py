@@ -1,10 +1,11 @@
-"""What the check of a member's files and the member itself have alike, so that both take the same files or refuse them."""
+"""Setup shared by a member's container and its preflight container, so that both accept the same files."""
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import docker
@@ -17,17 +18,17 @@ from pytest_rmqha.adapters.open_files import granted_limits
 from pytest_rmqha.config.loading.certificates import Lacking, lacking
 from pytest_rmqha.config.rabbitmq.broker_environment import node_names
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.stack.hosts import names_of_members
+from pytest_rmqha.stack.hosts import assign_names
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
 
 LIMIT = 60.0
 Member = BrokerSpec | BalancerSpec
 
 
-def fill_in(
+def generate_certificates(
     member: Member, files: Sequence[ConfigFile], has: Callable[[str], bool], put: Callable[[list[FileToPut]], object]
 ) -> tuple[Lacking, ...]:
-    """Puts a certificate wherever the files name one that neither they nor the container have; returns these places."""
+    """Generate each certificate that the configuration names but nothing provides, and return those paths."""
     known = {"HOSTNAME": member.hostname, **dict(member.environment)}
     named = lacking(files, [target for _, target in member.mounts], known)
     missing = tuple(one for one in named if not has(one.path))
@@ -37,16 +38,16 @@ def fill_in(
 
 
 def hosts_file(topology: Topology, files: Mapping[str, Sequence[ConfigFile]]) -> str:
-    """The names of all members, as lines of ``/etc/hosts``. The run has them, too, with a broker's peers at the link proxies."""
-    names = names_of_members(topology, node_names(topology, files))
+    """Return ``/etc/hosts`` lines for all members, with their real addresses instead of the link proxies'."""
+    names = assign_names(topology, node_names(topology, files))
     return "".join(f"{m.address} {' '.join(names[m.service])}\n" for m in topology.members)
 
 
 @dataclass(frozen=True)
-class Twin:
-    """A short-lived container like a member's: its image, host name, variables, read-only mounts and limit of open files.
+class PreflightContainer:
+    """A short-lived container without a network that mirrors a member's image, host name, mounts and limits.
 
-    It has no network. ``environment``: what it is told besides.
+    ``environment`` is added to the member's variables.
     """
 
     client: Any
@@ -55,8 +56,8 @@ class Twin:
     labels: Mapping[str, str]
     environment: Mapping[str, str]
 
-    def says(self, text: str, put: Sequence[FileToPut], files: Sequence[ConfigFile]) -> tuple[str, tuple[Lacking, ...]]:
-        """What a script says there, and which certificates were made for it; the container is removed afterwards."""
+    def run(self, text: str, put: Sequence[FileToPut], files: Sequence[ConfigFile]) -> tuple[str, tuple[Lacking, ...]]:
+        """Run a script and remove the container. Return the output and the certificates generated for it."""
         nofile = self.member.nofile if isinstance(self.member, BalancerSpec) else None
         if nofile is None and isinstance(self.member, BalancerSpec):
             limit = granted_limits(self.client, self.image, self.labels)["balancer"]
@@ -77,15 +78,12 @@ class Twin:
         )
         try:
             container.put_archive("/", packed(put))
-            made_up = fill_in(
-                self.member,
-                files,
-                lambda path: holds(container, path),
-                lambda more: container.put_archive("/", packed(more)),
+            generated = generate_certificates(
+                self.member, files, partial(holds, container), lambda more: container.put_archive("/", packed(more))
             )
             container.start()
             with contextlib.suppress(requests.exceptions.RequestException):
                 container.wait(timeout=LIMIT)
-            return bytes(container.logs()).decode(errors="replace"), made_up
+            return bytes(container.logs()).decode(errors="replace"), generated
         finally:
             container.remove(force=True, v=True)

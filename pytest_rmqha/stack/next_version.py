@@ -1,4 +1,4 @@
-"""What ``--rmq-upgrade-to`` asks for: the next version of the brokers, its image and the files that it gets."""
+"""Resolves ``--rmq-upgrade-to`` to a release series, an image and configuration files."""
 
 from __future__ import annotations
 
@@ -20,38 +20,37 @@ OPTION = "--rmq-upgrade-to"
 
 @dataclass(frozen=True)
 class NextVersion:
-    """``image``: its tag. ``members``: broker -> its files, somebody's own as they are, the rest from the reference of that line."""
+    """The upgrade target. ``members`` has each broker's files: the user's, completed by that series' reference."""
 
     image: str
     line: Line
     members: Mapping[str, list[ConfigFile]]
 
 
-def settled(settings: Settings, running: str) -> Settings:
-    """With the line that is upgraded to, where that is known yet. ``running``: the version or the line of the brokers at first.
+def resolve_upgrade(settings: Settings, running: str) -> Settings:
+    """Return the settings with the target release series, if it is known. ``running`` is the initial version.
 
-    UserInputError where no upgrade leads there, and where the stack was kept by another run.
+    Raise UserInputError if the upgrade path is unsupported, or if the stack is reused.
     """
-    wished = settings.upgrade_to
-    if wished is None:
+    target = settings.upgrade_to
+    if target is None:
         return settings
     if settings.reuse is not None:
         raise UserInputError(
             OPTION,
-            f"{wished} with --rmq-reuse={settings.reuse}",
-            "a stack of its own, which is taken down after the upgrade",
-            "leave one of the two options out",
+            f"{target} with --rmq-reuse={settings.reuse}",
+            "a new stack, which is removed after the upgrade",
+            "omit one of the two options",
         )
-    if wished in (settings.version, settings.image):
-        raise UserInputError(OPTION, wished, "another version than the brokers have at first", "name a later one")
-    version = wished if wished in LINES else image_store.version_in(wished)
+    if target in (settings.version, settings.image):
+        raise UserInputError(OPTION, target, "a version other than the initial one", "specify a later version")
+    version = target if target in LINES else image_store.version_in(target)
     if version:
         refuse_upgrade(running, version)
     return replace(settings, upgrade_line=line_for(version) or "")
 
 
 def image_of(settings: Settings) -> tuple[ImageSpec, ...]:
-    """The brokers' next image; none where nobody asks for an upgrade."""
     if settings.upgrade_to is None:
         return ()
     own = {} if settings.upgrade_to in LINES else {"broker": settings.upgrade_to}
@@ -59,24 +58,24 @@ def image_of(settings: Settings) -> tuple[ImageSpec, ...]:
 
 
 def refuse_without_image(settings: Settings) -> None:
-    """UserInputError when the next image is not on the engine, or does not say which RabbitMQ it holds. Only looks."""
+    """Raise UserInputError if the target image is missing or does not declare its RabbitMQ version."""
     for spec in image_of(settings):
         image_store.present([spec])
         if not settings.upgrade_line:
             raise UserInputError(
                 OPTION,
-                f"{spec.tag}, which does not say which RabbitMQ it holds",
-                "an image that has its version in the variable RABBITMQ_VERSION, as official ones do",
-                "build it with ENV RABBITMQ_VERSION=…, or name an official image or a line",
+                f"{spec.tag}, which does not declare its RabbitMQ version",
+                "an image that sets RABBITMQ_VERSION, as the official images do",
+                "build it with ENV RABBITMQ_VERSION=<version>, or specify an official image or a release series",
             )
 
 
 def next_version(settings: Settings, topology: Topology) -> NextVersion | None:
-    """None where nobody asks for an upgrade. The cluster keeps its metadata store as long as the next line has it."""
+    """Return the upgrade target, if any. The cluster keeps its metadata store if the target series supports it."""
     images = image_of(settings)
     if not images:
         return None
     store = settings.line.store if settings.line.store in Line(settings.upgrade_line).stores else None
-    then = replace(settings, version=settings.upgrade_line, store=store, upgrade_to=None, upgrade_line="")
-    files = Configuration.read(topology, configuration_folders(then), settings.config)
-    return NextVersion(images[0].tag, then.line, files.brokers)
+    upgraded = replace(settings, version=settings.upgrade_line, store=store, upgrade_to=None, upgrade_line="")
+    files = Configuration.read(topology, configuration_folders(upgraded), settings.config)
+    return NextVersion(images[0].tag, upgraded.line, files.brokers)

@@ -1,8 +1,7 @@
-"""What the harness adds to a topology: one generated override that compose merges.
+"""Generates the Compose override through which the harness extends an ordinary Compose file.
 
-It adds the load client, the link proxies with a name-mapped address for each ordered pair of brokers, run labels, the
-images where the file states ``rmqha/…`` or an option says so, and ``restart: no``: a member that was killed comes back when
-the harness lets it. A user's compose file stays an ordinary compose file.
+It adds the load client, link proxies for each ordered pair of brokers, run labels, the selected images, and ``restart:
+no``, so that a killed member stays down until the harness starts it.
 """
 
 from __future__ import annotations
@@ -22,56 +21,50 @@ from pytest_rmqha.topology import Topology
 
 DISTRIBUTION_PORTS = {"epmd": 4369, "dist": 25672}
 COOKIE, OWN_COOKIE = "RABBITMQ_ERLANG_COOKIE", "RMQHA_ERLANG_COOKIE"
-"""What a broker and its command line take for their cookie, and the variable by which compose is told the run's own."""
+"""RabbitMQ and its CLI read the first variable; the second passes the run's cookie to Compose."""
 DATA = "/var/lib/rabbitmq"
 RUNNER_HOST, CLIENT_HOST, TOXIPROXY_HOST, LINK_FIRST = 198, 199, 200, 201
 PROXY_VARIABLES = tuple(
-    spelling
-    for scheme in ("http", "https", "ftp", "all")
-    for spelling in (f"{scheme}_proxy", f"{scheme}_proxy".upper())
+    name for scheme in ("http", "https", "ftp", "all") for name in (f"{scheme}_proxy", f"{scheme}_proxy".upper())
 )
 """Compose injects these from the Docker client's configuration; health checks would then ask a proxy that is out of reach."""
 
 
 def link_addresses(topology: Topology) -> tuple[LinkAddress, ...]:
-    """One address per ordered pair of brokers, from .201 of the topology's subnet on; none of a single broker."""
-    pairs = [(a, b) for a in topology.brokers for b in topology.brokers if a != b]
+    """Return one address per ordered pair of brokers, starting at host 201 of the subnet."""
     return tuple(
         LinkAddress(source.service, target.service, host_of(topology, LINK_FIRST + number), target.address)
-        for number, (source, target) in enumerate(pairs)
+        for number, (source, target) in enumerate(topology.links)
     )
 
 
 def refuse_without_room(topology: Topology, more_vips: Sequence[str] = ()) -> None:
-    """UserInputError when the addresses that the harness adds don't fit into the subnet or are somebody's already."""
+    """Raise UserInputError if the harness's addresses do not fit into the subnet or are already in use."""
     last = LINK_FIRST + len(topology.links) - 1 if topology.links else CLIENT_HOST
     network = ipaddress.ip_network(topology.subnet)
     if last >= network.num_addresses - 1:
         raise UserInputError(
             f"subnet of topology {topology.name}",
             f"{topology.subnet} with {len(topology.brokers)} brokers",
-            f"one with room for addresses number {RUNNER_HOST} to {last} (runner, load client and link proxies)",
-            "give the network of the compose file a larger subnet, or take fewer brokers",
+            f"a subnet with room for host numbers {RUNNER_HOST} to {last} (runner, load client and link proxies)",
+            "use a larger subnet in the Compose file, or fewer brokers",
         )
     members = {m.address: m.service for m in topology.members}
-    theirs = {**members, topology.gateway: "the gateway"}
-    theirs.update(dict.fromkeys([*([topology.vip] if topology.vip else []), *more_vips], "a VIP"))
-    for number in (
-        RUNNER_HOST,
-        CLIENT_HOST,
-        *((TOXIPROXY_HOST, *range(LINK_FIRST, last + 1)) if topology.links else ()),
-    ):
-        if (address := str(network[number])) in theirs:
+    owners = {**members, topology.gateway: "the gateway"}
+    owners.update(dict.fromkeys([*([topology.vip] if topology.vip else []), *more_vips], "a VIP"))
+    proxies = (TOXIPROXY_HOST, *range(LINK_FIRST, last + 1)) if topology.links else ()
+    for number in (RUNNER_HOST, CLIENT_HOST, *proxies):
+        if (address := str(network[number])) in owners:
             raise UserInputError(
-                f"address of {theirs[address]}",
+                f"address of {owners[address]}",
                 address,
-                f"addresses outside of {network[RUNNER_HOST]} to {network[last]}, which the harness gives to its own",
-                f"give {theirs[address]} another address in {topology.name}",
+                f"an address outside {network[RUNNER_HOST]} to {network[last]}, which the harness reserves",
+                f"give {owners[address]} another address in {topology.name}",
             )
 
 
 def proxies_for(links: tuple[LinkAddress, ...]) -> list[dict[str, Any]]:
-    """The body of toxiproxy's /populate: an epmd and a distribution proxy for each link."""
+    """Return the body of Toxiproxy's ``/populate``: an epmd and a distribution proxy for each link."""
     return [
         {
             "name": link.proxy(name),
@@ -89,18 +82,16 @@ def host_of(topology: Topology, number: int) -> str:
 
 
 def flags_at_first_boot(line: Line) -> dict[str, str]:
-    """Variables that keep a blank broker off Khepri where that is its default: once on it, it can't go back to Mnesia.
+    """Return the variables that keep a new broker on Mnesia where Khepri is the default; there is no way back.
 
-    ``-khepri_db``: every stable flag but this one (rabbit_ff_controller.erl, enable_default_task/0 of v4.2.0).
+    ``-khepri_db`` enables every stable flag except that one (rabbit_ff_controller.erl, enable_default_task/0, v4.2.0).
     """
     keeps_off = line.store == MNESIA and not line.store_is_by_default
     return {"RABBITMQ_FEATURE_FLAGS": f"-{KHEPRI_FLAG}"} if keeps_off else {}
 
 
 def usual_distribution_port(topology: Topology, files: Mapping[str, Sequence[ConfigFile]]) -> dict[str, str]:
-    """Keeps distribution where the link proxies listen: it would follow a stated RABBITMQ_NODE_PORT, 20000 above
-    (rabbit_env.erl). ``files``: service -> its files.
-    """
+    """Pin the distribution port to the link proxies' port; it defaults to NODE_PORT + 20000 (rabbit_env.erl)."""
     stated = (
         may_be_set(name, files[broker.service], dict(broker.environment))
         for broker in topology.brokers
@@ -109,24 +100,23 @@ def usual_distribution_port(topology: Topology, files: Mapping[str, Sequence[Con
     return {"RABBITMQ_DIST_PORT": str(DISTRIBUTION_PORTS["dist"])} if any(stated) else {}
 
 
-def own_cookie(topology: Topology) -> dict[str, str]:
-    """The run's cookie where the compose file states one, which would win over the file that each run makes.
+def cookie_variable(topology: Topology) -> dict[str, str]:
+    """Return the variable that replaces a cookie set in the Compose file with the run's cookie.
 
-    Of the command line always, and since 3.9.4 of the broker, too: with two cookies neither lets the other in (rabbit_env.erl,
-    distribution.ex).
+    The variable overrides the cookie file for the CLI tools, and from 3.9.4 on for the broker too. With different
+    cookies they cannot connect (rabbit_env.erl, distribution.ex).
     """
     is_stated = any(dict(broker.environment).get(COOKIE) for broker in topology.brokers)
     return {COOKIE: f"${{{OWN_COOKIE}}}"} if is_stated else {}
 
 
 def data_volumes(topology: Topology, compose: Mapping[str, Any]) -> dict[str, str]:
-    """broker -> a volume for its data folder, where the compose file has none with a name there.
+    """Return a data volume for each broker that has no named one, so that its container can be replaced.
 
-    For brokers whose containers are replaced: an image's anonymous volume would be taken over, too, but no label says whose it is,
-    and it would stay when the stack is taken down.
+    An image's anonymous volume would survive too, but it has no run label and would be left behind at teardown.
     """
 
-    def has_its_own(service: Mapping[str, Any]) -> bool:
+    def has_data_mount(service: Mapping[str, Any]) -> bool:
         mounts = service.get("volumes") or ()
         return DATA in (service.get("tmpfs") or ()) or any(m.get("target") == DATA and m.get("source") for m in mounts)
 
@@ -134,7 +124,7 @@ def data_volumes(topology: Topology, compose: Mapping[str, Any]) -> dict[str, st
     return {
         broker.service: f"rmqha-data-{broker.service}"
         for broker in topology.brokers
-        if not has_its_own(services.get(broker.service) or {})
+        if not has_data_mount(services.get(broker.service) or {})
     }
 
 
@@ -150,30 +140,23 @@ def override(
     other_vips: Sequence[str] = (),
     open_files: Mapping[str, int] | None = None,
 ) -> str:
-    """The override as JSON text (compose reads JSON as YAML). ``images``: role -> tag; ``compose``: the file as compose reads it;
-    ``environment``: what every broker is told beside what that file says; ``nodes``: broker -> its Erlang node; ``data``: broker ->
-    volume of its data folder; ``open_files``: role -> limit, for members that set none.
+    """Return the override as JSON, which Compose reads as YAML. Cleanup removes exactly what carries ``labels``.
 
-    ``labels`` go on everything that the file makes: clean-up removes what has them, and nothing else.
+    ``images`` and ``open_files`` (a default limit) are keyed by role; ``nodes`` (node names) and ``data`` (volumes) by
+    broker. ``compose`` is the resolved Compose file, and ``environment`` is added to every broker's.
     """
     hosts = known_hosts(topology, links, nodes or {})
     services: dict[str, Any] = {service: {"labels": dict(labels)} for service in compose.get("services") or {}}
+    for role, members in (("broker", topology.brokers), ("balancer", topology.balancers)):
+        for member in members:
+            services[member.service] = {"image": images[role], "labels": dict(labels), "restart": "no"}
+            if entries := hosts[member.service]:  # Compose 2.26 rejects an empty list when it merges another override
+                services[member.service]["extra_hosts"] = [f"{name}:{address}" for name, address in entries]
     for broker in topology.brokers:
-        services[broker.service] = {
-            "image": images["broker"],
-            "labels": dict(labels),
-            "restart": "no",
-            **_extra_hosts(hosts[broker.service]),
-            **({"environment": dict(environment)} if environment else {}),
-            **({"volumes": [f"{data[broker.service]}:{DATA}"]} if data and broker.service in data else {}),
-        }
-    for balancer in topology.balancers:
-        services[balancer.service] = {
-            "image": images["balancer"],
-            "labels": dict(labels),
-            "restart": "no",
-            **_extra_hosts(hosts[balancer.service]),
-        }
+        if environment:
+            services[broker.service]["environment"] = dict(environment)
+        if data and broker.service in data:
+            services[broker.service]["volumes"] = [f"{data[broker.service]}:{DATA}"]
     network = topology.network
     if links:
         services["rmqha-toxiproxy"] = {
@@ -191,29 +174,25 @@ def override(
         "networks": {network: {"ipv4_address": host_of(topology, CLIENT_HOST)}},
     }
     stated_services = compose.get("services") or {}
-    for name in [
-        *attached(topology, compose),
-        *(name for name in ("rmqha-toxiproxy", "rmqha-client") if name in services),
-    ]:
+    added = [name for name in ("rmqha-toxiproxy", "rmqha-client") if name in services]
+    for name in [*attached(topology, compose), *added]:
         _add_defaults(services[name], stated_services.get(name) or {})
     for role, members in (("broker", topology.brokers), ("balancer", topology.balancers)):
         for member in members:
             if open_files and "nofile" not in (stated_services[member.service].get("ulimits") or {}):
                 services[member.service]["ulimits"] = {"nofile": dict.fromkeys(("soft", "hard"), open_files[role])}
-    made: dict[str, Any] = {
+    resources: dict[str, Any] = {
         kind: {key: {"labels": dict(labels)} for key, body in stated.items() if not (body or {}).get("external")}
         for kind in ("networks", "volumes")
         if (stated := compose.get(kind))
     }
-    made.setdefault("networks", {}).setdefault(network, {}).update(network_settings(topology, compose, other_vips))
+    resources.setdefault("networks", {}).setdefault(network, {}).update(network_settings(topology, compose, other_vips))
     if data:
-        made["volumes"] = {**made.get("volumes", {}), **{name: {"labels": dict(labels)} for name in data.values()}}
-    return json.dumps({"services": services, **made}, indent=2)
-
-
-def _extra_hosts(hosts: Sequence[tuple[str, str]]) -> dict[str, list[str]]:
-    """Omit an empty list: Compose 2.26 rejects it when it merges a further override file."""
-    return {"extra_hosts": [f"{name}:{address}" for name, address in hosts]} if hosts else {}
+        resources["volumes"] = {
+            **resources.get("volumes", {}),
+            **{name: {"labels": dict(labels)} for name in data.values()},
+        }
+    return json.dumps({"services": services, **resources}, indent=2)
 
 
 def _add_defaults(service: dict[str, Any], stated: Mapping[str, Any]) -> None:

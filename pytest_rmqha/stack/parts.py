@@ -1,61 +1,68 @@
-"""What one run's stack consists of: files, containers, and live handles of brokers, balancers, links and the VIP."""
+"""The components of a run's stack: its files, its containers and the objects that control them."""
 
 from __future__ import annotations
 
 import functools
 import hashlib
-import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from pytest_rmqha.adapters import own_container
 from pytest_rmqha.adapters.compose import ComposeProject, digest_of, image_variables, read_config
-from pytest_rmqha.adapters.engine import RUN_LABEL, Engine
+from pytest_rmqha.adapters.engine import Engine
+from pytest_rmqha.adapters.haproxy import OWN_PORT, OWN_URI, StatisticsPage
 from pytest_rmqha.adapters.load_client import LoadClient
 from pytest_rmqha.adapters.management import Management
-from pytest_rmqha.adapters.netfilter import PacketFilter
+from pytest_rmqha.adapters.netfilter import NetworkRedirect, PacketFilter
 from pytest_rmqha.adapters.open_files import granted_limits
-from pytest_rmqha.cluster import Cluster
+from pytest_rmqha.adapters.placeholders import StandIns
+from pytest_rmqha.adapters.toxiproxy import Proxies
+from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.config.keepalived.vrrp import vips_beside
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.expectations.line import Line
-from pytest_rmqha.links import Detour
+from pytest_rmqha.links import Detour, Link, Links
 from pytest_rmqha.outside import ClientWire
 from pytest_rmqha.stack.accounts import ADMIN, Secrets
-from pytest_rmqha.stack.handles import Detours, balancers_of, links_of, nodes_of, proxies_of
+from pytest_rmqha.stack.hosts import LinkAddress
 from pytest_rmqha.stack.member_logs import MemberLogs
 from pytest_rmqha.stack.network import unpublish_ports
 from pytest_rmqha.stack.next_version import NextVersion
 from pytest_rmqha.stack.override import (
+    DISTRIBUTION_PORTS,
     OWN_COOKIE,
     RUNNER_HOST,
+    TOXIPROXY_HOST,
+    cookie_variable,
     data_volumes,
     flags_at_first_boot,
     host_of,
     link_addresses,
     override,
-    own_cookie,
     refuse_without_room,
     usual_distribution_port,
 )
+from pytest_rmqha.stack.preflight import owner_labels
 from pytest_rmqha.stack.watchers import Watchers
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.topology import Services, Topology
+from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Services, Topology
 from pytest_rmqha.vip import Vip
 
 DIGEST = "rmqha.digest"
+FIRST_DETOUR_PORT = 21000
 
 
 @dataclass
 class Parts:
-    """Everything that one run's stack consists of: its files, its containers, the live handles on them. Nothing runs yet.
+    """The components of one stack. Creating it starts nothing.
 
-    ``worn``: a scenario left it not whole. ``took``: seconds by step of the bring-up. ``next_version``: what its brokers can be
-    upgraded to.
+    ``worn`` means that a scenario left it unhealthy, so it needs a rebuild. ``took`` has the seconds per bring-up step.
     """
 
     run: str
@@ -84,19 +91,14 @@ class Parts:
         self.imported = self.configuration.imported
         refuse_without_room(self.topology, self._vips_beside())
         self.link_map = link_addresses(self.topology)
-        labels = {
-            RUN_LABEL: self.run,
-            **own_container.owner_labels(),
-            "rmqha.started": f"{time.time():.0f}",
-            DIGEST: digest(self),
-        }
+        labels = {**owner_labels(self.run), DIGEST: digest(self)}
         self.engine.helper_labels = labels
         self.reports.mkdir(parents=True, exist_ok=True)
         self.override_file = self.reports / "compose.override.json"
         variables = {
             **flags_at_first_boot(self.line),
             **usual_distribution_port(self.topology, self.configuration.members),
-            **own_cookie(self.topology),
+            **cookie_variable(self.topology),
         }
         data = data_volumes(self.topology, compose) if self.next_version is not None else {}
         self._override = functools.partial(
@@ -125,34 +127,43 @@ class Parts:
         return self.configuration.folders
 
     @property
-    def own(self) -> Path | None:
-        return self.configuration.own
-
-    @property
     def services(self) -> Services:
         return self.configuration.services
 
     def files_of_members(self) -> Mapping[str, list[ConfigFile]]:
-        """service -> its configuration files, those of the variant on top; each variant is read once."""
+        """Return each service's configuration files, with the current variant applied."""
         if self.variant not in self._read:
             self._read[self.variant] = self.configuration.with_folder(shipped.variant_folder(str(self.variant)))
         return self._read[self.variant].members
 
     def _make_handles(self) -> None:
-        self.nodes = nodes_of(self.configuration, self.engine, self.secrets, self.images["balancer"])
+        hosts = StandIns(self.engine, self.images["balancer"], witness="rmqha-client")
+        self.nodes = tuple(self._make_node(spec, hosts) for spec in self.topology.brokers)
         self.cluster = Cluster(self.nodes, self.timeline)
-        self.balancers = balancers_of(
-            self.configuration, self.engine, self.secrets, self.filter_on, self.nodes[0].hosts
-        )
+        self.balancers = tuple(self._make_balancer(spec, hosts) for spec in self.topology.balancers)
         self.vip = Vip(self.topology.vip, self.balancers) if self.topology.vip else None
         self.other_vips = tuple(Vip(address, self.balancers) for address in self._vips_beside())
-        self.proxies = proxies_of(self.topology, self.link_map)
-        self.links = links_of(self.link_map, self.cluster, self.proxies) if self.proxies is not None else None
+        self.proxies = proxies = Proxies(host_of(self.topology, TOXIPROXY_HOST)) if self.link_map else None
+        self.links = None if proxies is None else Links(tuple(self._make_link(one, proxies) for one in self.link_map))
         self.steady = SteadyState(self.cluster, self.balancers, self.vip, self.links, self.other_vips)
-        self.detours = Detours(self.topology, self.images, self.engine, self.proxies)
+        self._detour_numbers: dict[str, int] = {}
         self.load_client = LoadClient(self.engine, self.timeline)
         self.watchers = Watchers(self.timeline, self.balancers, self.vip, other_vips=self.other_vips)
         self.logs = MemberLogs(self.topology, self.engine, self.timeline)
+
+    def _make_node(self, spec: BrokerSpec, hosts: StandIns) -> Node:
+        name, services = self.configuration.node_names[spec.service], self.services
+        api = Management(spec.address, ADMIN, self.secrets.admin, way=services.management, amqp=services.amqp)
+        return Node(spec.service, spec.hostname, spec.address, api, self.engine, hosts, name, services)
+
+    def _make_balancer(self, spec: BalancerSpec, hosts: StandIns) -> Balancer:
+        page = StatisticsPage(spec.address, "stats", self.secrets.statistics, OWN_PORT, OWN_URI)
+        packet_filter, elsewhere = self.filter_on(spec.service), self.configuration.servers_elsewhere(spec.service)
+        return Balancer(spec.service, spec.hostname, spec.address, self.engine, page, packet_filter, elsewhere, hosts)
+
+    def _make_link(self, link: LinkAddress, proxies: Proxies) -> Link:
+        names = tuple(link.proxy(port) for port in DISTRIBUTION_PORTS)
+        return Link(self.cluster.node(link.source), self.cluster.node(link.target), names, proxies)
 
     def _vips_beside(self) -> tuple[str, ...]:
         balancers = {b.service: self.configuration.members[b.service] for b in self.topology.balancers}
@@ -164,10 +175,7 @@ class Parts:
 
     @property
     def front(self) -> str:
-        """Where clients connect: the VIP, or the first broker of a topology without one.
-
-        Where AMQP is not behind the VIP it is every broker, with commas between them.
-        """
+        """Return where clients connect: the VIP, the first broker if there is none, or all brokers if it lacks AMQP."""
         if self.topology.vip is None:
             return self.topology.brokers[0].address
         if self.services.amqp_at_vip is not None:
@@ -179,47 +187,54 @@ class Parts:
         return self.secrets.load
 
     def api_at(self, address: str) -> Management:
-        """Of one broker, or of whoever answers behind the VIP."""
-        its = self.services
+        """Return a management API client for a broker's address or for the VIP."""
+        services = self.services
         if address == self.topology.vip:
-            way, amqp = its.management_at_vip or its.management, its.front
+            endpoint, amqp = services.management_at_vip or services.management, services.front
         else:
-            way, amqp = its.management, its.amqp
-        return Management(address, ADMIN, self.secrets.admin, way=way, amqp=amqp)
+            endpoint, amqp = services.management, services.amqp
+        return Management(address, ADMIN, self.secrets.admin, way=endpoint, amqp=amqp)
 
     def filter_on(self, service: str) -> PacketFilter:
         return PacketFilter(self.engine, service, self.images["balancer"])
 
     def detour(self, source: str, target: str) -> Detour:
-        return self.detours.between(source, target)
+        """Return the detour from service ``source`` to ``target`` (``address:port``). A pair keeps its proxy port."""
+        if self.proxies is None:
+            raise HarnessError("this topology has no link proxies; mark the scenario with rmq_requires('links')")
+        name = f"{source}>{target}"
+        port = FIRST_DETOUR_PORT + self._detour_numbers.setdefault(name, len(self._detour_numbers))
+        via = f"{host_of(self.topology, TOXIPROXY_HOST)}:{port}"
+        redirect = NetworkRedirect(self.engine, source, self.images["balancer"], target, via)
+        return Detour(source, target, via, (name,), self.proxies, redirect)
 
     def limit_open_files(self) -> None:
         """Add the limits to the override. Finding them starts a container, so it waits until the input has been checked."""
         limits = granted_limits(self.engine.client, self.images["client"], self.engine.helper_labels)
         self.override_file.write_text(self._override(open_files=limits))
 
-    def come_near(self) -> None:
-        """Into the run's network, where this process is in a runner; the network exists."""
+    def join_network(self) -> None:
+        """Join the run's network if this process is in a runner container."""
         own_container.join(self.engine, host_of(self.topology, RUNNER_HOST))
 
     def connect(self) -> None:
-        """The stack stands: reach the load client, make its user, watch the balancers and the VIP."""
+        """Attach the load client, create its user, and start watching the balancers and the VIP."""
         self.load_client.attach()
         self.nodes[0].api.put_user("rmqha-load", self.secrets.load)
         self.watchers.start()
 
     def disconnect(self) -> None:
-        """Stop watching, end the load client and go out of the run's network; the stack stands."""
+        """Stop the watchers and the load client and leave the run's network. The stack keeps running."""
         self.watchers.stop()
         self.load_client.end()
         own_container.leave(self.engine)
 
 
 def digest(stack: Parts) -> str:
-    """SHA-256 over what makes this stack: its compose file, images (what the tags stand for now) and every file."""
-    made_of: list[object] = [stack.topology, stack.compose_digest]
-    made_of += [(role, stack.engine.image_id(tag)) for role, tag in sorted(stack.images.items())]
-    made_of += [] if stack.line.store_is_by_default else [("store", stack.line.store)]
-    made_of += [(stack.imported.name, stack.imported.sha256)] if stack.imported is not None else []
-    made_of += [(m, f.target, f.mode, f.sha256) for m, files in sorted(stack.config_files.items()) for f in files]
-    return hashlib.sha256(repr(made_of).encode()).hexdigest()
+    """Return a SHA-256 that identifies the stack by its Compose file, image IDs and configuration files."""
+    inputs: list[object] = [stack.topology, stack.compose_digest]
+    inputs += [(role, stack.engine.image_id(tag)) for role, tag in sorted(stack.images.items())]
+    inputs += [] if stack.line.store_is_by_default else [("store", stack.line.store)]
+    inputs += [(stack.imported.name, stack.imported.sha256)] if stack.imported is not None else []
+    inputs += [(m, f.target, f.mode, f.sha256) for m, files in sorted(stack.config_files.items()) for f in files]
+    return hashlib.sha256(repr(inputs).encode()).hexdigest()

@@ -1,4 +1,4 @@
-"""What runs in the preflight's containers: the text, the files beside it, and how what it says is taken apart again."""
+"""The script that runs in the preflight containers, its supporting files and the parser of its output."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from pytest_rmqha.config.source.config_file import further_files
 from pytest_rmqha.config.source.references import paths_wanted
 
 MARK = "@@rmqha"
-"""Begins what the script says of itself: ``MARK begin NAME``, ``MARK end NAME CODE``, ``MARK<tab>`` and a row."""
+"""This prefixes the script's own output: ``MARK begin NAME``, ``MARK end NAME CODE``, or a tab-separated row."""
 CHECKS: Mapping[str, tuple[str, ...]] = {
     "broker": ("paths", "scripts", "broker"),
     "balancer": ("paths", "scripts", "files", "haproxy", "keepalived"),
 }
-STAND_INS = (
+PLACEHOLDER_SECRETS = (
     FileToPut("/etc/keepalived/auth_pass.conf", b"auth_pass preflig\n", 0o600),
     FileToPut(
         "/etc/default/haproxy", b"STATS_USER=stats\nSTATS_PASSWORD=preflight\nBROKER_CHECK=cHJlZmxpZ2h0\n", 0o600
@@ -43,8 +43,8 @@ done
 export ERL_LIBS="${plugins#:}"
 step broker escript /run/rmqha/preflight.escript "${plugins#:}"
 """
-# What the broker does before it boots (rabbit_prelaunch_conf:setup/1), with every error said instead of the first one
-# thrown: its own schemas, its own parser and mapping, and where its environment says that the files are.
+# This repeats the broker's pre-boot steps (rabbit_prelaunch_conf:setup/1) with its own schemas, parser and file
+# locations, but reports every error instead of only the first.
 ESCRIPT = r"""#!/usr/bin/env escript
 -mode(compile).
 main([Plugins]) ->
@@ -82,34 +82,34 @@ conf(Files, Apps) ->
 
 mapped(Files, Schema) ->
     Each = [{F, try cuttlefish_conf:file(F) catch throw:R -> {errorlist, [{error, unread(R)}]} end} || F <- Files],
-    [told(F, E) || {F, {errorlist, Es}} <- Each, E <- Es],
+    [report(F, E) || {F, {errorlist, Es}} <- Each, E <- Es],
     case [F || {F, {errorlist, _}} <- Each] of
         [] ->
             case cuttlefish_generator:map(Schema, cuttlefish_conf:files(Files)) of
-                {error, _, {errorlist, Es}} -> [told(hd(Files), E) || E <- Es];
+                {error, _, {errorlist, Es}} -> [report(hd(Files), E) || E <- Es];
                 _ -> ok
             end;
         _ -> ok
     end.
 
-unread({unable_to_open, F, R}) -> lists:flatten(io_lib:format("~ts can't be read: ~p", [F, R]));
+unread({unable_to_open, F, R}) -> lists:flatten(io_lib:format("~ts cannot be read: ~p", [F, R]));
 unread(R) -> lists:flatten(io_lib:format("~p", [R])).
 
-told(File, Error) -> say("error", File, 0, try cuttlefish_error:xlate(Error) catch _:_ -> io_lib:format("~0p", [Error]) end).
+report(File, Error) -> say("error", File, 0, try cuttlefish_error:xlate(Error) catch _:_ -> io_lib:format("~0p", [Error]) end).
 
-%% A RabbitMQ with a reader of its own takes an expression, too, and no empty file.
+%% Versions that have their own reader also accept an expression, but not an empty file.
 settings(File) ->
     Read = case code:ensure_loaded(rabbit_prelaunch_file) of {module, M} -> M; _ -> file end,
-    Said = case Read of file -> file:consult(File); _ -> Read:consult_file(File) end,
+    Result = case Read of file -> file:consult(File); _ -> Read:consult_file(File) end,
     Named = fun({Name, _}) -> is_atom(Name); (_) -> false end,
     Fine = fun({_, Vs} = App) -> Named(App) andalso is_list(Vs) andalso lists:all(Named, Vs); (_) -> false end,
-    case Said of
+    case Result of
         {ok, [Apps]} when is_list(Apps) -> [refused(File) || not lists:all(Fine, Apps)];
         {ok, _} -> refused(File);
         {error, _} -> case consult(File) of {ok, _} -> refused(File); _ -> ok end
     end.
 
-refused(File) -> say("error", File, 0, "one list of applications, each with a list of its settings, was expected").
+refused(File) -> say("error", File, 0, "expected one list of applications, each with a list of its settings").
 
 consult(File) ->
     case file:consult(File) of
@@ -127,7 +127,7 @@ plugins(File, Known) ->
         {ok, [Names]} when is_list(Names) ->
             [say("warning", File, 1, io_lib:format("plugin ~p is not in this image", [N]))
              || N <- Names, not lists:member(lists:flatten(io_lib:format("~s", [N])), Known)];
-        {ok, [_ | _]} -> say("error", File, 0, "one list of plugin names was expected");
+        {ok, [_ | _]} -> say("error", File, 0, "expected one list of plugin names");
         _ -> ok
     end.
 
@@ -138,26 +138,32 @@ say(Severity, File, Line, Text) ->
 
 
 def script(role: str, files: Files) -> str:
-    """What runs in the container. The members' names are made known, for haproxy resolves them when it reads its file."""
+    """Return the shell script for a role. It fills in /etc/hosts, because HAProxy resolves names while parsing."""
     wanted = " ".join(shlex.quote(path) for path in dict.fromkeys(path for _, _, path in paths_wanted(files)))
-    look = f'look() {{ for at in {wanted}; do if [ ! -e "$at" ]; then printf "@@rmqha\\tabsent\\t%s\\n" "$at"; '
-    look += 'elif [ ! -x "$at" ]; then printf "@@rmqha\\tplain\\t%s\\n" "$at"; fi; done; }\n'
+    functions = f'look() {{ for at in {wanted}; do if [ ! -e "$at" ]; then printf "@@rmqha\\tabsent\\t%s\\n" "$at"; '
+    functions += 'elif [ ! -x "$at" ]; then printf "@@rmqha\\tplain\\t%s\\n" "$at"; fi; done; }\n'
     scripts = " ".join(shlex.quote(file.target) for file in files if file.content.startswith(b"#!"))
-    look += f'parse() {{ for at in {scripts}; do case "$(head -n1 "$at")" in */bash*|*\\ bash*) bash -n "$at";; '
-    look += '*/sh|*/sh\\ *|*/dash*|*\\ sh) sh -n "$at";; esac; done; true; }\n'
+    functions += f'parse() {{ for at in {scripts}; do case "$(head -n1 "$at")" in */bash*|*\\ bash*) bash -n "$at";; '
+    functions += '*/sh|*/sh\\ *|*/dash*|*\\ sh) sh -n "$at";; esac; done; true; }\n'
     known = 'printf "%s" "$RMQHA_HOSTS" >> /etc/hosts 2>/dev/null\n'
     known += f"further='{' '.join(further_files(files))}'\n"
-    return STEP + known + look + "step paths look\nstep scripts parse\n" + (BROKER if role == "broker" else BALANCER)
+    return (
+        STEP + known + functions + "step paths look\nstep scripts parse\n" + (BROKER if role == "broker" else BALANCER)
+    )
 
 
-def to_put(role: str, files: Files) -> list[FileToPut]:
-    """A member's own files last: one that stands where a stand-in does is the one that counts."""
-    ours = [FileToPut("/run/rmqha/preflight.escript", ESCRIPT.encode(), 0o755)] if role == "broker" else [*STAND_INS]
-    return [*ours, *(FileToPut(f.target, f.content, f.mode) for f in files)]
+def list_files(role: str, files: Files) -> list[FileToPut]:
+    """Return the files to copy into the container. The member's own come last, so they replace placeholders."""
+    support = (
+        [FileToPut("/run/rmqha/preflight.escript", ESCRIPT.encode(), 0o755)]
+        if role == "broker"
+        else [*PLACEHOLDER_SECRETS]
+    )
+    return [*support, *(FileToPut(f.target, f.content, f.mode) for f in files)]
 
 
 def sections(output: str) -> Mapping[str, tuple[int | None, str]]:
-    """name -> (exit code, what was said); the code is None for a check that never ended."""
+    """Map each check to its exit code and output. The code is None if the check did not finish."""
     found: dict[str, tuple[int | None, str]] = {}
     open_name: str | None = None
     for line in output.splitlines():

@@ -1,6 +1,6 @@
-"""A stopped broker's container makes way for one of the next version, as on a host whose packages are upgraded.
+"""Replaces a stopped broker's container with one of the next version, as a package upgrade would.
 
-Compose makes it of the same project: name, address, networks, variables, names in ``/etc/hosts`` and volumes stay.
+The name, address, networks, variables, ``/etc/hosts`` entries and volumes stay the same.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from pytest_rmqha.stack.versions import image_tags
 
 
 def put_next_version(stack: Parts, service: str) -> None:
-    """The new container has its files and the data, and is not started. ToolFailed or StackNotUp where it can't be made."""
+    """Create the new container with its files and data, without starting it. Raise ToolFailed or StackNotUp."""
     if stack.next_version is None:
-        raise HarnessError("nobody said what to upgrade to; mark the scenario with rmq_requires('upgrade')")
+        raise HarnessError("--rmq-upgrade-to is not set; mark the scenario with rmq_requires('upgrade')")
     image = stack.next_version.image
-    before = bring_up.owner_of_data(stack, service)
+    before = bring_up.read_broker_ids(stack, service)
     stack.logs.keep(service)
     upgraded = {name for name, tag in image_tags(stack.engine).items() if tag == image} | {service}
     file = stack.reports / "compose.upgrade.json"
@@ -27,7 +27,7 @@ def put_next_version(stack: Parts, service: str) -> None:
     restart_loop.install(stack, dict.fromkeys(upgraded, image))
     stack.project.replace(service, file)
     stack.engine.forget()
-    bring_up.fill_broker(stack, service, stack.next_version.members[service])
-    owner = bring_up.owner_of_data(stack, service)
-    if owner != before:  # images number their users as they like
+    bring_up.copy_broker_files(stack, service, stack.next_version.members[service])
+    owner = bring_up.read_broker_ids(stack, service)
+    if owner != before:  # UIDs differ between images
         stack.engine.on_host_of(service, "chown", "-R", f"{owner[0]}:{owner[1]}", DATA)

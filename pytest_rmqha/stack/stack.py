@@ -1,4 +1,4 @@
-"""A run's stack from nothing to steady and back to nothing: the order in which things are made, and how long each took."""
+"""Brings a stack up step by step, timing each step, and takes it down again."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs import saved_config
-from pytest_rmqha.stack import bring_up, evidence, joining, listening, replacing, restart_loop
+from pytest_rmqha.stack import bring_up, evidence, listening, replacing, restart_loop
 from pytest_rmqha.stack.diagnosis import diagnose
 from pytest_rmqha.stack.exits import ExitMonitor
 from pytest_rmqha.stack.parts import Parts
@@ -25,10 +25,10 @@ from pytest_rmqha.waiting import seconds
 
 @dataclass
 class Stack(Parts):
-    """The whole of one run. ``up`` brings it to steady state or raises StackNotUp; ``down`` removes all of it."""
+    """A run's stack. ``up`` brings it to steady state or raises StackNotUp; ``down`` removes it."""
 
     def dump(self, name: str, error: str = "", *, logs_only: bool = False) -> None:
-        """Everything one wants to look at after a red verdict, into the run's folder, secrets and the files' passwords masked."""
+        """Save the stack's logs and state in the run's folder, with secrets masked, as ``--rmq-dump`` allows."""
         if self.dump_policy == "never" or (self.dump_policy == "on-failure" and not error):
             return
         folder = self.reports / "evidence" / name
@@ -38,16 +38,16 @@ class Stack(Parts):
         )
 
     def keep_files(self) -> None:
-        """What is judged, into the run's folder, so that a later run can be compared with it."""
+        """Save the configuration under test in the run's folder, for comparison with later runs."""
         if self.dump_policy != "never":
             imported = {saved_config.IMPORTED: [self.imported]} if self.imported is not None else {}
             saved_config.keep(self.reports, {**self.config_files, **imported}, _mask(self))
 
     def blind_watches(self) -> tuple[str, ...]:
-        return self.watchers.replace_blind()
+        return self.watchers.replace_stalled()
 
     def suspects(self, measures: Iterable[str]) -> list[Location]:
-        """The places in the judged files that can have broken these measures (``expectations.problems.Measure``)."""
+        """Return the configuration lines that can cause these symptoms."""
         members = [*self.config_files.values(), *([[self.imported]] if self.imported is not None else [])]
         return find_suspects(measures, members, line=self.line)
 
@@ -66,20 +66,17 @@ class Stack(Parts):
         return self.logs.diagnosed(since, until)
 
     def note_changes(self, since: float, vhost: str) -> None:
-        self.logs.put_changes(since, vhost)
+        self.logs.record_changes(since, vhost)
 
     def upgrade(self, service: str) -> None:
-        """A stopped broker gets the next version; it is not started."""
         replacing.put_next_version(self, service)
 
     @property
     def upgrade_line(self) -> Line | None:
-        """The line that its brokers can be upgraded to; None where nobody asked for an upgrade."""
         return self.next_version.line if self.next_version is not None else None
 
     def rebuild(self, variant: str | None = None) -> None:
-        """The same run's stack from nothing: a new cluster, new volumes."""
-        self.timeline.add("note", "stack", "taken down to be built anew")
+        self.timeline.add("note", "stack", "taken down for a rebuild")
         self.worn = True
         self.failed_rebuilds += 1
         self.down()
@@ -91,13 +88,13 @@ class Stack(Parts):
         self.leases, self.worn, self.failed_rebuilds = 0, False, 0
 
     def up(self) -> None:
-        bring_up.refuse_clash(self)
+        bring_up.require_free_subnet(self)
         with self._timed("create containers"):
             self.limit_open_files()
             restart_loop.install(self)
             self.project.create()
             bring_up.check_network(self)
-            self.come_near()
+            self.join_network()
             bring_up.copy_files(self)
         if self.link_map:
             with self._timed("link proxies"):
@@ -107,7 +104,7 @@ class Stack(Parts):
         exits = ExitMonitor(self.nodes, self.balancers if self.vip else ())
         with self._timed("brokers boot and form the cluster"):
             listening.await_listeners(self, exits.check)
-            if joining.join_by_hand(self):
+            if bring_up.join_manually(self):
                 listening.await_listeners(self, exits.check)
             restart_loop.record_restarts(self)
             bring_up.add_admin(self)
@@ -117,10 +114,10 @@ class Stack(Parts):
             bring_up.import_topology(self, exits.check)
         with self._timed("steady state"):
             self.steady.wait(
-                within=seconds(60), error=StackNotUp, what="the stack in steady state after bring-up", check=exits.check
+                within=seconds(60), error=StackNotUp, what="the stack to become healthy", check=exits.check
             )
         with self._timed("files in place"):
-            bring_up.refuse_other_files(self)
+            bring_up.require_unchanged_files(self)
         self.connect()
 
     def down(self) -> None:
@@ -140,6 +137,6 @@ class Stack(Parts):
 
 
 def _mask(stack: Stack) -> Callable[[str], str]:
-    """Takes out the run's own secrets, those that the files state, and all that this process knows."""
+    """Return a function that masks the run's secrets, the files' passwords and all other known secrets."""
     stated = passwords_of(file for files in stack.config_files.values() for file in files)
     return lambda text: clean(stack.secrets.mask(text, stated))

@@ -1,4 +1,4 @@
-"""Another configuration for a stack that runs: only the members whose files differ are restarted."""
+"""Switches a running stack to a configuration variant, restarting only the members whose files change."""
 
 from __future__ import annotations
 
@@ -8,14 +8,13 @@ from pytest_rmqha.stack import bring_up
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.waiting import seconds
 
-BACK_IN = seconds(120)
+RESTART_WITHIN = seconds(120)
 
 
 def enter(stack: Parts, name: str | None) -> tuple[str, ...]:
-    """The reference with a variant's files on top, or the plain reference (None); returns who was restarted.
+    """Apply a variant, or the plain reference if ``name`` is None, and return the restarted members.
 
-    Brokers that differ are stopped together and started together, as for a planned change of all of them; StackNotUp when
-    the stack is not steady 120 s later.
+    The affected brokers stop and start together. Raise StackNotUp unless the stack is healthy within 120 s.
     """
     before = {member: {f.target: (f.sha256, f.mode) for f in files} for member, files in stack.config_files.items()}
     stack.variant = name
@@ -24,7 +23,7 @@ def enter(stack: Parts, name: str | None) -> tuple[str, ...]:
     stack.config_files = after
     if not changed:
         return ()
-    stack.worn = True  # until it is steady with the new files
+    stack.worn = True  # until it is healthy with the new files
     stack.timeline.add("note", name or "reference", f"configuration of {', '.join(changed)} changed")
     brokers = [node for node in stack.nodes if node.service in changed]
     balancers = [b.service for b in stack.balancers if b.service in changed]
@@ -38,12 +37,14 @@ def enter(stack: Parts, name: str | None) -> tuple[str, ...]:
             stack.engine.stop(service, grace=5)
         bring_up.copy_files(stack, only=changed)
         for member in changed:
-            if other := bring_up.other_files(stack, member):
-                raise StackNotUp(f"{member} does not have the files of {name or 'the reference'}: {', '.join(other)}")
+            if different := bring_up.find_changed_files(stack, member):
+                raise StackNotUp(
+                    f"{member} has files that differ from {name or 'the reference'}: {', '.join(different)}"
+                )
         for service in balancers:
             stack.engine.start(service)
         stack.cluster.at_once(Node.start, brokers)
         when = f"with {name or 'the reference'}"
-        stack.steady.wait(within=BACK_IN, error=StackNotUp, what=f"steady state {when}", when=when)
+        stack.steady.wait(within=RESTART_WITHIN, error=StackNotUp, what=f"steady state {when}", when=when)
     stack.worn = False
     return tuple(changed)

@@ -38,32 +38,27 @@ def check_running_version(stack: Parts, settings: Settings) -> None:
 
 
 def image_tags(engine: Engine) -> Mapping[str, str]:
-    """service -> tag; those of our own images end with a digest of what they are built from."""
+    """Return each service's image tag. The tags of images built by rmqha end with a digest of their sources."""
     return {service: str(c.attrs["Config"]["Image"]) for service, c in engine.members().items()}
 
 
 def of_the_stack(stack: Parts) -> dict[str, str]:
-    """Versions of the programs in it, as they tell them, and of what runs it."""
-    return {**_of_the_programs(stack), **of_the_machine(stack.engine)}
-
-
-def _of_the_programs(stack: Parts) -> dict[str, str]:
-    """As the first broker, the first balancer and the link proxies tell them, with what the stack is called."""
+    """Return the versions of the stack's programs, Docker and Compose, with the names of the topology and run."""
     found = {"topology": stack.topology.name, "run": stack.run, "vip": stack.topology.vip or "none"}
     for node in stack.nodes[:1]:
         overview = node.api.get("overview")
         found["rabbitmq"], found["erlang"] = str(overview["rabbitmq_version"]), str(overview["erlang_version"])
     for balancer in stack.balancers[:1]:
         found["haproxy"] = stack.engine.must(balancer.service, "haproxy", "-v").splitlines()[0]
-        said = stack.engine.exec(balancer.service, "keepalived", "--version")
-        found["keepalived"] = (said.err or said.out).splitlines()[0]
+        result = stack.engine.exec(balancer.service, "keepalived", "--version")
+        found["keepalived"] = (result.err or result.out).splitlines()[0]
     if stack.proxies is not None:
         found["toxiproxy"] = stack.proxies.version()
-    return found
+    return found | read_docker_versions(stack.engine)
 
 
-def of_the_machine(engine: Engine) -> dict[str, str]:
-    """``engine`` and ``compose``: their versions, as far as they are known."""
+def read_docker_versions(engine: Engine) -> dict[str, str]:
+    """Return the versions of Docker and Compose, omitting any that cannot be determined."""
     found: dict[str, str] = {}
     with contextlib.suppress(*TROUBLE, KeyError):
         found["engine"] = str(engine.client.version()["Version"])

@@ -1,4 +1,4 @@
-"""The watchers of a stack that stands: of each balancer's backends and, of each, whether it holds the VIP."""
+"""Background watchers that record changes in the balancers' backend states and VIP ownership."""
 
 from __future__ import annotations
 
@@ -14,15 +14,14 @@ from pytest_rmqha.vip import Vip
 
 SLOW = 3.0
 STUCK = 10.0
-"""Seconds. Asked once a scenario, after the stack has answered the steady state's own looks through the same engine: a look
-that has not come back by then hangs. Whole runs had no stretch without an answer above 5.3 s beside a frozen haproxy, whose
-looks do end (1.5 s each)."""
+"""A probe that takes this many seconds is hung, since the steady state check has just used the same engine.
+
+The longest gap seen in full runs was 5.3 s, next to a frozen HAProxy, whose probes time out after 1.5 s each.
+"""
 
 
 @dataclass
 class Watchers:
-    """``running``: none before ``start`` and after ``stop``."""
-
     timeline: Timeline
     balancers: Sequence[Balancer]
     vip: Vip | None
@@ -31,27 +30,21 @@ class Watchers:
 
     def start(self) -> None:
         watches = [Watch(b.service, self.timeline, "backend", functools.partial(_backends, b)) for b in self.balancers]
-        if (vip := self.vip) is not None:
-            watches += [
-                Watch(vip.address, self.timeline, "vip", functools.partial(_holds, vip, b), every=0.15)
-                for b in vip.balancers
-            ]
-        watches += [
-            Watch(other.address, self.timeline, "vip", functools.partial(_holds, other, b), every=0.5)
-            for other in self.other_vips
-            for b in other.balancers
-        ]
+        for vip in filter(None, (self.vip, *self.other_vips)):
+            every = 0.15 if vip is self.vip else 0.5
+            probes = (functools.partial(_holds, vip, balancer) for balancer in vip.balancers)
+            watches += [Watch(vip.address, self.timeline, "vip", probe, every) for probe in probes]
         for watch in watches:
             watch.start()
         self.running = watches
 
-    def replace_blind(self) -> tuple[str, ...]:
-        """Names of watchers that see nothing any more; others take their place, so that the next scenario is watched."""
+    def replace_stalled(self) -> tuple[str, ...]:
+        """Replace the watchers that have died or hung, and return their names."""
         if self.balancers and not self.running:
             return ("the balancers: no watcher was started",)
-        blind = [watch for watch in self.running if watch.is_blind]
-        self.running = [watch.again() if watch in blind else watch for watch in self.running]
-        return tuple(watch.name for watch in blind)
+        stalled = [watch for watch in self.running if watch.is_blind]
+        self.running = [watch.restart() if watch in stalled else watch for watch in self.running]
+        return tuple(watch.name for watch in stalled)
 
     def stop(self) -> None:
         for watch in self.running:
@@ -68,14 +61,14 @@ def _holds(vip: Vip, balancer: Balancer) -> Mapping[str, str]:
 
 
 class Watch:
-    """Calls ``look`` every ``every`` seconds until stopped; ``look`` returns subject -> state; changes become events."""
+    """Polls ``probe``, which maps subjects to states, in a thread and records each change as an event."""
 
     def __init__(
-        self, name: str, timeline: Timeline, kind: str, look: Callable[[], Mapping[str, str]], every: float = 0.25
+        self, name: str, timeline: Timeline, kind: str, probe: Callable[[], Mapping[str, str]], every: float = 0.25
     ) -> None:
-        self.name, self._timeline, self._kind, self._look, self._every = name, timeline, kind, look, every
+        self.name, self._timeline, self._kind, self._probe, self._every = name, timeline, kind, probe, every
         self.last: dict[str, str] = {}
-        self._looking_since: float | None = None
+        self._probing_since: float | None = None
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._watch, name=f"rmqha-watch-{name}", daemon=True)
 
@@ -88,13 +81,13 @@ class Watch:
 
     def _watch(self) -> None:
         while not self._stop.is_set():
-            began = self._looking_since = now()
+            began = self._probing_since = now()
             try:
-                seen = dict(self._look())
-            except Exception:  # whatever it is: nobody would read it in this thread, and what is not seen must be said
+                seen = dict(self._probe())
+            except Exception:  # an exception would be lost in this thread, so record the gap instead
                 seen = dict.fromkeys(self.last or [self.name], "unanswered")
-            self._looking_since = None
-            if self._stop.is_set():  # another watches in its place
+            self._probing_since = None
+            if self._stop.is_set():  # it may have been replaced during the probe
                 return
             if now() - began > SLOW:
                 for subject in self.last:
@@ -106,20 +99,20 @@ class Watch:
                     self._emit(subject, state)
             self._stop.wait(self._every)
 
-    def again(self) -> Watch:
-        """A new watcher of the same, started; this one writes no more, whenever its last look may end."""
+    def restart(self) -> Watch:
+        """Start and return a replacement. This watcher records nothing more, even if its probe returns."""
         self._stop.set()
-        if (since := self._looking_since) is not None:
+        if (since := self._probing_since) is not None:
             for subject in list(self.last):
                 self._emit(subject, "unanswered", since)
-        fresh = Watch(self.name, self._timeline, self._kind, self._look, self._every)
+        fresh = Watch(self.name, self._timeline, self._kind, self._probe, self._every)
         fresh.start()
         return fresh
 
     @property
     def is_blind(self) -> bool:
-        """Nobody stopped it, and its thread has ended or its look has hung for 10 s: the last state would stand for ever."""
-        since = self._looking_since
+        """Return whether the thread has died or hung without being stopped, so that its last state is stale."""
+        since = self._probing_since
         hangs = since is not None and now() - since > STUCK
         return not self._stop.is_set() and (hangs or not self._thread.is_alive())
 

@@ -154,10 +154,10 @@ def test_the_variant_without_statistics_is_refused_before_any_scenario(
     seen = run_with(PLAIN)
 
     assert seen.code == pytest.ExitCode.USAGE_ERROR, seen.output[-4000:]
-    told = [line for line in seen.output.splitlines() if "statistics of the management API: got switched off" in line]
+    told = [line for line in seen.output.splitlines() if "management API statistics: got disabled" in line]
     assert len(told) == 1, seen.output[-4000:]
     assert PLAIN in told[0]
-    assert "To do: take the -management variant" in told[0]
+    assert "To do: use the -management variant" in told[0]
     assert "Traceback" not in seen.output
     assert "passed" not in seen.outcomes.values()
     assert seen.folder is not None

@@ -99,7 +99,7 @@ ALL: tuple[Mutant, ...] = (
         "S",
         (Replaced(CONF, "disk_free_limit.absolute = 500MB", "disk_free_limit.absolute = 500000GB"),),
         BRING_UP,
-        r"disk_free alarm",
+        r"disk alarm",
     ),
     Mutant(
         "R12",
@@ -125,7 +125,7 @@ ALL: tuple[Mutant, ...] = (
             Replaced("rmq3/rabbitmq.conf", "nodes.2 = rabbit@rmq2", "nodes.2 = rabbit@rqm2"),
         ),
         BRING_UP,
-        r"every broker (seeing every broker|listening)",
+        r"all brokers to join the cluster|every broker to listen",
     ),
     Mutant(
         "R15",

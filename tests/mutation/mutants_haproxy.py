@@ -27,7 +27,7 @@ ALL: tuple[Mutant, ...] = (
         "S",
         (Replaced(CFG, AMQP_SERVERS, AMQP_SERVERS.replace(" check", "")),),
         (*BRING_UP, "V12"),
-        r"amqp_brokers/rmq1.*not UP|amqp_brokers.*not checked|rmq3 DOWN on every balancer",
+        r"amqp_brokers/rmq1.*not UP|no health check for .*amqp_brokers|rmq3 DOWN on every balancer",
     ),
     Mutant(
         "H02",

@@ -7,7 +7,7 @@ from tests.mutation.mutant import BRING_UP, Mutant
 
 ONE, TWO = "lb1/keepalived.conf", "lb2/keepalived.conf"
 HOLDERS = r"2 holders|both hold the VIP"
-NOT_TAKEN = r"vip_is_taken_over|held by lb\d alone"
+NOT_TAKEN = r"vip_is_taken_over|lb\d alone to hold the VIP"
 TRACKED = "    track_script {\n        chk_haproxy\n    }\n"
 FALL = "    fall 2\n    rise 2\n"
 CHECK = "exec curl -fsS -o /dev/null --max-time 1 http://127.0.0.1:8405/alive\n"

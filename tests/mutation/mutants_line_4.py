@@ -60,7 +60,7 @@ ALL: tuple[Mutant, ...] = (
         "BOOT",
         (Replaced(CONF, HEARTBEAT, f"{HEARTBEAT}classic_queue.default_version = 1\n"),),
         BRING_UP,
-        r"listening on|broker ended with",
+        r"listen(?:ing)? on|broker ended with|failed to boot twice",
         line="4.3",
     ),
     Mutant(
@@ -69,7 +69,7 @@ ALL: tuple[Mutant, ...] = (
         "BOOT",
         (Replaced(DEFINITIONS, '  "policies": []\n', MIRRORED),),
         BRING_UP,
-        r"listening on|broker ended with|each_queue_has_its_replicas",
+        r"listen(?:ing)? on|broker ended with|failed to boot twice|each_queue_has_its_replicas",
         line="4.3",
     ),
 )

@@ -190,7 +190,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
         "BOOT",
         (QUORUM_QUEUE,),
         ("G3",),
-        r"queue events in orders has 1 replicas of 3",
+        r"queue events in vhost orders has 1 replica instead of 3",
     ),
     Harmless(
         "quorum-loaded-late",
@@ -301,7 +301,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
         "BOOT",
         (OwnCopy("rmq2", CONF), Replaced(f"rmq2/{CONF}", "default = 5672", "default = 127.0.0.1:5672")),
         ("G3",),
-        r"broker rmq2 runs, and nobody reaches it",
+        r"broker rmq2 is running but unreachable",
     ),
     Mutant(
         "few-connections",

@@ -70,10 +70,10 @@ def test_the_doctor_finds_nothing_on_an_empty_machine(world: World) -> None:
 
     assert found["compose plug-in"].startswith("MISSING compose plug-in: docker client: none on PATH. To do: install")
     assert found["docker engine"].startswith("MISSING docker engine: docker engine: no socket ")
-    assert found["permission"].startswith("MISSING permission: there is no ")
+    assert found["permission"].startswith(f"MISSING permission: {world.place}/none.sock does not exist")
     assert found["one engine"].startswith("MISSING one engine: docker client: none on PATH. To do: set DOCKER_HOST")
     for name in ("nftables", "memory", "disk", "subnet"):
-        assert found[name].startswith(f"unknown {name}: could not look (docker engine: no socket "), found[name]
+        assert found[name].startswith(f"unknown {name}: could not be checked (docker engine: no socket "), found[name]
 
 
 def test_the_doctor_says_that_an_engine_is_too_old(world: World) -> None:

@@ -166,11 +166,11 @@ IN_A_PLAN = {
     ),
     "a tab where YAML wants blanks": (
         "services:\n\tmq1: {}\n",
-        "compose file: got */own.yaml; expected a readable compose file. To do: correct it: *",
+        "compose file: got */own.yaml; expected a readable Compose file. To do: correct it: *",
     ),
     "nothing but a word": (
         "services",
-        "compose file: got */own.yaml; expected a mapping with services and networks. To do: name a compose file.",
+        "compose file: got */own.yaml; expected a mapping with services and networks. To do: specify a Compose file.",
     ),
 }  # fmt: skip
 

@@ -221,8 +221,8 @@ def test_a_subnet_that_clashes_with_a_network_on_the_engine(world: World) -> Non
     ]
     world.refuses(
         world.pytest(),
-        "*subnet of topology 3node: got 198.18.40.0/24, taken by office_vpn (198.18.0.0/16); expected a subnet that no "
-        "network on this engine overlaps. To do: end the other run (rmqha clean), remove that network, or give the "
+        "*subnet of topology 3node: got 198.18.40.0/24, already used by office_vpn (198.18.0.0/16); expected a subnet that "
+        "overlaps no other Docker network. To do: stop the other run (rmqha clean), remove that network, or give the "
         "topology another subnet.*",
     )
 
@@ -230,7 +230,7 @@ def test_a_subnet_that_clashes_with_a_network_on_the_engine(world: World) -> Non
 def test_a_run_to_reuse_that_is_not_there(world: World) -> None:
     world.refuses(
         world.pytest("--rmq-reuse=20260101-120000-abcd"),
-        "*--rmq-reuse: got 20260101-120000-abcd; expected a run that was kept; there is none on this engine. "
+        "*--rmq-reuse: got 20260101-120000-abcd; expected a kept stack, but this engine has none. "
         "To do: keep one with --rmq-keep=always or rmqha up.*",
     )
 
@@ -254,5 +254,5 @@ def test_a_run_to_reuse_that_somebody_else_is_at_is_left_alone(world: World) -> 
     }
     world.refuses(
         world.pytest("--rmq-reuse=theirs"),
-        "*--rmq-reuse: got theirs; expected a run that was kept; there is none on this engine.*",
+        "*--rmq-reuse: got theirs; expected a kept stack, but this engine has none.*",
     )

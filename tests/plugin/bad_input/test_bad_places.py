@@ -156,7 +156,7 @@ def test_a_compose_file_that_this_user_may_not_read(world: World) -> None:
         (
             "198.18.7.0/25",
             3,
-            "198 to 206 (runner, load client and link proxies). To do: give the network of the compose file a larger subnet, *",
+            "198 to 206 (runner, load client and link proxies). To do: use a larger subnet in the Compose file, *",
         ),
         (
             "198.18.7.0/24",
@@ -177,7 +177,7 @@ def test_no_room_in_the_subnet(world: World, subnet: str, brokers: int, message:
 
     world.refuses(
         world.pytest("--rmq-topology=./own.yaml", *(["--rmq-plan"] if plan else [])),
-        f"ERROR: subnet of topology own: got {subnet} with {brokers} brokers; expected one with room for addresses number "
+        f"ERROR: subnet of topology own: got {subnet} with {brokers} brokers; expected a subnet with room for host numbers "
         + message,
     )
 
@@ -190,6 +190,6 @@ def test_an_address_that_the_harness_needs(world: World) -> None:
     )
     world.refuses(
         world.pytest("--rmq-topology=./own.yaml"),
-        "ERROR: address of mq1: got 198.18.7.199; expected addresses outside of 198.18.7.198 to 198.18.7.199, which the "
-        "harness gives to its own. To do: give mq1 another address in own.",
+        "ERROR: address of mq1: got 198.18.7.199; expected an address outside 198.18.7.198 to 198.18.7.199, which the "
+        "harness reserves. To do: give mq1 another address in own.",
     )

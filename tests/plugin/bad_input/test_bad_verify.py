@@ -26,7 +26,7 @@ def test_all_that_a_machine_lacks_is_said_at_once(world: World) -> None:
     assert said.code == NO_VERDICT
     engine, first, *lacking = said.err.splitlines()
     assert engine == f"rmqha verify: docker engine: unix://{world.place}/none.sock (environment DOCKER_HOST)"
-    assert first == "rmqha verify: this machine lacks what a run needs, and nothing was started:"
+    assert first == "rmqha verify: this machine does not meet the requirements, so nothing was started:"
     assert [line.strip().partition(":")[0] for line in lacking] == ["docker engine", "permission", "compose plug-in"]
     assert all("To do: " in line for line in lacking)
     assert said.out == "" and not (world.place / "reports").exists()
@@ -37,7 +37,7 @@ def test_no_engine_is_installed_unless_it_is_asked_for(world: World) -> None:
     world.environment |= {"PATH": "", "DOCKER_HOST": f"unix://{world.place}/none.sock"}
     said = world.rmqha("verify", "--install-engine")
     assert (said.code, said.err.count("\n")) == (NO_VERDICT, 1)
-    assert said.err.startswith("rmqha verify: no engine could be installed: bash can't be run")
+    assert said.err.startswith("rmqha verify: could not install Docker: bash cannot be run")
 
 
 @pytest.mark.parametrize(

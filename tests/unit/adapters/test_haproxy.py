@@ -80,7 +80,7 @@ def test_a_listener_is_no_server() -> None:
         ("<!DOCTYPE html>\n<html><body>Statistics Report</body></html>", "<!DOCTYPE html>"),
         ('{"error":"not found"}', "not found"),
         ("pxname,svname,qcur\namqp_brokers,rmq1,0\n", "pxname,svname,qcur"),
-        ("x" * 500, "and 380 more characters"),
+        ("x" * 500, "truncated, 500 characters"),
     ],
 )
 def test_what_is_not_the_pages_csv_is_a_tool_that_failed_and_is_named(text: str, told: str) -> None:

@@ -32,7 +32,7 @@ def test_a_take_over_is_awaited_for_so_much_longer(monkeypatch, request):
     request.addfinalizer(lambda: grant_grace(0))
     grant_grace(4)
 
-    with pytest.raises(InvariantNotUpheld, match="of 14 s"):
+    with pytest.raises(InvariantNotUpheld, match="after 14 s"):
         world.vip.await_holder(world.balancers[0], within=seconds(10))
 
 

@@ -72,7 +72,7 @@ def test_a_node_goes_by_three_names(world: World, name: str) -> None:
 
 
 def test_an_unknown_node_is_told_with_the_known_ones(world: World) -> None:
-    with pytest.raises(ToolFailed, match="no broker is called 'rmq9'; there are rmq1, rmq2, rmq3"):
+    with pytest.raises(ToolFailed, match="no broker is named rmq9; the brokers are rmq1, rmq2 and rmq3"):
         world.cluster.node("rmq9")
 
 
@@ -88,7 +88,7 @@ def test_when_nobody_answers_the_asked_ones_are_named(world: World) -> None:
     for api in world.apis:
         api.mute = True
 
-    with pytest.raises(ToolFailed, match=r"answers \(asked rmq2, rmq3\)"):
+    with pytest.raises(ToolFailed, match=r"responds \(tried rmq2 and rmq3\)"):
         world.cluster.any_answering(excluded=[world.nodes[0]])
 
 
@@ -186,7 +186,7 @@ def test_a_queue_that_does_not_answer_yet_is_waited_for(world: World, hands: Han
 
 
 def test_a_queue_that_never_answers_has_no_count(world: World, hands: Hands) -> None:
-    with pytest.raises(BudgetSpent, match="the count of q"):
+    with pytest.raises(BudgetSpent, match="the message count of q"):
         world.cluster.settled_messages("q", world.nodes[0])
 
 
@@ -221,7 +221,7 @@ def test_messages_are_held_by_the_queue_or_by_sessions_of_the_vhost(
 def test_synced_is_enough_copies_and_no_member_behind(world: World, hands: Hands) -> None:
     queue = world.has_queue("q", leader=A, members=[A, B, C], online=[A, B])
 
-    with pytest.raises(BudgetSpent, match="2 replicas of q in sync"):
+    with pytest.raises(BudgetSpent, match="2 synchronised replicas of queue q"):
         world.cluster.await_synced("q", copies=2, within=seconds(1))
     queue["online"] = [A, B, C]
     assert world.cluster.await_synced("q", copies=3).in_sync == {A, B, C}
@@ -231,7 +231,7 @@ def test_members_are_awaited_in_sync_or_not(world: World, hands: Hands) -> None:
     world.has_queue("q", node=A, slave_nodes=[B], synchronised_slave_nodes=[])
 
     world.cluster.await_members("q", *world.nodes[:2])
-    with pytest.raises(BudgetSpent, match="replicas of q on rmq2, rmq3"):
+    with pytest.raises(BudgetSpent, match="a replica of q on rmq2 and rmq3"):
         world.cluster.await_members("q", *world.nodes[1:])
 
 
@@ -239,7 +239,7 @@ def test_rejoined_is_the_view_of_every_node(world: World, hands: Hands) -> None:
     world.cluster.await_rejoined(world.nodes[0])
     world.apis[2].seen[A]["running"] = False
 
-    with pytest.raises(BudgetSpent, match="rmq1 back in the view of every node"):
+    with pytest.raises(BudgetSpent, match="rmq1 to rejoin the cluster"):
         world.cluster.await_rejoined(world.nodes[0], within=seconds(1))
 
 
@@ -294,7 +294,7 @@ def test_a_classic_queue_asks_for_its_home_in_the_words_of_the_brokers_line(
 def test_a_queue_that_is_led_elsewhere_is_not_declared(world: World, hands: Hands) -> None:
     world.has_queue("q", node=A)
 
-    with pytest.raises(BudgetSpent, match="q led by rmq2"):
+    with pytest.raises(BudgetSpent, match="the leader of q to be on rmq2"):
         world.cluster.declare("q", home=world.nodes[1])
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.clock import now, when_up_for
-from pytest_rmqha.node import EVALUATED, QUICKLY
+from pytest_rmqha.node import ERL_CALL_SCRIPT, EVALUATED
 from tests.support.fakes import Answer, World
 
 
@@ -28,7 +28,7 @@ def test_the_quick_way_is_enough_where_it_answers() -> None:
 
     assert said == "rabbit@rmq1\n"
     assert commands == [
-        ("sh", "-c", QUICKLY, "sh", "rabbit@host1", f'io:format("~p~n{EVALUATED}", [begin node() end]).')
+        ("sh", "-c", ERL_CALL_SCRIPT, "sh", "rabbit@host1", f'io:format("~p~n{EVALUATED}", [begin node() end]).')
     ]
 
 

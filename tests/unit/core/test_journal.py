@@ -41,7 +41,7 @@ def test_a_disk_that_takes_nothing_more_ends_it_and_not_the_run(tmp_path: Path) 
     os.dup2(full, journal._file)
     os.close(full)
     timeline.add("vip", "a")
-    assert "a listener is told nothing more: OSError" in timeline.events[-1].text
+    assert "a listener was removed after it raised OSError" in timeline.events[-1].text
     timeline.add("vip", "b")
     assert [e.subject for e in timeline.events] == ["a", "timeline", "b"]
     journal.end(keep=False)

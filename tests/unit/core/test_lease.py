@@ -231,7 +231,9 @@ def test_a_fault_that_an_interrupt_leaves_is_noted_on_it(world: World, stack: Fa
         raise KeyboardInterrupt
 
     (note,) = caught.value.__notes__
-    assert note.startswith("The stack was also unhealthy afterwards: NotHealed: waited in vain for “cut” to be gone")
+    assert re.match(
+        "The stack was also unhealthy afterwards: NotHealed: timed out after .* s waiting for “cut” to be gone", note
+    )
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
 
 
@@ -270,7 +272,7 @@ def test_the_dump_is_taken_before_anything_is_healed(
         left_open.enter_context(stage.chaos.inject(a_cut(world)))
         raise InvariantNotUpheld("lost")
 
-    assert seen == [["link rmq1→rmq2 is still cut or slowed"]]
+    assert seen == [["the link from rmq1 to rmq2 is still cut or slowed"]]
     left_open.close()
 
 
@@ -305,7 +307,9 @@ def test_a_stage_without_a_vip_or_links_says_so(stack: FakeStack) -> None:
 
         with pytest.raises(HarnessError, match=r"no VIP; mark the scenario with rmq_requires\('vip'\)"):
             _ = stage.vip
-        with pytest.raises(HarnessError, match=r"no links; mark the scenario with rmq_requires\('links'\)"):
+        with pytest.raises(
+            HarnessError, match=r"no links between brokers; mark the scenario with rmq_requires\('links'\)"
+        ):
             _ = stage.links
 
 

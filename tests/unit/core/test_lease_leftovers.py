@@ -62,9 +62,9 @@ def test_a_mirror_that_a_broken_off_scenario_did_not_synchronise_colours_nothing
 @pytest.mark.parametrize(
     ("policy", "changes", "told"),
     [
-        (BY_ITSELF, {}, "replicas on rabbit@host3 not in sync"),
-        (BY_HAND, {"slave_nodes": ["rabbit@host2"]}, "has 2 replicas of 3"),
-        (BY_HAND, {"state": "down", "mute": True}, "is down with leader rabbit@host1"),
+        (BY_ITSELF, {}, "is not synchronised on rabbit@host3"),
+        (BY_HAND, {"slave_nodes": ["rabbit@host2"]}, "has 2 replicas instead of 3"),
+        (BY_HAND, {"state": "down", "mute": True}, r"does not respond \(state down, leader rabbit@host1"),
     ],
 )
 def test_what_the_stack_took_from_a_broken_off_scenario_is_the_stacks(
@@ -79,7 +79,7 @@ def test_what_the_stack_took_from_a_broken_off_scenario_is_the_stacks(
 
 def test_queues_of_others_are_asked_whatever_became_of_the_scenario(world: World, stack: FakeStack) -> None:
     with (
-        pytest.raises(InvariantNotUpheld, match="queue mine in /: replicas on rabbit@host3 not in sync"),
+        pytest.raises(InvariantNotUpheld, match="queue mine in vhost / is not synchronised on rabbit@host3"),
         leased(stack),
     ):
         made(world, BY_HAND, "/")
@@ -87,7 +87,7 @@ def test_queues_of_others_are_asked_whatever_became_of_the_scenario(world: World
 
 
 def test_a_scenario_that_comes_to_its_end_leaves_its_queues_in_sync(world: World, stack: FakeStack) -> None:
-    with pytest.raises(InvariantNotUpheld, match="replicas on rabbit@host3 not in sync"), leased(stack):
+    with pytest.raises(InvariantNotUpheld, match="is not synchronised on rabbit@host3"), leased(stack):
         made(world, BY_HAND)
 
 

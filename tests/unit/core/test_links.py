@@ -39,7 +39,7 @@ def test_what_is_done_to_a_link_is_seen_and_restored(world: World, link: Link, v
 
     verb(link)
     assert not link.is_clear()
-    assert world.links.problems() == ["link rmq1→rmq2 is still cut or slowed"]
+    assert world.links.problems() == ["the link from rmq1 to rmq2 is still cut or slowed"]
 
     link.restore()
     link.restore()

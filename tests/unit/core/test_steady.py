@@ -67,32 +67,32 @@ def test_one_broker_alone_is_whole() -> None:
 def test_a_container_that_does_not_run(world: World, steady: SteadyState, state: str) -> None:
     world.containers.states["rmq2"] = state
 
-    assert steady.problems() == [f"container of rmq2 is {state}"]
+    assert steady.problems() == [f"the container of rmq2 is {state}"]
 
 
 def test_a_node_that_misses_a_peer(world: World, steady: SteadyState) -> None:
     world.apis[2].seen[A]["running"] = False
 
-    assert steady.problems() == [f"rmq3: sees {[B, C]} running instead of {[A, B, C]}"]
+    assert steady.problems() == [f"rmq3: sees {B} and {C} running instead of {A}, {B} and {C}"]
 
 
 def test_a_node_that_sees_a_stranger(world: World, steady: SteadyState) -> None:
     world.apis[0].seen["rabbit@odd"] = {**world.apis[0].seen[A], "name": "rabbit@odd"}
 
-    assert steady.problems() == [f"rmq1: sees {[A, B, C, 'rabbit@odd']} running instead of {[A, B, C]}"]
+    assert steady.problems() == [f"rmq1: sees {A}, {B}, {C} and rabbit@odd running instead of {A}, {B} and {C}"]
 
 
 def test_a_partition(world: World, steady: SteadyState) -> None:
     world.apis[0].seen[B]["partitions"] = [C]
 
-    assert steady.problems() == [f"rmq1: sees {B} partitioned from {[C]}"]
+    assert steady.problems() == [f"rmq1: sees {B} partitioned from {C}"]
 
 
 @pytest.mark.parametrize("alarm", ["mem", "disk_free"])
 def test_an_alarm(world: World, steady: SteadyState, alarm: str) -> None:
     world.apis[1].seen[C][f"{alarm}_alarm"] = True
 
-    assert steady.problems() == [f"rmq2: sees a {alarm} alarm on {C}"]
+    assert steady.problems() == [f"rmq2: sees a {'memory' if alarm == 'mem' else 'disk'} alarm on {C}"]
 
 
 # queues
@@ -101,28 +101,31 @@ def test_an_alarm(world: World, steady: SteadyState, alarm: str) -> None:
 @pytest.mark.parametrize(
     ("queue", "problems"),
     [
-        (mirrored(state="down", mute=True), [f"queue q in / is down with leader {A}, and does not answer"]),
+        (mirrored(state="down", mute=True), [f"queue q in vhost / does not respond (state down, leader {A})"]),
         (
             {name: value for name, value in quorum(mute=True).items() if name != "state"},
-            [f"queue q in / is led by nobody with leader {A}, and does not answer"],
+            [f"queue q in vhost / does not respond (state unknown, leader {A})"],
         ),
         (
             {name: value for name, value in mirrored(mute=True).items() if name != "state"},
-            [f"queue q in / is led by nobody with leader {A}, and does not answer"],
+            [f"queue q in vhost / does not respond (state unknown, leader {A})"],
         ),
-        (quorum(leader="rabbit@gone"), ["queue q in / is running with leader rabbit@gone"]),
-        (mirrored(synchronised_slave_nodes=[B]), [f"queue q in /: replicas on {C} not in sync"]),
-        (quorum(online=[A]), [f"queue q in /: replicas on {B}, {C} not in sync"]),
+        (
+            quorum(leader="rabbit@gone"),
+            ["queue q in vhost / has no running leader (state running, last leader rabbit@gone)"],
+        ),
+        (mirrored(synchronised_slave_nodes=[B]), [f"queue q in vhost / is not synchronised on {C}"]),
+        (quorum(online=[A]), [f"queue q in vhost / is not synchronised on {B} and {C}"]),
         (quorum(online=[A], raft={A: "follower", B: "leader", C: "follower"}), []),  # an isolated leader's old report
         (
             quorum(online=[A], raft={A: "leader", B: "noproc", C: "follower"}),
-            [f"queue q in /: replicas on {B} not in sync"],
+            [f"queue q in vhost / is not synchronised on {B}"],
         ),
-        (mirrored(slave_nodes=[B], synchronised_slave_nodes=[B]), ["queue q in / has 2 replicas of 3"]),
-        (quorum(members=[A], online=[A]), ["queue q in / has 1 replicas of 3"]),
+        (mirrored(slave_nodes=[B], synchronised_slave_nodes=[B]), ["queue q in vhost / has 2 replicas instead of 3"]),
+        (quorum(members=[A], online=[A]), ["queue q in vhost / has 1 replica instead of 3"]),
         (
             mirrored(slave_nodes=[], effective_policy_definition={"ha-mode": "exactly", "ha-params": 2}),
-            ["queue q in / has 1 replicas of 2"],
+            ["queue q in vhost / has 1 replica instead of 2"],
         ),
     ],
 )
@@ -183,7 +186,10 @@ def test_a_quorum_queue_begins_with_three_members_on_five_brokers_as_well() -> N
     world.has_queue("wide", **quorum(arguments={"x-quorum-initial-group-size": 5}))
     world.has_queue("poor", **quorum(members=[A, B], online=[A, B]))
 
-    assert steady.problems() == ["queue wide in / has 3 replicas of 5", "queue poor in / has 2 replicas of 3"]
+    assert steady.problems() == [
+        "queue wide in vhost / has 3 replicas instead of 5",
+        "queue poor in vhost / has 2 replicas instead of 3",
+    ]
 
 
 def test_no_queue_needs_more_replicas_than_there_are_brokers(world: World, steady: SteadyState) -> None:
@@ -214,7 +220,7 @@ def test_backends_that_are_not_up(world: World, steady: SteadyState) -> None:
     world.pages["lb1"].servers = {"amqp/rmq1": "UP", "amqp/rmq3": "DOWN", "amqp/rmq2": "NOLB"}
     world.pages["lb2"].servers = {}
 
-    assert steady.problems() == ["lb1 has amqp/rmq2, amqp/rmq3 not UP", "lb2 has no backends"]
+    assert steady.problems() == ["lb1 reports amqp/rmq2 and amqp/rmq3 as not UP", "lb2 has no backends"]
 
 
 def test_servers_of_other_services_are_not_judged(world: World, steady: SteadyState) -> None:
@@ -232,7 +238,7 @@ def test_a_server_that_the_file_disables_is_no_failure_and_one_without_an_addres
 ) -> None:
     world.pages["lb1"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "MAINT", "amqp/rmq3": "DRAIN"}
     world.pages["lb2"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "MAINT (resolution)"}
-    assert steady.problems() == ["lb2 finds no address for the name of amqp/rmq2"]
+    assert steady.problems() == ["lb2 cannot resolve the address of amqp/rmq2"]
 
     world.pages["lb2"].servers = {"amqp/rmq1": "MAINT"}
     assert steady.problems() == ["lb2 has no backends in service"]
@@ -243,7 +249,9 @@ def test_a_link_that_is_still_cut_or_slowed(world: World, steady: SteadyState) -
     first.close()
     second.delay(100)
 
-    assert steady.problems() == [f"link {first} is still cut or slowed", f"link {second} is still cut or slowed"]
+    assert steady.problems() == [
+        f"the link from {one.source} to {one.target} is still cut or slowed" for one in (first, second)
+    ]
 
 
 # a look that fails
@@ -252,7 +260,7 @@ def test_a_link_that_is_still_cut_or_slowed(world: World, steady: SteadyState) -
 def test_a_node_that_does_not_answer_is_a_problem_and_no_error(world: World, steady: SteadyState) -> None:
     world.apis[1].mute = True
 
-    assert steady.problems() == ["rmq2: ToolFailed: no answer", "ToolFailed: no answer"]
+    assert steady.problems() == ["rmq2: no answer", "no answer"]
 
 
 def test_nobody_answers(world: World, steady: SteadyState) -> None:
@@ -260,20 +268,20 @@ def test_nobody_answers(world: World, steady: SteadyState) -> None:
         api.mute = True
 
     problems = steady.problems()
-    assert "ToolFailed: no broker's management API answers (asked rmq1, rmq2, rmq3)" in problems
-    assert {"rmq1: ToolFailed: no answer", "rmq3: ToolFailed: no answer"} < set(problems)
+    assert "no broker's management API responds (tried rmq1, rmq2 and rmq3)" in problems
+    assert {"rmq1: no answer", "rmq3: no answer"} < set(problems)
 
 
 def test_a_page_that_does_not_answer_is_a_problem(world: World, steady: SteadyState) -> None:
     world.pages["lb2"].servers = None
 
-    assert steady.problems() == ["ToolFailed: no page"]
+    assert steady.problems() == ["no page"]
 
 
 def test_a_key_that_is_missing_is_a_problem(world: World, steady: SteadyState) -> None:
     world.apis[0].found.append({"vhost": "/"})
 
-    assert steady.problems() == ["KeyError: 'name'"]
+    assert steady.problems() == ["not found: name"]
 
 
 def test_an_error_of_ours_is_no_problem_of_the_stack(
@@ -306,19 +314,19 @@ def test_the_wait_ends_when_all_is_whole(steady: SteadyState) -> None:
 def test_a_node_that_tells_nothing_of_partitions_yet_is_not_whole(world: World, steady: SteadyState) -> None:
     del world.apis[0].seen["rabbit@host2"]["partitions"]
 
-    assert steady.problems() == ["rmq1: tells neither partitions nor alarms of rabbit@host2 yet"]
+    assert steady.problems() == ["rmq1: has not yet reported partitions and alarms for rabbit@host2"]
 
 
 def test_a_dead_keepalived_on_the_balancer_without_the_vip_is_not_whole(world: World, steady: SteadyState) -> None:
     world.stopped.add(("lb2", "keepalived"))
 
-    assert steady.problems() == ["keepalived does not run on lb2"]
+    assert steady.problems() == ["keepalived is not running on lb2"]
 
 
 def test_servers_that_haproxy_has_not_looked_at(world: World, steady: SteadyState) -> None:
     world.pages["lb2"].check = "INI"
 
-    assert steady.problems() == ["lb2 has not looked at amqp/rmq1, amqp/rmq2 yet"]
+    assert steady.problems() == ["lb2 has not finished its first health check of amqp/rmq1 and amqp/rmq2"]
 
 
 @pytest.mark.parametrize("state", ["syncing", "down", None])

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass, field
+from pathlib import Path
+
 import pytest
 
 from pytest_rmqha.errors import BudgetSpent, NoVerdict, ToolFailed, UserInputError
@@ -64,8 +67,10 @@ def test_what_comes_true_at_the_deadline_is_a_match() -> None:
 def test_no_budget_at_all_still_asks_once() -> None:
     assert await_match(lambda: 1, bool, what="it", within=seconds(0)) == 1
 
-    with pytest.raises(BudgetSpent, match="1 try"):
-        await_match(lambda: 0, bool, what="it", within=seconds(0))
+    answers = [1, 0]
+    with pytest.raises(BudgetSpent, match="after 0 s"):
+        await_match(answers.pop, bool, what="it", within=seconds(0))
+    assert answers == [1]
 
 
 def test_a_slow_question_gets_its_last_look_after_the_deadline() -> None:
@@ -95,7 +100,7 @@ def test_the_error_says_what_was_last_seen_for_how_long_and_with_which_budget() 
             sleep=hands.sleep,
         )
 
-    assert str(caught.value) == "waited in vain for every node up (3.0 s of 3 s, 4 tries); last seen: {'rmq2'}"
+    assert str(caught.value) == "timed out after 3 s waiting for every node up; last seen: rmq2"
     assert caught.value.__cause__ is None
 
 
@@ -105,12 +110,45 @@ def test_an_ignored_exception_is_an_answer_and_the_cause_if_it_was_the_last() ->
     def broken() -> bool:
         raise ToolFailed("rmq1 refused")
 
-    with pytest.raises(BudgetSpent, match="last seen: ToolFailed: rmq1 refused") as caught:
+    with pytest.raises(BudgetSpent, match="the last attempt failed: rmq1 refused") as caught:
         await_match(
             broken, bool, what="it", within=seconds(1), ignore=(ToolFailed,), clock=hands.clock, sleep=hands.sleep
         )
 
     assert isinstance(caught.value.__cause__, ToolFailed)
+
+
+@dataclass
+class Login:
+    user_name: str
+    nodes: frozenset[str]
+    password: str = field(repr=False)
+
+
+@pytest.mark.parametrize(
+    ("value", "ending"),
+    [
+        (None, ""),
+        (False, ""),
+        (0, "; last seen: 0"),
+        (1 / 3, "; last seen: 0.333"),
+        ("two\nlines", "; last seen: two lines"),
+        (b"bytes", "; last seen: bytes"),
+        ([], "; last seen: none"),
+        ({"b", "c", "a"}, "; last seen: a, b and c"),
+        ((seconds(2), Path("/etc")), "; last seen: 2 s and /etc"),
+        (range(10), "; last seen: 0, 1, 2, 3, 4, 5, 6, 7 and 2 more"),
+        ({"a": [1, 2], "b": None, "c": {"up": True}}, "; last seen: a: (1 and 2), b: none, c: (up: yes)"),
+        (Login("app", frozenset({"rmq1"}), "secret"), "; last seen: user name: app, nodes: rmq1"),
+        ([KeyError("queues/q")], "; last seen: not found: queues/q"),
+        (object(), "; last seen: an object of type object"),
+    ],
+)
+def test_the_last_value_is_described_without_python_syntax(value: object, ending: str) -> None:
+    with pytest.raises(BudgetSpent) as caught:
+        await_match(lambda: value, lambda _: False, what="a leader", within=seconds(0))
+
+    assert str(caught.value) == f"timed out after 0 s waiting for a leader{ending}"
 
 
 def test_other_exceptions_pass_through_at_once() -> None:
@@ -119,7 +157,7 @@ def test_other_exceptions_pass_through_at_once() -> None:
 
 
 def test_a_long_answer_is_shortened() -> None:
-    with pytest.raises(BudgetSpent, match="… and 4402 more characters"):
+    with pytest.raises(BudgetSpent, match=r"x{600} \[truncated, 5000 characters in total\]$"):
         await_match(lambda: "x" * 5000, lambda _: False, what="it", within=seconds(0))
 
 

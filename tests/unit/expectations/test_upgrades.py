@@ -115,14 +115,14 @@ def test_an_image_that_does_not_say_what_it_holds_is_refused_in_a_run(held: dict
     held["team/rabbit:new"] = ""
     settings = on_its_line(asked(upgrade_to="team/rabbit:new"), three)
 
-    with pytest.raises(UserInputError, match=r"team/rabbit:new, which does not say .*ENV RABBITMQ_VERSION"):
+    with pytest.raises(UserInputError, match=r"team/rabbit:new, which does not declare .*ENV RABBITMQ_VERSION"):
         next_version.refuse_without_image(settings)
 
 
 @pytest.mark.parametrize(
     ("given", "said"),
     [
-        ({"version": "4.2", "upgrade_to": "4.2"}, "another version than the brokers have at first"),
+        ({"version": "4.2", "upgrade_to": "4.2"}, "a version other than the initial one"),
         ({"version": "4.2", "upgrade_to": "4.3", "reuse": "run-1"}, "4.3 with --rmq-reuse=run-1"),
     ],
 )

@@ -43,7 +43,7 @@ def test_a_broker_that_had_to_be_killed_was_not_stopped(
 ) -> None:
     world.containers.deaf.add("rmq1")
 
-    with pytest.raises(ToolFailed, match=r"rmq1 did not end within 30 s of a SIGTERM, and was killed"):
+    with pytest.raises(ToolFailed, match=r"rmq1 did not shut down within 30 s of SIGTERM and had to be killed"):
         fault_of(world.cluster, victim).inject()
 
 
@@ -54,7 +54,7 @@ def test_an_erlang_that_unloads_its_modules_has_longer_to_end(
     world.apis[0].erlang = erlang
     world.containers.deaf.add("rmq1")
 
-    with pytest.raises(ToolFailed, match=f"did not end within {grace} s"):
+    with pytest.raises(ToolFailed, match=f"did not shut down within {grace} s"):
         node.stopped(world.cluster, victim).inject()
     assert world.containers.graces == {"rmq1": grace}
 

@@ -101,7 +101,7 @@ def test_an_upgraded_stack_is_built_anew_for_the_next_scenario() -> None:
     world = World()
     stack = FakeStack(world, FakeClient())
     with lease(stack, "test_upgrade", lambda: Chaos(stack.timeline)) as stage:
-        with pytest.raises(HarnessError, match="nobody said what to upgrade to"):
+        with pytest.raises(HarnessError, match="--rmq-upgrade-to is not set"):
             _ = stage.upgrade_line
         stack.upgrade_line = Line("3.11")
         assert stage.upgrade_line.name == "3.11"
@@ -181,7 +181,7 @@ def test_data_that_has_its_owner_already_is_left_alone(tmp_path: Path) -> None:
 
 
 def test_without_a_next_version_nothing_is_replaced() -> None:
-    with pytest.raises(HarnessError, match="nobody said what to upgrade to"):
+    with pytest.raises(HarnessError, match="--rmq-upgrade-to is not set"):
         replacing.put_next_version(cast(Any, SimpleNamespace(next_version=None)), "rmq1")
 
 

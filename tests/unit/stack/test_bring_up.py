@@ -9,26 +9,26 @@ import pytest
 
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations import Line
-from pytest_rmqha.stack.bring_up import ids_of, refuse_without_statistics, settle_store
+from pytest_rmqha.stack.bring_up import parse_user_ids, require_statistics, select_metadata_store
 from tests.support.fakes import Hands
 
 
 def test_brokers_that_report_statistics_are_taken() -> None:
-    refuse_without_statistics({"rmq1": {"disable_stats": False}, "rmq2": {}}, "rmqha/broker:3.10")
+    require_statistics({"rmq1": {"disable_stats": False}, "rmq2": {}}, "rmqha/broker:3.10")
 
 
 def test_a_broker_without_statistics_is_named_with_its_image_and_the_two_ways_out() -> None:
     with pytest.raises(UserInputError) as told:
-        refuse_without_statistics(
+        require_statistics(
             {"rmq1": {"disable_stats": False}, "rmq2": {"disable_stats": True}, "rmq3": {"disable_stats": True}},
             "rabbitmq:3.13",
         )
 
     said = str(told.value)
     assert said.startswith(
-        "statistics of the management API: got switched off on rmq2, rmq3 (image rabbitmq:3.13); expected brokers"
+        "management API statistics: got disabled on rmq2, rmq3 (image rabbitmq:3.13); expected brokers"
     )
-    assert "take the -management variant" in said
+    assert "use the -management variant" in said
     assert "{disable_metrics_collector, false}" in said
     assert "\n" not in said
 
@@ -43,7 +43,7 @@ def test_a_broker_without_statistics_is_named_with_its_image_and_the_two_ways_ou
     ],
 )
 def test_the_cookie_belongs_to_the_images_own_user(passwd: str, ids: tuple[int, int]) -> None:
-    assert ids_of("rabbitmq", passwd) == ids
+    assert parse_user_ids("rabbitmq", passwd) == ids
 
 
 class Brokers:
@@ -93,7 +93,7 @@ def test_a_cluster_is_moved_to_khepri_where_it_does_not_begin_on_it(
     Hands().hold(monkeypatch, "stack.bring_up")
     brokers: Any = Brokers(line, state)
 
-    settle_store(brokers)
+    select_metadata_store(brokers)
 
     assert brokers.told == told
     assert set(brokers.states) == {"enabled" if line.store == "khepri" and len(line.stores) > 1 else state}
@@ -105,14 +105,14 @@ def test_a_cluster_is_moved_to_khepri_where_it_does_not_begin_on_it(
         (
             Line("4.1"),
             "enabled",
-            r"got khepri, once they run; expected mnesia, the default of RabbitMQ 4\.1\. .*=khepri",
+            r"got khepri on the running brokers; expected mnesia, the default of RabbitMQ 4\.1\. .*=khepri",
         ),
         (
             Line("4.2"),
             "disabled",
-            r"got mnesia, once they run; expected khepri, the default of RabbitMQ 4\.2\. .*=mnesia",
+            r"got mnesia on the running brokers; expected khepri, the default of RabbitMQ 4\.2\. .*=mnesia",
         ),
-        (Line("4.2", "mnesia"), "enabled", r"expected mnesia, as was asked for with RabbitMQ 4\.2"),
+        (Line("4.2", "mnesia"), "enabled", r"expected mnesia, as selected for RabbitMQ 4\.2"),
     ],
     ids=str,
 )
@@ -123,6 +123,6 @@ def test_a_store_that_files_or_image_have_chosen_is_not_judged_as_the_other(
     brokers: Any = Brokers(line, state)
 
     with pytest.raises(UserInputError, match=message):
-        settle_store(brokers)
+        select_metadata_store(brokers)
 
     assert brokers.told == []

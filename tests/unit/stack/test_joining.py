@@ -14,7 +14,7 @@ from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import StackNotUp, UserInputError
 from pytest_rmqha.expectations.line import Line
-from pytest_rmqha.stack.joining import join_by_hand, refuse_ram_nodes
+from pytest_rmqha.stack.bring_up import join_manually, refuse_ram_nodes
 from pytest_rmqha.topology import Topology
 from tests.support.fakes import Answer, World
 
@@ -63,7 +63,7 @@ def test_ram_nodes_join_the_disc_node_one_after_the_other(monkeypatch: pytest.Mo
     made = stack(world, "3node-ram")
     asked = commands(world, monkeypatch)
 
-    assert join_by_hand(made)
+    assert join_manually(made)
     assert asked == [
         *("rmq1: stop_app", "rmq1: join_cluster --ram rabbit@host2", "rmq1: start_app"),
         *("rmq3: stop_app", "rmq3: join_cluster --ram rabbit@host2", "rmq3: start_app"),
@@ -75,7 +75,7 @@ def test_a_second_disc_node_joins_as_one(monkeypatch: pytest.MonkeyPatch) -> Non
     made = stack(world, "2disc1ram")
     asked = commands(world, monkeypatch)
 
-    assert join_by_hand(made)
+    assert join_manually(made)
     assert [said for said in asked if "join" in said] == [
         "rmq2: join_cluster rabbit@host1",
         "rmq3: join_cluster --ram rabbit@host1",
@@ -86,7 +86,7 @@ def test_a_second_disc_node_joins_as_one(monkeypatch: pytest.MonkeyPatch) -> Non
 def test_disc_nodes_and_a_cluster_that_stands_are_left_alone(name: str, alone: bool) -> None:
     world = World()
 
-    assert not join_by_hand(stack(world, name, alone=alone))
+    assert not join_manually(stack(world, name, alone=alone))
     assert not any("join" in said for said in world.containers.done)
 
 
@@ -98,8 +98,10 @@ def test_a_broker_that_can_not_join_keeps_the_stack_from_coming_up() -> None:
         Answer(70, err="inconsistent_cluster") if "join_cluster" in command else says(service, command)
     )
 
-    with pytest.raises(StackNotUp, match=r"can't be formed by hand: .*join_cluster --ram.*inconsistent_cluster"):
-        join_by_hand(made)
+    with pytest.raises(
+        StackNotUp, match=r"could not form the cluster with join_cluster: .*join_cluster --ram.*inconsistent_cluster"
+    ):
+        join_manually(made)
 
 
 def test_a_line_without_ram_nodes_is_refused_with_those_that_have_them() -> None:
@@ -107,5 +109,7 @@ def test_a_line_without_ram_nodes_is_refused_with_those_that_have_them() -> None
 
     refuse_ram_nodes(topology, Line("3.13"))
     refuse_ram_nodes(replace(topology, brokers=topology.brokers[1:2]), Line("4.3"))
-    with pytest.raises(UserInputError, match=r"RAM nodes \(rmq1, rmq3\) with RabbitMQ 4\.3.*lines 3\.8 to 4\.1"):
+    with pytest.raises(
+        UserInputError, match=r"RAM nodes \(rmq1, rmq3\) with RabbitMQ 4\.3.*release series 3\.8 to 4\.1"
+    ):
         refuse_ram_nodes(topology, Line("4.3"))

@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.stack import kept
-from pytest_rmqha.stack.kept import how_to_get_in
+from pytest_rmqha.stack.kept import format_access_instructions
 from pytest_rmqha.stack.parts import DIGEST
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.topology import USUAL
@@ -33,22 +33,22 @@ def test_amqp_management_statistics_shells_and_the_way_out_are_told() -> None:
         topology=SimpleNamespace(members=[*brokers, *balancers]),
     )
 
-    told = how_to_get_in(cast(Any, stack))
+    told = format_access_instructions(cast(Any, stack))
     assert told == [
         "AMQP 192.0.2.100:5672, user rmqha-admin, management http://192.0.2.1:15672, http://192.0.2.2:15672",
         "  its password: docker exec rmqha-r7-rmq1-1 cat /run/rmqha/admin",
-        "haproxy of lb1: http://192.0.2.11:18888/rmqha, user and password: docker exec rmqha-r7-lb1-1 cat /etc/default/haproxy",
+        "HAProxy on lb1: http://192.0.2.11:18888/rmqha, user and password: docker exec rmqha-r7-lb1-1 cat /etc/default/haproxy",
         "shell: docker exec -it rmqha-r7-rmq1-1 bash",
         "shell: docker exec -it rmqha-r7-rmq2-1 bash",
         "shell: docker exec -it rmqha-r7-lb1-1 bash",
-        "again on it: pytest … --rmq-reuse=r7 --rmq-version=4.0 --rmq-store=khepri",
+        "reuse it: pytest --rmq-reuse=r7 --rmq-version=4.0 --rmq-store=khepri",
         "remove it: rmqha down r7",
     ]
 
     stack.worn = True
-    assert how_to_get_in(cast(Any, stack)) == [
+    assert format_access_instructions(cast(Any, stack)) == [
         *told[:-2],
-        "not to be run on again: a scenario left it not whole",
+        "it cannot be reused: a scenario left it unhealthy",
         told[-1],
     ]
 
@@ -61,10 +61,10 @@ def test_queues_of_a_killed_run_are_gone_before_the_kept_stack_is_looked_at(monk
     there: list[set[str]] = []
     monkeypatch.setattr(SteadyState, "problems", lambda _self: there.append(set(api.objects.vhosts)) or [])
     monkeypatch.setattr(kept, "kept_runs", lambda: ("r7",))
-    for name, answer in {"is_worn": False, "digest": "d", "_start_client": None}.items():
+    for name, answer in {"is_dirty": False, "digest": "d", "_start_client": None}.items():
         monkeypatch.setattr(kept, name, lambda _stack, answer=answer: answer)
-    monkeypatch.setattr(kept.listening, "refuse_unreachable_client", lambda _stack: None)
-    more = {"run": "r7", "nodes": stack.cluster.nodes, "config_files": {}, "come_near": bool, "connect": bool}
+    monkeypatch.setattr(kept.listening, "require_reachable_client", lambda _stack: None)
+    more = {"run": "r7", "nodes": stack.cluster.nodes, "config_files": {}, "join_network": bool, "connect": bool}
     engine = SimpleNamespace(container=lambda _service: SimpleNamespace(labels={DIGEST: "d"}))
 
     kept.attach(cast(Any, SimpleNamespace(**vars(stack), **more, engine=engine)))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.stack.member_logs import LeaderChange, in_order, leader_changes
+from pytest_rmqha.stack.member_logs import LeaderChange, deduplicate_changes, leader_changes
 
 VHOST = "rmqha.the-leaders-node-is-killed"
 AT = "2026-11-26T11:46:{}000000Z 2026-11-26 11:46:{}+00:00 [info] <0.1131.0> "
@@ -21,7 +21,7 @@ def promoted(
 
 
 def told(*lines: str) -> list[LeaderChange]:
-    return in_order(leader_changes("\n".join(lines)), VHOST)
+    return deduplicate_changes(leader_changes("\n".join(lines)), VHOST)
 
 
 def test_a_quorum_queues_leader_is_told_once_for_each_term() -> None:

@@ -30,7 +30,7 @@ class Brokers:
     def __init__(self, patch: pytest.MonkeyPatch, **ports: set[int]) -> None:
         hands = Hands()
         patch.setattr(listening, "await_match", functools.partial(await_match, clock=hands.now, sleep=hands.sleep))
-        patch.setattr(listening, "_open", lambda host, port: port in ports[host])
+        patch.setattr(listening, "_is_open", lambda host, port: port in ports[host])
         self.nodes = [Named(name) for name in ports]
         self.link_map = ("a link",)
         self.services, self.line = USUAL, Line("3.10")
@@ -59,7 +59,7 @@ def test_one_broker_that_nobody_reaches_is_named_with_its_line(monkeypatch: pyte
     with pytest.raises(StackNotUp) as told:
         listening.await_listeners(stack)
     assert str(told.value).startswith(
-        "broker b runs, and nobody reaches it on 5672; see b/rabbitmq.conf:2: listeners.tcp"
+        "broker b is running but unreachable on 5672; see b/rabbitmq.conf:2: listeners.tcp"
     )
 
 
@@ -75,7 +75,7 @@ def test_a_port_where_the_others_listen_too_is_not_to_blame(
 
     with pytest.raises(StackNotUp) as told:
         listening.await_listeners(stack)
-    assert str(told.value).partition("reaches it on 5672")[2].startswith(named)
+    assert str(told.value).partition("unreachable on 5672")[2].startswith(named)
     assert "management" not in str(told.value)
     assert ("; see" in str(told.value)) == bool(named)
 
@@ -111,7 +111,7 @@ def test_brokers_that_do_not_come_up_are_governed_by_what_forms_the_cluster(monk
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b=set(), c=set())
     stack.engine.exec = lambda *_: SimpleNamespace(code=69)  # check_running, of a broker that still boots
 
-    with pytest.raises(StackNotUp, match="every broker listening on 5672 and 15672") as told:
+    with pytest.raises(StackNotUp, match="every broker to listen on 5672 and 15672") as told:
         listening.await_listeners(stack)
     assert told.value.measures == (Measure.FORMED,)
 
@@ -123,10 +123,10 @@ def boot(error: str) -> str:
 @pytest.mark.parametrize(
     ("log", "said"),
     [
-        (boot("no_policy") * 2, "the same error twice while b booted: {error,no_policy}"),
-        (boot("no_policy"), "last seen: 'b not on 5672 and 15672'"),
-        (boot("no_policy") + boot("timeout"), "waited in vain"),
-        (boot("{incompatible_feature_flags,x}") * 2, "waited in vain"),
+        (boot("no_policy") * 2, "b failed to boot twice with the same error: {error,no_policy}"),
+        (boot("no_policy"), "last seen: b is not listening on 5672 and 15672"),
+        (boot("no_policy") + boot("timeout"), "timed out after 120 s"),
+        (boot("{incompatible_feature_flags,x}") * 2, "timed out after 120 s"),
         (boot("a") + boot("b") + boot("c"), "b failed to boot 3 times"),
     ],
     ids=["twice", "once", "two errors", "a known race", "three errors"],
@@ -160,4 +160,4 @@ def test_one_broker_that_a_variable_puts_out_of_reach_is_red_with_its_line(
     with pytest.raises(StackNotUp) as told:
         listening.await_listeners(stack)
 
-    assert str(told.value).startswith(f"broker b runs, and nobody reaches it on 5672; see {named} (decides")
+    assert str(told.value).startswith(f"broker b is running but unreachable on 5672; see {named} (decides")

@@ -27,7 +27,7 @@ def check(name: str, found: bool | None, *, stops: bool = True, seen: str = "") 
 
 def test_all_that_stops_a_run_is_in_one_message() -> None:
     with pytest.raises(ToolFailed) as raised:
-        machine.refuse_lacking([check("a", False), check("b", True), check("c", False)], print)
+        machine.check_requirements([check("a", False), check("b", True), check("c", False)], print)
     assert str(raised.value).splitlines()[1:] == [
         "  a: a as it is. To do: mend a.",
         "  c: c as it is. To do: mend c.",
@@ -36,15 +36,15 @@ def test_all_that_stops_a_run_is_in_one_message() -> None:
 
 def test_one_cause_is_said_once() -> None:
     with pytest.raises(ToolFailed) as raised:
-        machine.refuse_lacking([check("a", False, seen="no docker"), check("b", False, seen="no docker")], print)
+        machine.check_requirements([check("a", False, seen="no docker"), check("b", False, seen="no docker")], print)
     assert str(raised.value).count("no docker") == 1
 
 
 def test_what_is_short_is_tried_and_what_is_not_known_is_looked_at_again() -> None:
     said: list[str] = []
     unknown = check("later", None)
-    assert machine.refuse_lacking([check("disk", False, stops=False), unknown], said.append) == [unknown]
-    assert said == ["disk: disk as it is. It is tried all the same. If it fails: mend disk"]
+    assert machine.check_requirements([check("disk", False, stops=False), unknown], said.append) == [unknown]
+    assert said == ["disk: disk as it is. Continuing anyway. If it fails: mend disk"]
 
 
 @pytest.mark.parametrize(("override", "error"), [(None, ToolFailed), ("mine:1", UserInputError)])
@@ -92,7 +92,7 @@ def test_the_engine_is_installed_by_the_shipped_script(
     script.write_text(f"touch {tmp_path}/ran; exit {code}")
     monkeypatch.setattr(shipped, "engine_script", lambda: script)
     if code:
-        with pytest.raises(ToolFailed, match="no engine could be installed"):
+        with pytest.raises(ToolFailed, match="could not install Docker"):
             machine.install_engine()
     else:
         machine.install_engine()

@@ -16,7 +16,7 @@ from pytest_rmqha.adapters.certificate import made
 from pytest_rmqha.config.compose.container_settings import read_only_of_host
 from pytest_rmqha.config.loading.certificates import lacking
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.stack.member_setup import fill_in
+from pytest_rmqha.stack.member_setup import generate_certificates
 from pytest_rmqha.stack.preflight import preflight
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
 
@@ -111,7 +111,7 @@ def test_a_certificate_of_the_image_or_of_a_mount_is_left_alone() -> None:
 
 def test_the_run_puts_the_same_certificates() -> None:
     put: list[Any] = []
-    fill_in(BalancerSpec("lb1", "lb1", "192.0.2.11"), [haproxy()], lambda _: False, put.extend)
+    generate_certificates(BalancerSpec("lb1", "lb1", "192.0.2.11"), [haproxy()], lambda _: False, put.extend)
     assert [(file.path, file.content) for file in put] == [("/etc/haproxy/tls/mq.pem", made())]
 
 

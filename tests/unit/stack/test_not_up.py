@@ -183,7 +183,7 @@ def test_brokers_that_do_not_find_each_other_are_governed_by_their_lists(monkeyp
     views = [SimpleNamespace(name=name, service=name, running_peers=lambda name=name: {name}) for name in ("a", "b")]
     stack: Any = SimpleNamespace(nodes=views)
 
-    with pytest.raises(StackNotUp, match="every broker seeing every broker") as raised:
+    with pytest.raises(StackNotUp, match="all brokers to join the cluster") as raised:
         bring_up.import_topology(stack)
     assert raised.value.hosts == ("a", "b")
     assert raised.value.measures == (Measure.FORMED,)

@@ -12,11 +12,11 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations import Line
 from pytest_rmqha.stack.hosts import LinkAddress, known_hosts
 from pytest_rmqha.stack.override import (
+    cookie_variable,
     flags_at_first_boot,
     host_of,
     link_addresses,
     override,
-    own_cookie,
     proxies_for,
     refuse_without_room,
     usual_distribution_port,
@@ -156,8 +156,8 @@ def test_a_stated_cookie_is_replaced_by_the_runs_own_on_every_broker() -> None:
     stating = dataclasses.replace(of.brokers[1], environment=(("RABBITMQ_ERLANG_COOKIE", "theirs"),))
     of = dataclasses.replace(of, brokers=(of.brokers[0], stating, of.brokers[2]))
 
-    assert own_cookie(topology()) == {}
-    assert own_cookie(of) == {"RABBITMQ_ERLANG_COOKIE": "${RMQHA_ERLANG_COOKIE}"}
+    assert cookie_variable(topology()) == {}
+    assert cookie_variable(of) == {"RABBITMQ_ERLANG_COOKIE": "${RMQHA_ERLANG_COOKIE}"}
 
 
 def test_images_labels_and_no_restart_go_on_every_member() -> None:
@@ -230,7 +230,7 @@ def test_a_host_is_counted_from_the_subnets_beginning() -> None:
         ({"gateway": "198.18.40.203"}, r"address of the gateway: got 198\.18\.40\.203"),
         (
             {"balancers": (BalancerSpec("lb1", "lb1", "198.18.40.206"),)},
-            r"address of lb1: got 198\.18\.40\.206; expected addresses outside of 198\.18\.40\.198 to 198\.18\.40\.206",
+            r"address of lb1: got 198\.18\.40\.206; expected an address outside 198\.18\.40\.198 to 198\.18\.40\.206",
         ),
     ],
 )

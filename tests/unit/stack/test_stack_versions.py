@@ -45,7 +45,7 @@ def test_tags_that_cannot_be_had_are_said() -> None:
 
 def test_the_machine_is_told_as_far_as_it_is_known(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(versions, "require_compose", lambda: "2.5.0")
-    assert versions.of_the_machine(engine(version=lambda: {"Version": "20.10.24"})) == {
+    assert versions.read_docker_versions(engine(version=lambda: {"Version": "20.10.24"})) == {
         "engine": "20.10.24",
         "compose": "2.5.0",
     }
@@ -54,7 +54,7 @@ def test_the_machine_is_told_as_far_as_it_is_known(monkeypatch: pytest.MonkeyPat
         raise UserInputError("compose plug-in", "none", "one", "install it")
 
     monkeypatch.setattr(versions, "require_compose", none)
-    assert versions.of_the_machine(engine(version=refused)) == {}
+    assert versions.read_docker_versions(engine(version=refused)) == {}
 
 
 def stand_up(running: list[str], *options: str) -> None:

@@ -37,8 +37,8 @@ def test_a_vhost_that_did_not_start_is_started(monkeypatch: pytest.MonkeyPatch, 
         bring_up._await_vhosts(stack, frozenset({"rabbit@one", "rabbit@two"}))
         assert hands.at < 112
     else:
-        with pytest.raises(StackNotUp, match="every vhost running on every broker"):
+        with pytest.raises(StackNotUp, match="every vhost to start on every broker"):
             bring_up._await_vhosts(stack, frozenset({"rabbit@one", "rabbit@two"}))
 
     assert api.told == [("POST", "vhosts/a%2Fb/start/rabbit@two")]
-    assert "a/b did not start by itself" in stack.timeline.events[0].text
+    assert "a/b did not start automatically" in stack.timeline.events[0].text

@@ -86,7 +86,7 @@ def test_a_watcher_whose_thread_has_ended_is_blind(watch: Watch, looks: Looks) -
 def test_a_slow_look_is_not_blind_yet(watch: Watch, looks: Looks) -> None:
     looks.free.clear()
     watch.start()
-    until(lambda: watch._looking_since, "the look begun")
+    until(lambda: watch._probing_since, "the look begun")
 
     assert not watch.is_blind
     looks.free.set()
@@ -96,7 +96,7 @@ def test_a_look_that_hangs_is_blind_and_what_it_last_said_is_taken_back(
     watch: Watch, looks: Looks, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     hanging(watch, looks, monkeypatch)
-    fresh = watch.again()
+    fresh = watch.restart()
     try:
         assert told(watch) == ["held", "unanswered"]
         assert not watch.is_blind
@@ -110,7 +110,7 @@ def test_a_look_that_ends_after_all_writes_nothing_beside_the_one_in_its_place(
 ) -> None:
     hanging(watch, looks, monkeypatch)
     monkeypatch.setattr(watching, "STUCK", 30)
-    fresh = watch.again()
+    fresh = watch.restart()
     looks.state = "not held"
     looks.free.set()
     watch._thread.join(GIVE_UP)

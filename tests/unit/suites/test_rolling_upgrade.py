@@ -130,7 +130,7 @@ def test_nobody_goes_on_while_a_queue_is_behind(module: Any, monkeypatch: pytest
     monkeypatch.setattr(play, "await_match", importlib.import_module("pytest_rmqha.steady").await_match)
     stage = stage_of(world, "4.2", "4.3")
 
-    with pytest.raises(InvariantNotUpheld, match="replicas on rabbit@host3 not in sync"):
+    with pytest.raises(InvariantNotUpheld, match="is not synchronised on rabbit@host3"):
         play.await_whole(stage)
 
     queue["online"] = names

@@ -119,7 +119,7 @@ def test_a_load_that_does_not_move_does_not_begin(
     client.steps["p.r"] = steps
 
     with (
-        pytest.raises(NoProgress, match=rf"waited in vain for progress.*p\.r: .*{told}") as caught,
+        pytest.raises(NoProgress, match=rf"timed out after .* s waiting for progress.*p\.r: .*{told}") as caught,
         load(client, "q", "r").running(),
     ):
         pytest.fail("the body must not run")

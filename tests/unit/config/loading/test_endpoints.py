@@ -63,8 +63,8 @@ def test_what_is_behind_the_vip_is_read_from_haproxy(haproxy: str, amqp: Way | N
     ("found", "said"),
     [
         (Services(), []),
-        (Services(amqp_at_vip=Way(5671, True)), ["at the VIP: AMQP on 5671 by TLS"]),
-        (Services(management_at_vip=Way(80, prefix="/mq")), ["at the VIP: the management API on 80 below /mq"]),
+        (Services(amqp_at_vip=Way(5671, True)), ["at the VIP: AMQP on 5671 with TLS"]),
+        (Services(management_at_vip=Way(80, prefix="/mq")), ["at the VIP: the management API on 80 under /mq"]),
         (Services(management_at_vip=None), []),
         (
             Services(amqp_at_vip=None),

@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
 from pytest_rmqha.config.diagnosis.differences import find_outlier
-from pytest_rmqha.config.diagnosis.suspects import MEASURES
+from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.objectives import told_cost
@@ -37,7 +37,7 @@ def blamed(rmq_stack: Any) -> Blamed:
         if host:
             return rmq_stack.diagnose([symptom], [host] if isinstance(host, str) else host)
         locations = rmq_stack.suspects([symptom])
-        if not locations and any(rule.file in ("rabbitmq.conf", "definitions.json") for rule in MEASURES[symptom]):
+        if not locations and any(rule.file in ("rabbitmq.conf", "definitions.json") for rule in RULES[symptom]):
             locations = [difference.location for difference in find_outlier(rmq_stack.config_files)]
         return Diagnosis(tuple(locations))
 

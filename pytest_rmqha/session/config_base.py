@@ -8,7 +8,7 @@ from dataclasses import asdict, replace
 import pytest
 
 from pytest_rmqha.catalogue import BALANCERS
-from pytest_rmqha.config.diagnosis.suspects import governed
+from pytest_rmqha.config.diagnosis.suspects import find_symptoms
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
@@ -64,7 +64,7 @@ class Relevance:
 
     def __init__(self, found: Sequence[FileChange], files: Configuration) -> None:
         self._symptoms = {
-            symptom for change in found for line in change.lines for symptom in governed(change.name, line[1:])
+            symptom for change in found for line in change.lines for symptom in find_symptoms(change.name, line[1:])
         }
         self._chapters = {chapter for change in found for chapter in _chapters(change, files.balancers)}
 

@@ -10,7 +10,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from pytest_rmqha import clock
 from pytest_rmqha.config.diagnosis.differences import Difference, compare, find_outlier
-from pytest_rmqha.config.diagnosis.suspects import MEASURES, find_suspects
+from pytest_rmqha.config.diagnosis.rules import RULES
+from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.location import Diagnosis, Location
@@ -49,7 +50,7 @@ class _Case:
 
     def __init__(self, stack: Parts, symptoms: Sequence[str], named: set[str], since: float) -> None:
         self.stack, self.symptoms, self.since = stack, symptoms, since
-        self.programs = {_program_of(rule.file) for symptom in symptoms for rule in MEASURES[symptom]}
+        self.programs = {_program_of(rule.file) for symptom in symptoms for rule in RULES[symptom]}
         self.brokers = [node.service for node in stack.nodes]
         self.balancers = {b.service: BalancerState.read(b, self._read_log(b.service, 0)) for b in stack.balancers}
         self.suspects = [host for host in self.brokers if host in named] + self._choose_balancers(named)

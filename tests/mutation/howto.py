@@ -92,7 +92,7 @@ MISTAKES: Mapping[str, Mistake] = {
         "a balancer that returns takes its VIP back at once",
         (Replaced(VRRP, "    nopreempt\n", "", times=2),),
         "return",
-        r"keepalived\.conf: nothing says nopreempt or preempt_delay",
+        r"keepalived\.conf: nopreempt or preempt_delay is not set",
         ("G8",),
     ),
     "old-listen": Mistake(
@@ -117,14 +117,14 @@ MISTAKES: Mapping[str, Mistake] = {
         "the check connects and says nothing: a frozen broker stays UP",
         (Replaced(HAPROXY, AMQP_CHECK, ""),),
         "marked down",
-        r"haproxy\.cfg: nothing says tcp-check expect",
+        r"haproxy\.cfg: tcp-check expect, http-check or option httpchk is not set",
         ("V12",),
     ),
     "sessions-stay": Mistake(
         "clients stay connected to a broker that is DOWN",
         (Replaced(HAPROXY, " on-marked-down shutdown-sessions", ""),),
         "sessions",
-        r"haproxy\.cfg: nothing says on-marked-down shutdown-sessions",
+        r"haproxy\.cfg: on-marked-down shutdown-sessions is not set",
         ("V12",),
     ),
     "time-outs": Mistake(
@@ -167,7 +167,7 @@ MISTAKES: Mapping[str, Mistake] = {
         "nothing is said of partitions: a cut cluster goes on as two",
         (Replaced(BROKER, "cluster_partition_handling = pause_minority\n", ""),),
         "partition",
-        r"rabbitmq\.conf: nothing says cluster_partition_handling",
+        r"rabbitmq\.conf: cluster_partition_handling is not set",
         ("P2", "P3"),
     ),
     "guest": Mistake(

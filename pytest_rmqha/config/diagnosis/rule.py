@@ -1,49 +1,85 @@
-"""A rule by which a line of a configuration file is suspect when a measure is broken. Pure."""
+"""A diagnosis rule: which lines of a configuration file can explain a symptom, why, and how to fix them."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
+from typing import ParamSpec
 
 from pytest_rmqha.config.diagnosis.context import Context
-from pytest_rmqha.config.diagnosis.rules import harm
 from pytest_rmqha.config.rabbitmq.definitions import Entry
 from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.problems import Symptom
 
 PORTS = "AMQP_PORTS"
-NOTIFIED = "notify*.sh"
-"""As ``file``: each script that keepalived calls when something has happened, whatever its name."""
+"""In ``pattern``, ``required`` and ``setting``: any port on which the brokers listen for AMQP."""
+CHECK_SCRIPTS, NOTIFY_SCRIPTS = "*.sh", "notify*.sh"
+"""As ``file``: the scripts that keepalived runs as checks or on transitions, whatever their names."""
+MAIN_FILES = {
+    "rabbitmq": "rabbitmq.conf",
+    "haproxy": "haproxy.cfg",
+    "keepalived": "keepalived.conf",
+    "definitions": "definitions.json",
+}
+"""Each stands for everything that its program loads, including drop-ins and other file formats."""
+
+Predicate = Callable[[str, Context], bool]
+"""Tests a matching line, or a JSON key with its value. A value that cannot be parsed normally counts as suspect."""
+_Fields = ParamSpec("_Fields")
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, kw_only=True)
 class Rule:
-    """A line of ``file`` that matches ``shows`` is suspect; with ``unless`` a file without such a line is suspect itself.
+    """Reports each line that matches ``pattern``, and a file in which no line matches ``required``."""
 
-    ``file``: keepalived.conf and haproxy.cfg stand for all that their programs read, rabbitmq.conf for what is in force of a
-    broker's settings, in whatever file and language, definitions.json for what the broker loads, whatever its name. ``shows``
-    may be empty, then only the absence counts. ``why`` says what the line does to the measure. ``given``: only where such a
-    line is in force, too, ``without``: only where none is. ``amqp``: only the sections of a haproxy.cfg that serve AMQP
-    count, and what they inherit. ``harms``: only a line counts whose value can do what ``why`` says; ``usual``: the line that
-    holds where ``unless`` is not stated, and is asked for then. ``needs``: the fact of a RabbitMQ line (``expectations.line``)
-    without which it does nothing. ``entries``: of definitions, a section and the test of its entries; only those that pass it count.
-    """
+    id: str  # "program.name"
+    symptoms: Sequence[Symptom]
+    message: str  # how the line causes the symptoms
+    fix: str  # one imperative sentence
+    file: str = ""  # default: the main file of the program
+    also_in: str = ""  # a second file to search
+    pattern: str = ""
+    required: str = ""
+    setting: str = ""  # names ``required`` in "... is not set"
+    default: str = ""  # the line that the predicate tests if ``required`` is missing
+    only_if: str = ""  # the rule applies only if a line matches this
+    unless: str = ""  # the rule does not apply if a line matches this
+    needs: str = ""  # the rule applies only to release series with this fact (see ``expectations.line``)
+    all_sections: bool = False  # HAProxy: also search the sections that do not serve AMQP
+    entries: tuple[str, Callable[[Entry, Context], bool]] | None = None  # definitions: a section, and a filter for it
+    rank: int = 0  # suspects are listed by rank, then in the order of ``MAIN_FILES``, then as declared
+    predicate: Predicate | None = None
 
-    file: str
-    shows: str = ""
-    why: str = ""
-    unless: str = ""
-    given: str = ""
-    without: str = ""
-    amqp: bool = False
-    harms: harm.Harms | None = None
-    usual: str = ""
-    needs: str = ""
-    entries: tuple[str, Callable[[Entry, Context], bool]] | None = None
+    @property
+    def program(self) -> str:
+        return self.id.partition(".")[0]
 
-    def of_ports(self, ports: Iterable[int]) -> Rule:
-        """With the ports where the brokers listen for AMQP, for which ``AMQP_PORTS`` stands in a pattern."""
-        either = "|".join(map(str, ports))
-        return replace(self, shows=self.shows.replace(PORTS, either), unless=self.unless.replace(PORTS, either))
+    def with_ports(self, ports: Iterable[int]) -> Rule:
+        numbers = [str(port) for port in ports]
+        pattern, required = (text.replace(PORTS, "|".join(numbers)) for text in (self.pattern, self.required))
+        setting = self.setting.replace(PORTS, " or ".join(numbers))
+        return replace(self, pattern=pattern, required=required, setting=setting)
 
-    def means_something_to(self, line: Line) -> bool:
-        return not self.needs or line.facts[self.needs].value is True
+    def applies_to(self, series: Line | None) -> bool:
+        return series is None or not self.needs or series.facts[self.needs].value is True
+
+
+DECLARED: list[Rule] = []
+
+
+def _registering(create: Callable[_Fields, Rule]) -> Callable[_Fields, Callable[[Predicate], Predicate]]:
+    def register(*args: _Fields.args, **fields: _Fields.kwargs) -> Callable[[Predicate], Predicate]:
+        new, index = create(*args, **fields), len(DECLARED)
+        DECLARED.append(replace(new, file=new.file or MAIN_FILES[new.program]))
+
+        def attach(predicate: Predicate) -> Predicate:
+            DECLARED[index] = replace(DECLARED[index], predicate=predicate)
+            return predicate
+
+        return attach
+
+    return register
+
+
+rule = _registering(Rule)
+"""Declare a rule with the fields of ``Rule``: as a decorator on its predicate, or as a plain call if it has none."""

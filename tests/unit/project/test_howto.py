@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.rules.measures import MEASURES
+from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.keepalived.vrrp import vips_beside
 from pytest_rmqha.config.lint.image_files import missing_paths
 from tests.mutation.howto import CHECK, ENGINE, EXAMPLE, MENDED, MISTAKES, PRINTED, main
@@ -22,7 +22,7 @@ def test_a_mistake_is_named_by_file_and_line_and_the_mended_files_are_not(name: 
     assert main([name, str(folder)]) == 0
 
     look = said if mistake.seen_by == CHECK else lambda place: blamed(place, mistake.seen_by)
-    assert mistake.seen_by in (CHECK, *MEASURES)
+    assert mistake.seen_by in (CHECK, *RULES)
     assert re.search(mistake.says, look(folder)), look(folder)
     assert not re.search(mistake.says, look(MENDED))
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.suspects import MEASURES
+from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.source.findings import WARNING, Finding
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
 from pytest_rmqha.expectations.problems import Measure, Problem, blaming
@@ -153,18 +153,30 @@ def seen_in(amiss: Callable[[World], None], patch: pytest.MonkeyPatch) -> StackN
 @pytest.mark.parametrize(
     ("mutant", "amiss", "line"),
     [
-        ("R11", alarmed, "disk_free_limit.absolute = 500000GB (more than is free"),
-        ("R22", refused, "proxy_protocol = true (every balancer must send it)"),
+        (
+            "R11",
+            alarmed,
+            "disk_free_limit.absolute = 500000GB (the broker blocks publishers while less disk space than this is free",
+        ),
+        (
+            "R22",
+            refused,
+            "proxy_protocol = true (the broker expects the PROXY protocol, but not every balancer sends it)",
+        ),
         ("H03", refused, "inter 60s fall 5"),
-        ("H01", unchecked, "server rmq1 198.18.40.40:5672 (nobody looks at it)"),
-        ("K25", held_by_nobody, "notify.sh:6: *) pkill -TERM -x haproxy ;; (stops haproxy"),
+        ("H01", unchecked, "server rmq1 198.18.40.40:5672 (this server has no health check)"),
+        (
+            "K25",
+            held_by_nobody,
+            "notify.sh:6: *) pkill -TERM -x haproxy ;; (stops HAProxy, and a balancer without HAProxy cannot take the VIP",
+        ),
         ("K25", without_a_page, "pkill -TERM -x haproxy"),
-        ("R13", alone, "nodes.1 = rabbit@rqm1 (whom a blank broker looks for)"),
-        ("R01", parted, "cluster_partition_handling = ignore (the parts of a cut cluster stay apart)"),
-        ("R04", parted, "pause_if_all_down.nodes.1 = rabbit@rqm1 (no broker is called so"),
-        ("K05", held_twice, "lb2/keepalived.conf:25: advert_int 3 (must fit"),
+        ("R13", alone, "nodes.1 = rabbit@rqm1 (a new broker may not find or join its peers with this setting)"),
+        ("R01", parted, "cluster_partition_handling = ignore (the cluster stays split after a partition)"),
+        ("R04", parted, "pause_if_all_down.nodes.1 = rabbit@rqm1 (no broker has this node name"),
+        ("K05", held_twice, "lb2/keepalived.conf:25: advert_int 3 (VRRP version 2 ignores a peer"),
         ("K20", held_twice, "unicast_peer { 198.18.40.45 }"),
-        ("K01", held_twice, "auth_pass *** (must fit on both balancers)"),
+        ("K01", held_twice, "auth_pass *** (is inconsistent with the other balancer)"),
     ],
 )
 def test_a_problem_leads_to_the_line_of_the_mistake(
@@ -172,10 +184,10 @@ def test_a_problem_leads_to_the_line_of_the_mistake(
 ) -> None:
     error = seen_in(amiss, monkeypatch)
 
-    said = str(judged(error, [], places(BY_ID[mutant].write(tmp_path / "config"), error.measures)))
+    failure = judged(error, [], places(BY_ID[mutant].write(tmp_path / "config"), error.measures))
 
-    assert line in said.partition("\n")[0]
-    assert first_named(BY_ID[mutant], said) == THE_LINE
+    assert line in str(failure).partition("\n")[0]
+    assert first_named(BY_ID[mutant], failure.locations) == THE_LINE
 
 
 def test_brokers_that_do_not_find_each_other_are_governed_by_their_lists(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -242,13 +254,17 @@ def test_a_harmless_line_is_not_named(measure: str, edit: Edit, tmp_path: Path) 
             "notify_backup",
         ),
         (Measure.CHECKED, Replaced(CFG, "40:15672 check", "40:15672"), "server rmq1 198.18.40.40:15672"),
-        (Measure.UP, Replaced(CFG, "40:15672 check", "40:15673 check"), "40:15673 check (no broker listens there)"),
+        (
+            Measure.UP,
+            Replaced(CFG, "40:15672 check", "40:15673 check"),
+            "40:15673 check (no broker listens on this port)",
+        ),
         (Measure.UP, Replaced(CFG, "40:5672 check", "40:5672 check port 5673"), "check port 5673 (no broker listens"),
         (Measure.UP, Replaced(CFG, "connect port 5672", "connect port 5673"), "tcp-check connect port 5673 (no broker"),
         (
             Measure.HEALED,
             Replaced(CONF, "cluster_partition_handling = pause_minority\n", ""),
-            "nothing says cluster_part",
+            "cluster_partition_handling is not set",
         ),
     ],
 )
@@ -259,7 +275,7 @@ def test_a_line_that_does_harm_is_named(measure: str, edit: Edit, line: str, tmp
 
 
 def test_each_measure_has_its_rules() -> None:
-    assert {*Measure} <= MEASURES.keys()
+    assert {*Measure} <= RULES.keys()
 
 
 def test_what_a_block_raises_knows_each_broken_measure_once() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.suspects import governed
+from pytest_rmqha.config.diagnosis.suspects import find_symptoms
 
 
 @pytest.mark.parametrize(
@@ -23,4 +23,4 @@ from pytest_rmqha.config.diagnosis.suspects import governed
     ],
 )
 def test_a_line_and_what_it_governs(name: str, line: str, measures: set[str]) -> None:
-    assert governed(name, line) == measures
+    assert find_symptoms(name, line) == measures

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.rules.measures import MEASURES
+from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.loading.member_files import layered
 from pytest_rmqha.config.source.config_file import MemberFiles
@@ -42,7 +42,7 @@ def told_of(measure: str, edits: tuple[Edit, ...], place: Path) -> str:
 def test_the_reference_has_no_suspect(tmp_path: Path) -> None:
     folder = base("3.10", tmp_path / "config")
 
-    assert {measure for measure in MEASURES if told(measure, folder)} == ALWAYS
+    assert {measure for measure in RULES if told(measure, folder)} == ALWAYS
 
 
 @pytest.mark.parametrize(
@@ -97,33 +97,49 @@ def test_an_ordinary_value_is_no_suspect(measure: str, edits: tuple[Edit, ...], 
 @pytest.mark.parametrize(
     ("measure", "edits", "line"),
     [
-        ("idle client", (Replaced(CONF, "heartbeat = 20", "heartbeat = 600"),), "timeout client 3m (must outlast"),
+        (
+            "idle client",
+            (Replaced(CONF, "heartbeat = 20", "heartbeat = 600"),),
+            "timeout client 3m (must be longer than two heartbeats",
+        ),
         ("idle client", (Replaced(CONF, "heartbeat = 20", "heartbeat = 1"),), "heartbeat = 1"),
-        ("idle client", (Replaced(CONF, "heartbeat = 20", "heartbeat = 0"),), "heartbeat = 0 (an idle client says"),
+        (
+            "idle client",
+            (Replaced(CONF, "heartbeat = 20", "heartbeat = 0"),),
+            "heartbeat = 0 (without heartbeats, any idle timeout disconnects an idle client",
+        ),
         (
             "idle client",
             (Replaced(CONF, "heartbeat = 20", "heartbeat = 0"), Replaced(CFG, "client 3m", "client 1m")),
-            "heartbeat = 0 (an idle client says",
+            "heartbeat = 0 (without heartbeats, any idle timeout disconnects an idle client",
         ),
-        ("silent client", (Replaced(CONF, "heartbeat = 20\n", ""),), "nothing says heartbeat"),
+        ("silent client", (Replaced(CONF, "heartbeat = 20\n", ""),), "heartbeat is not set"),
         (
             "connections served",
             (Replaced(CONF, "heartbeat = 20", "proxy_protocol = true"),),
-            "every balancer must send",
+            "not every balancer sends it",
         ),
-        ("one holder", BY_ID["K01"].edits, "auth_pass *** (must fit"),
-        ("one holder", BY_ID["K03"].edits, "virtual_router_id 111 (must fit"),
-        ("one holder", BY_ID["K20"].edits, "unicast_peer { 198.18.40.45 } (must fit"),
-        ("return", (*in_all("state BACKUP", "state MASTER"), *in_all("    nopreempt\n", "")), "nothing says nopreempt"),
+        ("one holder", BY_ID["K01"].edits, "auth_pass *** (is inconsistent with the other balancer"),
+        ("one holder", BY_ID["K03"].edits, "virtual_router_id 111 (is inconsistent with the other balancer"),
+        ("one holder", BY_ID["K20"].edits, "unicast_peer { 198.18.40.45 } (is inconsistent with the other balancer"),
+        (
+            "return",
+            (*in_all("state BACKUP", "state MASTER"), *in_all("    nopreempt\n", "")),
+            "nopreempt or preempt_delay is not set",
+        ),
         ("cold start", (Replaced(CONF, "nodes.1 = rabbit@rmq1", "nodes.1 = rabbit@rqm1"),), "nodes.1 = rabbit@rqm1"),
-        ("policy", BY_ID["P09"].edits, '"vhost": "/" (a policy holds'),
+        (
+            "policy",
+            BY_ID["P09"].edits,
+            '"vhost": "/" (a policy applies only to its own vhost, and the queue is in another',
+        ),
         ("dropped", BY_ID["P26"].edits, '"message-ttl": 3000'),
         ("synchronisation", (Replaced(OBJECTS, '"automatic"', '"manual"'),), '"ha-sync-mode": "manual"'),
-        ("open doors", BY_ID["R23"].edits, "loopback_users = none (lets"),
+        ("open doors", BY_ID["R23"].edits, "loopback_users = none (allows remote login as the default user"),
         (
             "open doors",
             (Replaced(CFG, '    stats auth "${STATS_USER}:${STATS_PASSWORD}"\n', ""),),
-            "stats uri /haproxy-stats (asks nobody",
+            "stats uri /haproxy-stats (the statistics page requires no login",
         ),
     ],
 )
@@ -201,12 +217,14 @@ def test_guest_is_let_in_only_where_there_is_such_a_user(
     body: dict[str, object] = {"users": [{"name": name} for name in users]}
     folder = with_definitions(tmp_path, body, f"{conf}loopback_users.guest = false\n")
 
-    assert ("loopback_users.guest = false (lets" in told("open doors", folder)) is is_told
+    assert (
+        "loopback_users.guest = false (allows remote login as the default user" in told("open doors", folder)
+    ) is is_told
 
 
 def test_a_broker_without_definitions_makes_the_default_user(tmp_path: Path) -> None:
     (tmp_path / CONF).write_text("loopback_users = none\n")
-    assert "loopback_users = none (lets" in told("open doors", tmp_path)
+    assert "loopback_users = none (allows remote login as the default user" in told("open doors", tmp_path)
 
 
 def test_the_default_user_may_be_a_variable_of_the_container(tmp_path: Path) -> None:
@@ -237,5 +255,6 @@ def test_a_listener_for_the_host_itself_is_named_only_where_others_have_none(
     (tmp_path / CONF).write_text("".join(f"listeners.{name} = {value}\n" for name, value in stated))
 
     first, *more = told("listening", tmp_path).split("), ")
-    assert f": listeners.{named} (decides" in first
+    why = "the other brokers listen on a different port" if "5673" in named else "the broker does not listen on its own"
+    assert f": listeners.{named} ({why}" in first
     assert not any("local" in line for line in more)

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.suspects import MEASURES, suspects
+from pytest_rmqha.config.diagnosis.rules import RULES
+from pytest_rmqha.config.diagnosis.suspects import find_suspects, suspects
 from pytest_rmqha.config.haproxy.parser import words_of
 from pytest_rmqha.config.loading.member_files import layered
 from pytest_rmqha.config.loading.origin import Files
@@ -23,81 +24,134 @@ CHECK = "vrrp_script chk {\n    interval 1\n}\n"
 MEMBERS = {"rmq1": "broker", "rmq2": "broker", "rmq3": "broker", "lb1": "balancer", "lb2": "balancer"}
 
 
-def told(measure: str, folder: Path, line: Line | None = None) -> str:
+def members_in(folder: Path) -> list[Files]:
     members: list[Files] = [MemberFiles(layered([folder], name, role).values(), name) for name, role in MEMBERS.items()]
     if (imported := folder / TOPOLOGY_FILE).is_file():
         members.append([ConfigFile(imported.name, imported, "", imported.read_bytes(), 0o644)])
-    return suspects(measure, members, line=line)
+    return members
+
+
+def told(measure: str, folder: Path, line: Line | None = None) -> str:
+    return suspects(measure, members_in(folder), line=line)
 
 
 @pytest.mark.parametrize(
     ("mutant", "measure", "line"),
     [
-        ("H05", "idle client", "haproxy.cfg:17: timeout client 9s (must outlast two heartbeats)"),
-        ("R08", "silent client", "heartbeat = 0 (0 never notices"),
+        ("H05", "idle client", "haproxy.cfg:17: timeout client 9s (must be longer than two heartbeats)"),
+        (
+            "R08",
+            "silent client",
+            "heartbeat = 0 (a dead client is noticed after two to three heartbeats, and never with 0",
+        ),
         ("H12", "connections served", "haproxy.cfg:9: mode http"),
         ("H20", "connections served", "haproxy.cfg:24: bind 198.18.40.43:5672"),
         ("R22a", "connections served", "server rmq1 198.18.40.40:5672 check send-proxy"),
         ("H14", "connections spread", "balance source"),
         ("K06", "take-over", "lb1/keepalived.conf:25: advert_int 10"),
-        ("K09", "take-over", "lb2/keepalived.conf: nothing says track_script (no check is tracked)"),
+        ("K09", "take-over", "lb2/keepalived.conf: track_script is not set (the VIP does not move when HAProxy fails)"),
         ("K10", "take-over", "weight -20"),
-        ("K13", "take-over", "nothing says script_user"),
+        ("K13", "take-over", "script_user or user is not set"),
         ("K15a", "take-over", "check_haproxy.sh:3: exec killall -0 haproxy"),
         ("K08", "return", "lb1/keepalived.conf:20: state MASTER (cancels nopreempt)"),
-        ("K08b", "return", "lb1/keepalived.conf:21: preempt_delay 10 (takes the VIP back that much later"),
-        ("K27", "return", "nothing says nopreempt or preempt_delay"),
+        (
+            "K08b",
+            "return",
+            "lb1/keepalived.conf:21: preempt_delay 10 (taking the VIP back later still disconnects clients",
+        ),
+        ("K27", "return", "nopreempt or preempt_delay is not set"),
         ("P01", "replicas", '"ha-params": 1'),
         ("P05", "policy", '"pattern": "^ha-"'),
         ("P08", "policy", '"apply-to": "exchanges"'),
-        ("R15", "policy", "nothing says ha-mode (without a policy a classic queue has one copy)"),
-        ("P02", "synchronisation", "mirrors catch up by hand only"),
+        ("R15", "policy", "ha-mode is not set (without a mirroring policy, a classic queue has one copy)"),
+        ("P02", "synchronisation", "mirrors are only synchronised by hand"),
         ("R23", "open doors", '"name": "guest"'),
-        ("R01", "partition", "cluster_partition_handling = ignore (decides what a cut-off broker does)"),
-        ("R05", "isolated broker", "haproxy.cfg: nothing says PUT or POST (a connect, the AMQP header"),
-        ("H02b", "isolated broker", "haproxy.cfg: nothing says PUT or POST"),
-        ("H01", "marked down", "server rmq1 198.18.40.40:5672 (nobody looks at it)"),
-        ("H02", "marked down", "nothing says tcp-check expect or http-check or option httpchk (an L4 check passes on"),
-        ("H03", "marked down", "inter 60s fall 5 rise 2 on-marked-down shutdown-sessions (fall times inter"),
-        ("H04", "sessions", "nothing says on-marked-down shutdown-sessions (sessions stay on a broker that is DOWN)"),
-        ("H11", "marked down", "tcp-check connect port 15672 (another port than AMQP's is looked at)"),
-        ("P19", "replicas", '"x-quorum-initial-group-size": 1 (decides how many members a quorum queue gets)'),
-        ("P04", "loss", '"ha-promote-on-failure": "always" (a mirror that lacks messages may lead)'),
-        ("R02", "loss", "cluster_partition_handling = autoheal (one side's messages are dropped)"),
-        ("O10", "loss", "boots without its peers: what they had later is lost"),
-        ("H04", "stall", "nothing says on-marked-down shutdown-sessions"),
+        (
+            "R01",
+            "partition",
+            "cluster_partition_handling = ignore (only pause_minority with three or more brokers keeps just the majority serving)",
+        ),
+        (
+            "R05",
+            "isolated broker",
+            "haproxy.cfg: PUT or POST health check is not set (TCP, AMQP header and most HTTP checks pass on a broker that has lost its peers",
+        ),
+        ("H02b", "isolated broker", "haproxy.cfg: PUT or POST health check is not set"),
+        ("H01", "marked down", "server rmq1 198.18.40.40:5672 (this server has no health check)"),
+        (
+            "H02",
+            "marked down",
+            "tcp-check expect, http-check or option httpchk is not set (a check that only connects passes on a frozen broker",
+        ),
+        (
+            "H03",
+            "marked down",
+            "inter 60s fall 5 rise 2 on-marked-down shutdown-sessions (a broker is marked DOWN only after fall times inter, plus timeout check",
+        ),
+        (
+            "H04",
+            "sessions",
+            "on-marked-down shutdown-sessions is not set (clients stay connected to a broker that is DOWN)",
+        ),
+        ("H11", "marked down", "tcp-check connect port 15672 (checks a port other than the AMQP port)"),
+        (
+            "P19",
+            "replicas",
+            '"x-quorum-initial-group-size": 1 (a quorum queue needs three members to survive the loss of one)',
+        ),
+        ("P04", "loss", '"ha-promote-on-failure": "always" (a mirror that lacks messages can become the leader)'),
+        (
+            "R02",
+            "loss",
+            "cluster_partition_handling = autoheal (the messages on one side of a partition are discarded)",
+        ),
+        ("O10", "loss", "the broker boots without its peers, so their newer data is lost"),
+        ("H04", "stall", "on-marked-down shutdown-sessions is not set"),
         ("K06", "stall", "lb1/keepalived.conf:25: advert_int 10"),
-        ("R12", "cold start", "mnesia_table_loading_retry_limit = 1 (how long a broker waits for its peers)"),
+        (
+            "R12",
+            "cold start",
+            "mnesia_table_loading_retry_limit = 1 (shortens the time that a booting broker waits for its peers)",
+        ),
     ],
 )
 def test_a_mutant_is_traced_to_its_line(mutant: str, measure: str, line: str, tmp_path: Path) -> None:
     said = told(measure, BY_ID[mutant].write(tmp_path / "config"))
 
     assert line in said
-    assert first_named(BY_ID[mutant], said) == THE_LINE, said
+    assert first_named(BY_ID[mutant], find_suspects([measure], members_in(tmp_path / "config"))) == THE_LINE, said
 
 
 def test_the_default_tick_time_is_suspect_only_where_neither_file_states_one(tmp_path: Path) -> None:
     (tmp_path / "rabbitmq.conf").write_text("cluster_partition_handling = pause_minority\n")
-    assert "rabbitmq.conf: nothing says net_ticktime (by default a silent cut" in told("partition", tmp_path)
+    assert "rabbitmq.conf: net_ticktime is not set (by default a silent partition is detected after 45 to 75 s" in told(
+        "partition", tmp_path
+    )
 
     (tmp_path / "advanced.config").write_text("[{kernel, [{net_ticktime, 80}]}].\n")
-    assert "nothing says net_ticktime" not in told("partition", tmp_path)
-    assert "advanced.config:1: [{kernel, [{net_ticktime, 80}]}]. (a silent cut" in told("partition", tmp_path)
+    assert "net_ticktime is not set" not in told("partition", tmp_path)
+    assert (
+        "advanced.config:1: [{kernel, [{net_ticktime, 80}]}]. (a silent partition is detected after up to 1.25 times this many seconds"
+        in told("partition", tmp_path)
+    )
 
 
 def test_how_long_a_pause_waits_for_a_queue_that_hangs_is_looked_for_in_a_partition(tmp_path: Path) -> None:
     (tmp_path / "advanced.config").write_text("[{rabbit, [{classic_queue_shutdown_timeout, 600000}]}].\n")
 
-    assert "classic_queue_shutdown_timeout, 600000}]}]. (how long a broker that pauses waits" in told(
-        "partition", tmp_path
+    assert (
+        "classic_queue_shutdown_timeout, 600000}]}]. (a pausing broker waits this long for a mirrored queue that is stuck synchronising"
+        in told("partition", tmp_path)
     )
 
 
 def test_a_claim_that_is_never_repeated_is_as_good_as_none(tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text("global_defs {\n    vrrp_garp_master_refresh 0\n}\n")
 
-    assert ":2: vrrp_garp_master_refresh 0 (0 is never: after a split" in told("one holder", tmp_path)
+    assert (
+        ":2: vrrp_garp_master_refresh 0 (0 means never, so after a split brain clients may keep the wrong balancer in their ARP cache"
+        in told("one holder", tmp_path)
+    )
 
 
 def test_a_check_that_default_server_states_is_stated(tmp_path: Path) -> None:
@@ -105,7 +159,7 @@ def test_a_check_that_default_server_states_is_stated(tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text(lines)
 
     assert told("marked down", tmp_path).count("haproxy.cfg:") == 1
-    assert "nobody looks at it" not in told("marked down", tmp_path)
+    assert "has no health check" not in told("marked down", tmp_path)
 
 
 def test_a_front_end_that_knows_amqp_by_its_name_turns_none_of_the_runs_clients_away() -> None:
@@ -118,8 +172,9 @@ def test_a_front_end_that_knows_amqp_by_its_name_turns_none_of_the_runs_clients_
         return suspects("connections served", [MemberFiles([file("haproxy.cfg", text)], "lb1", "192.0.2.3")])
 
     assert said(by_name + ends + amqp) == ""
-    assert "haproxy.cfg:4: tcp-request content reject (turns clients away" in said(
-        by_name.replace("default_backend web", "default_backend mq") + ends
+    assert (
+        "haproxy.cfg:4: tcp-request content reject (rejects the test clients, which connect from the stack's own network"
+        in said(by_name.replace("default_backend web", "default_backend mq") + ends)
     )
 
 
@@ -139,13 +194,16 @@ def test_an_answer_of_prometheus_shows_a_broker_that_works(
     (tmp_path / "haproxy.cfg").write_text(f"listen mq\n  bind :5672\n  {expects}\n  {server}\n")
     (tmp_path / "rabbitmq.conf").write_text("prometheus.tcp.port = 9419\n")
 
-    assert (f"{server} (another port than AMQP's" in told("marked down", tmp_path)) is is_told
+    assert (f"{server} (checks a port other than the AMQP port" in told("marked down", tmp_path)) is is_told
 
 
 def test_who_does_not_repeat_its_claim_to_the_vip_is_suspect_after_a_split(tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text("vrrp_instance A {\n    advert_int 1\n}\n")
 
-    assert "nothing says garp_master_refresh (after a split clients" in told("one holder", tmp_path)
+    assert (
+        "garp_master_refresh is not set (after a split brain, clients may keep the wrong balancer in their ARP cache"
+        in told("one holder", tmp_path)
+    )
 
     (tmp_path / "keepalived.conf").write_text("global_defs {\n    vrrp_garp_master_refresh 10\n}\n")
     assert told("one holder", tmp_path) == ""
@@ -176,7 +234,7 @@ def test_a_policy_takes_no_mirror_from_a_queue_that_has_none(
     (tmp_path / "definitions.json").write_text(json.dumps({**body, "policies": [policy]}))
     (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/definitions.json\n")
 
-    assert ("decides who has a mirror" in told("replicas", tmp_path)) == is_told
+    assert ("leaves a queue without a mirroring policy" in told("replicas", tmp_path)) == is_told
 
 
 @pytest.mark.parametrize(
@@ -199,7 +257,7 @@ def test_a_queue_may_have_its_type_from_the_brokers_settings(
     loads = "load_definitions = /etc/rabbitmq/definitions.json\n"
     (tmp_path / "rabbitmq.conf").write_text(f"{loads}default_queue_type = {stated}\n")
 
-    assert ("decides who has a mirror" in told("replicas", tmp_path)) is is_told
+    assert ("leaves a queue without a mirroring policy" in told("replicas", tmp_path)) is is_told
 
 
 @pytest.mark.parametrize(
@@ -222,7 +280,7 @@ def test_what_a_line_does_not_have_is_not_missing(line: Line | None, measures: l
 
 
 def test_what_a_rule_needs_is_a_fact_of_a_line() -> None:
-    assert {rule.needs for rules in MEASURES.values() for rule in rules} <= {"", *Line("3.10").facts}
+    assert {rule.needs for rules in RULES.values() for rule in rules} <= {"", *Line("3.10").facts}
 
 
 def test_a_comment_is_no_suspect(tmp_path: Path) -> None:
@@ -249,11 +307,11 @@ def test_amqp_is_where_the_brokers_listen(tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text(page + amqp.format(5673))
     assert told("connections served", tmp_path) == ""
     assert "timeout client 5s" not in told("idle client", tmp_path)
-    assert "another port than AMQP's" not in told("marked down", tmp_path)
+    assert "checks a port other than" not in told("marked down", tmp_path)
 
     (tmp_path / "haproxy.cfg").write_text(page + amqp.format(5672))
-    assert "nothing says 5673 (a broker's port for AMQP, to which" in told("connections served", tmp_path)
-    assert "check port 5672 (another port than AMQP's is looked at)" in told("marked down", tmp_path)
+    assert "server on port 5673 is not set (nothing is forwarded" in told("connections served", tmp_path)
+    assert "check port 5672 (checks a port other than the AMQP port)" in told("marked down", tmp_path)
 
 
 def test_what_the_amqp_section_states_itself_is_not_looked_for_in_defaults(tmp_path: Path) -> None:
@@ -264,10 +322,10 @@ def test_what_the_amqp_section_states_itself_is_not_looked_for_in_defaults(tmp_p
 
     assert "haproxy.cfg:7: mode http" in told("connections served", tmp_path)
     assert told("idle client", tmp_path) == (
-        f"; see {tmp_path.name}/haproxy.cfg:8: timeout client 9s (must outlast two heartbeats)"
+        f"; see {tmp_path.name}/haproxy.cfg:8: timeout client 9s (must be longer than two heartbeats)"
     )
     assert "haproxy.cfg:9: no option redispatch (a failed connect" in told("sessions", tmp_path)
-    assert "nothing says option redispatch" not in told("sessions", tmp_path)
+    assert "option redispatch is not set" not in told("sessions", tmp_path)
 
 
 def test_a_front_end_and_its_backend_override_what_each_of_them_heeds(tmp_path: Path) -> None:
@@ -292,10 +350,6 @@ def test_an_unknown_measure_is_our_own_mistake() -> None:
         suspects("luck", [])
 
 
-def test_every_rule_has_something_to_look_for() -> None:
-    assert all(rule.shows or rule.unless for rules in MEASURES.values() for rule in rules)
-
-
 def test_of_a_json_file_only_what_matches_is_told(tmp_path: Path) -> None:
     """An export is one line, with everybody's password hash in it."""
     (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/definitions.json\n")
@@ -306,15 +360,25 @@ def test_of_a_json_file_only_what_matches_is_told(tmp_path: Path) -> None:
 
     for measure in ("open doors", "replicas", "loss", "stall"):
         assert "secret" not in told(measure, tmp_path)
-    assert '"name":"guest" (the default user)' in told("open doors", tmp_path)
+    assert '"name":"guest" (defines the well-known default user)' in told("open doors", tmp_path)
     assert all(text in told("replicas", tmp_path) for text in ('"pattern":"^a"', '"pattern":"^b"', '"ha-params":1'))
 
 
 @pytest.mark.parametrize(
     ("measure", "name", "line", "shown"),
     [
-        ("one holder", "keepalived.conf", "    auth_pass hunter2x", ":1: auth_pass *** (must fit"),
-        ("open doors", "rabbitmq.conf", "default_pass = guest", ":1: default_pass = *** (lets"),
+        (
+            "one holder",
+            "keepalived.conf",
+            "    auth_pass hunter2x",
+            ":1: auth_pass *** (is inconsistent with the other balancer",
+        ),
+        (
+            "open doors",
+            "rabbitmq.conf",
+            "default_pass = guest",
+            ":1: default_pass = *** (allows remote login as the default user",
+        ),
         ("take-over", "check.sh", "curl -fsu mon:hunter2x http://[::1] || pidof haproxy", "-fsu mon:*** http"),
     ],
 )
@@ -337,9 +401,11 @@ def test_what_only_another_services_section_states_is_missing(tmp_path: Path) ->
     amqp = "listen amqp\n    bind :5672\n    server rmq1 192.0.2.1:5672\n"
     (tmp_path / "haproxy.cfg").write_text(page + amqp)
 
-    assert "haproxy.cfg:6: server rmq1 192.0.2.1:5672 (nobody looks at it)" in told("marked down", tmp_path)
-    assert "nothing says tcp-check expect" in told("marked down", tmp_path)
-    assert "nothing says on-marked-down shutdown-sessions" in told("sessions", tmp_path)
+    assert "haproxy.cfg:6: server rmq1 192.0.2.1:5672 (this server has no health check)" in told(
+        "marked down", tmp_path
+    )
+    assert "tcp-check expect, http-check or option httpchk is not set" in told("marked down", tmp_path)
+    assert "on-marked-down shutdown-sessions is not set" in told("sessions", tmp_path)
 
 
 def test_lines_are_of_the_definitions_that_the_broker_loads(tmp_path: Path) -> None:
@@ -351,7 +417,9 @@ def test_lines_are_of_the_definitions_that_the_broker_loads(tmp_path: Path) -> N
     for measure in ("replicas", "loss", "synchronisation"):
         assert "/cluster-defs.json" in told(measure, tmp_path)
         assert "/definitions.json" not in told(measure, tmp_path)
-    assert 'cluster-defs.json:1: "pattern": "^theirs" (decides who has a mirror)' in told("replicas", tmp_path)
+    assert 'cluster-defs.json:1: "pattern": "^theirs" (leaves a queue without a mirroring policy)' in told(
+        "replicas", tmp_path
+    )
 
     (tmp_path / "rabbitmq.conf").write_text("heartbeat = 20\n")
     assert told("replicas", tmp_path) == ""
@@ -376,8 +444,10 @@ def test_what_an_included_file_states_is_stated(place: str, tmp_path: Path) -> N
     )
 
     for measure in ("take-over", "return", "one holder"):
-        assert "nothing says" not in told(measure, tmp_path)
-    assert "vi.conf:2: advert_int 10 (three of them pass" in told("take-over", tmp_path)
+        assert "is not set" not in told(measure, tmp_path)
+    assert "vi.conf:2: advert_int 10 (the backup takes over only after three of these intervals" in told(
+        "take-over", tmp_path
+    )
 
 
 WEIGHED = """vrrp_script chk
@@ -397,7 +467,7 @@ vrrp_instance a {{
 def test_beside_nopreempt_nobody_is_told_to_take_a_larger_weight(tmp_path: Path) -> None:
     conf = tmp_path / "keepalived.conf"
     conf.write_text(WEIGHED.format(flag="nopreempt", script="/etc/keepalived/check.sh"))
-    assert ":4: weight 2 (no weight moves the VIP beside nopreempt, and without one" in told("take-over", tmp_path)
+    assert ":4: weight 2 (with nopreempt, a weighted check never moves the VIP" in told("take-over", tmp_path)
     assert "must be larger" not in told("take-over", tmp_path)
 
     conf.write_text(WEIGHED.format(flag="", script="/etc/keepalived/check.sh"))
@@ -410,7 +480,7 @@ def test_a_nopreempt_that_keepalived_drops_changes_no_advice(tmp_path: Path) -> 
     (tmp_path / "keepalived.conf").write_text(WEIGHED.format(flag=flags, script="/etc/keepalived/check.sh"))
 
     assert ":4: weight 2 (must be larger than the gap" in told("take-over", tmp_path)
-    assert "beside nopreempt" not in told("take-over", tmp_path)
+    assert "with nopreempt" not in told("take-over", tmp_path)
 
 
 @pytest.mark.parametrize(
@@ -427,17 +497,17 @@ def test_only_adverts_slower_than_the_usual_are_suspect(every: str, is_slow: boo
 @pytest.mark.parametrize(
     ("script", "why"),
     [
-        ("/usr/bin/killall -0 haproxy", "passes on a frozen haproxy, or asks for another program"),
-        ("/bin/kill -0 `cat /run/haproxy.pid`", "passes on a frozen haproxy, or asks for another program"),
-        ("systemctl is-active --quiet haproxy", "passes on a frozen haproxy, or asks for another program"),
-        ("service haproxy status", "passes on a frozen haproxy, or asks for another program"),
-        ("ss -ltn | grep -q :5672", "passes on a frozen haproxy, or asks for another program"),
-        ("nc -w 1 -z 127.0.0.1 5672", "passes on a frozen haproxy, whose port still accepts"),
-        ("bash -c '</dev/tcp/127.0.0.1/80'", "passes on a frozen haproxy, whose port still accepts"),
-        ("</dev/tcp/127.0.0.1/80", "passes on a frozen haproxy, whose port still accepts"),
+        ("/usr/bin/killall -0 haproxy", "only looks for a process, so it passes on a frozen HAProxy"),
+        ("/bin/kill -0 `cat /run/haproxy.pid`", "only looks for a process, so it passes on a frozen HAProxy"),
+        ("systemctl is-active --quiet haproxy", "only looks for a process, so it passes on a frozen HAProxy"),
+        ("service haproxy status", "only looks for a process, so it passes on a frozen HAProxy"),
+        ("ss -ltn | grep -q :5672", "only looks for a process, so it passes on a frozen HAProxy"),
+        ("nc -w 1 -z 127.0.0.1 5672", "passes on a frozen HAProxy, whose port still accepts connections"),
+        ("bash -c '</dev/tcp/127.0.0.1/80'", "passes on a frozen HAProxy, whose port still accepts connections"),
+        ("</dev/tcp/127.0.0.1/80", "passes on a frozen HAProxy, whose port still accepts connections"),
         (
             "/usr/lib/nagios/plugins/check_tcp -H localhost -p 5672",
-            "passes on a frozen haproxy, whose port still accepts",
+            "passes on a frozen HAProxy, whose port still accepts connections",
         ),
     ],
 )
@@ -493,7 +563,11 @@ def test_a_check_that_looks_seldom_is_named(pace: str, named: str, tmp_path: Pat
     (tmp_path / "keepalived.conf").write_text(checks + "vrrp_instance a {\n    track_script { haproxy }\n}\n")
 
     said = told("take-over", tmp_path)
-    assert "99" not in said and (f": {named} (so seldom haproxy is looked at" in said if named else said == "")
+    assert "99" not in said and (
+        f": {named} (a failed HAProxy is noticed only after fall times interval, plus timeout" in said
+        if named
+        else said == ""
+    )
 
 
 def test_clients_that_stick_to_a_broker_are_not_spread(tmp_path: Path) -> None:
@@ -501,7 +575,7 @@ def test_clients_that_stick_to_a_broker_are_not_spread(tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text(lines)
 
     assert told("connections spread", tmp_path).endswith(
-        "haproxy.cfg:5: stick on src (keeps clients on the broker of the first one)"
+        "haproxy.cfg:5: stick on src (clients stick to the broker that was chosen first)"
     )
 
 
@@ -523,7 +597,11 @@ def test_a_line_that_turns_the_runs_clients_away_is_named(rules: str, named: str
     cfg = f"listen a\n bind :5672\n acl inside src 10.0.0.0/8\n tcp-request content {rules}\n server b 10.0.0.1:5672\n"
     said = suspects("connections served", [MemberFiles([file("haproxy.cfg", cfg)], "lb1", "192.0.2.3")])
 
-    assert f": tcp-request content {named} (turns clients away" in said if named else said == ""
+    assert (
+        f": tcp-request content {named} (rejects the test clients, which connect from the stack's own network" in said
+        if named
+        else said == ""
+    )
 
 
 def test_so_few_clients_at_a_time_are_suspect(tmp_path: Path) -> None:
@@ -531,7 +609,7 @@ def test_so_few_clients_at_a_time_are_suspect(tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text(lines)
 
     assert told("connections served", tmp_path).endswith(
-        "haproxy.cfg:4: server b 10.0.0.1:5672 maxconn 8 (more clients wait)"
+        "haproxy.cfg:4: server b 10.0.0.1:5672 maxconn 8 (connections beyond this number have to wait)"
     )
 
 
@@ -542,7 +620,7 @@ def test_a_check_may_stand_in_a_section_of_its_own(tmp_path: Path) -> None:
     assert told("marked down", tmp_path) == ""
 
     (tmp_path / "haproxy.cfg").write_text(servers.replace("healthcheck amqp", "") + check)
-    assert "an L4 check passes on a frozen broker" in told("marked down", tmp_path)
+    assert "a check that only connects passes on a frozen broker" in told("marked down", tmp_path)
 
 
 @pytest.mark.parametrize("inside", ["127.0.0.1", "[::1]", "ipv4@127.0.0.1"])
@@ -570,9 +648,13 @@ def test_a_page_for_the_worst_case_needs_no_check(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("measure", "first", "why"),
     [
-        ("connections spread", "a 192.0.2.1:5672 weight 200", "gives it another share than the others"),
+        (
+            "connections spread",
+            "a 192.0.2.1:5672 weight 200",
+            "this broker's share of the connections differs widely from the others'",
+        ),
         ("connections spread", "a 192.0.2.1:5672 weight 1", ""),
-        ("connections spread", "a 192.0.2.1:5672 disabled", "gets nobody"),
+        ("connections spread", "a 192.0.2.1:5672 disabled", "this broker gets no connections"),
         ("connections served", "a 192.0.2.1:5673", ""),
     ],
 )
@@ -586,7 +668,9 @@ def test_a_server_that_gets_another_share_is_named(measure: str, first: str, why
 
 def test_servers_at_a_port_where_no_broker_listens_are_named(tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text("listen mq\n bind :5672\n server a 192.0.2.1:5673\n")
-    assert "haproxy.cfg:3: server a 192.0.2.1:5673 (no broker listens there)" in told("connections served", tmp_path)
+    assert "haproxy.cfg:3: server a 192.0.2.1:5673 (no broker listens for AMQP on this port)" in told(
+        "connections served", tmp_path
+    )
 
     (tmp_path / "rabbitmq.conf").write_text("listeners.tcp.default = 5673\n")
     assert told("connections served", tmp_path) == ""
@@ -602,19 +686,23 @@ def test_the_next_proxy_of_a_chain_may_get_the_proxy_protocol(tmp_path: Path) ->
 def test_a_process_that_is_tracked_is_a_check_and_a_weak_one(tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text("vrrp_instance a {\n    track_process {\n        haproxy\n    }\n}\n")
 
-    assert told("take-over", tmp_path).endswith("keepalived.conf:2: track_process { (passes on a frozen haproxy)")
+    assert told("take-over", tmp_path).endswith("keepalived.conf:2: track_process { (passes on a frozen HAProxy)")
 
 
 def test_a_parameter_is_replaced_and_a_hosts_own_line_counts(tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text("$EVERY=10\nvrrp_instance a {\n@lb1 advert_int $EVERY # 1\n}\n")
 
-    assert "keepalived.conf:3: advert_int 10 (three of them pass" in told("take-over", tmp_path)
+    assert "keepalived.conf:3: advert_int 10 (the backup takes over only after three of these intervals" in told(
+        "take-over", tmp_path
+    )
 
 
 def test_a_comment_behind_a_line_states_nothing(tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text("listen a\n bind :5672\n server rmq1 192.0.2.1:5672 # check\n")
 
-    assert "haproxy.cfg:3: server rmq1 192.0.2.1:5672 (nobody looks at it)" in told("marked down", tmp_path)
+    assert "haproxy.cfg:3: server rmq1 192.0.2.1:5672 (this server has no health check)" in told(
+        "marked down", tmp_path
+    )
 
 
 def test_white_space_comments_order_and_line_ends_change_no_suspect() -> None:
@@ -637,7 +725,10 @@ def test_one_balancers_file_does_not_speak_for_the_other(tmp_path: Path) -> None
         (tmp_path / balancer).mkdir()
         (tmp_path / balancer / "keepalived.conf").write_text(f"{CHECK}vrrp_instance x {{\n    {says}\n}}\n")
 
-    assert told("take-over", tmp_path) == "; see lb2/keepalived.conf: nothing says track_script (no check is tracked)"
+    assert (
+        told("take-over", tmp_path)
+        == "; see lb2/keepalived.conf: track_script is not set (the VIP does not move when HAProxy fails)"
+    )
 
 
 @pytest.mark.parametrize(
@@ -652,7 +743,7 @@ def test_one_balancers_file_does_not_speak_for_the_other(tmp_path: Path) -> None
 def test_a_script_user_is_missed_only_under_script_security(globals_: str, is_missed: bool, tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text(f"{globals_}\ntrack_script {{ chk }}\n")
 
-    assert ("nothing says script_user" in told("take-over", tmp_path)) is is_missed
+    assert ("script_user or user is not set" in told("take-over", tmp_path)) is is_missed
 
 
 def test_a_line_of_another_host_is_no_suspect() -> None:
@@ -662,7 +753,7 @@ def test_a_line_of_another_host_is_no_suspect() -> None:
     assert "advert_int 10" not in suspects("take-over", [two])
     assert "advert_int 10" in suspects("take-over", [one])
     assert suspects("return", [two]) == ""
-    assert "nothing says nopreempt" in suspects("return", [one])
+    assert "nopreempt or preempt_delay is not set" in suspects("return", [one])
 
 
 def test_a_file_is_not_read_anew_for_each_of_its_lines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -681,7 +772,7 @@ def test_a_file_is_not_read_anew_for_each_of_its_lines(tmp_path: Path, monkeypat
         read = 0
         body = " bind 192.0.2.9:5672\n tcp-request connection reject if { src 10.9.0.0/16 }\n stats uri /x\n server a 192.0.2.1:5672 weight 2\n"
         (tmp_path / "haproxy.cfg").write_text("".join(f"listen l{n}\n{body}" for n in range(sections)))
-        for measure in MEASURES:
+        for measure in RULES:
             told(measure, tmp_path)
         return read
 

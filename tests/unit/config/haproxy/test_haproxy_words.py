@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.rules.measures import MEASURES
+from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.haproxy.binds import listens
 from pytest_rmqha.config.haproxy.parser import expand_words, idle_limits, typed, words_of
@@ -97,7 +97,7 @@ def test_a_variable_that_stays_as_it_is_written_is_named(line: str, is_told: boo
 def test_a_sound_line_is_no_suspect_however_it_is_quoted(quote: str) -> None:
     lines = [" ".join(f"{quote}{word}{quote}" for word in line.split()) for line in SOUND.splitlines()]
 
-    for measure in MEASURES:
+    for measure in RULES:
         if measure != "isolated broker":  # no check in the clear finds that one
             assert "haproxy.cfg" not in said(measure, "\n".join(lines))
 
@@ -106,7 +106,7 @@ def test_an_address_from_variables_is_the_address() -> None:
     text = SOUND.replace("192.0.2.6:5672", '"${VIP}:${PORT-5672}"')
 
     assert said("connections served", text, {"VIP": "192.0.2.6"}) == ""
-    assert 'haproxy.cfg:7: bind "${VIP}:${PORT-5672}" (must be reached at the VIP' in said(
+    assert 'haproxy.cfg:7: bind "${VIP}:${PORT-5672}" (clients of the VIP cannot reach this address' in said(
         "connections served", text, {"VIP": "192.0.2.3"}
     )
 
@@ -116,7 +116,9 @@ def test_time_outs_under_their_old_names_cut_idle_clients_too() -> None:
     cfg = file("haproxy.cfg", old.replace("option redispatch", "redispatch"), "/etc/haproxy/haproxy.cfg")
 
     assert idle_limits(cfg) == [(4, "client", 50.0), (5, "server", 50.0)]
-    assert said("idle client", cfg.text).startswith("; see mine/haproxy.cfg:4: clitimeout 50000 (must outlast")
+    assert said("idle client", cfg.text).startswith(
+        "; see mine/haproxy.cfg:4: clitimeout 50000 (must be longer than two heartbeats"
+    )
     assert said("sessions", cfg.text) == ""
 
 
@@ -124,8 +126,8 @@ def test_a_management_behind_the_same_front_end_is_not_judged_as_amqp() -> None:
     front = "frontend all\n  bind :5672\n  bind :15672\n  use_backend ui if { dst_port 15672 }\n  default_backend mq\n"
     ends = "backend mq\n  server a 192.0.2.1:5672 check\nbackend ui\n  server a 192.0.2.1:15672\n"
 
-    assert "nobody looks at it" not in said("marked down", front + ends)
-    assert "server a 192.0.2.1:5699 (nobody looks at it)" in said(
+    assert "has no health check" not in said("marked down", front + ends)
+    assert "server a 192.0.2.1:5699 (this server has no health check)" in said(
         "marked down", front + ends.replace("5672 check", "5699")
     )
 
@@ -137,8 +139,8 @@ def test_only_the_way_that_clients_of_the_run_take_is_judged() -> None:
     clear = f"frontend mq\n  bind :5672\n  default_backend mq\nbackend mq\n{server}"
 
     assert said("connections spread", tls + clear) == ""
-    assert "haproxy.cfg:3: balance source (puts" in said("connections spread", tls)
-    assert "haproxy.cfg:9: balance source (puts" in said(
+    assert "haproxy.cfg:3: balance source (can send all clients to one broker" in said("connections spread", tls)
+    assert "haproxy.cfg:9: balance source (can send all clients to one broker" in said(
         "connections spread", tls + clear.replace(server, f"  balance source\n{server}")
     )
 
@@ -148,7 +150,9 @@ def test_a_backend_that_nobody_uses_is_not_judged() -> None:
     ends = "backend old\n  server a 192.0.2.1:5672 check\nbackend new\n  balance source\n  server a mq-new:5672\n"
 
     assert said("connections spread", front + ends) == ""
-    assert ": balance source (puts clients" in said("connections spread", front.replace("old", "new") + ends)
+    assert ": balance source (can send all clients to one broker" in said(
+        "connections spread", front.replace("old", "new") + ends
+    )
 
 
 @pytest.mark.parametrize(
@@ -158,7 +162,10 @@ def test_a_client_waits_for_a_broker_that_is_cut_off_as_long_as_haproxy_connects
     text = SOUND.replace("timeout client", f"timeout connect {limit}\n    timeout client")
 
     for measure in ("connections served", "sessions", "stall"):
-        assert (f"haproxy.cfg:4: timeout connect {limit} (so long" in said(measure, text)) is is_told
+        assert (
+            f"haproxy.cfg:4: timeout connect {limit} (a client waits this long for an unreachable broker"
+            in said(measure, text)
+        ) is is_told
 
 
 @pytest.mark.parametrize(
@@ -166,7 +173,7 @@ def test_a_client_waits_for_a_broker_that_is_cut_off_as_long_as_haproxy_connects
 )
 def test_a_page_of_statistics_is_open_in_mode_http_only(page: str, is_told: bool) -> None:
     text = f"defaults\n  mode tcp\n  stats uri /haproxy\nlisten mq\n  bind :5672\nlisten page\n  bind :80\n  {page}\n"
-    assert ("stats uri /haproxy (asks nobody" in said("open doors", text)) is is_told
+    assert ("stats uri /haproxy (the statistics page requires no login" in said("open doors", text)) is is_told
 
 
 @pytest.mark.parametrize(("check", "is_told"), [("option httpchk GET /", False), ("option tcplog", True)])
@@ -174,7 +181,7 @@ def test_who_follows_a_server_that_has_to_answer_is_checked(check: str, is_told:
     pages = f"listen ui\n  bind :15672\n  {check}\n  server a 192.0.2.1:15672 check\n"
     text = f"{pages}listen mq\n  bind :5672\n  server a 192.0.2.1:5672 track ui/a\n"
 
-    assert ("an L4 check passes on a frozen broker" in said("marked down", text)) is is_told
+    assert ("a check that only connects passes on a frozen broker" in said("marked down", text)) is is_told
 
 
 def test_old_front_ends_state_their_address_in_the_heading() -> None:
@@ -185,13 +192,13 @@ def test_old_front_ends_state_their_address_in_the_heading() -> None:
 @pytest.mark.parametrize(
     ("measure", "default", "a", "b", "after", "line"),
     [
-        ("marked down", "check", "", "no-check", "", "server b 192.0.2.2:5672 no-check (nobody looks at it)"),
-        ("marked down", "", "check", "", "check", "server b 192.0.2.2:5672 (nobody looks at it)"),
+        ("marked down", "check", "", "no-check", "", "server b 192.0.2.2:5672 no-check (this server has no health check)"),
+        ("marked down", "", "check", "", "check", "server b 192.0.2.2:5672 (this server has no health check)"),
         ("marked down", "check", "", "", "", ""),
         ("connections spread", "weight 100", "weight 100", "", "", ""),
-        ("connections spread", "weight 100", "", "weight 10", "", "server b 192.0.2.2:5672 weight 10 (gives it another"),
-        ("connections spread", "weight 100", "weight 100", "weight 0", "", "server b 192.0.2.2:5672 weight 0 (gives it"),
-        ("sessions", "", CHECKED, "check", "", "server b 192.0.2.2:5672 check (its sessions stay when it is DOWN)"),
+        ("connections spread", "weight 100", "", "weight 10", "", "server b 192.0.2.2:5672 weight 10 (this broker's share of the connections differs widely from the others'"),
+        ("connections spread", "weight 100", "weight 100", "weight 0", "", "server b 192.0.2.2:5672 weight 0 (this broker's share of the connections differs widely from the others'"),
+        ("sessions", "", CHECKED, "check", "", "server b 192.0.2.2:5672 check (clients stay connected to this server when it is DOWN)"),
         ("sessions", CHECKED, "", "", "", ""),
     ],
 )  # fmt: skip

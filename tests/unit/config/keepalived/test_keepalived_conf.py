@@ -224,7 +224,9 @@ def test_both_balancers_advertise_the_same_addresses(other: str, differing: str)
     said = [f.text for f in across({}, files, ADDRESSES, "3.10")]
     assert [text.partition(" differ in ")[2].partition(":")[0] for text in said] == [differing] * bool(differing)
     told = suspects("one holder", [*files.values()])
-    assert ("virtual_ipaddress { 192.0.2.6 192.0.2.7 } (must fit" in told) is bool(differing)
+    assert ("virtual_ipaddress { 192.0.2.6 192.0.2.7 } (is inconsistent with the other balancer" in told) is bool(
+        differing
+    )
 
 
 def test_a_peer_and_a_source_may_have_a_prefix_length() -> None:
@@ -309,7 +311,9 @@ def test_a_file_that_was_copied_to_the_other_host_speaks_from_the_wrong_address(
 
     assert (found.line, found.text) == (2, "unicast_src_ip of A is the address of lb1, so peers ignore lb2")
     assert (
-        said.startswith("; see mine/keepalived.conf:2: unicast_src_ip 192.0.2.3 (must fit")
+        said.startswith(
+            "; see mine/keepalived.conf:2: unicast_src_ip 192.0.2.3 (is inconsistent with the other balancer"
+        )
         and "unicast_peer" not in said
     )
 
@@ -329,9 +333,11 @@ def test_only_the_peers_that_are_wrong_are_blamed_and_never_at_any_length() -> N
         ]
         return suspects("one holder", members)
 
-    assert said("192.0.2.9").startswith("; see mine/keepalived.conf:8: unicast_peer { 192.0.2.9 } (must fit")
+    assert said("192.0.2.9").startswith(
+        "; see mine/keepalived.conf:8: unicast_peer { 192.0.2.9 } (is inconsistent with the other balancer"
+    )
     assert said("\n".join(f"192.0.2.{n}" for n in range(50, 90))).startswith(
-        "; see mine/keepalived.conf:8: unicast_peer { … (must"
+        "; see mine/keepalived.conf:8: unicast_peer { … (is inconsistent with the other balancer)"
     )
     assert "unicast_peer" not in said(ADDRESSES["lb2"])
 
@@ -340,7 +346,9 @@ def test_only_the_instance_that_differs_is_blamed_and_before_what_is_not_stated(
     text = "vrrp_instance A {{\n  virtual_router_id 5\n  virtual_ipaddress {{ 192.0.2.7 }}\n}}\nvrrp_instance B {{\n  virtual_router_id {}\n  virtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
     said = suspects("one holder", [[file("keepalived.conf", text.format(n))] for n in (6, 7)])
 
-    assert said.startswith("; see mine/keepalived.conf:6: virtual_router_id 6 (must fit on both balancers)")
+    assert said.startswith(
+        "; see mine/keepalived.conf:6: virtual_router_id 6 (is inconsistent with the other balancer)"
+    )
     assert "virtual_router_id 5" not in said
 
 

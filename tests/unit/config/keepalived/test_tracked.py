@@ -64,8 +64,9 @@ def test_a_check_that_is_left_out_is_warned_of_and_blamed_before_all_others() ->
 
     found = [f for f in across({}, members, ADDRESSES, "3.10") if "ignores the check chk" in f.text]
     assert {(f.line, "is in a sync group" in f.text) for f in found} == {(3, True)}
-    assert "see mine/keepalived.conf:3: weight -60 (with a weight keepalived leaves the check out" in suspects(
-        "take-over", [*members.values()]
+    assert (
+        "see mine/keepalived.conf:3: weight -60 (keepalived ignores a weighted check in a sync group or at priority 255"
+        in suspects("take-over", [*members.values()])
     )
 
 
@@ -74,7 +75,7 @@ def test_a_misspelt_check_is_blamed_where_it_is_tracked(tracks: str) -> None:
     said = suspects("take-over", [*both(CHECK + instance("A", 6, tracks)).values()])
 
     line = tracks.splitlines()[-2 if tracks.count("\n") > 1 else 0].strip()
-    assert f": {line} (no vrrp_script before it has that name" in said.partition("), ")[0]
+    assert f": {line} (no earlier vrrp_script has this name, so keepalived ignores it" in said.partition("), ")[0]
 
 
 def test_a_check_that_is_defined_after_its_instance_is_not_tracked() -> None:
@@ -82,7 +83,9 @@ def test_a_check_that_is_defined_after_its_instance_is_not_tracked() -> None:
 
     (found,) = across({}, members, ADDRESSES, "3.10")
     assert (found.line, found.text.partition(" because")[0]) == (8, "keepalived ignores the check chk")
-    assert "keepalived.conf:8: chk (no vrrp_script before it" in suspects("take-over", [*members.values()])
+    assert "keepalived.conf:8: chk (no earlier vrrp_script has this name, so keepalived ignores it" in suspects(
+        "take-over", [*members.values()]
+    )
 
 
 def test_a_check_that_nobody_tracks_is_not_blamed() -> None:
@@ -100,7 +103,10 @@ def test_a_quick_check_that_nobody_tracks_hides_no_slow_one() -> None:
     slow = CHECK.replace("weight -60", "interval 30")
     members = both('vrrp_script web {\n  script "/bin/true"\n  interval 1\n}\n' + slow + instance("A", 6, TRACKS))
 
-    assert "keepalived.conf:7: interval 30 (so seldom" in suspects("take-over", [*members.values()])
+    assert (
+        "keepalived.conf:7: interval 30 (a failed HAProxy is noticed only after fall times interval, plus timeout"
+        in suspects("take-over", [*members.values()])
+    )
 
 
 def test_a_brace_without_a_heading_is_no_check() -> None:

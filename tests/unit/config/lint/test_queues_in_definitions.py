@@ -55,7 +55,10 @@ def test_a_queue_of_many_replicas_is_declared_when_all_brokers_are_there(
     named = suspects("replicas", members.values())
 
     assert [text.partition(":")[0] for text in found] == (["events"] if is_alone else [])
-    assert (f'definitions.json:1: "x-queue-type": "{kind}" (declared while its broker is alone' in named) is is_alone
+    assert (
+        f'definitions.json:1: "x-queue-type": "{kind}" (the first broker declares this queue before the others have joined'
+        in named
+    ) is is_alone
     assert all(f"{HINT}{count} to wait for all brokers" in text for text in found)
 
 

@@ -86,8 +86,11 @@ def test_a_tick_time_among_erlangs_arguments_is_not_missed() -> None:
     said = file("rabbitmq-env.conf", 'SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 99"\n')
     told = suspects("partition", [[file("rabbitmq.conf", "heartbeat = 5\n"), said]])
 
-    assert "nothing says net_ticktime" not in told
-    assert 'rabbitmq-env.conf:1: SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 99" (a silent cut' in told
+    assert "net_ticktime is not set" not in told
+    assert (
+        'rabbitmq-env.conf:1: SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 99" (a silent partition is detected after up to 1.25 times this many seconds'
+        in told
+    )
 
 
 def test_a_value_may_go_over_lines() -> None:
@@ -182,7 +185,10 @@ def test_whoever_asks_for_a_setting_gets_that_of_the_classic_file() -> None:
     files = [file("rabbitmq.config", CLASSIC), file("definitions.json", "{}"), file("rabbitmq.conf", "heartbeat = 20")]
 
     assert loaded_definitions(files) == files[1]
-    assert "rabbitmq.config:12: {heartbeat, 0}]}, (0 never notices" in suspects("silent client", [files])
+    assert (
+        "rabbitmq.config:12: {heartbeat, 0}]}, (a dead client is noticed after two to three heartbeats, and never with 0"
+        in suspects("silent client", [files])
+    )
     assert "rabbitmq.config:7: {cluster_partition_handling" in suspects("partition", [files])
     assert '{default_pass, <<"***' in suspects("open doors", [files])
     assert "hunter2x" not in suspects("open doors", [files])
@@ -240,7 +246,7 @@ def test_of_a_long_line_only_the_setting_is_quoted() -> None:
     terms = f'[{{rabbit, [{{heartbeat, 0}}, {{x, "{"y" * 200}"}}]}}].'
 
     assert suspects("silent client", [[file("advanced.config", terms)]]).startswith(
-        "; see mine/advanced.config:1: heartbeat = 0 (0 never"
+        "; see mine/advanced.config:1: heartbeat = 0 (a dead client is noticed after two to three heartbeats, and never with 0"
     )
 
 
@@ -359,9 +365,9 @@ def test_the_compose_files_variables_are_heard_where_files_are_compared_and_blam
     assert across({"rmq1": broker}, {"lb1": balancer}, {}, "3.10") == []
     assert suspects("partition", [broker]).endswith(
         f"the Compose file's environment: {ARGUMENTS}=-kernel net_ticktime 99 -rabbit heartbeat 20 "
-        "(a silent cut is seen after up to 1.25 times that)"
+        "(a silent partition is detected after up to 1.25 times this many seconds)"
     )
-    assert "nothing says 5673" not in suspects("connections served", [broker, balancer])
+    assert "server on port" not in suspects("connections served", [broker, balancer])
 
 
 def test_a_distribution_port_in_the_compose_file_is_refused() -> None:

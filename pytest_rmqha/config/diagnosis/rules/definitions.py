@@ -1,0 +1,207 @@
+"""Diagnosis rules for definitions: policies, queues and users."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from pytest_rmqha.config.diagnosis.context import GUEST, Context
+from pytest_rmqha.config.diagnosis.rule import rule
+from pytest_rmqha.config.lint.definitions import RAFT, declares_alone
+from pytest_rmqha.config.loading.origin import boot_definitions
+from pytest_rmqha.config.rabbitmq.definitions import Entry, from_text, mirrors, reaches
+from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.objectives import Objectives
+
+MIN_TTL, MIN_LENGTH = 1000 * Objectives().longest_absence[0], 100
+"""How many milliseconds, and how many messages, a queue must keep while its consumers reconnect."""
+_PRIVATE = r"\(?(?:amq\\\.|(?:\.\*)?_fanout_|reply_)(?:\.\*)?\)?"
+_MATCHES_ALL = re.compile(rf"\^?(?:\(\?!\(?{_PRIVATE}(?:\|{_PRIVATE})*\)?\))?(?:\.[*+]\$?)?")
+"""A policy pattern that excludes only the queues of a single client: ``amq.*``, and OpenStack's reply and fanout queues."""
+_AUTOMATIC_SYNC = r'.*"ha-sync-mode":\s*"automatic"'
+
+rule(
+    id="definitions.promotes-unsynchronised",
+    pattern=r'.*"ha-promote-on-(failure|shutdown)":\s*"always"',
+    needs="has_mirrors",
+    symptoms=[Symptom.LOSS],
+    message="a mirror that lacks messages can become the leader",
+    fix='Set it to "when-synced".',
+)
+rule(
+    id="definitions.no-promotable-mirror",
+    pattern=r'.*"ha-promote-on-(failure|shutdown)":\s*"when-synced"',
+    unless=_AUTOMATIC_SYNC,
+    needs="has_mirrors",
+    rank=3,
+    symptoms=[Symptom.STALL],
+    message="without a synchronised mirror, the queue has no leader",
+    fix='Add "ha-sync-mode": "automatic" to the policy.',
+)
+rule(
+    id="definitions.manual-sync",
+    pattern=r'.*"ha-sync-mode":\s*"manual"',
+    needs="has_mirrors",
+    symptoms=[Symptom.SYNCHRONISED],
+    message="mirrors are only synchronised by hand",
+    fix='Set it to "automatic".',
+)
+rule(
+    id="definitions.no-automatic-sync",
+    required=_AUTOMATIC_SYNC,
+    setting='"ha-sync-mode": "automatic"',
+    needs="has_mirrors",
+    symptoms=[Symptom.SYNCHRONISED],
+    message="by default mirrors are only synchronised by hand",
+    fix='Add "ha-sync-mode": "automatic" to the policy.',
+)
+
+
+@rule(
+    id="definitions.small-quorum",
+    file="topology.json",
+    also_in="definitions.json",
+    pattern=r'.*"x-quorum-initial-group-size"',
+    symptoms=[Symptom.REPLICAS],
+    message="a quorum queue needs three members to survive the loss of one",
+    fix="Set it to at least 3, or remove it.",
+)
+def has_few_members(entry: str, _: Context) -> bool:
+    value = _parse(entry)[1]
+    return not isinstance(value, int) or value < 3
+
+
+@rule(
+    id="definitions.declared-before-clustering",
+    pattern=r'.*"x-queue-type"',
+    symptoms=[Symptom.REPLICAS],
+    message="the first broker declares this queue before the others have joined",
+    fix="Set cluster_formation.target_cluster_size_hint to the number of brokers.",
+)
+def is_declared_alone(entry: str, context: Context) -> bool:
+    brokers = context.stack.brokers
+    at_boot = bool(boot_definitions(context.own))
+    return at_boot and _parse(entry)[1] in RAFT and any(declares_alone(broker, len(brokers)) for broker in brokers)
+
+
+@rule(
+    id="definitions.single-copy",
+    pattern=r'.*"ha-(mode|params)"',
+    needs="has_mirrors",
+    rank=1,
+    symptoms=[Symptom.LOSS, Symptom.REPLICAS],
+    message="can leave a queue without a mirror",
+    fix='Use "ha-mode": "all", or "exactly" with at least 2 replicas.',
+)
+def keeps_one_copy(entry: str, _: Context) -> bool:
+    key, value = _parse(entry)
+    return value not in ("all", "exactly") if key == "ha-mode" else not isinstance(value, int) or value < 2
+
+
+rule(
+    id="definitions.no-mirroring-policy",
+    required=r'.*"ha-mode"',
+    setting="ha-mode",
+    needs="has_mirrors",
+    symptoms=[Symptom.POLICY],
+    message="without a mirroring policy, a classic queue has one copy",
+    fix='Add a policy with "ha-mode", or use quorum queues.',
+)
+
+
+def is_in_another_vhost(policy: Entry, context: Context) -> bool:
+    """Return whether the policy would mirror an unmirrored queue of a vhost that has no mirroring policy."""
+    defined = context.stack.defined
+    covered = {str(one.get("vhost")) for one in defined.policies if mirrors(one)}
+    queues = (queue for queue, _ in defined.unmirrored or () if str(queue.get("vhost")) not in covered)
+    return mirrors(policy) and any(reaches({**policy, "vhost": queue.get("vhost")}, queue) for queue in queues)
+
+
+rule(
+    id="definitions.policy-in-another-vhost",
+    pattern=r'.*"vhost"',
+    entries=("policies", is_in_another_vhost),
+    needs="has_mirrors",
+    symptoms=[Symptom.POLICY],
+    message="a policy applies only to its own vhost, and the queue is in another",
+    fix="Define the policy in the queue's vhost.",
+)
+
+
+@rule(
+    id="definitions.policy-misses-queue",
+    pattern=r'.*"(pattern|apply-to)"',
+    needs="has_mirrors",
+    rank=1,
+    symptoms=[Symptom.REPLICAS, Symptom.POLICY],
+    message="leaves a queue without a mirroring policy",
+    fix='Make sure that the highest-priority policy for each durable classic queue has "ha-mode".',
+)
+def misses_a_queue(entry: str, context: Context) -> bool:
+    """Return whether a mirroring policy misses a queue, or another policy takes precedence over it."""
+    key, value = _parse(entry)
+    policies, unmirrored = context.stack.defined.policies_with(key, value), context.stack.defined.unmirrored
+    if value is not None and not policies:  # an operator policy, which has no effect on mirroring
+        return False
+    if key == "apply-to":
+        return (unmirrored is None or bool(unmirrored)) and value not in ("all", "queues", "classic_queues")
+    if unmirrored is None:
+        return not _MATCHES_ALL.fullmatch(str(value))
+    mirroring = [one for one in policies if mirrors(one)]
+    return any(
+        policy in policies if policy is not None else mirroring and not any(reaches(one, queue) for one in mirroring)
+        for queue, policy in unmirrored
+    )
+
+
+@rule(
+    id="definitions.drops-messages",
+    also_in="topology.json",
+    pattern=r'.*"(x-)?(message-ttl|expires|max-length(-bytes)?)"',
+    symptoms=[Symptom.DROPPED],
+    message="drops messages before a consumer can reconnect",
+    fix="Raise or remove the limit, or dead-letter to a durable queue.",
+)
+def drops_early(entry: str, _: Context) -> bool:
+    key, value = _parse(entry)
+    minimum = {"max-length": MIN_LENGTH, "max-length-bytes": MIN_LENGTH * 1024}.get(key.removeprefix("x-"), MIN_TTL)
+    return not isinstance(value, int) or value < minimum
+
+
+rule(
+    id="definitions.not-durable",
+    also_in="topology.json",
+    pattern=r'.*"durable"\s*:\s*false',
+    symptoms=[Symptom.DECLARED_THINGS],
+    message="is deleted when its broker stops",
+    fix="Declare it as durable.",
+)
+rule(
+    id="definitions.guest-user",
+    pattern=r'.*"name":\s*"guest"',
+    symptoms=[Symptom.OPEN_ENDPOINTS],
+    message="defines the well-known default user",
+    fix="Replace guest with a user of your own.",
+)
+
+
+@rule(
+    id="definitions.no-permissions",
+    pattern=r'.*"permissions"',
+    required=r'.*"permissions"',
+    setting="permissions",
+    symptoms=[Symptom.LOGINS],
+    message="none of your users has permissions, and a broker that loads definitions creates no default user",
+    fix="Grant your application's user permissions on its vhost.",
+)
+def permits_only_guest(_: str, context: Context) -> bool:
+    return all(one.get("user") == GUEST for one in context.stack.defined.every("permissions"))
+
+
+def _parse(entry: str) -> tuple[str, Any]:
+    """Return the key and value of a JSON member. The value is None for a list or an object."""
+    try:
+        ((key, value),) = from_text(f"{{{entry}}}").items()
+    except ValueError:
+        return entry.strip('" :'), None
+    return key, value

@@ -1,0 +1,329 @@
+"""Diagnosis rules for the brokers' settings."""
+
+from __future__ import annotations
+
+import math
+import re
+
+from pytest_rmqha.config.diagnosis.context import GUEST, Context
+from pytest_rmqha.config.diagnosis.rule import rule
+from pytest_rmqha.config.lint.peers import CLASSIC
+from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, amqp_ports, management_ports
+from pytest_rmqha.config.source.config_file import member_of
+from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.objectives import SHORT_TICK
+from pytest_rmqha.topology import AMQP
+
+MIN_HEARTBEAT, MAX_HEARTBEAT = 5, 20
+"""Seconds. Below this range busy clients are disconnected (rabbitmq.com/docs/heartbeats); above it dead ones are noticed late."""
+TABLE_LOADING_DEFAULTS = {"mnesia_table_loading_retry_limit": 10, "mnesia_table_loading_retry_timeout": 30_000}
+FREE_DISK = 4 * 2**30
+"""Bytes. A run requires 5 GiB of free disk (``stack.doctor``) and uses less than one."""
+MIN_MEMORY, MIN_MEMORY_SHARE = 256 * 2**20, 0.1
+"""What an idle broker may use, in bytes and as a share of the smallest supported machine (4 GiB)."""
+_HEARTBEAT = r"\s*heartbeat\s*="
+_STRATEGY = r"\s*cluster_partition_handling\b"
+
+rule(
+    id="rabbitmq.heartbeat-off",
+    pattern=rf"{_HEARTBEAT}\s*0+\s*$",
+    symptoms=[Symptom.IDLE_CLIENT],
+    message="without heartbeats, any idle timeout disconnects an idle client",
+    fix="Set heartbeat to between 5 and 20 seconds.",
+)
+
+
+@rule(
+    id="rabbitmq.heartbeat-misfit",
+    pattern=_HEARTBEAT,
+    required=_HEARTBEAT,
+    setting="heartbeat",
+    default="heartbeat = 60",
+    rank=1,
+    symptoms=[Symptom.IDLE_CLIENT],
+    message="the heartbeat must be at least 5 s, and at most half of HAProxy's idle timeout",
+    fix="Set heartbeat to between 5 and 20 seconds.",
+)
+def disconnects_idle_clients(line: str, context: Context) -> bool:
+    interval = _number(line)
+    return interval is None or interval < MIN_HEARTBEAT or context.stack.idle_limit < 2 * interval
+
+
+@rule(
+    id="rabbitmq.heartbeat-slow",
+    pattern=_HEARTBEAT,
+    required=_HEARTBEAT,
+    setting="heartbeat",
+    symptoms=[Symptom.SILENT_CLIENT],
+    message="a dead client is noticed after two to three heartbeats, and never with 0",
+    fix="Set heartbeat to between 5 and 20 seconds.",
+)
+def notices_dead_clients_late(line: str, _: Context) -> bool:
+    interval = _number(line)
+    return interval is None or not 0 < interval <= MAX_HEARTBEAT
+
+
+rule(
+    id="rabbitmq.no-tcp-listener",
+    pattern=r"\s*listeners\.tcp\s*=\s*none\b",
+    symptoms=[Symptom.LISTENING],
+    message="disables AMQP without TLS",
+    fix="Use the same listeners on every broker.",
+)
+
+
+@rule(
+    id="rabbitmq.listener-address",
+    pattern=r"\s*(listeners\.(tcp|ssl)\.|management\.(tcp|ssl|listener)\.ip\b)",
+    symptoms=[Symptom.LISTENING],
+    message="the broker does not listen on its own address",
+    fix="Listen on all addresses, or on the broker's own.",
+)
+def listens_elsewhere(line: str, context: Context) -> bool:
+    if _is_extra_loopback_listener(line, context):
+        return False
+    host = _value(line).rpartition(":")[0] if not line.startswith("management") else _value(line)
+    return host.strip("[]") not in ("", "0.0.0.0", "::", member_of(context.own).address)  # noqa: S104
+
+
+@rule(
+    id="rabbitmq.listener-port",
+    pattern=r"\s*(listeners\.(tcp|ssl)\.|management\.(tcp|ssl|listener)\.port\b)",
+    symptoms=[Symptom.LISTENING],
+    message="the other brokers listen on a different port",
+    fix="Use the same port on every broker.",
+)
+def uses_another_port(line: str, context: Context) -> bool:
+    if _is_extra_loopback_listener(line, context):
+        return False
+    others = [files for files in context.stack.members if files is not context.own]
+    ports = management_ports if line.lstrip().startswith("management.") else amqp_ports
+    return not others or any(_int(_value(line).rpartition(":")[2]) not in ports([files]) for files in others)
+
+
+def _is_extra_loopback_listener(line: str, context: Context) -> bool:
+    """Return whether the line adds a loopback listener beside one that other hosts can reach."""
+    kind = _key(line).rpartition(".")[0]
+    if kind not in ("listeners.tcp", "listeners.ssl") or not _value(line).startswith(LOOPBACK):
+        return False
+    values = {key: one.value for key, one in context.settings.values.items()}
+    plain = [value for key, value in values.items() if key.startswith("listeners.tcp.")] or [str(AMQP.port)]
+    tls = [value for key, value in values.items() if key.startswith("listeners.ssl.")]
+    others = [] if values.get("listeners.tcp") == "none" else plain
+    others += tls if kind == "listeners.ssl" else []
+    return not all(value.startswith(LOOPBACK) for value in others)
+
+
+@rule(
+    id="rabbitmq.expects-proxy-protocol",
+    pattern=r"\s*proxy_protocol\s*=\s*true",
+    rank=1,
+    symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.UP],
+    message="the broker expects the PROXY protocol, but not every balancer sends it",
+    fix="Add send-proxy to HAProxy's AMQP servers, or remove this line.",
+)
+def lacks_proxy_header(_: str, context: Context) -> bool:
+    return not context.stack.sends_proxy
+
+
+@rule(
+    id="rabbitmq.partition-strategy",
+    pattern=_STRATEGY,
+    required=_STRATEGY,
+    setting="cluster_partition_handling",
+    needs="has_partition_strategies",
+    symptoms=[Symptom.PARTITION],
+    message="only pause_minority with three or more brokers keeps just the majority serving",
+    fix="Use pause_minority with at least three brokers.",
+)
+def mishandles_partitions(line: str, context: Context) -> bool:
+    return _value(line) != "pause_minority" or len(context.stack.brokers) == 2  # of two brokers, both pause
+
+
+@rule(
+    id="rabbitmq.long-ticktime",
+    pattern=r"\s*net_ticktime\s*=",
+    symptoms=[Symptom.PARTITION],
+    message="a silent partition is detected after up to 1.25 times this many seconds",
+    fix="Lower net_ticktime to about 10 on every broker.",
+)
+def detects_partitions_late(line: str, _: Context) -> bool:
+    seconds = _number(line)
+    return seconds is None or seconds > SHORT_TICK
+
+
+rule(
+    id="rabbitmq.default-ticktime",
+    required=r"\s*net_ticktime\b",
+    setting="net_ticktime",
+    symptoms=[Symptom.PARTITION],
+    message="by default a silent partition is detected after 45 to 75 s",
+    fix="Set net_ticktime to about 10 on every broker.",
+)
+
+
+@rule(
+    id="rabbitmq.long-queue-shutdown",
+    pattern=r"\s*classic_queue_shutdown_timeout\b",
+    needs="has_mirrors",
+    symptoms=[Symptom.PARTITION],
+    message="a pausing broker waits this long for a mirrored queue that is stuck synchronising",
+    fix="Lower classic_queue_shutdown_timeout to a few seconds.",
+)
+def pauses_slowly(line: str, _: Context) -> bool:
+    milliseconds = _number(line)
+    return milliseconds is None or milliseconds > SHORT_TICK * 1000
+
+
+@rule(
+    id="rabbitmq.short-table-wait",
+    pattern=r"\s*mnesia_table_loading_retry_(limit|timeout)\b",
+    symptoms=[Symptom.FORMED],
+    message="shortens the time that a booting broker waits for its peers",
+    fix="Let the retry limit times the retry timeout be at least 300 seconds.",
+)
+def gives_up_early(line: str, context: Context) -> bool:
+    settings = {key: context.settings.values.get(key) for key in TABLE_LOADING_DEFAULTS}
+    values = [_int(one.value) if one else TABLE_LOADING_DEFAULTS[key] for key, one in settings.items()]
+    own = _number(line)
+    if own is None or None in values:
+        return True
+    wait = math.prod(value for value in values if value is not None)
+    return own < TABLE_LOADING_DEFAULTS.get(_key(line), math.inf) and wait < math.prod(TABLE_LOADING_DEFAULTS.values())
+
+
+rule(
+    id="rabbitmq.lossy-partition-strategy",
+    pattern=r"\s*cluster_partition_handling\s*=\s*(ignore|autoheal)",
+    needs="has_partition_strategies",
+    rank=1,
+    symptoms=[Symptom.LOSS],
+    message="the messages on one side of a partition are discarded",
+    fix="Use pause_minority with at least three brokers.",
+)
+rule(
+    id="rabbitmq.force-boot",
+    file="rabbitmq-env.conf",
+    pattern=r".*\bforce_(boot|load)\b",
+    rank=1,
+    symptoms=[Symptom.FORMED, Symptom.LOSS],
+    message="the broker boots without its peers, so their newer data is lost",
+    fix="Force a boot only by hand, when the peers are permanently lost.",
+)
+
+
+@rule(
+    id="rabbitmq.peer-discovery",
+    pattern=r"\s*cluster_formation\.",
+    rank=1,
+    symptoms=[Symptom.FORMED],
+    message="a new broker may not find or join its peers with this setting",
+    fix="Use classic_config discovery with disc nodes, and list the brokers' exact node names.",
+)
+@rule(
+    id="rabbitmq.unknown-pause-node",
+    pattern=rf"{_STRATEGY}\.pause_if_all_down\.nodes\.",
+    needs="has_partition_strategies",
+    symptoms=[Symptom.HEALED],
+    message="no broker has this node name",
+    fix="List the brokers' exact node names.",
+)
+def misses_peers(line: str, context: Context) -> bool:
+    key, value = _key(line), _value(line)
+    if ".nodes." in key:
+        return value not in context.stack.node_names
+    usual = {
+        "peer_discovery_backend": (*CLASSIC, "rabbit_peer_discovery_classic_config"),
+        "node_type": ("disc", "disk"),
+    }
+    return value not in usual.get(key.rpartition(".")[2], (value,))
+
+
+rule(
+    id="rabbitmq.partitions-ignored",
+    pattern=rf"{_STRATEGY}\s*=\s*ignore\b",
+    needs="has_partition_strategies",
+    symptoms=[Symptom.HEALED],
+    message="the cluster stays split after a partition",
+    fix="Use pause_minority with at least three brokers.",
+)
+rule(
+    id="rabbitmq.no-partition-recovery",
+    pattern=rf"{_STRATEGY}\.pause_if_all_down\.recover\s*=\s*ignore\b",
+    needs="has_partition_strategies",
+    symptoms=[Symptom.HEALED],
+    message="brokers that did not pause stay split after a partition",
+    fix="Set recover to autoheal, or use pause_minority.",
+)
+rule(
+    id="rabbitmq.no-partition-strategy",
+    required=_STRATEGY,
+    setting="cluster_partition_handling",
+    needs="has_partition_strategies",
+    symptoms=[Symptom.HEALED],
+    message="by default the cluster stays split after a partition",
+    fix="Use pause_minority with at least three brokers.",
+)
+
+
+@rule(
+    id="rabbitmq.remote-guest",
+    pattern=r"\s*(loopback_users|default_user|default_pass)\b",
+    symptoms=[Symptom.OPEN_ENDPOINTS],
+    message="allows remote login as the default user",
+    fix="Restrict guest to loopback, or replace it with a user of your own.",
+)
+def allows_remote_guest(line: str, context: Context) -> bool:
+    unsafe = ("none", "false") if _key(line).startswith("loopback_users") else (GUEST,)
+    return context.stack.has_guest and _value(line) in unsafe
+
+
+@rule(
+    id="rabbitmq.low-memory-watermark",
+    pattern=r"\s*vm_memory_high_watermark\.(absolute|relative)\b",
+    symptoms=[Symptom.MEMORY],
+    message="a broker needs more memory than this, so it blocks publishers",
+    fix="Raise the watermark to at least 256MiB.",
+)
+def allows_little_memory(line: str, _: Context) -> bool:
+    value = _value(line)
+    if _key(line).endswith("relative"):
+        return not re.fullmatch(r"\d*\.?\d+", value) or float(value) < MIN_MEMORY_SHARE
+    size = _parse_size(value)
+    return size is None or size < MIN_MEMORY
+
+
+@rule(
+    id="rabbitmq.high-disk-limit",
+    pattern=r"\s*disk_free_limit\.(absolute|relative)\b",
+    symptoms=[Symptom.DISK],
+    message="the broker blocks publishers while less disk space than this is free",
+    fix="Lower the limit, or test on a machine with more free disk space.",
+)
+def requires_much_disk(line: str, _: Context) -> bool:
+    size = _parse_size(_value(line))
+    return _key(line).endswith("relative") or size is None or size > FREE_DISK  # the machine's memory is unknown here
+
+
+def _parse_size(text: str) -> int | None:
+    """Return bytes, as RabbitMQ reads a size: ``1GB`` is 1000 MB; ``1GiB`` and ``1G`` are 1024 MiB."""
+    found = re.fullmatch(r"(\d+)\s*(?:([kmgtp])(i?b)?)?", text.lower())
+    if found is None:
+        return None
+    return int(found[1]) * int((1000 if found[3] == "b" else 1024) ** " kmgtp".index(found[2] or " "))
+
+
+def _key(line: str) -> str:
+    return line.partition("=")[0].strip()
+
+
+def _value(line: str) -> str:
+    return line.partition("=")[2].strip()
+
+
+def _int(text: str) -> int | None:
+    return int(text) if text.isdecimal() else None
+
+
+def _number(line: str) -> int | None:
+    return _int(_value(line))

@@ -12,7 +12,7 @@ CASES = {
     "rmq_scenario(7)": "scenario ids: got 7; expected one or more ids as strings. To do: write e.g. rmq_scenario(\"N1\").",
     'rmq_scenario("n1")': "id: got 'n1'; *",
     'rmq_scenario("N1", kind=1)': "kind: got 1; expected promise or demonstration. To do: correct it, or omit it *",
-    "rmq_requires(3)": "capabilities: got (3,); expected mirrors, *. To do: name at least one.",
+    "rmq_requires(3)": "capabilities: got 3; expected mirrors, *. To do: name at least one.",
     'rmq_requires("vip", "gpu")': "capability: got 'gpu'; expected mirrors, *. To do: use one of these.",
     "rmq_slo(15)": "arguments: got (15); expected rmq_slo(publishing=15, ...). To do: correct them: *",
     "rmq_slo(publishing=-1)": "budget publishing: got -1; expected a number of seconds above 0. To do: correct it.",

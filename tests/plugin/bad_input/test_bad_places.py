@@ -26,7 +26,7 @@ def test_a_file_above_the_reports(world: World) -> None:
     world.refuses(
         world.pytest("--rmq-reports=evidence/here"),
         f"ERROR: --rmq-reports: got {world.place}/evidence/here; expected a folder that can be made. To do: "
-        f"{world.place}/evidence is a file: choose another path.",
+        f"{world.place}/evidence is a file: name another place.",
     )
 
 

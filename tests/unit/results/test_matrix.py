@@ -212,4 +212,4 @@ def test_a_wrong_line_is_said_before_anything_runs(capsys: pytest.CaptureFixture
     with pytest.raises(SystemExit) as ended:
         series.main(["3.10", "3.7"])
     assert ended.value.code == 2
-    assert "RabbitMQ version: got 3.7; expected one of the lines 3.8" in capsys.readouterr().err
+    assert "RabbitMQ version: got 3.7; expected one of the release series 3.8" in capsys.readouterr().err

@@ -1,4 +1,4 @@
-# Two commands do everything: `make verify` (the verdict on a real stack) and `make test` (the project's own tests).
+# The two main targets are `make verify` (verify a real stack) and `make test` (test this project).
 .DEFAULT_GOAL := help
 SHELL := /bin/bash
 PATH := $(PATH):/usr/local/go/bin
@@ -13,33 +13,33 @@ PYTEST := .venv/bin/pytest
 
 .PHONY: help verify nightly matrix test unit live sabotage lines gate bench soak options scenarios claims report images engine environment clean
 
-help:  ## this list
+help:  ## list the targets
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
 
-engine:  ## a docker engine with compose, installed where it is missing (root on Debian)
+engine:  ## install Docker Engine and Compose if they are missing (as root on Debian)
 	@scripts/engine.sh
 
-environment:  ## .venv from requirements.lock
+environment:  ## create .venv from requirements.lock
 	@scripts/bootstrap.sh
 
-images: engine environment  ## the images of the default line, pulled or built (RMQ_VERSION, RMQ_REGISTRY)
+images: engine environment  ## pull or build the images of the default release series (RMQ_VERSION, RMQ_REGISTRY)
 	@.venv/bin/rmqha images build
 
-verify: environment  ## the verification run on the reference stack, with its reports (ended after DEADLINE=120 minutes)
+verify: environment  ## verify the reference stack and write the reports (stops after DEADLINE=120 minutes)
 	@rm -rf $(RESULTS)
 	@status=0; .venv/bin/rmqha verify --install-engine --rmq-topology=$(TOPOLOGY) --rmq-profile=$(PROFILE) --rmq-deadline=$(DEADLINE) \
 	   --alluredir=$(RESULTS) --junitxml=reports/junit.xml || status=$$?; \
-	 [ ! -d $(RESULTS) ] || scripts/report.sh $(RESULTS) reports/allure-report || echo "verify: the HTML report was not built; the verdict stands"; \
+	 [ ! -d $(RESULTS) ] || scripts/report.sh $(RESULTS) reports/allure-report || echo "verify: the Allure report was not built; the result is unaffected"; \
 	 exit $$status
 
-nightly:  ## the gate and far more on this line and topology, with its reports (PROFILE=weekly: everything)
+nightly:  ## run `make verify` with the nightly profile
 	@$(MAKE) --no-print-directory verify PROFILE=nightly
 
-# Shells export their height as LINES: a line of RabbitMQ has a dot.
-matrix: engine environment  ## promises by RabbitMQ lines (LINES="3.10 4.0:khepri" PROFILE=gate), one run after the other
+# Shells export their height as LINES; a release series is recognised by its dot.
+matrix: engine environment  ## verify several release series in turn and compare them (LINES="3.10 4.0:khepri" PROFILE=gate)
 	@$(PY) -m scripts.matrix $(if $(findstring .,$(LINES))$(findstring command,$(origin LINES)),$(LINES)) --profile=$(PROFILE) --rmq-topology=$(TOPOLOGY) --rmq-deadline=$(DEADLINE)
 
-test: images  ## ruff, mypy, unit, plugin, contract and sabotage tests
+test: images  ## run ruff, mypy and the unit, plugin, contract and sabotage tests
 	.venv/bin/ruff check .
 	.venv/bin/ruff format --check .
 	.venv/bin/mypy
@@ -47,39 +47,39 @@ test: images  ## ruff, mypy, unit, plugin, contract and sabotage tests
 	$(PYTEST) tests/contract -q
 	$(PYTEST) tests/sabotage -q
 
-unit: environment  ## the tests that need no engine
+unit: environment  ## run the tests that need no engine
 	$(PYTEST) tests/unit tests/plugin -q -n auto --dist loadgroup
 
-sabotage: images  ## planted defects must be red
+sabotage: images  ## check that planted defects are detected
 	$(PYTEST) tests/sabotage -v
 
-live: images  ## each fault measured at the affected peer (not part of `make test`)
+live: images  ## measure each fault at the affected peer (not part of `make test`)
 	$(PYTEST) tests/live -v
 
-lines: engine environment  ## a cluster of each RabbitMQ line: formed, loaded through the VIP, its leader killed
+lines: engine environment  ## for each release series, form a cluster, send load through the VIP and kill the leader
 	@.venv/bin/rmqha images build --all-lines
 	$(PY) scripts/lines.py
 
-gate: images  ## bad and harmless configurations that the gate has not judged yet: tests/mutation/README.md
+gate: images  ## run the mutants that have no recorded result yet (see tests/mutation/README.md)
 	$(PY) -m tests.mutation.run_mutants --missing
 
-bench: images  ## what the harness costs: bring-up, rates, ledger, our share (RUN=folder of a run)
+bench: images  ## measure the harness: start-up time, message rates, ledger and overhead (RUN=folder of a run)
 	@$(PY) -m scripts.bench $(if $(RUN),--run $(RUN))
 
-soak: images  ## the gate N times unattended (N=10 PROFILE=gate MINUTES=limit), each with its seed and evidence
+soak: images  ## repeat a profile unattended, keeping each seed and its evidence (N=10 PROFILE=gate MINUTES=limit)
 	@$(PY) -m scripts.soak --runs $(N) --profile $(PROFILE) $(if $(MINUTES),--minutes $(MINUTES))
 
-options: environment  ## docs/options.md from the table of settings
+options: environment  ## generate docs/options.md from the table of settings
 	@$(PY) -m scripts.options
 
-scenarios: environment  ## docs/scenarios.md from the tests in suites/
+scenarios: environment  ## generate docs/scenarios.md from the tests in suites/
 	@$(PY) -m scripts.scenarios
 
-claims: environment  ## docs/claims.md, what an old how-to says and what the scenarios show of it
+claims: environment  ## generate docs/claims.md, which compares an old how-to's claims with the scenarios
 	@$(PY) -m scripts.claims
 
-report:  ## the allure HTML from the last results
+report:  ## build the Allure report from the latest results
 	@scripts/report.sh $(RESULTS) reports/allure-report
 
-clean:  ## what dead runs left on the engine
+clean:  ## remove the containers, networks and volumes of dead runs
 	@.venv/bin/rmqha clean

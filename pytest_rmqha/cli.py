@@ -1,4 +1,4 @@
-"""``rmqha``: the commands around a run. Each is a file in ``commands``."""
+"""Provides the ``rmqha`` command. Each subcommand is a module in ``commands``."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ COMMANDS = ("verify", "doctor", "images", "config", "run", "up", "report", "clea
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    words = sys.argv[1:] if arguments is None else arguments
-    learn_surroundings(os.environ, words)
-    parser = argparse.ArgumentParser(prog="rmqha", description="commands around a verification run")
+    argv = sys.argv[1:] if arguments is None else arguments
+    learn_surroundings(os.environ, argv)
+    parser = argparse.ArgumentParser(prog="rmqha", description="Verify a RabbitMQ high-availability stack.")
     subparsers = parser.add_subparsers(required=True, metavar="COMMAND")
-    asked = [name for name in COMMANDS if name in words[:1]]  # to import them all takes longer than most commands do
-    for name in asked or COMMANDS:
+    selected = [name for name in COMMANDS if name in argv[:1]]  # importing all is slower than most commands
+    for name in selected or COMMANDS:
         import_module(f"pytest_rmqha.commands.{name}").add(subparsers)
-    parsed = parser.parse_args(words)
+    parsed = parser.parse_args(argv)
     try:
         return int(parsed.run(parsed))
     except (UserInputError, HarnessError) as error:
         print(f"rmqha: {error}", file=sys.stderr)
         return 2
     except KeyboardInterrupt as stop:
-        print(f"rmqha: ended by {stop or 'an interrupt'}", file=sys.stderr)
+        print(f"rmqha: stopped by {stop or 'an interrupt'}", file=sys.stderr)
         return 130
 
 

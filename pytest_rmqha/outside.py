@@ -1,4 +1,4 @@
-"""What the core needs of the world, as Protocols; the adapters fulfil them, and fakes do in the contract tests."""
+"""Defines the protocols through which the core reaches external systems. Adapters and test fakes implement them."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Protocol
 
 
-class Said(Protocol):
-    """A command's answer: exit code and text."""
+class CommandResult(Protocol):
+    """The exit code, standard output and standard error of a command."""
 
     @property
     def code(self) -> int: ...
@@ -18,51 +18,51 @@ class Said(Protocol):
 
 
 class Containers(Protocol):
-    """A run's containers, named by compose service."""
+    """The containers of a run, addressed by Compose service name."""
 
     def state(self, service: str) -> str: ...
     def kill(self, service: str, signal: str = "SIGKILL") -> None: ...
     def stop(self, service: str, grace: float = 30) -> None: ...
     def start(self, service: str) -> None: ...
     def pause(self, service: str) -> float:
-        """Returns when the freeze that succeeded was asked for (monotonic seconds)."""
+        """Pause the container and return the monotonic time of the successful request."""
 
     def unpause(self, service: str) -> None: ...
-    def exec(self, service: str, *command: str, user: str = "") -> Said: ...
-    def exec_often(self, service: str, *command: str) -> Said:
-        """As ``exec``, for a short question that is put many times a second."""
+    def exec(self, service: str, *command: str, user: str = "") -> CommandResult: ...
+    def exec_often(self, service: str, *command: str) -> CommandResult:
+        """Run a short command that is polled many times a second."""
 
     def must(self, service: str, *command: str, user: str = "") -> str: ...
     def on_host_of(self, service: str, *command: str) -> str:
-        """What a command says on the host of a stopped service, with its data; ToolFailed when it fails, or while that runs."""
+        """Run a command on a stopped service's data and return its output. Raise ToolFailed if it cannot."""
 
     def logs(self, service: str, tail: int = 5000) -> str: ...
     def exit_code(self, service: str) -> int: ...
 
 
 class Hosts(Protocol):
-    """The hosts of the brokers, which go on when a broker's container has ended: somebody holds its address and refuses."""
+    """The brokers' hosts, which keep their address and refuse connections while a broker's container is stopped."""
 
     def hold(self, service: str) -> None: ...
     def give_back(self, service: str) -> None: ...
     def answer(self, address: str, port: int) -> str:
-        """What another member of the network gets that dials: open, refused or silent."""
+        """Probe the address from another member and return "open", "refused" or "silent"."""
 
 
 class BrokerApi(Protocol):
-    """One node's management API. An unreachable node raises ToolFailed within the time-out, a missing object KeyError."""
+    """One node's management API. An unreachable node raises ToolFailed; a missing object raises KeyError."""
 
     def nodes(self) -> Sequence[Mapping[str, Any]]: ...
     def queue(self, vhost: str, name: str) -> Mapping[str, Any]: ...
     def queues(self, vhost: str | None = None) -> Sequence[Mapping[str, Any]]: ...
     def counts(self, vhost: str, queue: str) -> tuple[int, int]:
-        """(ready messages, consumers) now, as the queue itself says; the numbers in ``queue`` lag by some seconds."""
+        """Return the current (ready messages, consumers). The figures from ``queue`` lag by some seconds."""
 
     def consumers(self, vhost: str, queue: str) -> int:
-        """Subscriptions now, those of dead sessions included; asked of the queue, and no message is touched."""
+        """Return the current consumer count, including dead sessions, without touching a message."""
 
     def raft_states(self, vhost: str, queue: str) -> Mapping[str, str]:
-        """member -> its state now, as it says itself; KeyError on lines before 4.0."""
+        """Return the Raft state that each member reports. Raise KeyError before RabbitMQ 4.0."""
 
     def definitions(self) -> Mapping[str, Any]: ...
     def get(self, path: str, timeout: float | None = None) -> Any: ...
@@ -83,11 +83,11 @@ class BrokerApi(Protocol):
 
 
 class LinkProxies(Protocol):
-    """The toxiproxy server. A change that the server does not show afterwards raises ToolFailed."""
+    """The Toxiproxy server. A change that the server does not confirm raises ToolFailed."""
 
     def enable(self, name: str, on: bool) -> None: ...
     def close(self, names: Sequence[str]) -> None:
-        """Several at one moment: disabled, their connections closed and their toxics gone; ``enable`` opens each again."""
+        """Disable the proxies at the same moment, dropping their connections and toxics. ``enable`` reopens one."""
 
     def read(self, name: str) -> Mapping[str, Any]: ...
     def create(self, name: str, *, listen: str, upstream: str) -> None: ...
@@ -98,10 +98,10 @@ class LinkProxies(Protocol):
 
 
 class Filter(Protocol):
-    """Packet drops on one member.
+    """The packet filter of one member.
 
-    Rules on top of rules, or that can't stand, are ToolFailed and change nothing; ``lift`` may be said twice; ``dropped``
-    is None only when none stand, and ToolFailed when that can't be known.
+    ``drop`` raises ToolFailed and changes nothing if rules exist or are invalid. ``lift`` is idempotent. ``dropped``
+    returns None if there are no rules, and raises ToolFailed if that cannot be determined.
     """
 
     def drop(self, rules: Sequence[tuple[str, str]]) -> None: ...
@@ -110,17 +110,17 @@ class Filter(Protocol):
 
 
 class BackendStates(Protocol):
-    """What one balancer thinks of its brokers: "backend/server" -> UP | DOWN | …; ToolFailed when it does not answer."""
+    """One balancer's view of each "backend/server" (UP, DOWN and so on). No response raises ToolFailed."""
 
     def states(self) -> Mapping[str, str]: ...
     def checks(self) -> Mapping[str, str]:
-        """ "backend/server" -> how its last health check ended, in haproxy's words: L4OK, L7OK, L7TOUT, …"""
+        """Return the result of each server's last health check, such as L4OK, L7OK or L7TOUT."""
 
     def addresses(self) -> Mapping[str, str]:
-        """ "backend/server" -> ``address:port``, empty where haproxy tells none."""
+        """Return each server's ``address:port``, or an empty string if HAProxy reports none."""
 
 
 class ClientWire(Protocol):
-    """The load client: one request, one answer; an answer that is not ok raises ToolFailed."""
+    """The connection to the load client. Each request has one response; a failed request raises ToolFailed."""
 
     def ask(self, verb: str, within: float = 30, **arguments: Any) -> Mapping[str, Any]: ...

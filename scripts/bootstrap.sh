@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# Makes .venv with the pinned versions of requirements.lock and this project in it; does nothing when that is there.
-# A .venv that is there and runs is brought up to date in place, so that what uses it goes on.
+# Installs requirements.lock and this project in .venv. A working .venv is updated in place, so its users keep running.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -30,7 +29,7 @@ if ! { [ -x .venv/bin/python ] && new_enough .venv/bin/python && head -n 1 .venv
     DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends python3 python3-venv >/dev/null
     find_python || die "the system's Python is older than 3.11: install a later one with its venv module."
   fi
-  say "making .venv with $("$python" --version)"
+  say "creating .venv with $("$python" --version)"
   "$python" -m venv --clear .venv
 fi
 say "installing requirements.lock (up to a minute)"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Makes sure that a docker client, an engine and the compose v2 plug-in are there. Does nothing when they are.
-# Installs only as root on a Debian-like system; elsewhere it says in one sentence what to install.
+# Ensures that a docker client, an engine and the compose v2 plug-in are available.
+# Installs them only as root on a Debian-like system; elsewhere it prints what to install.
 set -euo pipefail
 
 COMPOSE_VERSION=2.26.1-4
@@ -16,7 +16,7 @@ trap 'rm -rf "$work"' EXIT
 
 can_install() { [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null && command -v dpkg-deb >/dev/null; }
 
-# watched TEXT COMMAND...: runs it, its output in a file, and says every 10 s that it still runs.
+# watched TEXT COMMAND...: runs the command with its output in a file, and reports progress every 10 s.
 watched() {
   local text=$1 pid waited=0
   shift
@@ -58,9 +58,9 @@ answers() { timeout 20 docker info >/dev/null 2>&1; }
 start_engine() {
   local pid=""
   if pidof dockerd >/dev/null; then
-    say "dockerd runs and does not answer yet: waiting for it"
+    say "dockerd is running but not responding yet: waiting for it"
   else
-    # A session and a log file of its own: a daemon that inherits our pipe keeps whoever reads it waiting for ever.
+    # Use a separate session and log file: a daemon that inherits this script's pipe would block its reader for ever.
     say "starting dockerd (its log: $LOG)"
     rm -f /var/run/docker.pid
     setsid dockerd >"$LOG" 2>&1 </dev/null &
@@ -73,7 +73,7 @@ start_engine() {
     sleep 0.5
   done
   [ ! -f "$LOG" ] || tail -n 15 "$LOG" >&2
-  die "dockerd did not answer within 60 s, or ended; its log is $LOG"
+  die "dockerd exited or did not respond within 60 s; see $LOG"
 }
 
 if ! command -v docker >/dev/null && can_install; then
@@ -84,21 +84,21 @@ command -v docker >/dev/null ||
 
 if ! answers; then
   # The value is not printed: it may contain a password.
-  [ -z "${DOCKER_HOST:-}" ] || die "the engine at DOCKER_HOST does not answer: start it, or unset DOCKER_HOST."
+  [ -z "${DOCKER_HOST:-}" ] || die "the engine at DOCKER_HOST does not respond: start it, or unset DOCKER_HOST."
   context=$(docker context inspect --format '{{.Name}}' 2>/dev/null) || context=${DOCKER_CONTEXT:-default}
   [ "$context" = default ] ||
-    die "the engine of the docker context $context does not answer: start it, or set DOCKER_CONTEXT=default."
+    die "the engine of the docker context $context does not respond: start it, or set DOCKER_CONTEXT=default."
   can_install ||
-    die "no docker engine answers: install and start Docker Engine 20.10 or later with the compose v2 plug-in, and let this user ask it."
+    die "no docker engine responds: install and start Docker Engine 20.10 or later with the compose v2 plug-in, and give this user access to it."
   if ! command -v dockerd >/dev/null || ! command -v iptables >/dev/null; then
     apt_install docker.io iptables ca-certificates
   fi
   # The package's own service may have started it by now.
   answers || start_engine
 fi
-say "docker $(docker version --format '{{.Server.Version}}') answers"
+say "docker $(docker version --format '{{.Server.Version}}') is running"
 
-# The newest version in trixie's index and its SHA-256, where the pinned one is gone or is for another processor.
+# Looks up the newest version and its SHA-256 in trixie's index, if the pinned one is gone or for another architecture.
 from_index() {
   curl -fsS --max-time 120 -o "$work/Packages.xz" "$MIRROR/dists/trixie/main/binary-$arch/Packages.xz" || return 1
   command -v xz >/dev/null || apt_install xz-utils
@@ -125,12 +125,12 @@ if ! docker compose version >/dev/null 2>&1; then
   echo "$sum  $work/compose.deb" | sha256sum -c --quiet || die "$file has the wrong SHA-256: it is not used"
   dpkg-deb -x "$work/compose.deb" "$work/root"
   plugin=$(find "$work/root" -type f -name docker-compose -path '*cli-plugins*' | head -n 1)
-  [ -n "$plugin" ] || die "$file holds no cli-plugins/docker-compose"
+  [ -n "$plugin" ] || die "$file does not contain cli-plugins/docker-compose"
   mkdir -p "$HOME/.docker/cli-plugins"
   install -m 755 "$plugin" "$HOME/.docker/cli-plugins/docker-compose"
-  docker compose version >/dev/null || die "the compose plug-in was installed and does not run"
+  docker compose version >/dev/null || die "the compose plug-in was installed but does not run"
 fi
 say "compose $(docker compose version --short)"
 
-# What a base image is made with where it can't be pulled.
+# mmdebstrap builds a base image if none can be pulled.
 if ! command -v mmdebstrap >/dev/null && can_install; then apt_install mmdebstrap; fi

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# report.sh [RESULTS [OUT]]: the allure HTML, one file, from a folder of results, with the pinned Allure 3 command line.
+# report.sh [RESULTS [OUT]]: builds a single-file HTML report from a folder of results, with the pinned Allure 3.
 # RESULTS: reports/allure-results, or the newest reports/<run>/allure-results. OUT: allure-report beside RESULTS.
-# Relative paths are relative to the checkout. The verdict is pytest's exit code: what happens here never changes it.
+# Relative paths are relative to the checkout. This script never affects the verdict, which is pytest's exit code.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 allure=allure@3.18.0 node=node@22 # Allure's quality gate crashes on Node 20
@@ -16,7 +16,7 @@ results=${1:-reports/allure-results}
 compgen -G "$results/*-result.json" >/dev/null || die "$results holds no test results (*-result.json): did the run end before its first test?"
 out=${2:-$(dirname "$results")/allure-report}
 [ ! -e "$out" ] || [ -f "$out/index.html" ] || [ -z "$(ls -A "$out")" ] ||
-  die "$out is not empty and is no earlier report (no index.html): it is left alone, name another folder"
+  die "$out is neither empty nor an earlier report (no index.html), so it was not overwritten: name another folder"
 
 install_npm() {
   local log
@@ -37,5 +37,5 @@ RMQHA_RESULTS=$(realpath "$results") RMQHA_OUT=$(realpath -m "$out") RMQHA_HISTO
   npx -y -p "$node" -p "$allure" -c 'allure generate "$RMQHA_RESULTS" --config scripts/allurerc.mjs --output "$RMQHA_OUT"' ||
   die "$allure failed or could not be fetched (the first use needs the npm registry). The results stay in $results"
 [ -f "$out/index.html" ] || die "$allure wrote no $out/index.html. The results stay in $results"
-node scripts/unfold.mjs "$out/index.html" || echo "report: chapters stay closed"
+node scripts/unfold.mjs "$out/index.html" || echo "report: the chapters could not be expanded"
 ls -l "$out/index.html"

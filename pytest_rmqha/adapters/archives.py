@@ -1,4 +1,4 @@
-"""Files on their way into and out of containers: the engine takes and gives them as tar archives."""
+"""Packs and unpacks the tar archives in which the engine copies files into and out of containers."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class FileToPut:
-    """One file on its way into a container: absolute path, content, octal mode, numeric owner."""
+    """A file to copy into a container, with its absolute path, mode and numeric owner."""
 
     path: str
     content: bytes
@@ -31,14 +31,14 @@ def packed(files: Sequence[FileToPut]) -> bytes:
     return buffer.getvalue()
 
 
-def has_a_file(pieces: Iterable[bytes]) -> bool:
-    with tarfile.open(fileobj=io.BytesIO(b"".join(pieces))) as archive:
+def contains_file(chunks: Iterable[bytes]) -> bool:
+    with tarfile.open(fileobj=io.BytesIO(b"".join(chunks))) as archive:
         return any(not entry.isdir() for entry in archive)
 
 
-def the_file(pieces: Iterable[bytes]) -> bytes | None:
-    """The content of the first one; None where there is none."""
-    with tarfile.open(fileobj=io.BytesIO(b"".join(pieces))) as archive:
+def extract_file(chunks: Iterable[bytes]) -> bytes | None:
+    """Return the content of the first file in the archive, or None if it has none."""
+    with tarfile.open(fileobj=io.BytesIO(b"".join(chunks))) as archive:
         entry = next((m for m in archive if m.isfile()), None)
         found = archive.extractfile(entry) if entry is not None else None
         return found.read() if found is not None else None

@@ -1,4 +1,4 @@
-"""A certificate for a run whose files name one and do not bring it. No client of the run asks whose it is."""
+"""Generates a certificate for a configuration that refers to one but does not include it. No client verifies it."""
 
 from __future__ import annotations
 
@@ -9,22 +9,22 @@ from pathlib import Path
 
 from pytest_rmqha.errors import UserInputError
 
-ASKED = ("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=rmqha", "-days", "30")
+OPENSSL_ARGUMENTS = ("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=rmqha", "-days", "30")
 
 
 @cache
 def made() -> bytes:
-    """PEM with certificate and key, the same for the whole process. UserInputError where there is no openssl."""
+    """Return a PEM certificate and key, once per process. Raise UserInputError if openssl is unavailable."""
     with tempfile.TemporaryDirectory() as folder:
         key, certificate = Path(folder) / "key.pem", Path(folder) / "certificate.pem"
-        command = ["openssl", *ASKED, "-keyout", str(key), "-out", str(certificate)]
+        command = ["openssl", *OPENSSL_ARGUMENTS, "-keyout", str(key), "-out", str(certificate)]
         try:
             subprocess.run(command, check=True, capture_output=True, timeout=30)
         except (OSError, subprocess.SubprocessError) as error:
             raise UserInputError(
                 "certificates",
-                f"files that name some and bring none, and no openssl that makes one ({type(error).__name__})",
-                "certificates in the configuration folder, or the program openssl",
-                "install openssl, or put any certificate with its key where the files name it",
+                f"a configuration that refers to missing certificates, and openssl could not generate one ({type(error).__name__})",
+                "certificates in the configuration folder, or a working openssl",
+                "install openssl, or put any certificate and its key at the configured path",
             ) from None
         return certificate.read_bytes() + key.read_bytes()

@@ -1,4 +1,4 @@
-"""The git commit of a folder of configuration, so that a verdict names the state that somebody can check out again."""
+"""Reads the git commit of a configuration folder, so that a verdict names a state that can be checked out again."""
 
 from __future__ import annotations
 
@@ -6,14 +6,11 @@ import os
 import subprocess
 from pathlib import Path
 
-SECONDS = 5.0
+TIMEOUT = 5.0
 
 
 def commit_of(folder: Path) -> dict[str, object] | None:
-    """``commit``: the last one that touched the folder; ``changed``: whether something in it is not committed.
-
-    None where there is no git, no repository, or none of the folder's files is in it.
-    """
+    """Return the last commit that touched the folder and whether it has changed since, or None if it is untracked."""
     commit = _git(folder, "log", "-1", "--format=%H", "--", ".")
     if not commit:
         return None
@@ -22,23 +19,23 @@ def commit_of(folder: Path) -> dict[str, object] | None:
 
 
 def origin_of(folder: Path) -> str:
-    """What a checkout was cloned from; empty where it is none, or was made here."""
+    """Return the URL that a checkout was cloned from, or an empty string."""
     return (_git(folder, "config", "--get", "remote.origin.url") or "") if (folder / ".git").exists() else ""
 
 
-def _git(folder: Path, *words: str) -> str | None:
-    """What it says; None if it refuses. The caller's own ``GIT_DIR`` (pytest in a git hook) is of another folder."""
+def _git(folder: Path, *arguments: str) -> str | None:
+    """Return git's output, or None if it fails. ``GIT_DIR`` is dropped: in a git hook it names another repository."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
     try:
-        done = subprocess.run(
-            ["git", "-C", str(folder), *words],
+        result = subprocess.run(
+            ["git", "-C", str(folder), *arguments],
             env={**environment, "GIT_OPTIONAL_LOCKS": "0", "LC_ALL": "C"},
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
             errors="replace",
-            timeout=SECONDS,
+            timeout=TIMEOUT,
         )
     except (OSError, subprocess.TimeoutExpired):
         return None
-    return done.stdout.strip() if done.returncode == 0 else None
+    return result.stdout.strip() if result.returncode == 0 else None

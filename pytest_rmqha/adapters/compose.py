@@ -1,7 +1,7 @@
-"""The compose project of a run: created, and started through testcontainers' ``DockerCompose``.
+"""Creates the Compose project of a run and starts it through testcontainers' ``DockerCompose``.
 
-What DockerCompose lacks (a project name, time-outs, a session of its own) is set around it. It is not taken down by compose,
-which removes volumes by their names, whoever made them: ``leftovers`` removes what has the run's label.
+This module adds a project name, time-outs and a separate process session. Teardown is left to ``leftovers``, which goes
+by label: Compose removes volumes by name, even those that the run did not create.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ UP_LIMIT = 180.0
 
 
 def image_variables(images: Mapping[str, str]) -> dict[str, str]:
-    """What a compose file can name an image by, variable -> image (``images``: role -> image)."""
+    """Map the variables that a Compose file can use to their images, given the image of each role."""
     names = {"broker": "RMQHA_BROKER_IMAGE", "balancer": "RMQHA_BALANCER_IMAGE"}
     return {variable: images[role] for role, variable in names.items() if role in images}
 
 
 def read_config(file: Path, environment: Mapping[str, str]) -> dict[str, Any]:
-    """What ``docker compose config`` makes of a file: the one description of a topology that there is."""
+    """Return the output of ``docker compose config``, which is the only description of a topology."""
     require_client()
     learn_project(file)
     command = ["docker", "compose", "-p", PROJECT, "-f", str(file), "config", "--format", "json"]
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             command,
             capture_output=True,
             text=True,
@@ -54,57 +54,55 @@ def read_config(file: Path, environment: Mapping[str, str]) -> dict[str, Any]:
     except subprocess.TimeoutExpired:
         raise UserInputError(
             "compose file",
-            f"{file}, for which 'docker compose config' gave no answer within {LIMIT:.0f} s",
-            "a file that it reads at once",
-            "take out what has to be fetched from elsewhere (include, extends)",
+            f"{file}, for which 'docker compose config' did not finish within {LIMIT:.0f} s",
+            "a file that can be read without downloads",
+            "remove references to remote files (include, extends)",
         ) from None
-    if done.returncode != 0:
+    if result.returncode != 0:
         endpoint.resolve().validate()
         require_compose()
         raise UserInputError(
             "compose file",
             str(file),
             "a file that 'docker compose config' accepts",
-            f"correct what it says: {_complaint(done.stderr)}",
+            f"correct this error: {_format_error(result.stderr)}",
         )
     try:
-        parsed: dict[str, Any] = json.loads(done.stdout)
+        parsed: dict[str, Any] = json.loads(result.stdout)
     except ValueError:
         require_compose()
         raise UserInputError(
-            "compose plug-in", "one whose 'config' writes no JSON", "version 2 or later", "update it"
+            "compose plug-in", "'config' output that is not JSON", "version 2 or later", "update it"
         ) from None
     learn(stated_under(parsed))
     return parsed
 
 
 def digest_of(config: Mapping[str, Any]) -> str:
-    """SHA-256 over the services as ``read_config`` has them, without what differs from machine to machine or from one version of
-    compose to the next: builds, places on the host, and what is empty.
-    """
+    """Return a SHA-256 of the services without builds, host paths and empty values, which vary between machines."""
 
-    def body(service: Mapping[str, Any]) -> dict[str, Any]:
+    def normalise(service: Mapping[str, Any]) -> dict[str, Any]:
         volumes = [[volume.get("type"), volume.get("target")] for volume in service.get("volumes") or ()]
         return {**{k: v for k, v in service.items() if v and k not in ("build", "volumes")}, "volumes": volumes}
 
-    services = {name: body(service or {}) for name, service in (config.get("services") or {}).items()}
+    services = {name: normalise(service or {}) for name, service in (config.get("services") or {}).items()}
     return hashlib.sha256(json.dumps(services, sort_keys=True).encode()).hexdigest()
 
 
-def _complaint(said: str) -> str:
-    """What compose refuses, in one line and without its warnings."""
-    lines = [line for line in said.splitlines() if line.strip() and "level=warning" not in line]
-    return " ".join(" ".join(lines).split())[-400:].rstrip(".") or "nothing"
+def _format_error(stderr: str) -> str:
+    """Return Compose's error on one line, without its warnings."""
+    lines = [line for line in stderr.splitlines() if line.strip() and "level=warning" not in line]
+    return " ".join(" ".join(lines).split())[-400:].rstrip(".") or "no output"
 
 
-def _end(process: subprocess.Popen[str]) -> None:
-    """Kill a command of a session of its own with its children: the docker client runs compose as a child, and leaves it behind."""
+def _kill_group(process: subprocess.Popen[str]) -> None:
+    """Kill the process group: killing only the docker client would leave its Compose child running."""
     with contextlib.suppress(ProcessLookupError):
         os.killpg(process.pid, signal.SIGKILL)
 
 
-class _Bounded(DockerCompose):
-    """Its commands go through ``run``: its own have no time-out and get the terminal's Ctrl-C."""
+class _BoundedCompose(DockerCompose):
+    """A DockerCompose that uses ``run``, because its own commands have no time-out and receive Ctrl-C."""
 
     run: Callable[[Sequence[str]], object]
 
@@ -113,24 +111,24 @@ class _Bounded(DockerCompose):
 
 
 class ComposeProject:
-    """One project of one run. ``files``: the topology and the generated override, in this order."""
+    """The Compose project of one run. ``files`` are the topology and the generated override, in that order."""
 
     def __init__(self, name: str, files: Sequence[Path], environment: Mapping[str, str]) -> None:
         self.name = name
         self.files = [str(f.resolve()) for f in files]
         self.environment = {**environment, "COMPOSE_PROJECT_NAME": name}
-        self._compose = _Bounded(context=str(files[0].resolve().parent), compose_file_name=self.files)
-        self._compose.run = lambda command: self._bounded(command, "up", within=UP_LIMIT)
+        self._compose = _BoundedCompose(context=str(files[0].resolve().parent), compose_file_name=self.files)
+        self._compose.run = lambda command: self._run_bounded(command, "up", within=UP_LIMIT)
 
     def _run(self, *arguments: str, within: float, changed: Sequence[Path] = ()) -> str:
         files = [*self.files, *(str(file.resolve()) for file in changed)]
         command = ["docker", "compose", *(part for f in files for part in ("-f", f)), *arguments]
-        return self._bounded(command, " ".join(arguments), within=within)
+        return self._run_bounded(command, " ".join(arguments), within=within)
 
-    def _bounded(self, command: Sequence[str], what: str, *, within: float) -> str:
-        """Its standard output. Late or interrupted, the command is killed with its plug-in, which would go on creating."""
+    def _run_bounded(self, command: Sequence[str], what: str, *, within: float) -> str:
+        """Return the command's output. On a time-out or an interrupt, kill it together with the Compose plug-in."""
         with (
-            put_off() as obey_signals,
+            put_off() as deliver_signals,
             subprocess.Popen(
                 command,
                 stdin=subprocess.DEVNULL,
@@ -139,34 +137,32 @@ class ComposeProject:
                 text=True,
                 errors="replace",
                 env={**endpoint.cli_environment(), **self.environment},
-                start_new_session=True,  # Ctrl-C is for pytest, which then takes down what there is
+                start_new_session=True,  # Ctrl-C must reach only pytest, which then tears the stack down
             ) as process,
         ):
             try:
-                obey_signals()
-                out, said = process.communicate(timeout=within)
+                deliver_signals()
+                out, stderr = process.communicate(timeout=within)
             except subprocess.TimeoutExpired:
-                _end(process)
-                raise StackNotUp(f"docker compose {what} did not end within {within:.0f} s") from None
+                _kill_group(process)
+                raise StackNotUp(f"docker compose {what} did not finish within {within:.0f} s") from None
             except BaseException:
-                _end(process)
+                _kill_group(process)
                 raise
         if process.returncode != 0:
-            raise StackNotUp(f"docker compose {what} failed: {said.strip()[-800:]}")
+            raise StackNotUp(f"docker compose {what} failed: {stderr.strip()[-800:]}")
         return out
 
     def create(self) -> None:
-        """Make networks and containers without starting any: files are copied in before the first process runs."""
+        """Create networks and containers without starting them, so that files can be copied in first."""
         self._run("create", "--pull", "never", within=60)
 
     def replace(self, service: str, changed: Path) -> None:
-        """Another container in the place of a stopped one, not started: as the project has it with the file ``changed`` on top, with
-        the same volumes.
-        """
+        """Recreate a stopped container with the override file ``changed`` and the same volumes; do not start it."""
         self._run("create", "--pull", "never", "--force-recreate", service, within=60, changed=[changed])
 
     def start(self, *services: str) -> None:
-        """These services, or all of them; StackNotUp when compose has not done it within three minutes."""
+        """Start these services, or all. Raise StackNotUp if that takes more than three minutes."""
         self._compose.services = list(services)
         self._compose.pull = False
         self._compose.wait = False

@@ -1,4 +1,4 @@
-"""SIGINT and SIGTERM of this process while somebody else does the work: noted for them instead of obeyed."""
+"""Defers SIGINT and SIGTERM while a subprocess or a container does the work."""
 
 from __future__ import annotations
 
@@ -9,51 +9,51 @@ from collections.abc import Callable, Iterator
 from types import FrameType
 from typing import Any, Self
 
-BOTH = (signal.SIGINT, signal.SIGTERM)
+SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
-class NotedSignals:
-    """A context; ``seen`` in the order in which they came. Outside of the main thread signals do what they always do."""
+class SignalRecorder:
+    """A context manager that records signals in ``seen``, in order. It has no effect outside the main thread."""
 
     def __init__(self) -> None:
         self.seen: list[signal.Signals] = []
-        self._before: dict[signal.Signals, Any] = {}
+        self._previous_handlers: dict[signal.Signals, Any] = {}
 
     def __enter__(self) -> Self:
         if threading.current_thread() is threading.main_thread():
-            self._before = {number: signal.signal(number, self._note) for number in BOTH}
+            self._previous_handlers = {number: signal.signal(number, self._record) for number in SIGNALS}
         return self
 
     def __exit__(self, *_: object) -> None:
-        for number, handler in self._before.items():
+        for number, handler in self._previous_handlers.items():
             signal.signal(number, handler if handler is not None else signal.SIG_DFL)
-        self._before = {}
+        self._previous_handlers = {}
 
-    def obey(self) -> None:
-        """KeyboardInterrupt, with the signal's name, if one has come: there is nobody yet to hand it to."""
+    def raise_if_seen(self) -> None:
+        """Raise KeyboardInterrupt with the name of the first signal, if one has arrived."""
         if self.seen:
             raise KeyboardInterrupt(self.seen[0].name)
 
-    def _note(self, number: int, _frame: FrameType | None) -> None:
+    def _record(self, number: int, _frame: FrameType | None) -> None:
         self.seen.append(signal.Signals(number))
 
 
 @contextlib.contextmanager
 def put_off() -> Iterator[Callable[[], None]]:
-    """Signals that come in the block are obeyed when what is yielded is called, at its end at the latest.
+    """Defer signals until the yielded function is called or the block ends.
 
-    For the start of a process: interrupted within ``Popen``, it would run on and nobody would know its number.
+    This protects the start of a process: an interrupt inside ``Popen`` would leave it running with an unknown id.
     """
-    noted = NotedSignals()
+    recorder = SignalRecorder()
 
-    def obey() -> None:
-        noted.__exit__()
-        seen, noted.seen = noted.seen, []
+    def deliver() -> None:
+        recorder.__exit__()
+        seen, recorder.seen = recorder.seen, []
         for number in seen:
             signal.raise_signal(number)
 
-    with noted:
+    with recorder:
         try:
-            yield obey
+            yield deliver
         finally:
-            obey()
+            deliver()

@@ -1,6 +1,7 @@
-"""HTTP to a run's own members: never through a proxy that the environment names, for it could not reach them.
+"""Sends HTTP requests to the members of a run.
 
-Whose certificate they have doesn't matter: it is made for the names of real hosts.
+Proxy variables are ignored, because a proxy cannot reach the members. Certificates are not verified, because they are
+issued for the names of real hosts.
 """
 
 from __future__ import annotations
@@ -11,14 +12,14 @@ import requests
 
 
 def is_refusal(error: BaseException | None) -> bool:
-    """Whether a failed request came of a refused connection, and not of one that hung or broke."""
+    """Return whether a request failed because the connection was refused, rather than hanging or breaking."""
     while error is not None and not isinstance(error, ConnectionRefusedError):
         error = error.__cause__ or error.__context__
     return error is not None
 
 
-def ask(method: str, url: str, **options: Any) -> requests.Response:
-    """``requests.request`` on a connection of its own; ``options`` need a ``timeout``. Raises requests.RequestException."""
+def request(method: str, url: str, **options: Any) -> requests.Response:
+    """Send a request on a new connection. ``options`` must include a ``timeout``."""
     with requests.Session() as session:
         session.trust_env = session.verify = False
         return session.request(method, url, **options)

@@ -1,4 +1,4 @@
-"""What dead runs left on the engine: found by label, never by name, and only where the run's owner is provably dead."""
+"""Finds and removes the containers, networks and volumes of a run, by label and never by name."""
 
 from __future__ import annotations
 
@@ -23,27 +23,23 @@ GRACE = 60.0
 
 
 @dataclass(frozen=True)
-class LeftRun:
-    """One run with something on the engine.
-
-    ``alive``: its owner process still runs (or can't be known). ``kept``: it was left standing on purpose.
-    """
+class LeftoverRun:
+    """A run with resources on the engine."""
 
     name: str
-    alive: bool
-    things: tuple[Any, ...]
-    kept: bool = False
+    alive: bool  # its owner process is running, or its state is unknown
+    resources: tuple[Any, ...]
+    kept: bool = False  # it was left running on purpose
 
     @property
     def has_containers(self) -> bool:
-        return any(hasattr(thing, "exec_run") for thing in self.things)
+        return any(map(_is_container, self.resources))
 
 
 def owner_is_alive(labels: Mapping[str, str]) -> bool:
-    """Dead only if that can be proved: another host's run counts as alive; no process outlives a reboot.
+    """Return False only if the owner is provably dead. A run from another host counts as alive.
 
-    ``rmqha.start`` (start_of the owner) tells exactly whether its number was given again. Without it the wall clock has
-    to do, with a minute's grace.
+    The label ``rmqha.start`` reveals a reused process id. Without it, the wall clock is compared, with ``GRACE``.
     """
     if labels.get("rmqha.host") != socket.gethostname():
         return True
@@ -59,22 +55,22 @@ def owner_is_alive(labels: Mapping[str, str]) -> bool:
         return False
     except PermissionError:
         pass
-    state, began = _state_and_start(pid)
+    state, start_ticks = _state_and_start(pid)
     if state in ("Z", "X"):
         return False
-    if not began:
+    if not start_ticks:
         return True
     if labels.get("rmqha.start"):
-        return began == labels["rmqha.start"]
+        return start_ticks == labels["rmqha.start"]
     uptime = float(Path("/proc/uptime").read_text().split()[0])
-    began_at = time.time() - uptime + int(began) / os.sysconf("SC_CLK_TCK")
-    return began_at <= float(labels.get("rmqha.started", "inf")) + GRACE
+    started_at = time.time() - uptime + int(start_ticks) / os.sysconf("SC_CLK_TCK")
+    return started_at <= float(labels.get("rmqha.started", "inf")) + GRACE
 
 
-def start_of(pid: int) -> str:
-    """A process's start in clock ticks since boot (proc(5), field 22 of stat); empty where that can't be read.
+def read_start_ticks(pid: int) -> str:
+    """Return the start of a process in clock ticks since boot (field 22 of stat in proc(5)), or an empty string.
 
-    Not the time of ``/proc/PID``: that is the moment when somebody first looked there.
+    The time stamp of ``/proc/PID`` is unsuitable: it is the time of the first access.
     """
     return _state_and_start(pid)[1]
 
@@ -87,58 +83,35 @@ def _state_and_start(pid: int) -> tuple[str, str]:
         return "", ""
 
 
-def found(run: str = "") -> list[LeftRun]:
-    """Every run, or the one of this name. Runners first: one that is removed before the run inside it makes nothing anew."""
+def found(run: str = "") -> list[LeftoverRun]:
+    """Return all runs, or the named one. Runners come first, so that they cannot recreate what is removed next."""
     client = endpoint.connect(timeout=60)
-    only: dict[str, Any] = {"label": f"{RUN}={run}" if run else RUN}
-    things: dict[str, list[Any]] = {}
+    label_filter: dict[str, Any] = {"label": f"{RUN}={run}" if run else RUN}
+    resources: dict[str, list[Any]] = {}
     labels: dict[str, dict[str, str]] = {}
-    for thing in [
-        *client.containers.list(all=True, ignore_removed=True, filters=only),
-        *client.networks.list(filters=only),
-        *client.volumes.list(filters=only),
+    for resource in [
+        *client.containers.list(all=True, ignore_removed=True, filters=label_filter),
+        *client.networks.list(filters=label_filter),
+        *client.volumes.list(filters=label_filter),
     ]:
-        its = _labels(thing)
-        things.setdefault(its[RUN], []).append(thing)
-        labels[its[RUN]] = {**its, **labels.get(its[RUN], {})}
+        own_labels = _labels(resource)
+        resources.setdefault(own_labels[RUN], []).append(resource)
+        labels[own_labels[RUN]] = {**own_labels, **labels.get(own_labels[RUN], {})}
     return [
-        LeftRun(run, owner_is_alive(labels[run]), tuple(things[run]), KEPT in labels[run])
-        for run in sorted(things, key=lambda run: labels[run].get("rmqha.role") != "runner")
+        LeftoverRun(run, owner_is_alive(labels[run]), tuple(resources[run]), KEPT in labels[run])
+        for run in sorted(resources, key=lambda run: labels[run].get("rmqha.role") != "runner")
     ]
 
 
-def remove(run: LeftRun, say: Callable[[str], None]) -> bool:
-    """Containers first (with their anonymous volumes), then what they used. False if the engine kept something.
-
-    A runner, which is not of the run, may still be in its network: it is taken out.
-    """
-
-    def gone(thing: Any) -> bool:
-        name = getattr(thing, "name", thing.id)
-        try:
-            if hasattr(thing, "exec_run"):
-                thing.remove(force=True, v=True)
-            else:
-                _empty(thing)
-                thing.remove()
-        except docker.errors.NotFound:
-            return True
-        except docker.errors.APIError as error:
-            say(f"can't remove {name} of run {run.name}: {error.explanation or error}")
-            return False
-        say(f"removed {name} of run {run.name}")
-        return True
-
-    containers = [thing for thing in run.things if hasattr(thing, "exec_run")]
-    others = [thing for thing in run.things if thing not in containers]
-    with ThreadPoolExecutor(max_workers=8) as pool:
-        return all([*pool.map(gone, containers), *map(gone, others)])
+def remove(run: LeftoverRun, say: Callable[[str], None]) -> bool:
+    """Remove the containers of a run, then its networks and volumes. Return False if anything remains."""
+    return not _remove_resources(run, say)
 
 
 def take_down(run: str) -> None:
-    """Remove all of a run but the mark that it was kept, which a stack that is built anew keeps; ToolFailed if something stays.
+    """Remove a run except for its "kept" marker, which survives a rebuild. Raise ToolFailed if anything remains.
 
-    An interrupt is heeded when all is removed; a second one at once.
+    The first interrupt takes effect after the removal, a second one immediately.
     """
     try:
         _take_down(run)
@@ -148,28 +121,58 @@ def take_down(run: str) -> None:
 
 
 def _take_down(run: str) -> None:
-    said: list[str] = []
     for left in found(run):
-        things = tuple(thing for thing in left.things if KEPT not in _labels(thing))
-        if not remove(replace(left, things=things), said.append):
-            raise ToolFailed("; ".join(line for line in said if line.startswith("can't")))
+        resources = tuple(resource for resource in left.resources if KEPT not in _labels(resource))
+        if errors := _remove_resources(replace(left, resources=resources), lambda _: None):
+            raise ToolFailed("; ".join(errors))
 
 
-def _labels(thing: Any) -> dict[str, str]:
-    """A container has them at hand; a network or a volume in what the engine says of it."""
-    return dict(thing.labels if hasattr(thing, "labels") else (thing.attrs.get("Labels") or {}))
+def _remove_resources(run: LeftoverRun, say: Callable[[str], None]) -> list[str]:
+    """Return an error message for each resource that could not be removed."""
+    errors = []
+
+    def remove_one(resource: Any) -> None:
+        name = f"{getattr(resource, 'name', resource.id)} of run {run.name}"
+        try:
+            if _is_container(resource):
+                resource.remove(force=True, v=True)
+            else:
+                _disconnect_all(resource)
+                resource.remove()
+        except docker.errors.NotFound:
+            return
+        except docker.errors.APIError as error:
+            errors.append(message := f"could not remove {name}: {error.explanation or error}")
+            say(message)
+        else:
+            say(f"removed {name}")
+
+    with ThreadPoolExecutor(max_workers=8) as pool:
+        list(pool.map(remove_one, filter(_is_container, run.resources)))
+        for resource in run.resources:
+            if not _is_container(resource):
+                remove_one(resource)
+    return errors
 
 
-def _empty(thing: Any) -> None:
-    """A network without anybody in it, which else can't be removed."""
-    if hasattr(thing, "disconnect"):
-        thing.reload()
-        for container in thing.attrs.get("Containers") or {}:
-            thing.disconnect(container, force=True)
+def _is_container(resource: Any) -> bool:
+    return hasattr(resource, "exec_run")
+
+
+def _labels(resource: Any) -> dict[str, str]:
+    return dict(resource.labels if hasattr(resource, "labels") else (resource.attrs.get("Labels") or {}))
+
+
+def _disconnect_all(resource: Any) -> None:
+    """Disconnect all containers, such as a runner, from a network so that it can be removed."""
+    if hasattr(resource, "disconnect"):
+        resource.reload()
+        for container in resource.attrs.get("Containers") or {}:
+            resource.disconnect(container, force=True)
 
 
 def sweep(say: Callable[[str], None]) -> int:
-    """Remove what runs with a dead owner left, kept ones excepted; returns how many runs that were."""
+    """Remove the runs whose owner is dead, except kept ones, and return their number."""
     dead = [run for run in found() if not run.alive and not run.kept]
     for run in dead:
         remove(run, say)

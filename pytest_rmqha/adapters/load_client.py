@@ -1,4 +1,4 @@
-"""The load client of a run, while the stack stands: the wire to it, and what it tells of itself."""
+"""Connects to the load client's container: requests, responses and the events that it reports."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ import threading
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from concurrent.futures import TimeoutError as FutureTimeout
-from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -18,17 +17,17 @@ from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.timeline import Timeline
 
-STOPPING, BACK = 10.0, 2.0
-"""Seconds that the client may close connections for when it stops, and that an answer is under way."""
-RESERVED = {"stop": STOPPING + BACK, "republish": BACK, "get": STOPPING + BACK}
+STOP_TIME, RESPONSE_TIME = 10.0, 2.0  # seconds for the client to close its connections, and for a response to arrive
+RESERVED = {"stop": STOP_TIME + RESPONSE_TIME, "republish": RESPONSE_TIME, "get": STOP_TIME + RESPONSE_TIME}
 
 SERVICE = "rmqha-client"
 
 
 @dataclass
 class LoadClient:
-    """``wire``: None while nobody is attached. ``on_load`` is told (monotonic seconds, confirmed, delivered), both totals, in
-    the wire's thread.
+    """The load client of a run. ``wire`` is None while it is detached.
+
+    ``on_load`` is called in the reader thread with the monotonic time and the confirmed and delivered totals.
     """
 
     engine: Engine
@@ -37,31 +36,32 @@ class LoadClient:
     wire: Wire | None = field(default=None, init=False)
 
     def attach(self) -> None:
-        """Its container runs; ToolFailed when it does not answer within 20 s."""
-        self.wire = Wire(self.engine.attach(SERVICE), self._take)
+        """Attach to the running container. Raise ToolFailed if the client does not respond within 20 s."""
+        self.wire = Wire(self.engine.attach(SERVICE), self._dispatch)
         self.wire.ask("hello", within=20)
 
     def end(self) -> None:
-        """The client's process ends with its stream, whether it answers or not."""
+        """Close the stream, which ends the client's process whether or not it responds."""
         if self.wire is not None:
-            with suppress(HarnessError, OSError):
+            with contextlib.suppress(HarnessError, OSError):
                 self.wire.ask("bye", within=3)
             self.wire.close()
             self.wire = None
 
-    def _take(self, event: Mapping[str, Any]) -> None:
+    def _dispatch(self, event: Mapping[str, Any]) -> None:
         if event["event"] == "load":
             self.on_load(float(event["at"]), int(event["confirmed"]), int(event["delivered"]))
             return
-        known = {k: v for k, v in event.items() if k not in ("event", "at", "role")}
-        self.timeline.add("client", str(event.get("role", "client")), str(event["event"]), at=event.get("at"), **known)
+        details = {k: v for k, v in event.items() if k not in ("event", "at", "role")}
+        self.timeline.add(
+            "client", str(event.get("role", "client")), str(event["event"]), at=event.get("at"), **details
+        )
 
 
 class Wire:
-    """``raw``: the attached socket (docker SDK's SocketIO or a socket). ``on_event`` is called in the reader thread.
+    """The JSON-lines protocol over an attached socket or SocketIO. ``on_event`` is called in the reader thread.
 
-    A request's number is given once in a process, to any wire: an answer that comes too late is nobody's, and also a
-    second wire to the same client can't take it for its own.
+    Request ids are unique within the process, so a late response never matches another request, even on another wire.
     """
 
     _ids = itertools.count(1)
@@ -79,36 +79,36 @@ class Wire:
         self._reader.start()
 
     def ask(self, verb: str, within: float = 30, **arguments: Any) -> Mapping[str, Any]:
-        """One request; ToolFailed when its answer is not ok or not here after ``within`` seconds.
+        """Send one request. Raise ToolFailed if it fails or has no response after ``within`` seconds.
 
-        The client answers one request after the other, so verbs that wait there (RESERVED) are told how long they may:
-        one that we have given up would make the next one late as well.
+        The client handles requests in turn, so blocking verbs (``RESERVED``) receive a time limit: an abandoned request
+        would otherwise delay the next one.
         """
         __tracebackhide__ = True  # arguments may hold a password; pytest would print them
-        number = next(self._ids)
+        request_id = next(self._ids)
         if verb in RESERVED:
             arguments["within"] = max(1.0, within - RESERVED[verb])
         future: Future[Mapping[str, Any]] = Future()
         with self._lock:
             if self.closed:
-                raise ToolFailed(f"the load client is gone ({self.closed}); asked for {verb!r}")
-            self._waiting[number] = future
-            line = json.dumps({"id": number, "do": verb, **arguments}).encode() + b"\n"
+                raise ToolFailed(f"the load client is gone ({self.closed}); the request was {verb!r}")
+            self._waiting[request_id] = future
+            line = json.dumps({"id": request_id, "do": verb, **arguments}).encode() + b"\n"
             try:
                 self._socket.sendall(line)
             except OSError as error:
-                del self._waiting[number]
-                raise ToolFailed(f"the load client is gone ({error}); asked for {verb!r}") from error
+                del self._waiting[request_id]
+                raise ToolFailed(f"the load client is gone ({error}); the request was {verb!r}") from error
         try:
-            answer = future.result(timeout=within)
+            response = future.result(timeout=within)
         except FutureTimeout:
             raise ToolFailed(f"the load client did not answer {verb!r} within {within:.0f} s") from None
         finally:
             with self._lock:
-                self._waiting.pop(number, None)
-        if not answer.get("ok"):
-            raise ToolFailed(f"the load client refused {verb!r}: {answer.get('error')}")
-        return answer
+                self._waiting.pop(request_id, None)
+        if not response.get("ok"):
+            raise ToolFailed(f"the load client refused {verb!r}: {response.get('error')}")
+        return response
 
     def close(self) -> None:
         with contextlib.suppress(OSError):
@@ -116,7 +116,7 @@ class Wire:
         with contextlib.suppress(OSError):
             self._raw.close()
 
-    def _exactly(self, size: int) -> bytes:
+    def _receive(self, size: int) -> bytes:
         data = b""
         while len(data) < size:
             part = self._socket.recv(size - len(data))
@@ -130,8 +130,8 @@ class Wire:
         reason = "its stream ended"
         try:
             while True:
-                header = self._exactly(8)
-                body = self._exactly(int.from_bytes(header[4:], "big"))
+                header = self._receive(8)
+                body = self._receive(int.from_bytes(header[4:], "big"))
                 if header[0] != 1:
                     self.stderr.append(body.decode(errors="replace"))
                     del self.stderr[:-200]
@@ -139,20 +139,20 @@ class Wire:
                 *lines, pending = (pending + body).split(b"\n")
                 for line in lines:
                     if line.strip():
-                        self._take(json.loads(line))
+                        self._dispatch(json.loads(line))
         except (EOFError, OSError):
             pass
         except ValueError as error:
             reason = f"it sent something that is not a JSON line: {error}"
-        except Exception as error:  # whoever waits must be told at once, whatever ended this thread
-            reason = f"its line could not be taken: {type(error).__name__}: {error}"
+        except Exception as error:  # pending requests must fail immediately, whatever ended this thread
+            reason = f"its message could not be processed: {type(error).__name__}: {error}"
         with self._lock:
             self.closed = reason
             for future in self._waiting.values():
                 if not future.done():
                     future.set_exception(ToolFailed(f"the load client is gone: {reason}"))
 
-    def _take(self, message: Mapping[str, Any]) -> None:
+    def _dispatch(self, message: Mapping[str, Any]) -> None:
         if "event" in message:
             self._on_event(message)
             return

@@ -1,6 +1,6 @@
-"""Packet filters in a container's network namespace, set from a helper and read back with their counters.
+"""Sets nftables rules in a container's network namespace, from a helper container.
 
-A syntax error in nft leaves *no* cut, so a rule counts only when it is listed again afterwards.
+A syntax error would leave the traffic flowing, so every rule is read back.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.adapters.bounded import ExecResult
 from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.errors import ToolFailed
 
@@ -18,18 +19,17 @@ HOOKS = ("input", "output")
 
 @dataclass(frozen=True)
 class PacketFilter:
-    """Drops in and out of one member. ``rules`` are nft match expressions without verdict, each for a hook (input, output)."""
+    """Drops packets to and from one member. A rule is a hook (input or output) and an nft match expression."""
 
     engine: Engine
     service: str
     image: str
 
     def drop(self, rules: Sequence[tuple[str, str]]) -> None:
-        """All rules in one transaction. Where some stand already these are left alone, and it is ToolFailed."""
+        """Install all rules in one transaction. If rules already exist, keep them and raise ToolFailed."""
         if not rules or any(hook not in HOOKS for hook, _ in rules):
-            raise ToolFailed(
-                f"drop rules for {self.service}: {list(rules)}; at least one, each for {' or '.join(HOOKS)}"
-            )
+            hooks = ", ".join(hook for hook, _ in rules) or "none"
+            raise ToolFailed(f"expected at least one input or output drop rule for {self.service}, got {hooks}")
         lines = [f"create table inet {TABLE}", f"table inet {TABLE} {{"]
         for hook in HOOKS:
             lines.append(f"  chain {hook} {{\n    type filter hook {hook} priority -10; policy accept;")
@@ -37,35 +37,31 @@ class PacketFilter:
             lines.append("  }")
         lines.append("}")
         script = "nft -f - <<'END'\n" + "\n".join(lines) + "\nEND\nnft list table inet " + TABLE
-        answer = self.engine.in_network_of(self.service, self.image, script)
-        if answer.code != 0 or answer.out.count(" drop") != len(rules):
-            raise ToolFailed(f"nft rules did not stand on {self.service}: {(answer.err or answer.out).strip()[:400]}")
+        result = self.engine.in_network_of(self.service, self.image, script)
+        if result.code != 0 or result.out.count(" drop") != len(rules):
+            raise _failure(f"the drop rules on {self.service} could not be installed", result)
 
     def lift(self) -> None:
-        """Remove the table; none there is fine. A table that stays raises ToolFailed."""
+        """Remove the rules, if there are any. Raise ToolFailed if they remain."""
         script = f"nft delete table inet {TABLE} 2>/dev/null || true; nft list tables"
-        answer = self.engine.in_network_of(self.service, self.image, script)
-        if answer.code != 0 or TABLE in answer.out:
-            raise ToolFailed(
-                f"the drop rules on {self.service} could not be removed: {(answer.err or answer.out).strip()[:400]}"
-            )
+        result = self.engine.in_network_of(self.service, self.image, script)
+        if result.code != 0 or TABLE in result.out:
+            raise _failure(f"the drop rules on {self.service} could not be removed", result)
 
     def dropped(self) -> int | None:
-        """Packets dropped so far; None when no rules stand, which nft itself must say: its failure is ToolFailed."""
+        """Return the number of dropped packets, or None if there are no rules. Raise ToolFailed if nft fails."""
         script = f"nft list tables; nft list table inet {TABLE} 2>/dev/null || true"
-        answer = self.engine.in_network_of(self.service, self.image, script)
-        if answer.code != 0:
-            raise ToolFailed(
-                f"the drop rules on {self.service} could not be listed: {(answer.err or answer.out).strip()[:400]}"
-            )
-        if TABLE not in answer.out:
+        result = self.engine.in_network_of(self.service, self.image, script)
+        if result.code != 0:
+            raise _failure(f"the drop rules on {self.service} could not be listed", result)
+        if TABLE not in result.out:
             return None
-        return sum(int(n) for n in re.findall(r"packets (\d+)", answer.out))
+        return sum(int(n) for n in re.findall(r"packets (\d+)", result.out))
 
 
 @dataclass(frozen=True)
 class NetworkRedirect:
-    """What ``service`` sends to ``target`` goes to ``via``; both are ``address:port``."""
+    """Redirects the traffic that ``service`` sends to ``target`` to ``via``; both are ``address:port``."""
 
     engine: Engine
     service: str
@@ -87,34 +83,34 @@ class NetworkRedirect:
             "  }",
             "}",
         ]
-        script = (
-            "nft -f - <<'END'\n" + "\n".join(lines) + f"\nEND\nnft list table ip {self._table}\n{_broken(self.target)}"
-        )
-        answer = self.engine.in_network_of(self.service, self.image, script)
-        if answer.code != 0 or "dnat to" not in answer.out:
-            raise ToolFailed(f"the detour on {self.service} did not stand: {(answer.err or answer.out).strip()[:400]}")
+        script = "nft -f - <<'END'\n" + "\n".join(lines) + f"\nEND\nnft list table ip {self._table}\n"
+        result = self.engine.in_network_of(self.service, self.image, script + _reset_script(self.target))
+        if result.code != 0 or "dnat to" not in result.out:
+            raise _failure(f"the detour on {self.service} could not be installed", result)
 
     def lift(self) -> None:
-        """Remove it; none there is fine. One that stays raises ToolFailed."""
-        script = f"nft delete table ip {self._table} 2>/dev/null || true\n{_broken(self.target)}\nnft list tables"
-        answer = self.engine.in_network_of(self.service, self.image, script)
-        if answer.code != 0 or self._table in answer.out:
-            raise ToolFailed(
-                f"the detour on {self.service} could not be removed: {(answer.err or answer.out).strip()[:400]}"
-            )
+        """Remove the redirection, if there is one. Raise ToolFailed if it remains."""
+        script = f"nft delete table ip {self._table} 2>/dev/null || true\n{_reset_script(self.target)}\nnft list tables"
+        result = self.engine.in_network_of(self.service, self.image, script)
+        if result.code != 0 or self._table in result.out:
+            raise _failure(f"the detour on {self.service} could not be removed", result)
 
     def connections(self) -> int | None:
         script = f"nft list tables; nft list table ip {self._table} 2>/dev/null || true"
-        answer = self.engine.in_network_of(self.service, self.image, script)
-        if answer.code != 0:
-            raise ToolFailed(f"the detour on {self.service} could not be listed: {answer.err.strip()[:400]}")
-        if self._table not in answer.out:
+        result = self.engine.in_network_of(self.service, self.image, script)
+        if result.code != 0:
+            raise _failure(f"the detour on {self.service} could not be listed", result)
+        if self._table not in result.out:
             return None
-        return sum(int(n) for n in re.findall(r"packets (\d+)", answer.out))
+        return sum(int(n) for n in re.findall(r"packets (\d+)", result.out))
 
 
-def _broken(target: str) -> str:
-    """Close this member's connections to ``target`` (translated ones keep it as their peer) and fail if one is still there."""
+def _failure(message: str, result: ExecResult) -> ToolFailed:
+    return ToolFailed(f"{message}: {(result.err or result.out).strip()[:400]}")
+
+
+def _reset_script(target: str) -> str:
+    """Return a script that closes the connections to ``target``, redirected ones too, and fails if one remains."""
     address, port = target.split(":")
     to = f"state connected dst {address} dport = {port}"
     return (

@@ -15,7 +15,7 @@ from pytest_rmqha.adapters.engine import TROUBLE
 from pytest_rmqha.errors import ToolFailed
 
 LIMITS = {"broker": 65_536, "balancer": 524_288}
-"""What they get on a Debian server: RabbitMQ from its unit file, HAProxy from systemd's default hard limit."""
+"""These are a Debian server's limits: RabbitMQ's from its unit file, HAProxy's from systemd's default."""
 
 
 def granted_limits(client: Any, image: str, labels: Mapping[str, str]) -> dict[str, int]:

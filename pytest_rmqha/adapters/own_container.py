@@ -1,10 +1,11 @@
-"""The container that this process itself runs in, if ``rmqha run`` made it: its way into a run's network, and its owner.
+"""Connects the runner container of ``rmqha run`` to a run's network, and identifies the owner of a run.
 
-Outside of such a container nothing here does anything but say that this process owns its runs.
+Outside a runner, ``join`` and ``leave`` do nothing and the owner is this process.
 """
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import socket
@@ -15,98 +16,92 @@ import docker.errors
 from docker.models.networks import Network
 
 from pytest_rmqha.adapters.engine import RUN_LABEL, TROUBLE, Engine
-from pytest_rmqha.adapters.leftovers import start_of
+from pytest_rmqha.adapters.leftovers import read_start_ticks
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
 NAME, OWNER = "RMQHA_RUNNER", "RMQHA_RUNNER_OWNER"
-RUNNER_LABEL = "rmqha.runner"
-"""On everything that a run inside a runner makes: the runner's name."""
+RUNNER_LABEL = "rmqha.runner"  # the runner's name, on everything that a run inside it creates
 
 
 def name() -> str | None:
-    """The runner's name; None outside of one."""
+    """Return the runner's name, or None outside a runner."""
     return os.environ.get(NAME) or None
 
 
 def owner_labels() -> dict[str, str]:
-    """The labels that say whose a run is: this process's, or those of the ``rmqha run`` outside that waits for it.
+    """Return the labels that identify the owner of a run: this process, or the ``rmqha run`` that started it.
 
-    A process number of this container means nothing on the host, and this container's name nothing to ``leftovers``: the
-    run lives exactly as long as the process outside.
+    A process id or host name from inside the runner would mean nothing to ``leftovers`` on the host.
     """
-    handed = os.environ.get(OWNER)
-    if name() is None or not handed:
-        return _this_process()
-    return {**_read(handed), RUNNER_LABEL: str(name())}
+    encoded = os.environ.get(OWNER)
+    if name() is None or not encoded:
+        return _process_labels()
+    return {**_parse_labels(encoded), RUNNER_LABEL: str(name())}
 
 
-def _read(handed: str) -> dict[str, str]:
+def _parse_labels(encoded: str) -> dict[str, str]:
     try:
-        return {str(label): str(value) for label, value in json.loads(handed).items()}
+        return {str(label): str(value) for label, value in json.loads(encoded).items()}
     except (ValueError, AttributeError):
-        raise UserInputError(
-            f"environment {OWNER}", handed, "what 'rmqha run' sets", f"unset it together with {NAME}"
-        ) from None
+        remedy = f"unset it together with {NAME}"
+        raise UserInputError(f"environment {OWNER}", encoded, "a value set by 'rmqha run'", remedy) from None
 
 
-def _this_process() -> dict[str, str]:
+def _process_labels() -> dict[str, str]:
     boot = Path("/proc/sys/kernel/random/boot_id")
     return {
         "rmqha.pid": str(os.getpid()),
         "rmqha.host": socket.gethostname(),
         "rmqha.boot-id": boot.read_text().strip() if boot.exists() else "",
-        "rmqha.start": start_of(os.getpid()),
+        "rmqha.start": read_start_ticks(os.getpid()),
     }
 
 
 def environment(runner: str, owner: Mapping[str, str]) -> dict[str, str]:
-    """What a runner's process must find to know that it is in one."""
+    """Return the variables that tell a process that it is in a runner."""
     return {NAME: runner, OWNER: json.dumps(dict(owner))}
 
 
 def join(engine: Engine, address: str) -> None:
-    """Connect this container to the run's network, which exists, at ``address``. Being in it already is fine."""
+    """Connect the runner to the run's network at ``address``, unless it is already connected."""
     own = name()
     if own is None:
         return
     try:
-        own_id = _id_of(engine, own)
-        network = _network(engine)
+        own_id = _find_container_id(engine, own)
+        network = _find_network(engine)
         if network is None:
-            raise ToolFailed(f"the runner can't join the network of run {engine.run}: there is none")
+            raise ToolFailed(f"the runner could not join the network of run {engine.run}: it does not exist")
         if own_id not in (network.attrs.get("Containers") or {}):
             network.connect(own_id, ipv4_address=address)
     except TROUBLE as error:
-        raise ToolFailed(f"the runner can't join the network of run {engine.run} at {address}: {error}") from error
+        raise ToolFailed(f"the runner could not join the network of run {engine.run} at {address}: {error}") from error
 
 
-def _id_of(engine: Engine, own: str) -> str:
+def _find_container_id(engine: Engine, own: str) -> str:
     try:
         return str(engine.client.containers.get(own).id)
     except docker.errors.NotFound:
         raise UserInputError(
             f"environment {NAME}",
-            f"{own}, which the engine does not know",
-            "the container that this process runs in, made by the engine that it asks",
-            "start the run with 'rmqha run'; its --engine-socket must be that engine's own",
+            f"{own}, which does not exist on the engine",
+            "the name of the container in which this process runs",
+            "start the run with 'rmqha run', and set --engine-socket to the socket of the same engine",
         ) from None
 
 
 def leave(engine: Engine) -> None:
-    """Out of the run's network, which could not be removed otherwise. Never raises: that removal fails then, and says why."""
+    """Disconnect the runner so that the network can be removed. Errors are left for that removal to report."""
     own = name()
     if own is None:
         return
-    try:
-        network = _network(engine)
-        if network is not None:
+    with contextlib.suppress(*TROUBLE):
+        if (network := _find_network(engine)) is not None:
             network.disconnect(own, force=True)
-    except TROUBLE:
-        pass
 
 
-def _network(engine: Engine) -> Network | None:
-    """The network with the run's label, with what is connected to it."""
+def _find_network(engine: Engine) -> Network | None:
+    """Return the run's network, reloaded so that it lists its containers."""
     found = engine.client.networks.list(filters={"label": f"{RUN_LABEL}={engine.run}"})
     if not found:
         return None

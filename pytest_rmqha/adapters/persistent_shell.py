@@ -1,6 +1,6 @@
-"""A short question that a container is asked many times a second: one process inside stays and answers.
+"""Runs a frequently polled command through one long-lived shell in a container.
 
-Every ``exec`` costs some 0.1 s of a core, which the stack on the same machine then lacks. Here an answer costs one fork.
+Each ``exec`` costs about 0.1 s of CPU time that the stack then lacks. Here each call costs one fork.
 """
 
 from __future__ import annotations
@@ -12,57 +12,56 @@ import threading
 from collections.abc import Sequence
 from typing import Any
 
-from pytest_rmqha.adapters.bounded import HEAD, STDERR, Answer
+from pytest_rmqha.adapters.bounded import FRAME_HEADER, STDERR, ExecResult
 from pytest_rmqha.errors import ToolFailed
 
-WITHIN = 5.0
-"""Seconds for one answer."""
+TIMEOUT = 5.0  # seconds per call
 END = b"\0"
-# It ends with its input, so at the latest with this program. The question comes that way, too: in its command line "haproxy" would
-# stand all the time, and a keepalived whose check is ``pgrep -f haproxy`` would never miss a dead one.
+# The loop ends when its input closes. The command is sent as input, too: a permanent "haproxy" in the shell's command
+# line would hide a dead HAProxy from a keepalived check that uses ``pgrep -f haproxy``.
 LOOP = r"""while IFS= read -r asked; do eval "$asked" </dev/null; printf '\0%s\0' $?; done"""
 
 
-class KeptShell:
-    """``command`` in one container, as often as wanted. After any trouble (the container was started again) it begins anew."""
+class PersistentShell:
+    """Runs ``command`` repeatedly in one container. The shell is restarted after any error."""
 
     def __init__(self, api: Any, container: str, command: Sequence[str]) -> None:
         self._api, self._container, self._command = api, container, tuple(command)
         self._stream: tuple[Any, io.BufferedReader] | None = None
-        self._is_one_way = False
+        self._is_read_only = False
         self._lock = threading.Lock()
 
-    def ask(self) -> Answer:
-        """ToolFailed where the process has ended, says nothing for 5 s, or can't be had: an ``exec`` may still be answered."""
+    def ask(self) -> ExecResult:
+        """Run the command. Raise ToolFailed if the shell is unavailable or silent for 5 s; ``exec`` may still work."""
         with self._lock:
-            answer = None
+            result = None
             try:
                 if self._stream is None:
-                    self._stream = self._begun()
+                    self._stream = self._open()
                 socket, reader = self._stream
                 socket.sendall(f"{shlex.join(self._command)}\n".encode())
-                answer = _answer(reader)
-                return answer
-            except Exception as error:  # docker's, HTTP's or the socket's own: each says only that it is over
-                raise ToolFailed(f"no answer to {' '.join(self._command)}: {error}") from error
+                result = _read_result(reader)
+                return result
+            except Exception as error:  # any Docker, HTTP or socket error means that the shell is unusable
+                raise ToolFailed(f"no response to {' '.join(self._command)}: {error}") from error
             finally:
-                if answer is None:  # also when the user breaks it off: the next question would get this one's answer
-                    self._end()
+                if result is None:  # also after an interrupt, or the next call would read this call's output
+                    self._close()
 
-    def _begun(self) -> tuple[Any, io.BufferedReader]:
-        if self._is_one_way:
-            raise ToolFailed("the way to the engine can't be written to")
-        made = self._api.exec_create(self._container, ["sh", "-c", LOOP], stdin=True)
-        raw = self._api.exec_start(made["Id"], socket=True)
+    def _open(self) -> tuple[Any, io.BufferedReader]:
+        if self._is_read_only:
+            raise ToolFailed("the connection to the engine is read-only")
+        created = self._api.exec_create(self._container, ["sh", "-c", LOOP], stdin=True)
+        raw = self._api.exec_start(created["Id"], socket=True)
         socket = getattr(raw, "_sock", None)
-        if socket is None:  # by SSH
-            self._is_one_way = True
+        if socket is None:  # an SSH connection
+            self._is_read_only = True
             raw.close()
-            return self._begun()
-        socket.settimeout(WITHIN)
+            return self._open()
+        socket.settimeout(TIMEOUT)
         return socket, io.BufferedReader(raw)
 
-    def _end(self) -> None:
+    def _close(self) -> None:
         if self._stream is not None:
             socket, reader = self._stream
             self._stream = None
@@ -72,13 +71,13 @@ class KeptShell:
                 socket.close()
 
 
-def _answer(reader: io.BufferedReader) -> Answer:
+def _read_result(reader: io.BufferedReader) -> ExecResult:
     out, err = bytearray(), bytearray()
     while out.count(END) < 2:
-        head = reader.read(HEAD.size)
-        if len(head) < HEAD.size:
-            raise ToolFailed("its output has ended")
-        kind, size = HEAD.unpack(head)
+        head = reader.read(FRAME_HEADER.size)
+        if len(head) < FRAME_HEADER.size:
+            raise ToolFailed("the shell closed its output")
+        kind, size = FRAME_HEADER.unpack(head)
         (err if kind == STDERR else out).extend(reader.read(size))
-    said, code, _ = bytes(out).split(END)
-    return Answer(int(code), said.decode(errors="replace"), err.decode(errors="replace"))
+    stdout, code, _ = bytes(out).split(END)
+    return ExecResult(int(code), stdout.decode(errors="replace"), err.decode(errors="replace"))

@@ -1,7 +1,7 @@
-"""Hosts that outlive their brokers: when a container ends its address ends with it, and nobody refuses those who dial it.
+"""Keeps the address of a stopped broker in use, so that connections to it are refused.
 
-On a real host whose broker was stopped or killed the kernel refuses at once. Here a small container takes the address over and
-refuses, until the broker's own container starts again. The broker's image, its files and its network stay as they are.
+A real host refuses connections once its broker has stopped, but a container's address disappears with it. A placeholder
+container therefore holds the address until the broker starts again. The broker's container is unchanged.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pytest_rmqha.adapters.engine import TROUBLE, Engine
 from pytest_rmqha.errors import ToolFailed
 
 FOREVER = ["sleep", "1000000"]
-DIAL = """
+PROBE = """
 import socket, sys
 try:
     socket.create_connection((sys.argv[1], int(sys.argv[2])), timeout=1.0).close()
@@ -28,44 +28,44 @@ except OSError:
 
 
 class StandIns:
-    """One for each broker whose container has ended; made when it is first needed, found again by its name."""
+    """The placeholder containers of a run: one per stopped broker, created on first use and found by name."""
 
     def __init__(self, engine: Engine, image: str, witness: str) -> None:
         self._engine = engine
         self._image = image
-        self._witness = witness
+        self._prober = witness
 
     def hold(self, service: str) -> None:
-        """Take the address of a container that has ended. Some 0.5 s, in which nobody has it."""
+        """Take over the address of a stopped container. The address is unassigned for about 0.5 s."""
         try:
-            stand_in = self._of(service) or self._made_for(service)
-            stand_in.start()
+            placeholder = self._find(service) or self._create(service)
+            placeholder.start()
         except TROUBLE as error:
             if "already in use" in str(error):
-                raise ToolFailed(f"{service} has not ended: its address is still in use") from error
-            raise ToolFailed(f"nobody could take over the address of {service}: {error}") from error
+                raise ToolFailed(f"{service} has not stopped: its address is still in use") from error
+            raise ToolFailed(f"the placeholder could not take over the address of {service}: {error}") from error
 
     def give_back(self, service: str) -> None:
-        """Before the broker's own container starts. Nothing where nobody holds it."""
+        """Release the address, if it is held, before the broker's container starts."""
         try:
-            if (stand_in := self._of(service)) is not None and stand_in.status == "running":
-                stand_in.kill()
+            if (placeholder := self._find(service)) is not None and placeholder.status == "running":
+                placeholder.kill()
         except TROUBLE as error:
-            raise ToolFailed(f"the address of {service} is still held by its stand-in: {error}") from error
+            raise ToolFailed(f"the address of {service} is still held by its placeholder: {error}") from error
 
     def answer(self, address: str, port: int) -> str:
-        """What another member of the network gets that dials the address: open, refused, or silent after a second."""
-        return self._engine.must(self._witness, "python3", "-c", DIAL, address, str(port)).strip()
+        """Probe the address from another member. Return "open", "refused" or, after a second, "silent"."""
+        return self._engine.must(self._prober, "python3", "-c", PROBE, address, str(port)).strip()
 
     def _name(self, service: str) -> str:
         return f"{self._engine.container(service).name}-host"
 
-    def _of(self, service: str) -> Container | None:
+    def _find(self, service: str) -> Container | None:
         with contextlib.suppress(docker.errors.NotFound):
             return self._engine.client.containers.get(self._name(service))
         return None
 
-    def _made_for(self, service: str) -> Container:
+    def _create(self, service: str) -> Container:
         broker = self._engine.container(service)
         ((network, attachment),) = broker.attrs["NetworkSettings"]["Networks"].items()
         address = attachment["IPAMConfig"]["IPv4Address"]

@@ -1,6 +1,6 @@
-"""What a queue has *now*, messages and consumers: a passive declaration over AMQP, which the queue's leader itself answers.
+"""Reads a queue's current message and consumer counts from its leader, with a passive AMQP declaration.
 
-The management API tells what the queue last reported, up to 5 s ago.
+The figures in the management API can be up to 5 s old.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from pika.adapters.blocking_connection import BlockingChannel
 from pytest_rmqha.client.tls import unverified
 from pytest_rmqha.errors import ToolFailed
 
-WITHIN = 5.0
-Question = Callable[[BlockingChannel, str], tuple[int, int]]
+TIMEOUT = 5.0
+Query = Callable[[BlockingChannel, str], tuple[int, int]]
 
 
 @dataclass(frozen=True)
-class Door:
-    """Where and as whom a broker is asked."""
+class AmqpEndpoint:
+    """The AMQP address of a broker and the credentials for it."""
 
     host: str
     user: str
@@ -34,25 +34,25 @@ class Door:
     tls: bool = False
 
     def counts(self, vhost: str, queue: str) -> tuple[int, int]:
-        """(messages that are ready, consumers). ToolFailed when the queue is not there, or nobody answers for it within 5 s: its leader may be gone."""
-        return self._in_time(vhost, queue, _counts)
+        """Return (ready messages, consumers). Raise ToolFailed if the queue is missing or silent for 5 s."""
+        return self._query_with_timeout(vhost, queue, _read_counts)
 
     def consumers(self, vhost: str, queue: str) -> int:
-        """As ``counts``, and no message is touched: for a queue under load. A quorum queue whose leader is silent says 0."""
-        return self._in_time(vhost, queue, _declared)[1]
+        """Return the consumer count without touching a message. A quorum queue with a silent leader reports 0."""
+        return self._query_with_timeout(vhost, queue, _declare_passively)[1]
 
-    def _in_time(self, vhost: str, queue: str, question: Question) -> tuple[int, int]:
-        answer: handover.Queue[tuple[int, int] | Exception] = handover.Queue(1)
-        threading.Thread(target=lambda: answer.put(self._asked(vhost, queue, question)), daemon=True).start()
+    def _query_with_timeout(self, vhost: str, queue: str, query: Query) -> tuple[int, int]:
+        replies: handover.Queue[tuple[int, int] | Exception] = handover.Queue(1)
+        threading.Thread(target=lambda: replies.put(self._query(vhost, queue, query)), daemon=True).start()
         try:
-            said = answer.get(timeout=WITHIN)
+            reply = replies.get(timeout=TIMEOUT)
         except handover.Empty:
-            raise ToolFailed(f"queue {queue} gives no answer at {self.host} within {WITHIN:g} s") from None
-        if isinstance(said, Exception):
-            raise ToolFailed(f"queue {queue} at {self.host}: {type(said).__name__} {said}") from said
-        return said
+            raise ToolFailed(f"queue {queue} gives no answer at {self.host} within {TIMEOUT:g} s") from None
+        if isinstance(reply, Exception):
+            raise ToolFailed(f"queue {queue} at {self.host}: {type(reply).__name__} {reply}") from reply
+        return reply
 
-    def _asked(self, vhost: str, queue: str, question: Question) -> tuple[int, int] | Exception:
+    def _query(self, vhost: str, queue: str, query: Query) -> tuple[int, int] | Exception:
         parameters = pika.ConnectionParameters(
             host=self.host,
             port=self.port,
@@ -60,32 +60,32 @@ class Door:
             ssl_options=pika.SSLOptions(unverified()) if self.tls else None,
             credentials=pika.PlainCredentials(self.user, self.password),
             socket_timeout=2,
-            stack_timeout=WITHIN,
+            stack_timeout=TIMEOUT,
             client_properties={"connection_name": "rmqha.counts"},
         )
         try:
             connection = pika.BlockingConnection(parameters)
             try:
-                return question(connection.channel(), queue)
+                return query(connection.channel(), queue)
             finally:
                 with contextlib.suppress(pika.exceptions.AMQPError):
                     connection.close()
-        except Exception as error:  # raised where it is waited for
+        except Exception as error:  # re-raised in the waiting thread
             return error
 
 
-def _declared(channel: BlockingChannel, queue: str) -> tuple[int, int]:
-    said: Any = channel.queue_declare(queue, passive=True).method  # pika says of each field that it may be None
-    return int(said.message_count), int(said.consumer_count)
+def _declare_passively(channel: BlockingChannel, queue: str) -> tuple[int, int]:
+    reply: Any = channel.queue_declare(queue, passive=True).method  # pika types every field as optional
+    return int(reply.message_count), int(reply.consumer_count)
 
 
-def _counts(channel: BlockingChannel, queue: str) -> tuple[int, int]:
-    """A quorum queue whose leader is silent for 250 ms says 0, too: 0 counts when a get finds the queue empty, as well."""
-    ready, consumers = _declared(channel, queue)
+def _read_counts(channel: BlockingChannel, queue: str) -> tuple[int, int]:
+    """Confirm a count of 0 with basic.get: a quorum queue also reports 0 if its leader is silent for 250 ms."""
+    ready, consumers = _declare_passively(channel, queue)
     method: Any
     if ready == 0:
         method, _, _ = channel.basic_get(queue)
         if method is not None:
             channel.basic_nack(method.delivery_tag, requeue=True)
-            raise ToolFailed("it said 0, and gave a message out")
+            raise ToolFailed("the queue reported 0 messages but delivered one")
     return ready, consumers

@@ -1,4 +1,4 @@
-"""Whether this process reaches the containers of a run by their addresses. On Docker Desktop and remote engines it can't."""
+"""Checks that this process can reach container addresses, which it cannot with Docker Desktop or a remote engine."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pytest_rmqha.adapters import own_container
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.waiting import Budget, await_match, seconds
 
-TRY = 1.0
+CONNECT_TIMEOUT = 1.0
 WITHIN = seconds(5)
 
 
@@ -18,40 +18,37 @@ class HasStates(Protocol):
 
 
 def refuse_unreachable(engine: HasStates, service: str, address: str, port: int, within: Budget = WITHIN) -> None:
-    """UserInputError when nothing of a running container answers at its address; a closed port is an answer.
+    """Raise UserInputError (ToolFailed in a runner) if a running container is unreachable at its address.
 
-    Says nothing where the container does not run: whoever waits for it does. In a runner, which is in the network, it is a
-    ToolFailed. Limit: a stranger who answers for that address (a VPN that takes every connection) is taken for ours.
+    A stopped container is left for the caller's wait to report. Anything else that responds at the address, such as a
+    VPN that accepts every connection, is mistaken for the container.
     """
     try:
         await_match(
-            lambda: answers(address, port),
+            lambda: is_reachable(address, port),
             bool,
-            what=f"an answer from {service} at {address}",
+            what=f"a response from {service} at {address}",
             within=within,
             every=0.1,
             error=ToolFailed,
         )
-    except ToolFailed as silence:
+    except ToolFailed as error:
         if engine.state(service) != "running":
             return
         if own_container.name() is not None:
-            raise ToolFailed(
-                f"{service} runs and the runner, which is in its network, can't reach {address}"
-            ) from silence
+            raise ToolFailed(f"{service} is running, but the runner in its network cannot reach {address}") from error
         raise UserInputError(
             "network of the run",
-            f"no way from here to {address}, where {service} runs",
-            "container addresses that this process reaches: with an engine on this very Linux host it does, with "
-            "Docker Desktop or a remote engine it can't",
-            "run pytest inside that network: 'rmqha run -- ' and the same arguments",
+            f"no route to {service} at {address}",
+            "reachable container addresses, which need a local Linux engine (not Docker Desktop or a remote engine)",
+            "run pytest inside that network, with 'rmqha run --' followed by the same arguments",
         ) from None
 
 
-def answers(address: str, port: int) -> bool:
-    """A connection, or the refusal of one: either comes from the machine at that address."""
+def is_reachable(address: str, port: int) -> bool:
+    """Return whether the connection is accepted or refused; either shows that the host is reachable."""
     try:
-        socket.create_connection((address, port), timeout=TRY).close()
+        socket.create_connection((address, port), timeout=CONNECT_TIMEOUT).close()
     except ConnectionRefusedError:
         return True
     except OSError:

@@ -1,4 +1,4 @@
-"""``rmqha clean``: removes what dead runs left; with ``--run`` or ``--all`` also runs that are alive or were kept."""
+"""``rmqha clean`` removes the leftovers of dead runs, and with ``--run`` or ``--all`` also live or kept runs."""
 
 from __future__ import annotations
 
@@ -6,36 +6,37 @@ import argparse
 import sys
 
 from pytest_rmqha.adapters import endpoint, engine_check, leftovers
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.errors import UserInputError
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    parser = subparsers.add_parser("clean", help="remove what dead runs left on the engine")
-    parser.add_argument("--run", dest="name", help="this run, whatever its owner does")
-    parser.add_argument("--all", action="store_true", help="every run of ours, the ones that are alive too")
+    parser = subparsers.add_parser("clean", help="remove the containers, networks and volumes of dead runs")
+    parser.add_argument("--run", dest="name", help="remove this run, even if it is still running or was kept")
+    parser.add_argument("--all", action="store_true", help="remove all rmqha runs, including running and kept ones")
     parser.set_defaults(run=run)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """1 if something that was to go is still there."""
+    """Return 1 if anything could not be removed."""
     engine_check.client(engine_check.PATIENCE)
     print(endpoint.describe(), file=sys.stderr)
-    there = leftovers.found()
-    if arguments.name is not None and arguments.name not in [left.name for left in there]:
+    runs = leftovers.found()
+    if arguments.name is not None and arguments.name not in [left.name for left in runs]:
         raise UserInputError(
             "--run",
             arguments.name,
-            ", ".join(left.name for left in there) or "a run with something on the engine; there is none",
-            "name one of these, or leave --run out for what dead runs left",
+            ", ".join(left.name for left in runs) or "a run on this engine, but there is none",
+            "name an existing run, or omit --run to remove all dead runs",
         )
-    removed, whole = 0, True
-    for left in there:
+    removed, succeeded = 0, True
+    for left in runs:
         is_dead = not left.alive and not left.kept
         if arguments.all or left.name == arguments.name or (arguments.name is None and is_dead):
-            whole = leftovers.remove(left, print) and whole
+            succeeded = leftovers.remove(left, print) and succeeded
             removed += 1
         else:
-            why = "it was kept" if left.kept else "its owner lives" if left.alive else "not asked for"
-            print(f"left alone: run {left.name} ({len(left.things)} things, {why})")
-    print(f"removed {removed} {'run' if removed == 1 else 'runs'}")
-    return 0 if whole else 1
+            reason = "kept" if left.kept else "still running" if left.alive else "not selected"
+            print(f"skipped run {left.name} ({format_count(len(left.resources), 'resource')}, {reason})")
+    print(f"removed {format_count(removed, 'run')}")
+    return 0 if succeeded else 1

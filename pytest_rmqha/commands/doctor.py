@@ -1,25 +1,25 @@
-"""``rmqha doctor``: what a run needs of this machine, a line each, with what to do about what is missing."""
+"""``rmqha doctor`` checks this machine's prerequisites and prints a remedy for each one that is missing."""
 
 from __future__ import annotations
 
 import argparse
 
 from pytest_rmqha.stack.doctor import CHECKS
-from pytest_rmqha.stack.doctor import run as look
+from pytest_rmqha.stack.doctor import run as run_check
 
-WORDS = {True: "ok", False: "MISSING", None: "unknown"}
+LABELS = {True: "ok", False: "MISSING", None: "unknown"}
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    parser = subparsers.add_parser("doctor", help="check what a run needs of this machine")
+    parser = subparsers.add_parser("doctor", help="check that this machine meets the requirements of a run")
     parser.set_defaults(run=run)
 
 
 def run(_arguments: argparse.Namespace) -> int:
-    """1 if something is missing; what could not be looked at is said and is no reason."""
-    good = True
+    """Return 1 if a prerequisite is missing. A check that could not be made does not count as a failure."""
+    passed = True
     for check in CHECKS:
-        found, seen = look(check)
-        good = good and found is not False
-        print(f"{WORDS[found]:<8}{check.name}: {seen}" + ("" if found is not False else f". To do: {check.remedy}"))
-    return 0 if good else 1
+        found, detail = run_check(check)
+        passed = passed and found is not False
+        print(f"{LABELS[found]:<8}{check.name}: {detail}" + ("" if found is not False else f". To do: {check.remedy}"))
+    return 0 if passed else 1

@@ -1,4 +1,4 @@
-"""``rmqha run``: pytest in a container on the run's network, for engines whose containers this machine can't reach."""
+"""``rmqha run`` runs pytest in a container, for engines whose containers this machine cannot reach."""
 
 from __future__ import annotations
 
@@ -15,76 +15,75 @@ from pathlib import Path
 import pytest_rmqha
 from pytest_rmqha.adapters import endpoint, engine_check, leftovers
 from pytest_rmqha.images.store import ensure, missing
-from pytest_rmqha.runner.container import HARD, Job, Runner, socket_of
-from pytest_rmqha.runner.image import own_description, runner_spec
-from pytest_rmqha.runner.transfer import pack
+from pytest_rmqha.runner.container import SIGNAL_EXIT_BASE, Job, Runner, find_engine_socket
+from pytest_rmqha.runner.image import plugin_metadata, runner_spec
+from pytest_rmqha.runner.transfer import plan_transfer
 from pytest_rmqha.runs.folder import refuse_unwritable
 
 OWN, SITE = "/opt/rmqha/own", "/opt/rmqha/site"
-CALL = 60.0
-"""Seconds for one call to the engine."""
+ENGINE_TIMEOUT = 60.0  # seconds per call to the engine
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = subparsers.add_parser(
         "run",
-        help="pytest in a container, where the containers of a run can't be reached from here",
-        description="Runs pytest beside the stack, on Docker Desktop and remote engines. Paths mean the same there as here; "
-        "the project's folder and what arguments name is copied in, the reports are copied out.",
+        help="run pytest in a container (for Docker Desktop and remote engines)",
+        description="Run pytest in a container on the stack's network. The project folder and the files named in the "
+        "arguments are copied in under the same paths, and the reports are copied out.",
     )
     parser.add_argument(
         "--engine-socket",
         metavar="PATH",
-        help="the engine's own socket as the engine sees it (default: the one that is asked, or /var/run/docker.sock)",
+        help="path of the engine's socket on the engine's host (default: the local socket in use, or /var/run/docker.sock)",
     )
-    parser.add_argument("--registry", default=os.environ.get("RMQ_REGISTRY"), help="where the image's base comes from")
+    parser.add_argument("--registry", default=os.environ.get("RMQ_REGISTRY"), help="registry for the base image")
     parser.add_argument("pytest_arguments", nargs=argparse.REMAINDER, metavar="[--] PYTEST-ARGUMENTS")
     parser.set_defaults(run=run)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """pytest's exit code; 128 and the signal's number where one came too early or twice."""
-    words = list(arguments.pytest_arguments)
-    if words[:1] == ["--"]:
-        del words[0]
-    here = Path.cwd()
-    parcel = pack(words, os.environ, here)
-    refuse_unwritable(parcel.reports)
-    client = engine_check.client(CALL)
-    _say(endpoint.describe())
-    socket = arguments.engine_socket or socket_of(client.info(), engine_check.where())
-    leftovers.sweep(_say)
+    """Return pytest's exit code, or 128 plus the number of a signal that arrived early or twice."""
+    pytest_arguments = list(arguments.pytest_arguments)
+    if pytest_arguments[:1] == ["--"]:
+        del pytest_arguments[0]
+    cwd = Path.cwd()
+    transfer = plan_transfer(pytest_arguments, os.environ, cwd)
+    refuse_unwritable(transfer.reports)
+    client = engine_check.client(ENGINE_TIMEOUT)
+    _log(endpoint.describe())
+    socket = arguments.engine_socket or find_engine_socket(client.info(), engine_check.where())
+    leftovers.sweep(_log)
     spec = runner_spec()
     if missing([spec]):
-        ensure([spec], registry=arguments.registry, say=_say)
+        ensure([spec], registry=arguments.registry, say=_log)
     package = Path(pytest_rmqha.__file__).parent.parent
     size = shutil.get_terminal_size()
     job = Job(
         name=f"rmqha-runner-{datetime.now(UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}",
         image=spec.tag,
-        arguments=words,
-        start=parcel.start,
-        files=parcel.files,
-        more=own_description(OWN),
-        outputs=parcel.outputs,
-        environment={**parcel.environment, "PYTHONPATH": f"{package}:{OWN}:{SITE}"},
+        arguments=pytest_arguments,
+        start=transfer.start,
+        files=transfer.files,
+        generated=plugin_metadata(OWN),
+        outputs=transfer.outputs,
+        environment={**transfer.environment, "PYTHONPATH": f"{package}:{OWN}:{SITE}"},
         socket=socket,
         size=(size.columns, size.lines) if sys.stdout.isatty() else None,
     )
     try:
-        return Runner(client, job, _say, _to(1), _to(2)).run()
+        return Runner(client, job, _log, _make_writer(1), _make_writer(2)).run()
     except KeyboardInterrupt as interrupt:
         name = str(interrupt)
-        return HARD + (signal.Signals[name] if name in signal.Signals.__members__ else signal.SIGINT)
+        return SIGNAL_EXIT_BASE + (signal.Signals[name] if name in signal.Signals.__members__ else signal.SIGINT)
 
 
-def _say(text: str) -> None:
+def _log(text: str) -> None:
     print(f"rmqha: {text}", file=sys.stderr, flush=True)
 
 
-def _to(fd: int) -> Callable[[bytes], None]:
-    def write(piece: bytes) -> None:
-        while piece:
-            piece = piece[os.write(fd, piece) :]
+def _make_writer(fd: int) -> Callable[[bytes], None]:
+    def write(chunk: bytes) -> None:
+        while chunk:
+            chunk = chunk[os.write(fd, chunk) :]
 
     return write

@@ -1,4 +1,4 @@
-"""``rmqha up``: a stack for looking at, left standing; ``rmqha down RUN`` takes it away again."""
+"""``rmqha up`` starts a stack and leaves it running for inspection; ``rmqha down RUN`` removes it."""
 
 from __future__ import annotations
 
@@ -20,38 +20,28 @@ from pytest_rmqha.stack import from_settings, kept
 from pytest_rmqha.stack.from_settings import checked, make_stack
 from pytest_rmqha.stack.versions import check_running_version
 
-TAKEN = (
-    "topology",
-    "version",
-    "store",
-    "image",
-    "balancer_image",
-    "client_image",
-    "toxiproxy_image",
-    "config",
-    "reports",
-)
+IMAGES = ("image", "balancer_image", "client_image", "toxiproxy_image")
+OPTIONS = ("topology", "version", "store", *IMAGES, "config", "reports")
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    up = subparsers.add_parser("up", help="bring a stack up, say how to get in, and leave it standing")
-    for knob in KNOBS:
-        if knob.name in TAKEN:
-            up.add_argument("--" + knob.name.replace("_", "-"), knob.option, metavar=knob.metavar, help=knob.help)
+    up = subparsers.add_parser("up", help="start a stack, print how to connect to it, and leave it running")
+    for setting in KNOBS:
+        if setting.name in OPTIONS:
+            up.add_argument(
+                "--" + setting.name.replace("_", "-"), setting.option, metavar=setting.metavar, help=setting.help
+            )
     up.set_defaults(run=run_up)
-    down = subparsers.add_parser("down", help="take down a stack that was kept")
-    down.add_argument("name", metavar="RUN", help="the name that up, or the run that kept it, has printed")
+    down = subparsers.add_parser("down", help="remove a stack that was left running")
+    down.add_argument("name", metavar="RUN", help="the name printed by 'rmqha up' or by the run that kept the stack")
     down.set_defaults(run=run_down)
 
 
 def run_up(arguments: argparse.Namespace) -> int:
-    """0 when the stack is in steady state and kept; anything that was made is removed when it does not get there.
+    """Check the configuration, start the stack and keep it. On an error, SIGINT or SIGTERM, remove everything."""
 
-    An interrupt or SIGTERM counts as that. Own files are first shown to the programs' own checkers, as a run does.
-    """
-
-    def option(knob: Knob) -> str | None:
-        value = getattr(arguments, knob.name, None)
+    def option(setting: Knob) -> str | None:
+        value = getattr(arguments, setting.name, None)
         return None if value is None else str(value)
 
     settings = resolve(option, os.environ, lambda _: None, here=Path.cwd(), beside_ini=Path.cwd())
@@ -80,17 +70,15 @@ def run_up(arguments: argparse.Namespace) -> int:
         raise
     finally:
         stop.restore()
-    print(f"steady after {time.monotonic() - began:.0f} s", *lines, sep="\n")
+    print(f"healthy after {time.monotonic() - began:.0f} s", *lines, sep="\n")
     return 0
 
 
 def run_down(arguments: argparse.Namespace) -> int:
-    """0 when nothing of the run is left."""
     engine_check.client(engine_check.PATIENCE)
     print(endpoint.describe(), file=sys.stderr)
     runs = {run.name: run for run in leftovers.found()}
     if arguments.name not in runs:
-        raise UserInputError(
-            "run", arguments.name, ", ".join(runs) or "none: no run of ours is on this engine", "name one of these"
-        )
+        existing = ", ".join(runs) or "a run on this engine, but there is none"
+        raise UserInputError("run", arguments.name, existing, "name an existing run")
     return 0 if leftovers.remove(runs[arguments.name], print) else 1

@@ -1,1 +1,1 @@
-"""Which images a line needs and how each is made; the engine's part is in ``adapters/images``."""
+"""Specifies, pulls and builds the container images of each release series."""

@@ -1,4 +1,4 @@
-"""Pulls with one try: a registry that hangs or can't be reached costs its limit once, and this process asks it no more."""
+"""Pulls images without retries. A registry that hangs or is unreachable is not used again in this process."""
 
 from __future__ import annotations
 
@@ -12,97 +12,134 @@ import requests
 import urllib3
 
 from pytest_rmqha.adapters import endpoint
-from pytest_rmqha.images.registry import is_of_this_image_alone, name_and_tag, registry_of, through
 
-Say = Callable[[str], None]
-STILL_FOR = 20.0
-SAY_EVERY = 5.0
-_given_up: dict[str, str] = {}
+Log = Callable[[str], None]
+STALL_TIMEOUT = 20.0
+PROGRESS_INTERVAL = 5.0
+_failed_registries: dict[str, str] = {}
+DEFAULT_REGISTRY = "docker.io"
+IMAGE_ERRORS = ("not found", "manifest unknown", "denied", "unauthorized", "name unknown", "no basic auth")
+CONNECTION_ERRORS = ("no such host", "lookup ", "connection refused", "timeout", "unreachable")
+
+
+def registry_of(image: str) -> str:
+    """Return the registry of an image: the part before the first slash, if that looks like a host."""
+    first, slash, _ = image.partition("/")
+    return first if slash and ("." in first or ":" in first or first == "localhost") else DEFAULT_REGISTRY
+
+
+def apply_prefix(prefix: str | None, image: str) -> str:
+    """Return the image name with its registry replaced by ``prefix``."""
+    if not prefix:
+        return image
+    return f"{prefix.rstrip('/')}/{image.removeprefix(registry_of(image) + '/')}"
+
+
+def split_tag(image: str) -> tuple[str, str]:
+    """Split an image name. The tag defaults to ``latest``, because the engine would otherwise pull every tag."""
+    name, at, digest = image.partition("@")
+    if at:
+        return name, digest
+    name, colon, tag = image.rpartition(":")
+    return (name, tag) if colon and "/" not in tag else (image, "latest")
+
+
+def is_image_error(error: str) -> bool:
+    """Return whether the registry responded and refused only this image, so that others may be available."""
+    text = error.lower()
+    return any(sign in text for sign in IMAGE_ERRORS) and not any(sign in text for sign in CONNECTION_ERRORS)
+
+
+def is_exact(image: str) -> bool:
+    """Return whether the name includes a registry or a digest, in which case no prefix is applied."""
+    return registry_of(image) != DEFAULT_REGISTRY or image.startswith(f"{DEFAULT_REGISTRY}/") or "@" in image
 
 
 class _LimitedClient(docker.APIClient):
-    """The SDK asks for a pull without any time limit; this one keeps the client's own between any two bytes."""
+    """A client that applies its read time-out to pulls, for which the SDK sets none."""
 
     def post(self, url: str | bytes, *arguments: Any, **options: Any) -> requests.Response:
         options["timeout"] = options.get("timeout") or self.timeout
         return super().post(url, *arguments, **options)
 
 
-class NotPulled(Exception):
-    """The registry's or the engine's own words."""
+class PullFailed(Exception):
+    """A pull failed. The message comes from the registry or the engine."""
 
 
 class Puller:
-    """``still_for``: seconds without progress after which a pull is given up. A slow one that moves may take its time.
+    """Pulls images, and abandons a pull after ``stall_timeout`` seconds without progress.
 
-    ``given_up``: registry -> why; shared by the whole process unless one is given.
+    ``failed_registries`` maps each failed registry to the reason. By default it is shared by the whole process.
     """
 
     def __init__(
         self,
         registry: str | None,
-        say: Say,
-        still_for: float = STILL_FOR,
-        given_up: MutableMapping[str, str] | None = None,
+        say: Log,
+        stall_timeout: float = STALL_TIMEOUT,
+        failed_registries: MutableMapping[str, str] | None = None,
     ) -> None:
-        self.registry, self.say, self.still_for = registry, say, still_for
-        self.given_up = _given_up if given_up is None else given_up
+        self.registry, self.say, self.stall_timeout = registry, say, stall_timeout
+        self.failed_registries = _failed_registries if failed_registries is None else failed_registries
 
     def name(self, image: str) -> str:
-        return through(self.registry, image)
+        return apply_prefix(self.registry, image)
 
     def pull(self, image: str, *, exactly: bool = False) -> str | None:
-        """The pulled name, or None with the reason said."""
+        """Return the name of the pulled image, or report the reason and return None."""
         name = image if exactly else self.name(image)
         host = registry_of(name)
-        if host in self.given_up:
-            self.say(f"{name} is not pulled: {host} gave no image before ({self.given_up[host]})")
+        if host in self.failed_registries:
+            self.say(f"not pulling {name}: an earlier pull from {host} failed ({self.failed_registries[host]})")
             return None
         began = time.monotonic()
         try:
             self._pull(name)
-        except NotPulled as refusal:
-            why = " ".join(str(refusal).split())[-160:]
-            if not is_of_this_image_alone(str(refusal)):
-                self.given_up[host] = why
-            self.say(f"can't pull {name} ({why})")
+        except PullFailed as error:
+            reason = " ".join(str(error).split())[-160:]
+            if not is_image_error(str(error)):
+                self.failed_registries[host] = reason
+            self.say(f"could not pull {name} ({reason})")
             return None
         self.say(f"pulled {name} in {time.monotonic() - began:.0f} s")
         return name
 
     def _pull(self, name: str) -> None:
-        repository, tag = name_and_tag(name)
+        repository, tag = split_tag(name)
         try:
-            client = _LimitedClient(version="auto", timeout=int(self.still_for), **endpoint.resolve().sdk_arguments())
+            client = _LimitedClient(
+                version="auto", timeout=int(self.stall_timeout), **endpoint.resolve().sdk_arguments()
+            )
         except docker.errors.DockerException as error:
-            raise NotPulled(str(error)) from None
-        said = time.monotonic()
+            raise PullFailed(str(error)) from None
+        reported_at = time.monotonic()
         try:
-            for event in self._moving(client.pull(repository, tag=tag, stream=True, decode=True)):
-                if time.monotonic() - said > SAY_EVERY:
-                    said = time.monotonic()
+            for event in self._watch_progress(client.pull(repository, tag=tag, stream=True, decode=True)):
+                if time.monotonic() - reported_at > PROGRESS_INTERVAL:
+                    reported_at = time.monotonic()
                     self.say(f"pulling {name}: {event.get('status', '')} {event.get('progress', '')}".rstrip())
             client.inspect_image(name)  # type: ignore[no-untyped-call]
         except docker.errors.APIError as error:
-            raise NotPulled(str(error.explanation or error)) from None
+            raise PullFailed(str(error.explanation or error)) from None
         except (requests.exceptions.RequestException, urllib3.exceptions.HTTPError, OSError) as error:
             if "timed out" in str(error).lower() or isinstance(error, TimeoutError):
-                raise NotPulled(f"timeout: nothing moved for {self.still_for:.0f} s") from None
-            raise NotPulled(str(error)) from None
+                raise PullFailed(f"timeout: no progress for {self.stall_timeout:.0f} s") from None
+            raise PullFailed(str(error)) from None
         finally:
-            client.close()  # the engine gives up a pull whose asker is gone
+            client.close()  # the engine cancels a pull when its client disconnects
 
-    def _moving(self, events: Iterator[dict[str, Any]]) -> Iterator[dict[str, Any]]:
-        """The events, as long as they tell of progress: a wait or another retry is none."""
+    def _watch_progress(self, events: Iterator[dict[str, Any]]) -> Iterator[dict[str, Any]]:
+        """Yield the events, and raise NotPulled if progress stalls. Waits and retries do not count as progress."""
         last: dict[str, object] = {}
-        moved = time.monotonic()
+        progressed_at = time.monotonic()
         for event in events:
             if "error" in event:
-                raise NotPulled(str(event["error"]))
+                raise PullFailed(str(event["error"]))
             status = str(event.get("status", ""))
             state = (status, (event.get("progressDetail") or {}).get("current"))
             if not status.startswith(("Retrying", "Waiting")) and last.get(str(event.get("id"))) != state:
-                last[str(event.get("id"))], moved = state, time.monotonic()
-            elif time.monotonic() - moved > self.still_for:
-                raise NotPulled(f"timeout: nothing moved for {self.still_for:.0f} s ({status})")
+                last[str(event.get("id"))], progressed_at = state, time.monotonic()
+            elif time.monotonic() - progressed_at > self.stall_timeout:
+                raise PullFailed(f"timeout: no progress for {self.stall_timeout:.0f} s ({status})")
             yield event

@@ -1,4 +1,4 @@
-"""The images of a run as data: names carry a digest of everything that goes in, so that a stale one is never taken."""
+"""Describes the images of a run. Each tag includes a digest of the build inputs, so a stale image is never used."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ EXPIRED = ("forky",)
 
 @dataclass(frozen=True)
 class Packages:
-    """The Debian suite whose packages carry a RabbitMQ line (haproxy and keepalived of the same suite)."""
+    """The Debian suite that packages a RabbitMQ release series, and also provides HAProxy and keepalived."""
 
     suite: str
     haproxy: str
@@ -33,28 +33,24 @@ PACKAGED: Mapping[str, Packages] = {
     "4.0": Packages("trixie", "3.0"),
     "4.3": Packages("forky", "3.2"),
 }
-"""Lines that images are built of. Of any other one the official image is taken."""
+"""These release series are built from Debian packages. All others use the official image."""
 
 
 @dataclass(frozen=True)
 class ImageSpec:
-    """One image. ``override``: somebody's own, taken as it is. ``context``: file in the build -> content.
-
-    ``version``: how the version of its main program begins; None where anything will do. ``line``: the RabbitMQ line that it
-    was asked for; empty where it serves all.
-    """
+    """The specification of one image."""
 
     role: str
     tag: str
     suite: str
-    context: Mapping[str, bytes]
-    override: str | None = None
-    version: str | None = None
-    line: str = ""
+    context: Mapping[str, bytes]  # the files of the build context
+    override: str | None = None  # a user-supplied image, used unchanged
+    version: str | None = None  # the required version prefix of its main program
+    line: str = ""  # its RabbitMQ release series; empty if it serves all
 
     @property
     def is_official(self) -> bool:
-        """RabbitMQ's own makers': pulled, because no package carries its line."""
+        """Return whether this is the official RabbitMQ image, which is pulled for a series without packages."""
         return self.override is None and not self.context
 
     @property
@@ -63,33 +59,33 @@ class ImageSpec:
 
     @property
     def own_base(self) -> str:
-        """What a base that was made from packages is called."""
+        """Return the tag of a base image that was built from packages."""
         return f"rmqha/base:{self.suite}"
 
     @property
     def apt_options(self) -> str:
-        """forky's release file has expired on mirrors that stand still."""
+        """Return options that accept an expired release file, as forky's is on frozen mirrors."""
         return "-o Acquire::Check-Valid-Until=false" if self.suite in EXPIRED else ""
 
 
-def packages_near(line: str) -> Packages:
-    """Those of the line, or of the nearest older one that has any."""
+def nearest_packages(line: str) -> Packages:
+    """Return the packages of the release series, or of the nearest older series that has any."""
     near = newest_of(PACKAGED, line) if line in LINES else None
     if near is None:
-        raise UserInputError("RabbitMQ line", line, ", ".join(LINES), "choose one of them")
+        raise UserInputError("RabbitMQ release series", line, ", ".join(LINES), "choose one of them")
     return PACKAGED[near]
 
 
-def official(line: str) -> str:
-    """The variant with management: the harness looks through it."""
+def official_image(line: str) -> str:
+    """Return the official image with the management plugin, which the harness needs."""
     return f"rabbitmq:{line}-management"
 
 
 def _digest(context: Mapping[str, bytes], *arguments: str) -> str:
-    summed = hashlib.sha256("\0".join(arguments).encode())
+    digest = hashlib.sha256("\0".join(arguments).encode())
     for name in sorted(context):
-        summed.update(name.encode() + b"\0" + hashlib.sha256(context[name]).digest())
-    return summed.hexdigest()[:12]
+        digest.update(name.encode() + b"\0" + hashlib.sha256(context[name]).digest())
+    return digest.hexdigest()[:12]
 
 
 def _folder(role: str) -> dict[str, bytes]:
@@ -98,46 +94,42 @@ def _folder(role: str) -> dict[str, bytes]:
 
 
 def _client_context() -> dict[str, bytes]:
-    """The client program, and pika as it is installed here: nothing is downloaded for it."""
+    """Return the client program and the locally installed pika, so that nothing is downloaded."""
     context = _folder("client")
-    here = Path(__file__).parent.parent / "client"
-    context.update({f"client/{p.name}": p.read_bytes() for p in sorted(here.glob("*.py"))})
+    source = Path(__file__).parent.parent / "client"
+    context.update({f"client/{p.name}": p.read_bytes() for p in sorted(source.glob("*.py"))})
     library = {
         f"site/{file.as_posix()}": Path(str(file.locate())).read_bytes()
         for file in files("pika") or []
         if file.parts[0] == "pika" and file.suffix == ".py"
     }
     if not library:
-        raise ToolFailed("pika is installed here without a list of its files: install it with pip, then try again")
+        raise ToolFailed("pika is installed without a list of its files: reinstall it with pip")
     return context | library
 
 
-def wanted(version_line: str, overrides: Mapping[str, str]) -> tuple[ImageSpec, ...]:
-    """The four images of a line; ``overrides``: role -> image to take instead, exactly that."""
+def wanted(series: str, overrides: Mapping[str, str]) -> tuple[ImageSpec, ...]:
+    """Return the four images of a release series. ``overrides`` maps a role to a user-supplied image."""
     unknown = sorted(set(overrides) - set(ROLES))
     if unknown:
         raise UserInputError("image for a role", ", ".join(unknown), ", ".join(ROLES), "name one of these roles")
-    of_line = packages_near(version_line)
-    names = {
-        "broker": version_line,
-        "balancer": of_line.suite,
-        "toxiproxy": TOXIPROXY,
-        "client": f"pika{version('pika')}",
-    }
-    versions = {"broker": f"{version_line}.", "balancer": f"{of_line.haproxy}.", "toxiproxy": TOXIPROXY}
+    packages = nearest_packages(series)
+    names = {"broker": series, "balancer": packages.suite, "toxiproxy": TOXIPROXY}
+    names["client"] = f"pika{version('pika')}"
+    versions = {"broker": f"{series}.", "balancer": f"{packages.haproxy}.", "toxiproxy": TOXIPROXY}
     specs = []
     for role in ROLES:
-        suite = of_line.suite if role in ("broker", "balancer") else "bookworm"
-        own = overrides.get(role)
-        of_a_line = version_line if role in ("broker", "balancer") else ""
-        if own:
-            specs.append(ImageSpec(role, own, suite, {}, own, line=of_a_line))
+        suite = packages.suite if role in ("broker", "balancer") else "bookworm"
+        override = overrides.get(role)
+        role_series = series if role in ("broker", "balancer") else ""
+        if override:
+            specs.append(ImageSpec(role, override, suite, {}, override, line=role_series))
             continue
-        if role == "broker" and version_line not in PACKAGED:
-            specs.append(ImageSpec(role, official(version_line), suite, {}, None, versions[role], of_a_line))
+        if role == "broker" and series not in PACKAGED:
+            specs.append(ImageSpec(role, official_image(series), suite, {}, None, versions[role], role_series))
             continue
         context = _client_context() if role == "client" else _folder(role)
         digest = _digest(context, role, TOXIPROXY if role == "toxiproxy" else suite)
         tag = f"rmqha/{role}:{names[role]}-{digest}"
-        specs.append(ImageSpec(role, tag, suite, context, None, versions.get(role), of_a_line))
+        specs.append(ImageSpec(role, tag, suite, context, None, versions.get(role), role_series))
     return tuple(specs)

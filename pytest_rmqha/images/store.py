@@ -1,11 +1,11 @@
-"""Images on the engine: present, else pulled, else built from packages. At run time nothing is made: ``present`` only looks."""
+"""Finds, pulls or builds images. Only ``ensure`` creates any; a test run merely checks that they are present."""
 
 from __future__ import annotations
 
 import os
 import re
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 import docker
 import docker.errors
@@ -14,13 +14,17 @@ import requests
 from pytest_rmqha.adapters import engine_check
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations.line import LINES, REFERENCE, line_for, newest_of
-from pytest_rmqha.images.building import base_from_packages, build, toxiproxy_server
-from pytest_rmqha.images.pulling import Puller
-from pytest_rmqha.images.registry import is_exact
-from pytest_rmqha.images.spec import PACKAGED, TOXIPROXY_IMAGE, ImageSpec, official
+from pytest_rmqha.images.building import build, build_base, toxiproxy_server
+from pytest_rmqha.images.pulling import Log, Puller, is_exact
+from pytest_rmqha.images.spec import PACKAGED, TOXIPROXY_IMAGE, ImageSpec, official_image
 
-Say = Callable[[str], None]
-TROUBLE = (docker.errors.DockerException, requests.RequestException, OSError)
+ENGINE_ERRORS = (docker.errors.DockerException, requests.RequestException, OSError)
+PROGRAMS: Mapping[str, str] = {
+    "broker": "rabbitmqctl version; erl -noshell -eval 'io:format(\"Erlang ~s\",[erlang:system_info(otp_release)]),halt().'",
+    "balancer": "haproxy -v | head -n 1; keepalived --version 2>&1 | head -n 1; nft --version",
+    "runner": "python3 --version; docker --version; docker compose version",
+    "client": "python3 -c 'import sys, pika, rmqha_client.session; print(sys.version.split()[0], \"pika\", pika.__version__)'",
+}
 
 
 def _engine(timeout: int) -> docker.DockerClient:
@@ -32,109 +36,105 @@ def _exists(client: docker.DockerClient, tag: str) -> bool:
         client.images.get(tag)
     except docker.errors.NotFound:
         return False
-    except TROUBLE as error:
-        raise ToolFailed(f"the engine was asked for image {tag} and failed: {str(error)[:300]}") from error
+    except ENGINE_ERRORS as error:
+        raise ToolFailed(f"could not inspect image {tag}: {str(error)[:300]}") from error
     return True
 
 
 def missing(specs: Sequence[ImageSpec]) -> tuple[ImageSpec, ...]:
-    """Those that are not on the engine. Only looks."""
+    """Return the images that are not on the engine."""
     client = _engine(20)
     return tuple(spec for spec in specs if not _exists(client, spec.tag))
 
 
 def present(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
-    """role -> tag, all of them on the engine already; otherwise UserInputError naming the missing ones. Only looks."""
+    """Return the tag of each role. Raise UserInputError if any image is not on the engine."""
     absent = missing(specs)
     if absent:
         options = "".join(f" --{spec.role}-image {spec.override}" for spec in absent if spec.override)
-        lines = dict.fromkeys(spec.line for spec in specs if spec.line)
-        line = "".join(f" --version {name}" for name in [*lines][:1] if name != default_line())
+        all_series = [spec.line for spec in specs if spec.line]
+        version = "".join(f" --version {name}" for name in all_series[:1] if name != default_series())
         raise UserInputError(
             "images",
-            f"not there: {', '.join(spec.tag for spec in absent)}",
+            f"no {', '.join(spec.tag for spec in absent)} on the engine",
             "images that were pulled or built before the run",
-            f"run 'rmqha images build{options}{line}' first",
+            f"run 'rmqha images build{options}{version}' first",
         )
     return {spec.role: spec.tag for spec in specs}
 
 
-def default_line() -> str:
-    """The line that ``rmqha images`` takes unless it is told another."""
+def default_series() -> str:
+    """Return the default release series of ``rmqha images``."""
     return os.environ.get("RMQ_VERSION") or REFERENCE
 
 
 def version_in(image: str) -> str:
-    """Which RabbitMQ an image says it holds (official ones do, in RABBITMQ_VERSION), or else its official name; empty if
-    neither tells. Only looks, and does without an engine: whoever needs one says that it lacks.
-    """
+    """Return the RabbitMQ version from the image's RABBITMQ_VERSION or official name, or an empty string."""
     try:
-        told = _told_version(_engine(20), image)
+        declared = _told_version(_engine(20), image)
     except (UserInputError, ToolFailed):
-        told = ""
+        declared = ""  # a missing engine is reported by the code that needs it
     named = re.search(r"(?:^|/)rabbitmq:(\d+\.\d+)", image)
-    return told or (named[1] if named else "")
+    return declared or (named[1] if named else "")
 
 
 def _told_version(client: docker.DockerClient, image: str) -> str:
     try:
         variables = (client.images.get(image).attrs.get("Config") or {}).get("Env") or []
-    except TROUBLE as error:
-        raise ToolFailed(f"image {image} can't be looked at: {str(error)[:300]}") from error
+    except ENGINE_ERRORS as error:
+        raise ToolFailed(f"could not inspect image {image}: {str(error)[:300]}") from error
     return str(dict(v.partition("=")[::2] for v in variables).get("RABBITMQ_VERSION", ""))
 
 
-def check_line(image: str, version_line: str) -> None:
-    """An image that says which RabbitMQ it holds is judged as that line or not at all: another line's configuration and
-    expectations would be blamed on it. Only looks.
+def check_line(image: str, series: str) -> None:
+    """Raise UserInputError if the image declares another series, whose configuration and expectations differ."""
+    refuse_another_line(image, _told_version(_engine(20), image), series)
+
+
+def refuse_another_line(image: str, version_found: str, series: str) -> None:
+    """Raise UserInputError unless ``version_found`` is empty or belongs to the release series.
+
+    For compatibility, the nearest older series that has packages is also accepted.
     """
-    refuse_another_line(image, _told_version(_engine(20), image), version_line)
-
-
-def refuse_another_line(image: str, version_found: str, version_line: str) -> None:
-    """``version_found``: empty where the image says nothing.
-
-    The nearest older line that has packages is accepted, too: an image was once to be called by that one.
-    """
-    fitting = line_for(version_found)
-    if version_found and version_line not in (fitting, newest_of(PACKAGED, version_found)):
+    image_series = line_for(version_found)
+    if version_found and series not in (image_series, newest_of(PACKAGED, version_found)):
         raise UserInputError(
-            "RabbitMQ line",
-            f"{version_line}, but {image} holds {version_found}",
-            f"the line of the image ({fitting or 'it is older than every line'})",
-            f"add --rmq-version={fitting}, or leave it out: it is read off the image"
-            if fitting
-            else f"take an image of one of the lines {', '.join(LINES)}",
+            "RabbitMQ release series",
+            f"{series}, but {image} contains {version_found}",
+            f"the series of the image ({image_series or 'it is older than every supported series'})",
+            f"use --rmq-version={image_series}, or omit the option to detect the series from the image"
+            if image_series
+            else f"use an image of one of the series {', '.join(LINES)}",
         )
 
 
 def ensure(
-    specs: Sequence[ImageSpec], *, registry: str | None, say: Say, puller: Puller | None = None
+    specs: Sequence[ImageSpec], *, registry: str | None, say: Log, puller: Puller | None = None
 ) -> Mapping[str, str]:
-    """Have each image on the engine: present, pulled, or built; says what takes longer than a moment."""
+    """Pull or build each missing image, reporting progress, and return the tag of each role."""
     client = _engine(600)
     puller = puller or Puller(registry, say)
     for spec in specs:
         if _exists(client, spec.tag):
-            say(f"{spec.role}: {spec.tag} is here")
+            say(f"{spec.role}: {spec.tag} is present")
             continue
         began = time.monotonic()
         if spec.override is not None or spec.is_official:
-            _take(client, spec, puller)
+            _pull_and_tag(client, spec, puller)
         elif spec.role == "toxiproxy":
-            _toxiproxy(client, spec, puller, say)
+            _build_toxiproxy(client, spec, puller, say)
         elif spec.role == "broker":
             _build_broker(client, spec, puller, say)
         else:
             _build_from_debian(client, spec, puller, say)
-        say(f"{spec.role}: {spec.tag} made in {time.monotonic() - began:.0f} s")
+        say(f"{spec.role}: {spec.tag} ready after {time.monotonic() - began:.0f} s")
     return {spec.role: spec.tag for spec in specs}
 
 
-def _build_from_debian(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Say) -> None:
+def _build_from_debian(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> None:
     try:
-        arguments = {"BASE": _base(client, spec, puller, say), "APT_OPTIONS": spec.apt_options}
-        say(f"{spec.role}: {spec.tag} is built on {arguments['BASE']}")
+        arguments = {"BASE": _ensure_base(client, spec, puller, say), "APT_OPTIONS": spec.apt_options}
+        say(f"{spec.role}: building {spec.tag} from {arguments['BASE']}")
         build(client, spec, {}, arguments, say)
     except ToolFailed as error:
         if spec.role != "balancer":
@@ -145,7 +145,7 @@ def _build_from_debian(client: docker.DockerClient, spec: ImageSpec, puller: Pul
         ) from error
 
 
-def _build_broker(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Say) -> None:
+def _build_broker(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> None:
     """Build the broker from Debian's packages, or from the official image if they do not provide the release series."""
     try:
         _build_from_debian(client, spec, puller, say)
@@ -153,10 +153,10 @@ def _build_broker(client: docker.DockerClient, spec: ImageSpec, puller: Puller, 
     except ToolFailed as error:
         _remove(client, spec.tag)
         problem = f"Debian {spec.suite} did not provide RabbitMQ {spec.line}"
-        pulled = puller.pull(official(spec.line))
+        pulled = puller.pull(official_image(spec.line))
         if pulled is None:
             raise ToolFailed(
-                f"{problem}, and {official(spec.line)} could not be pulled. To do: name a registry that has it "
+                f"{problem}, and {official_image(spec.line)} could not be pulled. To do: name a registry that has it "
                 f"(--registry, RMQ_REGISTRY), or load it with 'docker load' and name it with --rmq-image.\n{error}"
             ) from error
         say(f"broker: using {pulled} because {problem}: {error}")
@@ -167,36 +167,36 @@ def _remove(client: docker.DockerClient, tag: str) -> None:
     try:
         if _exists(client, tag):
             client.images.remove(tag, force=True)
-    except TROUBLE as error:
+    except ENGINE_ERRORS as error:
         raise ToolFailed(f"the unusable image {tag} could not be removed: {str(error)[:300]}") from error
 
 
-def _take(client: docker.DockerClient, spec: ImageSpec, puller: Puller) -> None:
-    """Somebody's own image, or an official one, through the prefix unless it says itself where it is; called as they call it."""
+def _pull_and_tag(client: docker.DockerClient, spec: ImageSpec, puller: Puller) -> None:
+    """Pull a user-supplied or official image, through the registry prefix if that applies, and tag it as specified."""
     pulled = puller.pull(spec.tag, exactly=is_exact(spec.tag))
     if pulled is None and spec.is_official:
         raise UserInputError(
             f"image of RabbitMQ {spec.line}",
-            f"{spec.tag}, which can't be pulled",
-            "the official one, for no package carries that line",
-            f"name a registry that has it (--registry), load it with 'docker load', or take one of the lines {', '.join(PACKAGED)}",
+            f"{spec.tag}, which could not be pulled",
+            "the official image, because no Debian package provides that release series",
+            f"name a registry that has it (--registry), load it with 'docker load', or use one of the series {', '.join(PACKAGED)}",
         )
     if pulled is None:
         raise UserInputError(
             f"{spec.role} image",
             spec.tag,
-            "an image on this engine or in a registry that can be reached",
+            "an image on this engine or in a reachable registry",
             "check its name, or load it with 'docker load'",
         )
     if pulled != spec.tag:
         try:
             client.images.get(pulled).tag(spec.tag)
-        except TROUBLE as error:
-            raise ToolFailed(f"{pulled} was pulled and can't be called {spec.tag}: {str(error)[:300]}") from error
+        except ENGINE_ERRORS as error:
+            raise ToolFailed(f"could not tag {pulled} as {spec.tag}: {str(error)[:300]}") from error
 
 
-def _toxiproxy(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Say) -> None:
-    """Its makers' image with our label, or one of the same shape around a server built here."""
+def _build_toxiproxy(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> None:
+    """Label the official Toxiproxy image or, if it cannot be pulled, build an equivalent from source."""
     pulled = puller.pull(TOXIPROXY_IMAGE)
     if pulled is None:
         build(client, spec, {"toxiproxy": toxiproxy_server(say)}, {}, say)
@@ -204,44 +204,35 @@ def _toxiproxy(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say
         build(client, spec, {"Dockerfile": f"FROM {pulled}\n".encode()}, {}, say)
 
 
-def _base(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Say) -> str:
+def _ensure_base(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> str:
     assert spec.base is not None
     for name in (spec.own_base, puller.name(spec.base)):
         if _exists(client, name):
             return name
-    return puller.pull(spec.base) or base_from_packages(client, spec, say)
-
-
-PROGRAMS: Mapping[str, str] = {
-    "broker": "rabbitmqctl version; erl -noshell -eval 'io:format(\"Erlang ~s\",[erlang:system_info(otp_release)]),halt().'",
-    "balancer": "haproxy -v | head -n 1; keepalived --version 2>&1 | head -n 1; nft --version",
-    "runner": "python3 --version; docker --version; docker compose version",
-    "client": "python3 -c 'import sys, pika, rmqha_client.session; print(sys.version.split()[0], \"pika\", pika.__version__)'",
-}
+    return puller.pull(spec.base) or build_base(client, spec, say)
 
 
 def programs(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
-    """role -> what the programs in its image say of their versions.
+    """Return the version output of the programs in each role's image.
 
-    An image whose programs do not start, or are of another version than its line says, raises ToolFailed: a suite that
-    moves on (forky does) must not pass for the line it left.
+    Raise ToolFailed if a program fails or has another version, as happens when a suite such as forky moves on.
     """
     client = _engine(60)
     found = {}
     for spec in specs:
         command = ["sh", "-c", PROGRAMS[spec.role]] if spec.role in PROGRAMS else ["/toxiproxy", "-version"]
-        code, said = _run(client, spec, command)
-        text = " / ".join(part.strip() for part in said.split("\n") if part.strip())
+        code, output = _run(client, spec, command)
+        text = " / ".join(part.strip() for part in output.split("\n") if part.strip())
         if code != 0:
-            raise ToolFailed(f"{spec.tag}: {' '.join(command)[:80]} ended with {code}: {text[-300:]}")
+            raise ToolFailed(f"{spec.tag}: the version check exited with code {code}: {text[-300:]}")
         if spec.version and f" {spec.version}" not in f" {text}":
-            raise ToolFailed(f"{spec.tag}: {spec.version} was expected, it says: {text[:200]}")
+            raise ToolFailed(f"{spec.tag}: expected version {spec.version.rstrip('.')}, found {text[:200]}")
         found[spec.role] = text
     return found
 
 
 def _run(client: docker.DockerClient, spec: ImageSpec, command: list[str]) -> tuple[int, str]:
-    """One short program in a container without a network, which goes with the volumes it made."""
+    """Run a command in a temporary container without a network, and return its exit code and output."""
     labels = {"rmqha.image": spec.role}
     try:
         container = client.containers.create(
@@ -253,5 +244,5 @@ def _run(client: docker.DockerClient, spec: ImageSpec, command: list[str]) -> tu
             return code, bytes(container.logs()).decode(errors="replace")
         finally:
             container.remove(force=True, v=True)
-    except TROUBLE as error:
-        raise ToolFailed(f"{spec.tag}: its programs can't be run: {str(error)[:300]}") from error
+    except ENGINE_ERRORS as error:
+        raise ToolFailed(f"{spec.tag}: could not run its programs: {str(error)[:300]}") from error

@@ -1,1 +1,1 @@
-"""Passwords and other secrets, taken out of every text that leaves a run: by the word before them, and by their value."""
+"""Masks passwords and other secrets in all output, by the keyword before them and by their value."""

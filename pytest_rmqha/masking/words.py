@@ -1,7 +1,6 @@
-"""Secrets that are known by what stands before them, in a line of a configuration file, a script or a message. Pure.
+"""Finds secrets by the keyword that precedes them in a configuration file, a script or a message.
 
-It knows words, not syntax: a secret behind a word that is not listed here is not found, nor is one that a script reads from
-elsewhere.
+A secret after an unlisted keyword is not found, nor is one that a script reads from elsewhere.
 """
 
 from __future__ import annotations
@@ -18,13 +17,13 @@ _KEY = rf"(?<![\w.-])(?:{_NAME}|(?:pass|secret|token)(?=[\"']?\s*[=:]))"
 _QUOTED = r'"((?:[^"\\]|\\.)*)"' + r"|'([^']*)'"
 _VALUE = rf"(?:{_QUOTED}|(\S+?)(?=[\"']*(?:\s|$)))"
 _FIELD = r"(?:[\w-]*authorization|\w+-(?:[\w-]*-)?(?:auth|token|key|secret|password)|api-?key|(?<!\.)cookie)"
-"""Unlike the words of a sentence, such as ``its password: …``; what follows the file .erlang.cookie is why it can't be read."""
+"""These header names do not match prose such as ``its password: ...``, or an error about the file .erlang.cookie."""
 _SCHEME = r"(?:(?:Basic|Bearer|Token|Digest|ApiKey)(?:\\?\s)+)?"
 _CREDENTIALS = rf"""(?!["']?%)(?:"{_SCHEME}([^"]+)"|'{_SCHEME}([^']+)'|{_SCHEME}((?:\\.|[^\s\\"'])+))"""
 _LOGIN = r"""(?:"[^":]+:([^"]+)"|'[^':]+:([^']+)'|[a-z$][^\s:"'/]*:((?:\\.|[^\s"'\\])+))"""
 _HEADER = r"(?:[\w-]*(?:auth(?:orization)?|token|api-?key|secret|passw(?:or)?d)|cookie)"
 _KEYS = ("pass", "secret", "token", "cookie", "key")
-_STATED: tuple[tuple[tuple[str, ...], re.Pattern[str]], ...] = tuple(
+_PATTERNS: tuple[tuple[tuple[str, ...], re.Pattern[str]], ...] = tuple(
     (hints, re.compile(pattern, re.IGNORECASE))
     for hints, pattern in (
         (_KEYS, rf"{_KEY}(?:\s+=\s*|\s*=\s+)(?:{_QUOTED}|(\S.*?)\s*(?:\s#.*)?$)"),  # rabbitmq.conf: all that follows
@@ -46,14 +45,14 @@ _STATED: tuple[tuple[tuple[str, ...], re.Pattern[str]], ...] = tuple(
         (("rabbitmqadmin",), rf"\brabbitmqadmin\b.*\s-p\s*{_VALUE}"),
         (("mysql",), r"\bmysql\w*\b.*?\s-(?-i:p)([^\s\"']+)"),  # -P is a port
         (
-            ("script", "notify", "misc_path"),  # keepalived; what rabbitmqctl is given by -p is a vhost
+            ("script", "notify", "misc_path"),  # keepalived; rabbitmqctl's -p names a vhost
             r"\b(?:script|notify\w*|misc_path)\s(?!.*\brabbitmq(?:ctl|-)).*?\s-p\s+(?![\d/]+\b)([^\s\"']+)",
         ),
         (
-            ("hdr(", "hdr_", "urlp("),  # haproxy's conditions; a cookie mostly has the name of a server
+            ("hdr(", "hdr_", "urlp("),  # HAProxy conditions; a cookie usually names a server
             rf"\b(?:hdr(?:_(?:beg|end|sub))?|urlp)\((?!cookie){_HEADER}\)\s+(?:-i\s+|-m\s+(?:str|beg|end|sub)\s+)*(?![-}}]){_CREDENTIALS}",
         ),
-        (("tcp-check",), r"\btcp-check\s+send\s+[\"']?AUTH(?:\\?\s)+([^\s\\\"']+)"),  # of a Redis beside
+        (("tcp-check",), r"\btcp-check\s+send\s+[\"']?AUTH(?:\\?\s)+([^\s\\\"']+)"),  # Redis health check
         (("://",), r"://[^\s:/@\"']*:([^\s/@\"']+)@"),
         (("@",), r"(?<![\w/:.@-])[a-z][\w.-]*:([^\s/:@\"']+)@(?!sha\d+:)[\w-]+[.:/]"),  # a registry's login
         (("basic",), r"\bBasic(?:\\?\s)+([\w+/]+=*)"),
@@ -61,56 +60,55 @@ _STATED: tuple[tuple[tuple[str, ...], re.Pattern[str]], ...] = tuple(
         (("cookie",), rf"-setcookie\s+{_VALUE}"),
     )
 )
-"""Each with the words of which one stands in any line that it finds something in: most lines have none."""
-_HINTS = tuple(dict.fromkeys(hint for hints, _ in _STATED for hint in hints))
+"""Each pattern is tried only on lines that contain one of its hint words, which most lines do not."""
+_HINTS = tuple(dict.fromkeys(hint for hints, _ in _PATTERNS for hint in hints))
 _IS_NAME = re.compile(_NAME + "|pass|secret|token|cookie", re.IGNORECASE)
-_PLACES = re.compile(r"[_-](?:file|dir|path|location)$", re.IGNORECASE)
-"""Of a name whose value says where a secret lies."""
+_IS_PATH = re.compile(r"[_-](?:file|dir|path|location)$", re.IGNORECASE)  # names whose value locates a secret
 
 
 def veiled(line: str) -> str:
-    """The line with ``***`` for every secret in it."""
+    """Return the line with each secret replaced by ``***``."""
     kept, end = [], 0
-    for start, after in spans(line):
+    for start, after in _find_spans(line):
         kept.append(line[end:start])
         end = after
     return MASKED.join([*kept, line[end:]])
 
 
 def stated_in(line: str) -> Iterator[str]:
-    """Each secret in the line, also without what may stand around it: brackets or marks, and RabbitMQ's ``encrypted:``."""
-    for start, end in spans(line):
+    """Yield each secret in the line, also without trailing punctuation and RabbitMQ's ``encrypted:`` prefix."""
+    for start, end in _find_spans(line):
         yield (found := line[start:end])
         yield found.rstrip("}]);,'\"").removeprefix("encrypted:")
 
 
-def stated_under(names: object) -> Iterator[str]:
-    """Of data as JSON and YAML have it: texts under the name of a secret, and secrets within any other text."""
-    if isinstance(names, Mapping):
-        for name, value in names.items():
-            if isinstance(value, str | int) and _IS_NAME.fullmatch(str(name)) and not _PLACES.search(str(name)):
+def stated_under(data: object) -> Iterator[str]:
+    """Yield the secrets in JSON or YAML data: values under a secret's name, and secrets inside other strings."""
+    if isinstance(data, Mapping):
+        for name, value in data.items():
+            if isinstance(value, str | int) and _IS_NAME.fullmatch(str(name)) and not _IS_PATH.search(str(name)):
                 yield str(value)
             else:
                 yield from stated_under(value)
-    elif isinstance(names, str):
-        name, equals, value = names.partition("=")
-        if equals and _IS_NAME.fullmatch(name) and not _PLACES.search(name):
-            yield value  # also what stands behind a blank
-        for line in names.splitlines():
+    elif isinstance(data, str):
+        name, equals, value = data.partition("=")
+        if equals and _IS_NAME.fullmatch(name) and not _IS_PATH.search(name):
+            yield value  # including any text after a space
+        for line in data.splitlines():
             yield from stated_in(line)
-    elif isinstance(names, Iterable):
-        for value in names:
+    elif isinstance(data, Iterable):
+        for value in data:
             yield from stated_under(value)
 
 
-def spans(line: str) -> Iterator[tuple[int, int]]:
-    """(start, end) of each, none within another; what is masked already is none."""
-    end, small = 0, f" {line.lower()}"
-    there = {hint for hint in _HINTS if hint in small}
-    if not there:
+def _find_spans(line: str) -> Iterator[tuple[int, int]]:
+    """Yield the non-overlapping (start, end) of each secret that is not masked yet."""
+    end, lowered = 0, f" {line.lower()}"
+    present = {hint for hint in _HINTS if hint in lowered}
+    if not present:
         return
-    asked = [pattern for hints, pattern in _STATED if not there.isdisjoint(hints)]
-    found = {m.span(m.lastindex) for pattern in asked for m in pattern.finditer(line) if m.lastindex}
+    patterns = [pattern for hints, pattern in _PATTERNS if not present.isdisjoint(hints)]
+    found = {m.span(m.lastindex) for pattern in patterns for m in pattern.finditer(line) if m.lastindex}
     for span in sorted(found, key=lambda s: (s[0], -s[1])):
         if span[0] >= end and span[1] > span[0] and not line.startswith(MASKED, span[0]):
             yield span

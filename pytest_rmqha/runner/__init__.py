@@ -1,1 +1,1 @@
-"""``rmqha run``: pytest in a container beside the stack, for engines whose containers this machine can't reach."""
+"""Runs pytest in a container for ``rmqha run``, on engines whose containers this machine cannot reach."""

@@ -1,4 +1,4 @@
-"""pytest's command line as pytest reads it before it knows any plugin: it then looks for its root and its ini file."""
+"""Parses the command line as pytest does before it loads plugins, to find the root directory and the ini file."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NoReturn
 
-PLACES = {"config_file": ("-c", "--config-file"), "rootdir": ("--rootdir",), "confcutdir": ("--confcutdir",)}
-VALUED = """
+PATH_OPTIONS = {"config_file": ("-c", "--config-file"), "rootdir": ("--rootdir",), "confcutdir": ("--confcutdir",)}
+VALUE_OPTIONS = """
 -W -k -m -o -p -r --assert --basetemp --capture --code-highlight --color --deselect --doctest-glob --doctest-report
 --durations --durations-min --ignore --ignore-glob --import-mode --junit-prefix --junit-xml --junitprefix --junitxml
 --last-failed-no-failures --lfnf --log-auto-indent --log-cli-date-format --log-cli-format --log-cli-level
@@ -16,15 +16,14 @@ VALUED = """
 --log-format --log-level --max-warnings --maxfail --override-ini --pastebin --pdbcls --pythonwarnings --report-chars
 --show-capture --tb --verbosity
 """
-"""pytest's own options with a value: what follows one is no test."""
-PERHAPS_VALUED = ("--cache-show", "--debug")
-SHORT_FLAGS = ("-V", "-h", "-l", "-q", "-s", "-v", "-x")
-"""They can stand in one word with a short option that has a value: ``-xvk``."""
+"""These built-in options take a value, which must not be mistaken for a test path."""
+OPTIONAL_VALUE_OPTIONS = ("--cache-show", "--debug")
+SHORT_FLAGS = ("-V", "-h", "-l", "-q", "-s", "-v", "-x")  # may precede an option with a value, as in -xvk
 
 
 @dataclass(frozen=True)
 class CommandLine:
-    """``tests``: words that name no option, and what follows a plugin's option, which pytest can't tell from them."""
+    """The parsed arguments. ``tests`` includes the values of plugin options, which pytest cannot tell from paths."""
 
     tests: tuple[str, ...] = ()
     config_file: str | None = None
@@ -37,17 +36,17 @@ class _Parser(argparse.ArgumentParser):
         raise ValueError(message)
 
 
-def read(words: Sequence[str]) -> CommandLine:
-    """An empty one where an option lacks its value: pytest will say so itself."""
+def read(arguments: Sequence[str]) -> CommandLine:
+    """Parse the arguments. If an option lacks its value, return an empty result and let pytest report the error."""
     parser = _Parser(add_help=False, allow_abbrev=False)
-    for place, names in PLACES.items():
-        parser.add_argument(*names, dest=place)
-    parser.add_argument(*VALUED.split(), dest="value")
-    parser.add_argument(*PERHAPS_VALUED, dest="value", nargs="?")
+    for destination, names in PATH_OPTIONS.items():
+        parser.add_argument(*names, dest=destination)
+    parser.add_argument(*VALUE_OPTIONS.split(), dest="value")
+    parser.add_argument(*OPTIONAL_VALUE_OPTIONS, dest="value", nargs="?")
     parser.add_argument(*SHORT_FLAGS, dest="flag", action="count")
     try:
-        known, others = parser.parse_known_args(list(words))
+        known, others = parser.parse_known_args(list(arguments))
     except ValueError:
         return CommandLine()
-    tests = tuple(word for word in others if not word.startswith("-"))
+    tests = tuple(argument for argument in others if not argument.startswith("-"))
     return CommandLine(tests, known.config_file, known.rootdir, known.confcutdir)

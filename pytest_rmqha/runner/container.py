@@ -1,22 +1,23 @@
-"""The runner: a container that runs pytest beside the stack, on an engine whose containers this machine can't reach.
+"""Creates, runs and removes the runner, the container in which ``rmqha run`` executes pytest.
 
-It is made, fed, followed, emptied and removed here. It asks the engine through the engine's own socket, the one thing that
-is mounted; files are copied in and out, so that it works the same on a remote engine. The run inside joins its own network
-(``own_container``) and is owned by this process: if this process is killed, both are what the next sweep removes.
+Only the engine's socket is mounted. Files are copied in and out, which also works on a remote engine. This process owns
+the runner and the run inside it (see ``own_container``), so if it is killed the next sweep removes both.
 """
 
 from __future__ import annotations
 
 import contextlib
 import io
+import os
 import signal
 import sys
 import tarfile
+import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Any
 
 import docker
@@ -28,71 +29,68 @@ from docker.types import Mount
 from docker.utils.socket import SocketError
 
 from pytest_rmqha.adapters import leftovers, own_container
-from pytest_rmqha.adapters.deferred_signals import NotedSignals
+from pytest_rmqha.adapters.deferred_signals import SignalRecorder
 from pytest_rmqha.adapters.engine import RUN_LABEL, TROUBLE
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.runner.outputs import bring_back
 
 SOCKET = "/var/run/docker.sock"
-BROKEN = (OSError, SocketError, requests.RequestException, urllib3.exceptions.HTTPError)
-GOES_ON = ("running", "paused")
-LOOK_EVERY, ASK_EVERY, AGAIN_AFTER, ENDED_WITHIN = 0.2, 10.0, 1.0, 30
-HARD = 128
+STREAM_ERRORS = (OSError, SocketError, requests.RequestException, urllib3.exceptions.HTTPError)
+ACTIVE = ("running", "paused")
+SIGNAL_POLL, STATUS_POLL, RECONNECT_DELAY, EXIT_TIMEOUT = 0.2, 10.0, 1.0, 30
+SIGNAL_EXIT_BASE = 128
 
 
 @dataclass(frozen=True)
 class Job:
-    """``start``: where pytest begins. ``files``: absolute paths, the same there as here; ``more``: path there -> content.
-
-    ``socket``: the engine's socket as the engine sees it. ``size``: columns and lines of a terminal, or None without one.
-    """
+    """The specification of a runner."""
 
     name: str
     image: str
     arguments: Sequence[str]
-    start: Path
-    files: Sequence[Path]
-    more: Mapping[str, bytes]
+    start: Path  # pytest's working directory
+    files: Sequence[Path]  # copied to the same absolute paths
+    generated: Mapping[str, bytes]  # generated files, by path in the runner
     outputs: Sequence[Path]
     environment: Mapping[str, str]
-    socket: str = SOCKET
-    size: tuple[int, int] | None = None
+    socket: str = SOCKET  # the path on the engine's host
+    size: tuple[int, int] | None = None  # the columns and lines of the terminal, if there is one
 
 
-def socket_of(info: Mapping[str, Any], host: str, platform: str = sys.platform) -> str:
-    """Where the engine has its own socket: where we have it, if both are on one Linux host, else where engines have it."""
-    is_here = host.startswith("unix://") and platform == "linux" and info.get("OperatingSystem") != "Docker Desktop"
-    return "/" + host.removeprefix("unix://").lstrip("/") if is_here else SOCKET
+def find_engine_socket(info: Mapping[str, Any], host: str, platform: str = sys.platform) -> str:
+    """Return the socket's path on the engine's host: the local path for a local Linux engine, else the default."""
+    is_local = host.startswith("unix://") and platform == "linux" and info.get("OperatingSystem") != "Docker Desktop"
+    return "/" + host.removeprefix("unix://").lstrip("/") if is_local else SOCKET
 
 
 @dataclass
 class Runner:
-    """One run. ``out`` and ``err`` take what pytest writes; ``say`` takes lines of ours."""
+    """Runs one job. ``out`` and ``err`` receive pytest's output."""
 
     client: docker.DockerClient
     job: Job
     say: Callable[[str], None]
     out: Callable[[bytes], None]
     err: Callable[[bytes], None]
-    signals: NotedSignals = field(default_factory=NotedSignals)
-    _passed: int = 0
+    signals: SignalRecorder = field(default_factory=SignalRecorder)
+    _forwarded: int = 0
 
     def run(self) -> int:
-        """pytest's exit code, or 128 and the number of the signal that ended it hard. Nothing of it is left afterwards."""
+        """Return pytest's exit code, or 128 plus the signal number if it was killed. The runner is always removed."""
         with self.signals:
-            container = self._created()
+            container = self._create()
             try:
                 self._put(container)
-                self.signals.obey()
+                self.signals.raise_if_seen()
                 try:
-                    return self._followed(container)
+                    return self._follow(container)
                 finally:
-                    bring_back(container, self.job.outputs, frozenset(self.job.files))
+                    copy_outputs(container, self.job.outputs, frozenset(self.job.files))
             finally:
                 self._remove(container)
                 self._remove_runs()
 
-    def _created(self) -> Container:
+    def _create(self) -> Container:
         job, owner = self.job, own_container.owner_labels()
         variables = {**job.environment, "DOCKER_HOST": f"unix://{SOCKET}", **own_container.environment(job.name, owner)}
         labels = {**owner, RUN_LABEL: job.name, "rmqha.role": "runner", "rmqha.started": f"{time.time():.0f}"}
@@ -107,42 +105,41 @@ class Runner:
                 environment=variables,
                 labels=labels,
                 mounts=[Mount(SOCKET, job.socket, type="bind")],
-                security_opt=["label=disable"],  # SELinux lets no container touch the socket
+                security_opt=["label=disable"],  # SELinux would deny access to the socket
                 use_config_proxy=False,
             )
-        except docker.errors.APIError as error:
-            if "bind source path" in str(error):
+        except TROUBLE as error:
+            if isinstance(error, docker.errors.APIError) and "bind source path" in str(error):
                 raise UserInputError(
                     "--engine-socket",
-                    f"{job.socket}, which is not there on the engine's machine",
-                    "the path of the engine's own socket, as the engine sees it",
-                    f"name it ({SOCKET} on most engines)",
+                    f"{job.socket}, which does not exist on the engine's host",
+                    "the path of the engine's socket on its host",
+                    f"set it to that path ({SOCKET} on most engines)",
                 ) from None
-            raise ToolFailed(f"the runner can't be made: {error}") from error
-        except TROUBLE as error:
-            raise ToolFailed(f"the runner can't be made: {error}") from error
+            raise ToolFailed(f"could not create the runner: {error}") from error
 
     def _put(self, container: Container) -> None:
         try:
-            packed = archive_of(self.job.files, self.job.more)
+            packed = create_archive(self.job.files, self.job.generated)
         except OSError as error:
             raise UserInputError(
-                "what the run needs",
+                "files for the runner",
                 f"{error.filename} ({error.strerror})",
-                "files that can be read",
-                "make it readable, or hide it (.NAME) if the run does not need it",
+                "readable files",
+                "make the file readable, or hide it (.NAME) if the run does not need it",
             ) from None
-        self.say(f"{len(self.job.files)} files ({len(packed) / 2**20:.1f} MiB) go into {self.job.name}")
+        self.say(
+            f"copying {format_count(len(self.job.files), 'file')} ({len(packed) / 2**20:.1f} MiB) into {self.job.name}"
+        )
         try:
-            is_there = container.put_archive("/", packed)
+            if not container.put_archive("/", packed):
+                raise ToolFailed("could not copy files into the runner: the engine rejected the archive")
         except TROUBLE as error:
-            raise ToolFailed(f"the runner can't be fed: {error}") from error
-        if not is_there:
-            raise ToolFailed("the runner can't be fed: the engine did not take the archive")
+            raise ToolFailed(f"could not copy files into the runner: {error}") from error
 
-    def _followed(self, container: Container) -> int:
+    def _follow(self, container: Container) -> int:
         try:
-            stream = self._attached(container)
+            stream = self._attach(container)
             container.start()
             if self.job.size is not None:
                 with contextlib.suppress(*TROUBLE):
@@ -150,62 +147,60 @@ class Runner:
             while True:
                 self._listen(container, stream)
                 container.reload()
-                if container.status not in GOES_ON:
+                if container.status not in ACTIVE:
                     break
-                self.say(
-                    "the engine ended the stream of what pytest writes; it is taken up again, some lines may be lost"
-                )
-                threading.Event().wait(AGAIN_AFTER)
-                stream = self._attached(container)
-            code = int(container.wait(timeout=ENDED_WITHIN)["StatusCode"])
+                self.say("the engine closed pytest's output stream; reconnecting, some lines may be lost")
+                threading.Event().wait(RECONNECT_DELAY)
+                stream = self._attach(container)
+            code = int(container.wait(timeout=EXIT_TIMEOUT)["StatusCode"])
         except TROUBLE as error:
-            raise ToolFailed(f"the runner can't be followed: {error}") from error
+            raise ToolFailed(f"could not start or follow the runner: {error}") from error
         if container.attrs["State"].get("OOMKilled"):
-            self.say("the engine's machine had no memory left for the run")
-        return HARD + self.signals.seen[-1] if self._passed > 1 else code
+            self.say("the engine's host ran out of memory during the run")
+        return SIGNAL_EXIT_BASE + self.signals.seen[-1] if self._forwarded > 1 else code
 
-    def _attached(self, container: Container) -> Iterator[tuple[bytes | None, bytes | None]]:
-        """Asked before the start as well, so that no word is missed."""
+    def _attach(self, container: Container) -> Iterator[tuple[bytes | None, bytes | None]]:
+        """Attach to the output. Doing so before the container starts ensures that none is missed."""
         return self.client.api.attach(str(container.id), stdout=True, stderr=True, stream=True, demux=True)
 
     def _listen(self, container: Container, stream: Iterator[tuple[bytes | None, bytes | None]]) -> None:
-        """Until the stream ends, or the container has and the stream does not say so. A thread reads: this one has signals."""
+        """Wait until the stream or the container ends. Another thread reads, so that this one can forward signals."""
         reader = threading.Thread(target=self._copy, args=(stream,), name="rmqha-runner", daemon=True)
         reader.start()
-        asked = time.monotonic()
+        polled_at = time.monotonic()
         while reader.is_alive():
-            reader.join(LOOK_EVERY)
-            self._pass_on(container)
-            if time.monotonic() - asked > ASK_EVERY:
-                asked = time.monotonic()
+            reader.join(SIGNAL_POLL)
+            self._forward_signals(container)
+            if time.monotonic() - polled_at > STATUS_POLL:
+                polled_at = time.monotonic()
                 container.reload()
-                if container.status not in GOES_ON:
-                    return reader.join(AGAIN_AFTER)
+                if container.status not in ACTIVE:
+                    return reader.join(RECONNECT_DELAY)
         return None
 
     def _copy(self, stream: Iterator[tuple[bytes | None, bytes | None]]) -> None:
-        with contextlib.suppress(*BROKEN):
+        with contextlib.suppress(*STREAM_ERRORS):
             for out, err in stream:
-                for taker, piece in ((self.out, out), (self.err, err)):
-                    with contextlib.suppress(OSError):  # whoever read it has gone; the run goes on
-                        if piece:
-                            taker(piece)
+                for write, chunk in ((self.out, out), (self.err, err)):
+                    with contextlib.suppress(OSError):  # the run continues if the reader has closed the pipe
+                        if chunk:
+                            write(chunk)
 
-    def _pass_on(self, container: Container) -> None:
-        """The first signal to pytest, which then takes its stack down; any further one ends the container."""
-        for number in self.signals.seen[self._passed :]:
-            self._passed += 1
-            if self._passed == 1:
-                self.say(f"{number.name} goes to pytest, which takes its stack down; once more ends it hard")
-                how = number
+    def _forward_signals(self, container: Container) -> None:
+        """Forward the first signal to pytest, which tears its stack down. Any further signal kills the container."""
+        for number in self.signals.seen[self._forwarded :]:
+            self._forwarded += 1
+            if self._forwarded == 1:
+                self.say(f"forwarding {number.name} to pytest, which removes its stack; repeat to kill it")
+                sent = number
             else:
-                self.say(f"{number.name} again: ended hard")
-                how = signal.SIGKILL
+                self.say(f"{number.name} received again: killing pytest")
+                sent = signal.SIGKILL
             try:
-                container.kill(signal=how.name)
+                container.kill(signal=sent.name)
             except TROUBLE as error:
                 if "is not running" not in str(error):
-                    self.say(f"{how.name} could not be handed over: {error}")
+                    self.say(f"could not forward {sent.name}: {error}")
 
     def _remove(self, container: Container) -> None:
         try:
@@ -216,34 +211,77 @@ class Runner:
             self.say(f"the runner {self.job.name} could not be removed: {error}")
 
     def _remove_runs(self) -> None:
-        """What its runs left is nobody's now: pytest was ended hard, or could not take its stack down."""
-        only: dict[str, Any] = {"label": f"{own_container.RUNNER_LABEL}={self.job.name}"}
+        """Remove any stack that pytest left behind because it was killed or its teardown failed."""
+        label_filter: dict[str, Any] = {"label": f"{own_container.RUNNER_LABEL}={self.job.name}"}
         try:
             found = [
-                *self.client.containers.list(all=True, ignore_removed=True, filters=only),
-                *self.client.networks.list(filters=only),
+                *self.client.containers.list(all=True, ignore_removed=True, filters=label_filter),
+                *self.client.networks.list(filters=label_filter),
             ]
-            ours = {str((one.attrs.get("Labels") or getattr(one, "labels", {}))[RUN_LABEL]) for one in found}
-            for left in leftovers.found() if ours else ():
-                if left.name in ours and not left.kept:
+            run_names = {str((one.attrs.get("Labels") or getattr(one, "labels", {}))[RUN_LABEL]) for one in found}
+            for left in leftovers.found() if run_names else ():
+                if left.name in run_names and not left.kept:
                     leftovers.remove(left, self.say)
         except TROUBLE as error:
-            self.say(f"what the runs of {self.job.name} left could not be looked for: {error}")
+            self.say(f"could not search for the leftovers of {self.job.name}: {error}")
 
 
-def archive_of(files: Sequence[Path], more: Mapping[str, bytes]) -> bytes:
-    """Each file at its own path, readable by all, executable if it is here; links are followed. ``more``: path -> content."""
+def create_archive(files: Sequence[Path], generated: Mapping[str, bytes]) -> bytes:
+    """Pack files under their own paths, world-readable and keeping the executable bit. Links are followed."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
         for path in files:
             mode = 0o755 if path.stat().st_mode & 0o100 else 0o644
             _add(archive, path.as_posix(), path.read_bytes(), mode, path.stat().st_mtime)
-        for place, content in more.items():
-            _add(archive, place, content, 0o644, 0)
+        for name, content in generated.items():
+            _add(archive, name, content, 0o644, 0)
     return buffer.getvalue()
 
 
-def _add(archive: tarfile.TarFile, place: str, content: bytes, mode: int, mtime: float) -> None:
-    entry = tarfile.TarInfo(place.lstrip("/"))
+def _add(archive: tarfile.TarFile, name: str, content: bytes, mode: int, mtime: float) -> None:
+    entry = tarfile.TarInfo(name.lstrip("/"))
     entry.size, entry.mode, entry.mtime = len(content), mode, int(mtime)
     archive.addfile(entry, io.BytesIO(content))
+
+
+def copy_outputs(container: Container, roots: Sequence[Path], known: Collection[Path]) -> int:
+    """Copy the paths that exist, except ``known`` files, and return the file count. Raise ToolFailed on any error."""
+    return sum(_copy_path(container, root, known) for root in roots)
+
+
+def _copy_path(container: Container, root: Path, known: Collection[Path]) -> int:
+    try:
+        chunks, _ = container.get_archive(root.as_posix())
+    except docker.errors.NotFound:
+        return 0
+    except TROUBLE as error:
+        raise ToolFailed(f"could not copy {root} from the runner: {error}") from error
+    try:
+        with tempfile.TemporaryFile() as spool:
+            for chunk in chunks:
+                spool.write(chunk)
+            spool.seek(0)
+            with tarfile.open(fileobj=spool) as archive:
+                return sum(_extract(archive, member, root, known) for member in archive)
+    except (*TROUBLE, OSError, tarfile.TarError) as error:
+        raise ToolFailed(f"could not copy all of {root} from the runner: {error}") from error
+
+
+def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, root: Path, known: Collection[Path]) -> bool:
+    """Extract a regular file or a folder, but never outside ``root``."""
+    parts = PurePosixPath(member.name).parts
+    if not parts or parts[0] != root.name or ".." in parts:
+        raise ToolFailed(f"{member.name} in the runner's archive is outside {root}")
+    target = root.joinpath(*parts[1:])
+    if member.isdir():
+        target.mkdir(parents=True, exist_ok=True)
+    source = archive.extractfile(member) if member.isfile() else None
+    if source is None or target in known:
+        return False
+    target.parent.mkdir(parents=True, exist_ok=True)
+    with target.open("wb") as file:
+        while chunk := source.read(2**20):
+            file.write(chunk)
+    target.chmod(member.mode & 0o755 | 0o600)
+    os.utime(target, (member.mtime, member.mtime))
+    return True

@@ -1,7 +1,7 @@
-"""The runner's image: the packages of this environment's plugin, as they are installed here, for another machine's python.
+"""Specifies the runner's image, which contains the Python packages that are installed in this environment.
 
-Only sources go in, no compiled part: charset-normalizer, MarkupSafe, PyYAML and wrapt do without theirs. So
-nothing is downloaded, the versions are the ones that are used here, and the processor of a remote engine does not matter.
+Only sources are copied; packages with compiled parts (such as charset-normalizer, PyYAML and wrapt) work without them.
+So nothing is downloaded, the versions match, and the engine's architecture does not matter.
 The exception is pydantic, which needs its compiled core: the Dockerfile installs Debian's build.
 """
 
@@ -19,8 +19,8 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.images.spec import ImageSpec, _digest, _folder
 
 ROLE, SUITE, PYTHON = "runner", "trixie", "3.13"
-OURS = "pytest-rmqha"
-THERE: Mapping[str, str] = {
+PACKAGE = "pytest-rmqha"
+MARKERS: Mapping[str, str] = {
     "extra": "",
     "implementation_name": "cpython",
     "os_name": "posix",
@@ -29,8 +29,8 @@ THERE: Mapping[str, str] = {
     "python_version": PYTHON,
     "sys_platform": "linux",
 }
-"""What a requirement's marker finds in the runner."""
-NEEDED = (
+"""Requirement markers are evaluated against this description of the runner."""
+REQUIREMENTS = (
     "allure-pytest",
     "docker",
     "Jinja2",
@@ -42,48 +42,48 @@ NEEDED = (
     "testcontainers",
     "toxiproxy-python",
 )
-"""What the package imports; used where it is not installed itself, as in a checkout on PYTHONPATH."""
+"""These requirements apply if the package is not installed, as in a checkout on PYTHONPATH."""
 FROM_DEBIAN = frozenset({"pydantic", "pydantic-core"})
 COMPILED = (".so", ".pyd", ".dylib", ".pyc")
-ADDED_LATER = ("INSTALLER", "REQUESTED", "direct_url.json")
+INSTALLER_FILES = ("INSTALLER", "REQUESTED", "direct_url.json")
 
 
 @functools.cache
 def runner_spec() -> ImageSpec:
-    """UserInputError when a package that the runner needs is not installed here, or has no list of its files."""
-    context = _folder(ROLE) | site(packages())
+    """Return the image. Raise UserInputError if a required package is missing or has no list of its files."""
+    context = _folder(ROLE) | read_site_files(required_packages())
     tag = f"rmqha/{ROLE}:py{PYTHON}-{_digest(context, ROLE, SUITE)}"
     return ImageSpec(ROLE, tag, SUITE, context, None, f"{PYTHON}.")
 
 
-def packages() -> tuple[Distribution, ...]:
-    """What the plugin needs, and of pytest's other plug-ins here those that are sources through and through."""
+def required_packages() -> tuple[Distribution, ...]:
+    """Return the plugin's requirements, and the other installed pytest plugins that are pure Python."""
     found: dict[str, Distribution] = {}
     for requirement in _requirements():
         _add(requirement, found)
     for plugin in distributions():
-        if any(entry.group == "pytest11" for entry in plugin.entry_points) and _key(plugin) not in (*found, OURS):
-            more: dict[str, Distribution] = {}
+        if any(entry.group == "pytest11" for entry in plugin.entry_points) and _key(plugin) not in (*found, PACKAGE):
+            required: dict[str, Distribution] = {}
             try:
-                _add(Requirement(plugin.name), more)
+                _add(Requirement(plugin.name), required)
             except UserInputError:
                 continue
-            if all(key in found or _is_pure(one) for key, one in more.items()):
-                found |= more
+            if all(key in found or _is_pure(one) for key, one in required.items()):
+                found |= required
     return tuple(found[key] for key in sorted(found))
 
 
 def _requirements() -> list[Requirement]:
     try:
-        return [Requirement(text) for text in distribution(OURS).requires or []]
+        return [Requirement(text) for text in distribution(PACKAGE).requires or []]
     except PackageNotFoundError:
-        return [Requirement(name) for name in NEEDED]
+        return [Requirement(name) for name in REQUIREMENTS]
 
 
 def _add(requirement: Requirement, found: dict[str, Distribution]) -> None:
-    """A package and what it needs there."""
+    """Add a package and its requirements in the runner to ``found``."""
     extras = requirement.extras or {""}
-    if requirement.marker is not None and not requirement.marker.evaluate(dict(THERE)):
+    if requirement.marker is not None and not requirement.marker.evaluate(dict(MARKERS)):
         return
     key = canonicalize_name(requirement.name)
     if key in FROM_DEBIAN:
@@ -91,18 +91,14 @@ def _add(requirement: Requirement, found: dict[str, Distribution]) -> None:
     try:
         package = distribution(requirement.name)
     except PackageNotFoundError:
-        raise UserInputError(
-            "python package",
-            f"{requirement.name}, which is not installed",
-            "all that a runner needs",
-            "install it here",
-        ) from None
+        problem = f"{requirement.name}, which is not installed"
+        raise UserInputError("python package", problem, "every package that the runner needs", "install it") from None
     if key in found and not requirement.extras:
         return
     found[key] = package
     for text in package.requires or []:
         needed = Requirement(text)
-        if needed.marker is None or any(needed.marker.evaluate({**THERE, "extra": extra}) for extra in extras):
+        if needed.marker is None or any(needed.marker.evaluate({**MARKERS, "extra": extra}) for extra in extras):
             _add(Requirement(text.partition(";")[0]), found)
 
 
@@ -114,35 +110,35 @@ def _is_pure(package: Distribution) -> bool:
     return "Root-Is-Purelib: true" in (package.read_text("WHEEL") or "")
 
 
-def site(of: Iterable[Distribution]) -> dict[str, bytes]:
-    """Place in the build -> content, of every package's sources, data and description; not its programs."""
+def read_site_files(installed: Iterable[Distribution]) -> dict[str, bytes]:
+    """Return the sources, data and metadata of the packages, without their scripts, by path in the build context."""
     found: dict[str, bytes] = {}
-    for package in of:
-        its = {
+    for package in installed:
+        paths = {
             f"site/{file.as_posix()}": Path(str(file.locate()))
             for file in package.files or []
-            if ".." not in file.parts and file.suffix not in COMPILED and file.name not in ADDED_LATER
+            if ".." not in file.parts and file.suffix not in COMPILED and file.name not in INSTALLER_FILES
         }
-        there = {place: path.read_bytes() for place, path in its.items() if path.is_file()}
-        if not any(place.endswith(".py") for place in there):
+        contents = {target: path.read_bytes() for target, path in paths.items() if path.is_file()}
+        if not any(target.endswith(".py") for target in contents):
             raise UserInputError(
                 "python package",
                 f"{package.name}, which is installed without a list of its files",
-                "packages that pip has installed",
+                "a package installed by pip",
                 f"install it with pip (pip install --force-reinstall {package.name})",
             )
-        found |= there
+        found |= contents
     return found
 
 
-def own_description(folder: str) -> dict[str, bytes]:
-    """What tells python in the runner, below ``folder``, that the plugin is installed: pytest then finds it by itself."""
+def plugin_metadata(folder: str) -> dict[str, bytes]:
+    """Return the package metadata below ``folder`` through which pytest discovers the plugin in the runner."""
     try:
-        number = distribution(OURS).version
+        version = distribution(PACKAGE).version
     except PackageNotFoundError:
-        number = "0"
-    at = f"{folder}/{OURS.replace('-', '_')}-{number}.dist-info"
+        version = "0"
+    dist_info = f"{folder}/{PACKAGE.replace('-', '_')}-{version}.dist-info"
     return {
-        f"{at}/METADATA": f"Metadata-Version: 2.1\nName: {OURS}\nVersion: {number}\n".encode(),
-        f"{at}/entry_points.txt": b"[pytest11]\nrmqha = pytest_rmqha.plugin\n",
+        f"{dist_info}/METADATA": f"Metadata-Version: 2.1\nName: {PACKAGE}\nVersion: {version}\n".encode(),
+        f"{dist_info}/entry_points.txt": b"[pytest11]\nrmqha = pytest_rmqha.plugin\n",
     }

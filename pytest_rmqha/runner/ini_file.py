@@ -1,4 +1,4 @@
-"""pytest's ini file, found as pytest finds it and read without pytest: where it is, and what it says."""
+"""Finds and reads pytest's ini file by pytest's rules, without importing pytest."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 PYPROJECT = "pyproject.toml"
-PLACES: Mapping[str, tuple[str, ...]] = {
+TABLES: Mapping[str, tuple[str, ...]] = {
     "pytest.toml": ("pytest",),
     ".pytest.toml": ("pytest",),
     "pytest.ini": ("pytest",),
@@ -19,16 +19,13 @@ PLACES: Mapping[str, tuple[str, ...]] = {
     "tox.ini": ("pytest",),
     "setup.cfg": ("tool:pytest",),
 }
-"""File name -> tables that may hold pytest's options, in the order in which pytest looks."""
-WITHOUT_TABLE = ("pytest.toml", ".pytest.toml", "pytest.ini", ".pytest.ini")
-"""Files that count even if they say nothing."""
+"""Each file name maps to the tables that may hold pytest's options, in pytest's search order."""
+WITHOUT_TABLE = ("pytest.toml", ".pytest.toml", "pytest.ini", ".pytest.ini")  # these count even when empty
 
 
 @dataclass(frozen=True)
 class IniFile:
-    """``path`` is None where there is none. ``values``: option -> its text. ``is_bare``: it says nothing of pytest, and is
-    pytest's ini file all the same.
-    """
+    """The ini file, if ``path`` is set. ``is_bare`` means that pytest uses it although it has no pytest section."""
 
     path: Path | None = None
     values: Mapping[str, str] = field(default_factory=dict)
@@ -38,11 +35,11 @@ class IniFile:
 
 
 def find(starts: Sequence[Path]) -> IniFile:
-    """The nearest one in the first folder or above it, then of the next; without any the nearest pyproject.toml."""
+    """Return the nearest ini file at or above each start in turn, or else the nearest pyproject.toml."""
     bare = None
     for start in starts:
         for folder in (start, *start.parents):
-            for name in PLACES:
+            for name in TABLES:
                 if found := read(folder / name):
                     return found
             if bare is None and (folder / PYPROJECT).is_file():
@@ -51,39 +48,39 @@ def find(starts: Sequence[Path]) -> IniFile:
 
 
 def read(path: Path) -> IniFile | None:
-    """None where the file is not there, says nothing of pytest, or can't be read: pytest will say so itself."""
+    """Return None if the file is missing, has no pytest section or is invalid, which pytest reports itself."""
     try:
         text = path.read_text(encoding="utf-8-sig")
-        table = _of_toml(path.name, text) if path.suffix == ".toml" else _of_ini(path.name, text)
+        table = _parse_toml(path.name, text) if path.suffix == ".toml" else _parse_ini(path.name, text)
         if table is None:
             return IniFile(path) if path.name in WITHOUT_TABLE else None
         values = {name: value for name, value in table.items() if isinstance(value, str)}
-        return IniFile(path, values, _words(table.get("addopts")), _words(table.get("testpaths")))
+        return IniFile(path, values, _split(table.get("addopts")), _split(table.get("testpaths")))
     except (OSError, ValueError, configparser.Error):
         return None
 
 
-def _words(value: object) -> tuple[str, ...]:
+def _split(value: object) -> tuple[str, ...]:
     if isinstance(value, str):
         return tuple(shlex.split(value))
     return tuple(str(word) for word in value) if isinstance(value, list) else ()
 
 
-def _of_toml(name: str, text: str) -> Mapping[str, object] | None:
-    whole: object = tomllib.loads(text)
-    for place in PLACES.get(name, ("pytest", *PLACES[PYPROJECT])):
-        table = whole
-        for key in place.split("."):
+def _parse_toml(name: str, text: str) -> Mapping[str, object] | None:
+    document: object = tomllib.loads(text)
+    for table_name in TABLES.get(name, ("pytest", *TABLES[PYPROJECT])):
+        table = document
+        for key in table_name.split("."):
             table = table.get(key) if isinstance(table, dict) else None
-        if isinstance(table, dict) and (table or place != "tool.pytest"):
+        if isinstance(table, dict) and (table or table_name != "tool.pytest"):
             return table
     return None
 
 
-def _of_ini(name: str, text: str) -> Mapping[str, object] | None:
+def _parse_ini(name: str, text: str) -> Mapping[str, object] | None:
     parser = configparser.ConfigParser(interpolation=None)
     parser.read_string(text)
-    for section in PLACES.get(name, ("pytest", "tool:pytest")):
+    for section in TABLES.get(name, ("pytest", "tool:pytest")):
         if parser.has_section(section):
             return dict(parser.items(section))
     return None

@@ -1,4 +1,4 @@
-"""Where pytest has its root and which ``conftest.py`` files it loads, found as pytest finds them, without pytest."""
+"""Determines the root directory and the ``conftest.py`` files by pytest's rules, without importing pytest."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from pytest_rmqha.runner.ini_file import IniFile
 
 @dataclass(frozen=True)
 class Root:
-    """``marks``: files that make ``folder`` the root. Above ``cut`` no conftest.py is loaded. ``starts``: what is collected."""
+    """The root ``folder``, the files that mark it, the confcutdir (``cut``) and the collected paths (``starts``)."""
 
     folder: Path
     ini: IniFile
@@ -24,7 +24,7 @@ class Root:
     starts: tuple[Path, ...]
 
     def loaded(self) -> Iterator[Path]:
-        """Each conftest.py at or above a start, and what makes packages of their folders. Those below go with the starts."""
+        """Yield each conftest.py and __init__.py at or above a collected path. Those below it are copied with it."""
         for start in self.starts:
             at = start if start.is_dir() else start.parent
             for folder in (at, *at.parents):
@@ -32,41 +32,41 @@ class Root:
                 yield from (folder / name for name in names if (folder / name).is_file())
 
 
-def look(words: Sequence[str], here: Path) -> Root:
-    """``words``: PYTEST_ADDOPTS and the arguments; the ini file's ``addopts`` come before them once it is found."""
-    line = command_line.read(words)
-    folder, ini, marks = _root(line, here)
-    line = command_line.read([*ini.addopts, *words])
-    if line.confcutdir is not None:
-        cut = absolute(line.confcutdir, here)
+def find_root(arguments: Sequence[str], cwd: Path) -> Root:
+    """Return the root for PYTEST_ADDOPTS and the arguments, to which the ini file's ``addopts`` are prepended."""
+    parsed = command_line.read(arguments)
+    folder, ini, marks = _determine_root(parsed, cwd)
+    parsed = command_line.read([*ini.addopts, *arguments])
+    if parsed.confcutdir is not None:
+        cut = absolute(parsed.confcutdir, cwd)
     else:
         cut = ini.path.parent if ini.path is not None else folder
-    starts = _there(line.tests, here)
-    if not line.tests and here == folder:
-        found = (glob.glob(path, root_dir=here, recursive=True) for path in ini.testpaths)  # noqa: PTH207 - may be absolute
-        starts = [absolute(path, here) for paths in found for path in paths]
-    return Root(folder, ini, marks, cut, tuple(starts) or (here,))
+    starts = _existing_paths(parsed.tests, cwd)
+    if not parsed.tests and cwd == folder:
+        found = (glob.glob(path, root_dir=cwd, recursive=True) for path in ini.testpaths)  # noqa: PTH207 - may be absolute
+        starts = [absolute(path, cwd) for paths in found for path in paths]
+    return Root(folder, ini, marks, cut, tuple(starts) or (cwd,))
 
 
-def absolute(text: str, here: Path) -> Path:
-    return Path(os.path.normpath(here / text))
+def absolute(text: str, cwd: Path) -> Path:
+    return Path(os.path.normpath(cwd / text))
 
 
-def _there(tests: Sequence[str], here: Path) -> list[Path]:
-    """What tests' ids name, as far as it exists."""
-    paths = (absolute(text.partition("::")[0], here) for text in tests)
+def _existing_paths(tests: Sequence[str], cwd: Path) -> list[Path]:
+    """Return the existing paths that the test ids name."""
+    paths = (absolute(text.partition("::")[0], cwd) for text in tests)
     return [path for path in paths if os.path.exists(path)]  # noqa: PTH110 - Path.exists raises on a very long word
 
 
-def _root(line: CommandLine, here: Path) -> tuple[Path, IniFile, tuple[Path, ...]]:
-    folders = [path if path.is_dir() else path.parent for path in _there(line.tests, here)] or [here]
+def _determine_root(parsed: CommandLine, cwd: Path) -> tuple[Path, IniFile, tuple[Path, ...]]:
+    folders = [path if path.is_dir() else path.parent for path in _existing_paths(parsed.tests, cwd)] or [cwd]
     common = Path(os.path.commonpath(folders))
-    given = absolute(os.path.expandvars(line.rootdir), here) if line.rootdir else None
-    if line.config_file:
-        file = absolute(line.config_file, here)
+    given = absolute(os.path.expandvars(parsed.rootdir), cwd) if parsed.rootdir else None
+    if parsed.config_file:
+        file = absolute(parsed.config_file, cwd)
         ini = ini_file.read(file) or IniFile(file, is_bare=True)
-        nobodys = here if common == Path(common.anchor) else common
-        return given or (file.parent if file.is_file() else nobodys), ini, (file,) if file.is_file() else ()
+        fallback = cwd if common == Path(common.anchor) else common
+        return given or (file.parent if file.is_file() else fallback), ini, (file,) if file.is_file() else ()
     ini = ini_file.find([common])
     if ini.path is not None:
         return given or ini.path.parent, ini, (ini.path,)
@@ -78,5 +78,5 @@ def _root(line: CommandLine, here: Path) -> tuple[Path, IniFile, tuple[Path, ...
     ini = ini_file.find(folders)
     if ini.path is not None:
         return ini.path.parent, ini, (ini.path,)
-    shared = Path(os.path.commonpath([here, common]))
+    shared = Path(os.path.commonpath([cwd, common]))
     return common if shared == Path(shared.anchor) else shared, ini, ()

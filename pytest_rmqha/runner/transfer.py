@@ -1,7 +1,6 @@
-"""What a run in a runner container needs of this machine, and what it gives back.
+"""Determines the files and variables that are copied into a runner, and the outputs that are copied back.
 
-Every file stands there at the very path that it has here, and pytest starts in the same folder: arguments, settings, ini
-files and messages mean the same in both places, and nothing is translated.
+Every file keeps its path and pytest starts in the same folder, so no argument, setting or message needs translating.
 """
 
 from __future__ import annotations
@@ -25,33 +24,19 @@ from pytest_rmqha.runner.ini_file import IniFile
 from pytest_rmqha.runner.rootdir import Root
 from pytest_rmqha.runs.folder import MANIFEST
 
-LIMIT, MOST_FILES = 64 * 2**20, 10_000
-"""Bytes and files. A project with its scenarios and configuration stays far below."""
+LIMIT, MAX_FILES = 64 * 2**20, 10_000  # bytes and files; a typical project is far smaller
 OUTPUTS = ("--junitxml", "--junit-xml", "--alluredir", "--report-log", "--log-file", "--html")
-"""Options that name what pytest writes. What it writes anywhere else stays inside and goes with the container."""
+"""These options name pytest's output files. Any other output is discarded with the container."""
 INPUTS = ("topology", "config", "config_base", "agreement", "resume")
 GENERATED = ("__pycache__", "node_modules")
-PASSED_ON = (
-    "PYTEST_ADDOPTS",
-    "CI",
-    "NO_COLOR",
-    "FORCE_COLOR",
-    "PY_COLORS",
-    "TERM",
-    "COLUMNS",
-    "LINES",
-    "TZ",
-    FILES,
-    DISABLED,
-)
-OURS_ALONE = ("RMQHA_RUNNER", "RMQHA_RUNNER_OWNER")
+DISPLAY = ("NO_COLOR", "FORCE_COLOR", "PY_COLORS", "TERM", "COLUMNS", "LINES", "TZ")
+FORWARDED = ("PYTEST_ADDOPTS", "CI", *DISPLAY, FILES, DISABLED)
+RUNNER_VARIABLES = ("RMQHA_RUNNER", "RMQHA_RUNNER_OWNER")
 
 
 @dataclass(frozen=True)
-class Parcel:
-    """``files``: absolute paths, each once. ``start``: where pytest starts. ``outputs``: absolute, without what is below
-    another of them. ``environment``: variables that go along.
-    """
+class Transfer:
+    """The inputs and outputs of a runner. Paths are absolute and unique; no output lies below another."""
 
     start: Path
     files: tuple[Path, ...]
@@ -60,131 +45,133 @@ class Parcel:
     environment: Mapping[str, str]
 
 
-def pack(arguments: Sequence[str], environment: Mapping[str, str], here: Path) -> Parcel:
-    """``arguments``: pytest's. UserInputError when it is more than a project, such as somebody's whole home."""
+def plan_transfer(arguments: Sequence[str], environment: Mapping[str, str], cwd: Path) -> Transfer:
+    """Plan the transfer for pytest's arguments. Raise UserInputError if it is too large, as a home folder is."""
     given = [*shlex.split(environment.get("PYTEST_ADDOPTS", "")), *arguments]
-    root = rootdir.look(given, here)
+    root = rootdir.find_root(given, cwd)
     ini = root.ini
     words = [*ini.addopts, *given]
-    reports = _setting("reports", words, environment, ini, here) or here / "reports"
-    outputs = [reports, *(here / Path(text).expanduser() for option in OUTPUTS for text in _given(option, words))]
+    reports = _setting("reports", words, environment, ini, cwd) or cwd / "reports"
+    outputs = [reports, *(cwd / Path(text).expanduser() for option in OUTPUTS for text in _values_of(option, words))]
     written = tuple(Path(os.path.normpath(path)) for path in outputs)
-    named = [*_named(words, here), *_inputs(words, environment, ini, here)]
-    agreed = os.path.normpath(_setting("agreement", words, environment, ini, here) or here)
-    topologies = [p for p in named if p.suffix in (".yaml", ".yml") and p.is_file() and str(p) != agreed]
-    configurations = [_setting(name, words, environment, ini, here) for name in ("config", "config_base")]
-    configured = [path for folder in configurations for path in _configured(folder)]
-    wanted = [*_project(root, here), *_package(), *named, *configured]
-    composed = [path for file in topologies for path in (file, *_beside(file))]
-    for file in (*topologies, shipped.topology_file("3node")):  # COMPOSE_ENV_FILES counts for a shipped one, too
-        composed += [path for path in env_files(file, environment, here) if path.is_file()]
+    named = [*_named_paths(words, cwd), *_inputs(words, environment, ini, cwd)]
+    agreement = os.path.normpath(_setting("agreement", words, environment, ini, cwd) or cwd)
+    topologies = [p for p in named if p.suffix in (".yaml", ".yml") and p.is_file() and str(p) != agreement]
+    configurations = [_setting(name, words, environment, ini, cwd) for name in ("config", "config_base")]
+    configured = [path for folder in configurations for path in _config_files(folder)]
+    wanted = [*_project_paths(root, cwd), *_package_paths(), *named, *configured]
+    composed = [path for file in topologies for path in (file, *_referenced_files(file))]
+    for file in (*topologies, shipped.topology_file("3node")):  # COMPOSE_ENV_FILES also applies to shipped files
+        composed += [path for path in env_files(file, environment, cwd) if path.is_file()]
     wanted += composed
-    files = {*_bounded(wanted, written), *written[0].glob(f"*/{MANIFEST}")}
-    return Parcel(here, tuple(sorted(files)), written[0], _outermost(written), _environment(environment, composed))
+    files = {*_collect_files(wanted, written), *written[0].glob(f"*/{MANIFEST}")}
+    return Transfer(cwd, tuple(sorted(files)), written[0], _outermost(written), _environment(environment, composed))
 
 
-def _given(option: str, words: Sequence[str]) -> list[str]:
-    """Values of an option, as ``--x=value`` or ``--x value``."""
+def _values_of(option: str, words: Sequence[str]) -> list[str]:
+    """Return the values of an option, given as ``--x=value`` or ``--x value``."""
     apart = [after for word, after in itertools.pairwise(words) if word == option]
     return [*(word.partition("=")[2] for word in words if word.startswith(f"{option}=")), *apart]
 
 
-def _there(word: str, here: Path) -> Path | None:
-    """What a word names, if there is such a thing; a test's id names its file."""
+def _existing_path(word: str, cwd: Path) -> Path | None:
+    """Return the existing path that an argument or a test id names, or None."""
     text = word.partition("::")[0]
-    path = Path(os.path.normpath(here / Path(text).expanduser())) if text else None
+    path = Path(os.path.normpath(cwd / Path(text).expanduser())) if text else None
     try:
         return path if path is not None and path.exists() else None
     except OSError:
         return None
 
 
-def _named(words: Sequence[str], here: Path) -> list[Path]:
-    """Every path that words name and that is there, but not what pytest writes, nor a whole home that bounds its search."""
-    left = {text for option in (*OUTPUTS, "--rmq-reports") for text in _given(option, words)}
-    bounds = (text for option in ("--rootdir", "--confcutdir") for text in _given(option, words))
-    left |= {text for text in bounds if _is_everybodys(rootdir.absolute(text, here))}
+def _named_paths(words: Sequence[str], cwd: Path) -> list[Path]:
+    """Return the existing paths in the arguments, except outputs and a shared folder that only bounds the search."""
+    excluded = {text for option in (*OUTPUTS, "--rmq-reports") for text in _values_of(option, words)}
+    bounds = (text for option in ("--rootdir", "--confcutdir") for text in _values_of(option, words))
+    excluded |= {text for text in bounds if _is_shared(rootdir.absolute(text, cwd))}
     texts = [word.partition("=")[2] if word.startswith("-") else word for word in words]
-    return [path for text in texts if text not in left and (path := _there(text, here)) is not None]
+    return [path for text in texts if text not in excluded and (path := _existing_path(text, cwd)) is not None]
 
 
-def _setting(name: str, words: Sequence[str], environment: Mapping[str, str], ini: IniFile, here: Path) -> Path | None:
-    """The path that a setting names, from the first place that has it, as ``settings`` reads it."""
-    given = _given("--rmq-" + name.replace("_", "-"), words)
+def _setting(name: str, words: Sequence[str], environment: Mapping[str, str], ini: IniFile, cwd: Path) -> Path | None:
+    """Return the path that a setting names, with the same precedence as in ``settings``."""
+    given = _values_of("--rmq-" + name.replace("_", "-"), words)
     text = given[-1] if given else environment.get("RMQ_" + name.upper(), "").strip()
     if text:
-        return here / Path(text).expanduser()
+        return cwd / Path(text).expanduser()
     written = ini.values.get(f"rmq_{name}", "").strip()
     return ini.path.parent / Path(written).expanduser() if written and ini.path is not None else None
 
 
-def _inputs(words: Sequence[str], environment: Mapping[str, str], ini: IniFile, here: Path) -> Iterator[Path]:
+def _inputs(words: Sequence[str], environment: Mapping[str, str], ini: IniFile, cwd: Path) -> Iterator[Path]:
     for name in INPUTS:
-        path = _setting(name, words, environment, ini, here)
+        path = _setting(name, words, environment, ini, cwd)
         if path is not None and path.exists():
             yield Path(os.path.normpath(path))
 
 
-def _configured(configuration: Path | None) -> list[Path]:
-    """The files of a configuration, also behind links to folders: a tree is walked without them. A link to nothing is told
-    here, for it can't travel and would be filled in from the reference.
+def _config_files(configuration: Path | None) -> list[Path]:
+    """Return the files of a configuration, following links to folders, which ``os.walk`` does not.
+
+    A broken link is an error: it cannot be copied, and the reference configuration would silently replace it.
     """
     if configuration is None or not configuration.is_dir():
         return []
     files = sorted(files_below(Path(os.path.normpath(configuration))).values())
     for path in (path for path in files if not path.exists()):
-        raise UserInputError("configuration file", str(path), "a readable file", "make it readable (a link to nothing)")
+        raise UserInputError("configuration file", str(path), "a readable file", "repair or remove the broken link")
     return files
 
 
-def _project(root: Root, here: Path) -> list[Path]:
-    """The folder whose ini file speaks of pytest, or where pytest starts; and every folder above a test whose conftest.py is
-    loaded, for that may import what is beside it. Of a folder that is nobody's project, such files alone.
+def _project_paths(root: Root, cwd: Path) -> list[Path]:
+    """Return the project folder, and each folder with a loaded conftest.py, which may import its neighbours.
+
+    From a shared folder, such as the home folder, only the files that pytest loads are returned.
     """
     loaded = [*root.loaded()]
     ini = root.ini
-    stated = ini.path.parent if ini.path is not None and not ini.is_bare else here
-    folders = [here if _is_everybodys(stated) else stated, *root.starts, *(file.parent for file in loaded)]
-    return [*root.marks, *loaded, *_outermost([folder for folder in folders if not _is_everybodys(folder)])]
+    project = ini.path.parent if ini.path is not None and not ini.is_bare else cwd
+    folders = [cwd if _is_shared(project) else project, *root.starts, *(file.parent for file in loaded)]
+    return [*root.marks, *loaded, *_outermost([folder for folder in folders if not _is_shared(folder)])]
 
 
-def _is_everybodys(folder: Path) -> bool:
+def _is_shared(folder: Path) -> bool:
     home = Path.home()
     return folder in (home, *home.parents, Path(tempfile.gettempdir()))
 
 
-def _package() -> tuple[Path, ...]:
+def _package_paths() -> tuple[Path, ...]:
     return Path(pytest_rmqha.__file__).parent, shipped.compose_folder(), shipped.suites_folder()
 
 
-def _beside(compose_file: Path) -> list[Path]:
-    """Files that a compose file's text names by a relative path."""
+def _referenced_files(compose_file: Path) -> list[Path]:
+    """Return the files that a Compose file names by a relative path."""
     folder = compose_file.parent
     words = re.findall(r"[\w./-]*\w\.\w+", compose_file.read_text(encoding="utf-8", errors="replace"))
     return [path for word in dict.fromkeys(words) if (path := folder / word).is_file()]
 
 
-def _bounded(wanted: Sequence[Path], written: Sequence[Path]) -> set[Path]:
+def _collect_files(wanted: Sequence[Path], written: Sequence[Path]) -> set[Path]:
     files: set[Path] = set()
     size = 0
-    for place in (place for place in wanted if place not in written):
-        for path in [place] if place.is_file() else _below(place, written):
+    for source in (source for source in wanted if source not in written):
+        for path in [source] if source.is_file() else _walk(source, written):
             if path in files or path in written:
                 continue
             files.add(path)
             size += path.stat().st_size
-            if size > LIMIT or len(files) > MOST_FILES:
+            if size > LIMIT or len(files) > MAX_FILES:
                 raise UserInputError(
-                    "what the run needs",
-                    f"more than {LIMIT // 2**20} MiB or {MOST_FILES} files, {place} among it",
+                    "files for the runner",
+                    f"more than {LIMIT // 2**20} MiB or {MAX_FILES} files, including {source}",
                     "a folder with scenarios and configuration, small enough to be copied into a container",
-                    "start the run in a folder of its own, or hide what it does not need (.NAME)",
+                    "start the run in a dedicated folder, or hide the files that it does not need (.NAME)",
                 )
     return files
 
 
-def _below(folder: Path, written: Sequence[Path]) -> Iterator[Path]:
-    """Files of a tree without what is hidden, generated, an environment of python or written by a run."""
+def _walk(folder: Path, written: Sequence[Path]) -> Iterator[Path]:
+    """Yield the files of a tree, except hidden or generated files, virtual environments and outputs."""
     for root, folders, names in os.walk(folder):
         at = Path(root)
         folders[:] = [
@@ -203,10 +190,11 @@ def _outermost(paths: Sequence[Path]) -> tuple[Path, ...]:
 
 
 def _environment(environment: Mapping[str, str], composed: Sequence[Path]) -> dict[str, str]:
-    """Settings, what pytest's look depends on, and what compose fills its files in with."""
-    filled = {name for file in composed for name in re.findall(r"\$\{?(\w+)", file.read_text(errors="replace"))}
+    """Return the settings, pytest's display variables, and the variables that the Compose files use."""
+    referenced = {name for file in composed for name in re.findall(r"\$\{?(\w+)", file.read_text(errors="replace"))}
     return {
         name: value
         for name, value in environment.items()
-        if (name.startswith(("RMQ_", "RMQHA_")) or name in PASSED_ON or name in filled) and name not in OURS_ALONE
+        if (name.startswith(("RMQ_", "RMQHA_")) or name in FORWARDED or name in referenced)
+        and name not in RUNNER_VARIABLES
     }

@@ -86,6 +86,6 @@ def owned(run: str) -> dict[str, str]:
         "rmqha.pid": str(os.getpid()),
         "rmqha.host": socket.gethostname(),
         "rmqha.boot-id": BOOT_ID.read_text().strip() if BOOT_ID.exists() else "",
-        "rmqha.start": leftovers.start_of(os.getpid()),
+        "rmqha.start": leftovers.read_start_ticks(os.getpid()),
         "rmqha.started": f"{time.time():.0f}",
     }

@@ -207,7 +207,7 @@ def test_a_command_that_does_not_end_is_named_and_ended_with_its_children(
     engine.unpause(IT)
     engine.start(IT)
     reaches(member, "running")
-    with pytest.raises(ToolFailed, match=r"sleep 987.* did not end within 1 s"):
+    with pytest.raises(ToolFailed, match=r"sleep 987.* did not finish within 1 s"):
         engine.exec(IT, "sh", "-c", "sleep 987 & wait", within=1)
     await_match(
         lambda: engine.exec(IT, "pgrep", "-x", "sleep", "-a").out,
@@ -230,7 +230,7 @@ def test_a_member_that_is_paused_under_a_command_holds_nobody_up(small_run: Smal
 
     pausing = threading.Thread(target=pause_once_it_runs)
     pausing.start()
-    with pytest.raises(ToolFailed, match="did not end within 2 s"):
+    with pytest.raises(ToolFailed, match="did not finish within 2 s"):
         engine.exec(IT, "sh", "-c", "touch /tmp/runs; exec sleep 30", within=2)
     pausing.join()
     engine.unpause(IT)

@@ -85,7 +85,7 @@ BOOTING = {
 
 @pytest.mark.parametrize("kind", BOOTING)
 def test_a_booting_broker_that_knows_no_list_yet_does_not_answer(kind: str) -> None:
-    with server(BOOTING[kind]) as port, pytest.raises(ToolFailed, match="serves nothing yet"):
+    with server(BOOTING[kind]) as port, pytest.raises(ToolFailed, match="the API is not ready"):
         Management("127.0.0.1", "u", "p", port=port, timeout=GIVE_UP).nodes()
 
 

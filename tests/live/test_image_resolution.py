@@ -187,7 +187,7 @@ def test_an_image_in_the_registry_is_pulled_and_labelled(
     _no_building(monkeypatch)
     said: list[str] = []
 
-    ensure([wanted_image], registry=None, say=said.append, puller=Puller(registry, said.append, given_up={}))
+    ensure([wanted_image], registry=None, say=said.append, puller=Puller(registry, said.append, failed_registries={}))
 
     assert any(text.startswith(f"pulled {registry}/shopify/toxiproxy") for text in said)
     assert client.images.get(wanted_image.tag).labels["rmqha.image"] == "toxiproxy"
@@ -199,7 +199,7 @@ def test_somebodys_own_image_comes_through_the_prefix_under_its_own_name(
 ) -> None:
     own = replace(link_proxy, tag="team/own:1", override="team/own:1")
     try:
-        ensure([own], registry=None, say=print, puller=Puller(registry, print, given_up={}))
+        ensure([own], registry=None, say=print, puller=Puller(registry, print, failed_registries={}))
         assert present([own]) == {"toxiproxy": "team/own:1"}
     finally:
         _forget(client, "team/own:1", f"{registry}/team/own:1")
@@ -207,10 +207,10 @@ def test_somebodys_own_image_comes_through_the_prefix_under_its_own_name(
 
 def test_an_own_image_that_is_nowhere_is_a_clear_error(registry: str, link_proxy: ImageSpec) -> None:
     own = replace(link_proxy, tag="team/none:1", override="team/none:1")
-    puller = Puller(registry, print, given_up={})
+    puller = Puller(registry, print, failed_registries={})
     with pytest.raises(UserInputError, match=r"toxiproxy image: got team/none:1"):
         ensure([own], registry=None, say=print, puller=puller)
-    assert not puller.given_up, "the registry answered: it may have other images"
+    assert not puller.failed_registries, "the registry answered: it may have other images"
 
 
 def test_a_registry_that_never_answers_costs_its_limit_once_and_the_image_is_built(
@@ -222,7 +222,7 @@ def test_a_registry_that_never_answers_costs_its_limit_once_and_the_image_is_bui
     record_property: Callable[[str, object], None],
 ) -> None:
     _built_from_what_is_here(client, link_proxy, monkeypatch)
-    puller = Puller(mute, print, given_up={})
+    puller = Puller(mute, print, failed_registries={})
     began = time.monotonic()
 
     ensure([wanted_image], registry=None, say=print, puller=puller)
@@ -232,19 +232,19 @@ def test_a_registry_that_never_answers_costs_its_limit_once_and_the_image_is_bui
 
     assert present([wanted_image])
     assert first < 25
-    assert "nothing moved for 20 s" in puller.given_up[mute]
+    assert "no progress for 20 s" in puller.failed_registries[mute]
     assert second < 1
     record_property("seconds_until_given_up_and_built", round(first, 1))
 
 
 def test_a_download_that_stops_midway_is_given_up(client: docker.DockerClient, stalling: str) -> None:
-    puller = Puller(stalling, print, still_for=3, given_up={})
+    puller = Puller(stalling, print, stall_timeout=3, failed_registries={})
     began = time.monotonic()
 
     assert puller.pull("team/half:1") is None
 
     assert 2.5 < time.monotonic() - began < 8
-    assert "nothing moved for 3 s" in puller.given_up[stalling]
+    assert "no progress for 3 s" in puller.failed_registries[stalling]
 
 
 def test_a_registry_that_refuses_costs_nothing(
@@ -253,7 +253,7 @@ def test_a_registry_that_refuses_costs_nothing(
     _built_from_what_is_here(client, link_proxy, monkeypatch)
     began = time.monotonic()
 
-    ensure([wanted_image], registry=None, say=print, puller=Puller("127.0.0.1:9", print, given_up={}))
+    ensure([wanted_image], registry=None, say=print, puller=Puller("127.0.0.1:9", print, failed_registries={}))
 
     assert present([wanted_image])
     assert time.monotonic() - began < 10
@@ -261,5 +261,5 @@ def test_a_registry_that_refuses_costs_nothing(
 
 def test_looking_never_pulls(registry: str, link_proxy: ImageSpec) -> None:
     own = replace(link_proxy, tag=f"{registry}/team/own:1", override=f"{registry}/team/own:1")
-    with pytest.raises(UserInputError, match="not there"):
+    with pytest.raises(UserInputError, match=r"got no .* on the engine"):
         present([own])

@@ -75,8 +75,8 @@ def test_a_plain_run_says_that_it_cannot_get_there_and_leaves_nothing(tmp_path: 
 
     assert done.returncode == 4, said[-2000:]
     assert dropped() > 0
-    assert "network of the run: got no way from here to 198.18.40.200" in said, said[-2000:]
-    assert "rmqha run -- " in said
+    assert "network of the run: got no route to rmqha-toxiproxy at 198.18.40.200" in said, said[-2000:]
+    assert "'rmqha run --'" in said
     assert "Traceback" not in said
     assert left_of_ours() == []
 

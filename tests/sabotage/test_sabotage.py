@@ -9,10 +9,10 @@ import pytest
 from conftest import Inner
 
 PLANTED = {
-    "test_a_deaf_kill": ("FaultNotInjected", r"killed \(SIGKILL\)” failed: .*rmq3 has not ended"),
+    "test_a_deaf_kill": ("FaultNotInjected", r"killed \(SIGKILL\)” failed: .*rmq3 has not stopped"),
     "test_a_cut_whose_api_answers_500": ("FaultNotInjected", r"cut off from its peers.*500"),
     "test_a_cut_that_says_yes_and_does_nothing": ("FaultNotInjected", r"is not on proxy \S+ after it was added"),
-    "test_a_cut_that_says_yes_and_closes_nothing": ("FaultNotInjected", r"are still enabled after they were closed"),
+    "test_a_cut_that_says_yes_and_closes_nothing": ("FaultNotInjected", r"still enabled after being closed"),
     "test_a_heal_that_sticks": ("NotHealed", r"cut off from its peers"),
     "test_a_load_that_never_publishes": ("NoProgress", r"progress \(new confirms and deliveries\)"),
     "test_a_consumer_that_stalls": ("NoProgress", r"progress \(new confirms and deliveries\)"),

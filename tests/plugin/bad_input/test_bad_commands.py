@@ -9,8 +9,8 @@ from tests.plugin.bad_input.conftest import World
 
 NO_SOCKET = "rmqha: docker engine: got no socket */none.sock; expected Docker Engine 20.10 or later, which has API 1.41. To do: start it *"
 CASES = {
-    "an unknown line": (("images", "list", "--line=3.7"), "rmqha: RabbitMQ line: got 3.7; expected 3.8, 3.9, 3.10, 3.11, 3.12, 3.13, 4.0, 4.1, 4.2, 4.3. To do: *"),
-    "an unknown version": (("images", "list", "--version=3.7"), "rmqha: RabbitMQ line: got 3.7; expected 3.8, 3.9, 3.10, 3.11, 3.12, 3.13, 4.0, 4.1, 4.2, 4.3. To do: *"),
+    "an unknown line": (("images", "list", "--line=3.7"), "rmqha: RabbitMQ release series: got 3.7; expected 3.8, 3.9, 3.10, 3.11, 3.12, 3.13, 4.0, 4.1, 4.2, 4.3. To do: *"),
+    "an unknown version": (("images", "list", "--version=3.7"), "rmqha: RabbitMQ release series: got 3.7; expected 3.8, 3.9, 3.10, 3.11, 3.12, 3.13, 4.0, 4.1, 4.2, 4.3. To do: *"),
     "a registry with its scheme": (
         ("images", "build", "--registry=https://registry.example.org"),
         "rmqha: --registry: got https://registry.example.org; expected a registry prefix such as registry.example.org/mirror. To do: remove https:// and spaces.",

@@ -35,9 +35,7 @@ networks:
   stack:
     ipam: {config: [{subnet: 198.18.7.0/24}]}
 """
-FILE = (
-    "compose file: got */own.yaml; expected a file that 'docker compose config' accepts. To do: correct what it says: "
-)
+FILE = "compose file: got */own.yaml; expected a file that 'docker compose config' accepts. To do: correct this error: "
 
 
 def spoiled(old: str, new: str) -> str:
@@ -191,7 +189,7 @@ def test_an_image_that_it_states_is_the_one_that_is_run(world: World) -> None:
 
     world.refuses(
         said,
-        "ERROR: images: got not there: rabbitmq:3.13; expected images that were pulled or built before the run. "
+        "ERROR: images: got no rabbitmq:3.13 on the engine; expected images that were pulled or built before the run. "
         "To do: run 'rmqha images build --broker-image rabbitmq:3.13 --version 3.13' first.",
     )
 

@@ -15,13 +15,13 @@ from tests.plugin.bad_input import machine
 from tests.plugin.bad_input.conftest import World
 
 NEW_ENOUGH = "expected Docker Engine 20.10 or later, which has API 1.41. To do: "
-START_IT = NEW_ENOUGH + "start it (as root on Debian: make engine), or set DOCKER_HOST to where it is."
+START_IT = NEW_ENOUGH + "start it (as root on Debian: make engine), or set DOCKER_HOST to its address."
 NO_CLIENT = (
     "docker client: got none on PATH; expected the program 'docker' with the compose v2 plug-in. "
     "To do: install it (as root on Debian: make engine), or add its folder to PATH."
 )
 NO_COMPOSE = (
-    "compose plug-in: got none: the docker client knows no command 'compose'; expected compose v2 or later as a plug-in "
+    "compose plug-in: got a docker client without the 'compose' command; expected compose v2 or later as a plug-in "
     "of the docker client. To do: install it (as root on Debian: make engine; elsewhere the package docker-compose-plugin)."
 )
 OF_20_10 = "unknown shorthand flag: 'f' in -f\\nSee 'docker --help'."
@@ -70,7 +70,7 @@ def test_an_engine_that_has_ended(world: World) -> None:
 
     world.refuses(
         world.pytest(),
-        f"ERROR: docker engine: got nobody who listens at {left} (Connection refused); {START_IT}",
+        f"ERROR: docker engine: got no listener at {left} (Connection refused); {START_IT}",
     )
 
 
@@ -78,7 +78,7 @@ def test_nobody_at_an_address(world: World) -> None:
     world.environment["DOCKER_HOST"] = "tcp://127.0.0.1:1"
     world.refuses(
         world.pytest(),
-        f"ERROR: docker engine: got no answer from tcp://127.0.0.1:1 (Connection refused); {START_IT}",
+        f"ERROR: docker engine: got no response from tcp://127.0.0.1:1 (Connection refused); {START_IT}",
     )
 
 
@@ -90,8 +90,8 @@ def test_a_socket_that_this_user_may_not_open(world: World) -> None:
 
     world.refuses(
         said,
-        f"ERROR: permission: got user id {machine.NOBODY}, who may not open {world.engine.socket}; expected a user that "
-        "may ask the engine. To do: run as root, or join the group that owns the socket (group id 0, mode 000) and log "
+        f"ERROR: permission: got user id {machine.NOBODY}, which may not open {world.engine.socket}; expected a user with "
+        "access to the engine. To do: run as root, or join the group that owns the socket (group id 0, mode 000) and log "
         "in again.",
     )
 
@@ -112,9 +112,9 @@ def test_an_engine_whose_api_is_too_old(world: World, api: str) -> None:
 @pytest.mark.parametrize(
     ("answer", "got"),
     [
-        ({"Version": "5"}, "an answer without an API version from {host}"),
-        (b"<html>It works!</html>", "no answer from {host} (*)"),
-        ({"Version": "28", "ApiVersion": "1.48", "Os": "windows"}, "one for windows containers"),
+        ({"Version": "5"}, "a response without an API version from {host}"),
+        (b"<html>It works!</html>", "no response from {host} (*)"),
+        ({"Version": "28", "ApiVersion": "1.48", "Os": "windows"}, "windows containers"),
     ],
     ids=["another program with JSON", "a web server", "one for Windows"],
 )
@@ -141,8 +141,8 @@ def test_client_and_sdk_mean_two_engines(world: World) -> None:
     a_client(world, f'test "$1" = info && exec echo another-engine; exec {real} "$@"')
     world.refuses(
         world.pytest(),
-        "ERROR: docker client: got another engine (*); expected the same engine that is asked directly, "
-        f"{world.engine.host}. To do: set DOCKER_HOST to the engine that is meant.",
+        "ERROR: docker client: got another engine (*); expected the engine that the Docker SDK uses, "
+        f"{world.engine.host}. To do: set DOCKER_HOST to the intended engine.",
     )
 
 
@@ -151,8 +151,8 @@ def test_a_client_that_this_engine_refuses(world: World) -> None:
     a_client(world, f'test "$1" = info && {{ echo "{words}" >&2; exit 1; }}; exec {shutil.which("docker")} "$@"')
     world.refuses(
         world.pytest(),
-        f"ERROR: docker client: got no answer through it ({words}); expected a client that reaches the engine at "
-        f"{world.engine.host}. To do: see what 'docker info' says: *",
+        f"ERROR: docker client: got an error from 'docker info' ({words}); expected a client that reaches the engine at "
+        f"{world.engine.host}. To do: run 'docker info', then *",
     )
 
 
@@ -161,9 +161,7 @@ def test_an_engine_that_says_nothing(monkeypatch: pytest.MonkeyPatch, place: Pat
         silent.bind(str(place / "silent.sock"))
         silent.listen()
         monkeypatch.setenv("DOCKER_HOST", f"unix://{place}/silent.sock")
-        with pytest.raises(
-            UserInputError, match=r"no answer from unix://.*/silent\.sock \(it did not answer in time\)"
-        ):
+        with pytest.raises(UserInputError, match=r"no response from unix://.*/silent\.sock \(timed out\)"):
             engine_check.client(1)
 
 
@@ -172,7 +170,7 @@ def test_images_that_are_not_there(world: World) -> None:
     world.engine.images = {spec.tag: [] for spec in specs[2:]}
     world.refuses(
         world.pytest("--rmq-version=4.0"),
-        f"ERROR: images: got not there: {specs[0].tag}, {specs[1].tag}; expected images that were pulled or built before "
+        f"ERROR: images: got no {specs[0].tag}, {specs[1].tag} on the engine; expected images that were pulled or built before "
         "the run. To do: run 'rmqha images build --version 4.0' first.",
     )
 
@@ -181,7 +179,7 @@ def test_an_image_of_ones_own_that_is_not_there(world: World) -> None:
     world.engine.images = {spec.tag: [] for spec in wanted("3.10", {})}
     world.refuses(
         world.pytest("--rmq-image=team/rabbit:1"),
-        "ERROR: images: got not there: team/rabbit:1; expected images that were pulled or built before the run. "
+        "ERROR: images: got no team/rabbit:1 on the engine; expected images that were pulled or built before the run. "
         "To do: run 'rmqha images build --broker-image team/rabbit:1' first.",
     )
 
@@ -191,8 +189,8 @@ def test_an_image_of_another_line(world: World) -> None:
     world.engine.images = {spec.tag: [] for spec in specs} | {"team/rabbit:1": ["RABBITMQ_VERSION=4.2.1"]}
     world.refuses(
         world.pytest("--rmq-image=team/rabbit:1", "--rmq-version=3.10"),
-        "ERROR: RabbitMQ line: got 3.10, but team/rabbit:1 holds 4.2.1; expected the line of the image (4.2). "
-        "To do: add --rmq-version=4.2, or leave it out: it is read off the image.",
+        "ERROR: RabbitMQ release series: got 3.10, but team/rabbit:1 contains 4.2.1; expected the series of the image (4.2). "
+        "To do: use --rmq-version=4.2, or omit the option to detect the series from the image.",
     )
 
 
@@ -202,7 +200,7 @@ def test_an_image_whose_line_lacks_its_balancer(world: World) -> None:
     balancer = wanted("4.2", {})[1].tag
     world.refuses(
         world.pytest("--rmq-image=team/rabbit:1"),
-        f"ERROR: images: got not there: {balancer}; expected images that were pulled or built before the run. "
+        f"ERROR: images: got no {balancer} on the engine; expected images that were pulled or built before the run. "
         "To do: run 'rmqha images build --version 4.2' first.",
     )
 

@@ -49,7 +49,7 @@ def test_a_process_keeps_its_engine_when_the_context_changes(world: World, other
     engine_check.require_engine()
     Engine("run").members()
     leftovers.found()
-    Puller(None, print, given_up={}).pull("image:1")
+    Puller(None, print, failed_registries={}).pull("image:1")
     with pytest.raises(StackNotUp):
         ComposeProject("run", [world.write("compose.yaml", "services: {a: {image: image}}")], {}).start()
 

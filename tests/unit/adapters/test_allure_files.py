@@ -275,7 +275,7 @@ def test_a_folder_that_is_no_report_is_left_alone(some_results: Path, programs: 
     done = report(some_results, precious, path=programs)
 
     assert done.returncode == 1
-    assert "is left alone" in done.stderr
+    assert "was not overwritten" in done.stderr
     assert (precious / "file").read_text() == "mine"
 
 

@@ -19,7 +19,15 @@ import docker
 import docker.errors
 import pytest
 
-from pytest_rmqha.adapters.bounded import KILL, LIMIT, MARK, TOOLS_LIMIT, Answer, limit_of, run_in
+from pytest_rmqha.adapters.bounded import (
+    KILL_SCRIPT,
+    LIMIT,
+    MARKER_VARIABLE,
+    TOOLS_LIMIT,
+    ExecResult,
+    default_timeout,
+    run_in_container,
+)
 from pytest_rmqha.errors import ToolFailed
 from tests.support.waits import GIVE_UP
 
@@ -64,7 +72,7 @@ class Api:
 
 def test_what_ends_in_time_is_an_answer_and_the_command_is_as_it_was_asked() -> None:
     api = Api(Stream((b"so", None), (None, b"but"), (b"me", None), ends=True), 3)
-    assert run_in(api, "c", ("pkill", "-f", "it"), user="rabbitmq", within=5) == Answer(3, "some", "but")
+    assert run_in_container(api, "c", ("pkill", "-f", "it"), user="rabbitmq", within=5) == ExecResult(3, "some", "but")
     [(command, more)] = api.asked
     assert command == ["pkill", "-f", "it"]
     assert more["user"] == "rabbitmq"
@@ -73,25 +81,25 @@ def test_what_ends_in_time_is_an_answer_and_the_command_is_as_it_was_asked() -> 
 @pytest.mark.parametrize("can_be_cut", [True, False])
 def test_what_does_not_end_is_named_with_its_limit_and_killed_inside(can_be_cut: bool) -> None:
     api = Api(Stream((b"asking rabbit@rmq2", None), ends=False, can_be_cut=can_be_cut))
-    with pytest.raises(ToolFailed, match=r"rabbitmqctl reset did not end within 0\.2 s.*asking rabbit@rmq2"):
-        run_in(api, "c", ("rabbitmqctl", "reset"), user="", within=0.2)
+    with pytest.raises(ToolFailed, match=r"rabbitmqctl reset did not finish within 0\.2 s.*asking rabbit@rmq2"):
+        run_in_container(api, "c", ("rabbitmqctl", "reset"), user="", within=0.2)
     assert api.stream.was_cut
-    token = api.asked[0][1]["environment"][MARK]
+    token = api.asked[0][1]["environment"][MARKER_VARIABLE]
     killed = [command for command, _ in api.asked[1:]]
     assert killed
     assert all(token in command[-1] for command in killed)
 
 
 def test_a_command_without_an_exit_code_is_a_tool_failure() -> None:
-    with pytest.raises(ToolFailed, match="goes on"):
-        run_in(Api(Stream(ends=True), None), "c", ("sh",), user="", within=GIVE_UP)
+    with pytest.raises(ToolFailed, match="is still running"):
+        run_in_container(Api(Stream(ends=True), None), "c", ("sh",), user="", within=GIVE_UP)
 
 
 def test_the_engine_may_know_the_exit_code_a_little_later(monkeypatch: pytest.MonkeyPatch) -> None:
     codes: list[int | None] = [3, None, None]
     api = Api(Stream(ends=True))
     monkeypatch.setattr(api, "exec_inspect", lambda _: {"ExitCode": codes.pop()})
-    assert run_in(api, "c", ("true",), user="", within=GIVE_UP).code == 3
+    assert run_in_container(api, "c", ("true",), user="", within=GIVE_UP).code == 3
 
 
 FRAMES = struct.pack(">BxxxL", 1, 5) + b"held\n" + struct.pack(">BxxxL", 2, 4) + b"but\n"
@@ -106,7 +114,7 @@ def test_output_that_comes_with_the_head_of_the_engines_answer_is_not_lost(tmp_p
         listening.listen()
         threading.Thread(target=_engine, args=(listening, cut), daemon=True).start()
         api = docker.APIClient(base_url=f"unix://{address}", version="1.41", timeout=GIVE_UP)
-        assert run_in(api, "c", ("it",), user="", within=GIVE_UP) == Answer(0, "held\n", "but\n")
+        assert run_in_container(api, "c", ("it",), user="", within=GIVE_UP) == ExecResult(0, "held\n", "but\n")
         api.close()
 
 
@@ -119,8 +127,8 @@ def test_output_that_breaks_off_is_no_answer(tmp_path: Path, kept: int, monkeypa
         listening.listen()
         threading.Thread(target=_engine, args=(listening, None), daemon=True).start()
         api = docker.APIClient(base_url=f"unix://{address}", version="1.41", timeout=GIVE_UP)
-        with pytest.raises(ToolFailed, match="ended within the command's output"):
-            run_in(api, "c", ("it",), user="", within=GIVE_UP)
+        with pytest.raises(ToolFailed, match="closed in the middle of the command's output"):
+            run_in_container(api, "c", ("it",), user="", within=GIVE_UP)
         api.close()
 
 
@@ -151,13 +159,13 @@ def _answer(connection: socket.socket, cut: int | None) -> None:
 
 
 def test_a_brokers_tools_are_given_longer() -> None:
-    assert limit_of(("rabbitmqctl", "join_cluster", "x")) == TOOLS_LIMIT
-    assert limit_of(("pgrep", "haproxy")) == limit_of(()) == LIMIT
+    assert default_timeout(("rabbitmqctl", "join_cluster", "x")) == TOOLS_LIMIT
+    assert default_timeout(("pgrep", "haproxy")) == default_timeout(()) == LIMIT
 
 
 GOES_ON = {
-    "with its next command": f"env -u {MARK} sleep 60 & echo begun; wait; echo went on",
-    "with its next child": f"echo begun; while :; do env -u {MARK} sleep 60; done",
+    "with its next command": f"env -u {MARKER_VARIABLE} sleep 60 & echo begun; wait; echo went on",
+    "with its next child": f"echo begun; while :; do env -u {MARKER_VARIABLE} sleep 60; done",
     "without its parent": "(sh -c 'sleep 60; echo went on' &); echo begun; sleep 60",
 }
 
@@ -167,12 +175,14 @@ def test_the_killing_script_ends_the_marked_command_and_its_children_alone(body:
     """A shell whose child dies goes on, unless it was stopped before. All of them hold its output, which ends with the last."""
     token = os.urandom(8).hex()
     ours, other = (
-        subprocess.Popen(["sh", "-c", body], env={**os.environ, MARK: mark}, stdout=subprocess.PIPE, process_group=0)
+        subprocess.Popen(
+            ["sh", "-c", body], env={**os.environ, MARKER_VARIABLE: mark}, stdout=subprocess.PIPE, process_group=0
+        )
         for mark in (token, token[::-1] + "0")
     )
     try:
         assert [process.stdout and process.stdout.readline() for process in (ours, other)] == [b"begun\n"] * 2
-        subprocess.run(["sh", "-c", KILL.replace("TOKEN", token)], check=False, timeout=30)
+        subprocess.run(["sh", "-c", KILL_SCRIPT.replace("TOKEN", token)], check=False, timeout=30)
         assert ours.communicate(timeout=30)[0] == b"", "it went on"
         assert ours.returncode == -signal.SIGKILL
         assert other.stdout

@@ -59,7 +59,7 @@ def test_a_start_that_does_not_end_is_named_with_its_limit_and_goes_with_its_plu
 ) -> None:
     docker.write_text("#!/bin/sh\n" + HANGS.format(child=child))
     monkeypatch.setattr(compose, "UP_LIMIT", 1.0)
-    with pytest.raises(StackNotUp, match="docker compose up did not end within 1 s"):
+    with pytest.raises(StackNotUp, match="docker compose up did not finish within 1 s"):
         project.start()
     until(lambda: not runs(child), "the child's end")
 

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import docker.errors
 import pytest
 
-from pytest_rmqha.adapters.engine import FREEZES, Engine
+from pytest_rmqha.adapters.engine import PAUSE_ATTEMPTS, Engine
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import ToolFailed
 
@@ -28,7 +28,7 @@ def engine(monkeypatch: pytest.MonkeyPatch, *answers: str) -> tuple[Engine, list
     return made, asked
 
 
-@pytest.mark.parametrize("failures", range(FREEZES))
+@pytest.mark.parametrize("failures", range(PAUSE_ATTEMPTS))
 def test_a_busy_container_is_frozen_in_the_end(monkeypatch: pytest.MonkeyPatch, failures: int) -> None:
     it, asked = engine(monkeypatch, *[BUSY] * failures, "")
 
@@ -39,11 +39,11 @@ def test_a_busy_container_is_frozen_in_the_end(monkeypatch: pytest.MonkeyPatch, 
 
 
 def test_one_that_never_freezes_is_a_tool_failure(monkeypatch: pytest.MonkeyPatch) -> None:
-    it, asked = engine(monkeypatch, *[BUSY] * (FREEZES + 1))
+    it, asked = engine(monkeypatch, *[BUSY] * (PAUSE_ATTEMPTS + 1))
 
     with pytest.raises(ToolFailed, match=r"pause rmq1: .*unable to freeze"):
         it.pause("rmq1")
-    assert len(asked) == FREEZES
+    assert len(asked) == PAUSE_ATTEMPTS
 
 
 def test_another_refusal_is_not_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -84,13 +84,13 @@ def test_a_listener_is_no_server() -> None:
     ],
 )
 def test_what_is_not_the_pages_csv_is_a_tool_that_failed_and_is_named(text: str, told: str) -> None:
-    with pytest.raises(ToolFailed, match=f"not haproxy's statistics as CSV: .*{told}"):
+    with pytest.raises(ToolFailed, match=f"expected HAProxy statistics as CSV, got .*{told}"):
         parse(text)
 
 
 @pytest.mark.parametrize("last", ["amqp_brokers,rmq2", "amqp_brokers,rmq2,0,,"])
 def test_a_page_that_breaks_off_is_a_tool_that_failed(last: str) -> None:
-    with pytest.raises(ToolFailed, match="break off at amqp_brokers/rmq2"):
+    with pytest.raises(ToolFailed, match="are truncated at amqp_brokers/rmq2"):
         parse(HEADER + "amqp_brokers,rmq1,0,UP,L4OK,\n" + last)
 
 

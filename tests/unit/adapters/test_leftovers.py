@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.adapters.leftovers import owner_is_alive, start_of
+from pytest_rmqha.adapters.leftovers import owner_is_alive, read_start_ticks
 from pytest_rmqha.stack.doctor import REFERENCE, free_subnets, routed
 
 pytestmark = pytest.mark.skipif(not Path("/proc/self/stat").exists(), reason="owners are looked up in /proc")
@@ -34,12 +34,12 @@ def labels(of: int, **more: str) -> dict[str, str]:
 
 def test_a_living_owner_keeps_its_run(owner: subprocess.Popen[bytes]) -> None:
     assert owner_is_alive(labels(owner.pid))
-    assert owner_is_alive(labels(owner.pid, start=start_of(owner.pid)))
+    assert owner_is_alive(labels(owner.pid, start=read_start_ticks(owner.pid)))
     assert owner_is_alive(labels(os.getpid()))
 
 
 def test_a_run_whose_owner_died_may_go(owner: subprocess.Popen[bytes]) -> None:
-    its = labels(owner.pid, start=start_of(owner.pid))
+    its = labels(owner.pid, start=read_start_ticks(owner.pid))
     owner.kill()
     owner.wait()
     assert not owner_is_alive(its)
@@ -53,7 +53,7 @@ def test_an_owner_that_nobody_reaped_is_dead(owner: subprocess.Popen[bytes]) -> 
 
 
 def test_a_number_given_again_is_another_process(owner: subprocess.Popen[bytes]) -> None:
-    assert not owner_is_alive(labels(owner.pid, start=str(int(start_of(owner.pid)) - 1)))
+    assert not owner_is_alive(labels(owner.pid, start=str(int(read_start_ticks(owner.pid)) - 1)))
     assert not owner_is_alive(labels(owner.pid, started=f"{time.time() - 3600:.0f}"))
 
 

@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_rmqha.adapters.bounded import Answer
+from pytest_rmqha.adapters.bounded import ExecResult
 from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.adapters.netfilter import PacketFilter
 from pytest_rmqha.errors import ToolFailed
@@ -26,17 +26,17 @@ RULES = (("input", "udp dport 9"), ("input", "meta l4proto 112"))
 class Helper:
     """The engine's helper, which answers as told; ``scripts`` is what it was given to run."""
 
-    def __init__(self, answer: Answer) -> None:
+    def __init__(self, answer: ExecResult) -> None:
         self.answer = answer
         self.scripts: list[str] = []
 
-    def in_network_of(self, service: str, image: str, script: str) -> Answer:
+    def in_network_of(self, service: str, image: str, script: str) -> ExecResult:
         self.scripts.append(script)
         return self.answer
 
 
 def drops(code: int = 0, out: str = "", err: str = "") -> tuple[PacketFilter, Helper]:
-    helper = Helper(Answer(code, out, err))
+    helper = Helper(ExecResult(code, out, err))
     return PacketFilter(cast(Engine, cast(Any, helper)), "lb1", "image"), helper
 
 
@@ -56,14 +56,16 @@ def test_rules_are_made_in_one_transaction_that_refuses_to_touch_others() -> Non
 )
 def test_rules_that_do_not_all_stand_are_a_tool_that_failed(code: int, out: str, err: str, told: str) -> None:
     filtered, _ = drops(code, out, err)
-    with pytest.raises(ToolFailed, match=f"did not stand on lb1: .*{told}" if err else "did not stand on lb1"):
+    with pytest.raises(
+        ToolFailed, match=f"on lb1 could not be installed: .*{told}" if err else "on lb1 could not be installed"
+    ):
         filtered.drop(RULES)
 
 
 @pytest.mark.parametrize("rules", [(), (("forward", "udp dport 9"),)])
 def test_rules_that_could_never_drop_are_not_even_tried(rules: tuple[tuple[str, str], ...]) -> None:
     filtered, helper = drops(out=STANDS)
-    with pytest.raises(ToolFailed, match="at least one, each for input or output"):
+    with pytest.raises(ToolFailed, match="at least one input or output drop rule"):
         filtered.drop(rules)
     assert helper.scripts == []
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.adapters import persistent_shell
-from pytest_rmqha.adapters.bounded import HEAD
-from pytest_rmqha.adapters.persistent_shell import KeptShell
+from pytest_rmqha.adapters.bounded import FRAME_HEADER
+from pytest_rmqha.adapters.persistent_shell import PersistentShell
 from pytest_rmqha.errors import ToolFailed
 
 
@@ -38,7 +38,7 @@ class Engine:
         def forward(stream, kind):
             with contextlib.suppress(OSError):  # nobody reads any more
                 while piece := stream.read(7):
-                    theirs.sendall(HEAD.pack(kind, len(piece)) + piece)
+                    theirs.sendall(FRAME_HEADER.pack(kind, len(piece)) + piece)
 
         threads = [threading.Thread(target=forward, args=a) for a in ((process.stdout, 1), (process.stderr, 2))]
 
@@ -65,7 +65,7 @@ def engine():
 
 def test_one_process_answers_every_time(engine, tmp_path):
     file = tmp_path / "state"
-    shell = KeptShell(engine, "lb1", ("cat", str(file)))
+    shell = PersistentShell(engine, "lb1", ("cat", str(file)))
     for said in ("held\nby lb1", "not held", ""):
         file.write_text(said)
         answer = shell.ask()
@@ -74,12 +74,12 @@ def test_one_process_answers_every_time(engine, tmp_path):
 
 
 def test_a_command_that_fails_says_so_with_its_code(engine):
-    answer = KeptShell(engine, "lb1", ("sh", "-c", "echo half; exit 3")).ask()
+    answer = PersistentShell(engine, "lb1", ("sh", "-c", "echo half; exit 3")).ask()
     assert (answer.code, answer.out) == (3, "half\n")
 
 
 def test_a_check_that_looks_for_a_program_by_its_command_line_does_not_find_the_question(engine):
-    shell = KeptShell(engine, "lb1", ("printf", "%s|", "haproxy", "it's two words"))
+    shell = PersistentShell(engine, "lb1", ("printf", "%s|", "haproxy", "it's two words"))
     assert shell.ask().out == "haproxy|it's two words|"
     command_line = Path(f"/proc/{engine.begun[0].pid}/cmdline").read_text()
     assert command_line.startswith("sh\0")
@@ -87,16 +87,16 @@ def test_a_check_that_looks_for_a_program_by_its_command_line_does_not_find_the_
 
 
 def test_a_command_that_reads_gets_nothing_and_not_the_next_question(engine):
-    shell = KeptShell(engine, "lb1", ("cat",))
+    shell = PersistentShell(engine, "lb1", ("cat",))
     assert [shell.ask().out for _ in range(2)] == ["", ""]
 
 
 def test_it_begins_anew_after_its_end(engine):
-    shell = KeptShell(engine, "lb1", ("echo", "here"))
+    shell = PersistentShell(engine, "lb1", ("echo", "here"))
     shell.ask()
     engine.begun[0].kill()
     engine.begun[0].wait()
-    with pytest.raises(ToolFailed, match="no answer to echo here"):
+    with pytest.raises(ToolFailed, match="no response to echo here"):
         shell.ask()
     assert shell.ask().out == "here\n"
     assert len(engine.begun) == 2
@@ -104,14 +104,14 @@ def test_it_begins_anew_after_its_end(engine):
 
 def test_an_answer_that_nobody_waited_for_is_not_the_next_ones(engine, tmp_path, monkeypatch):
     file = tmp_path / "state"
-    shell = KeptShell(engine, "lb1", ("cat", str(file)))
+    shell = PersistentShell(engine, "lb1", ("cat", str(file)))
     file.write_text("before")
 
     def broken_off(_):
         raise KeyboardInterrupt
 
     with monkeypatch.context() as interrupted:
-        interrupted.setattr(persistent_shell, "_answer", broken_off)
+        interrupted.setattr(persistent_shell, "_read_result", broken_off)
         with pytest.raises(KeyboardInterrupt):
             shell.ask()
     file.write_text("after")
@@ -119,9 +119,9 @@ def test_an_answer_that_nobody_waited_for_is_not_the_next_ones(engine, tmp_path,
 
 
 def test_a_silent_one_is_given_up_and_ends_with_its_input(engine, monkeypatch):
-    monkeypatch.setattr(persistent_shell, "WITHIN", 0.2)
-    shell = KeptShell(engine, "lb1", ("sleep", "1"))
-    with pytest.raises(ToolFailed, match="no answer to sleep 1"):
+    monkeypatch.setattr(persistent_shell, "TIMEOUT", 0.2)
+    shell = PersistentShell(engine, "lb1", ("sleep", "1"))
+    with pytest.raises(ToolFailed, match="no response to sleep 1"):
         shell.ask()
     assert engine.begun[0].wait(timeout=10) is not None
 
@@ -138,8 +138,8 @@ def test_a_way_that_can_not_be_written_to_is_tried_once(engine):
         return OneWay()
 
     engine.exec_start = exec_start
-    shell = KeptShell(engine, "lb1", ("echo", "here"))
+    shell = PersistentShell(engine, "lb1", ("echo", "here"))
     for _ in range(3):
-        with pytest.raises(ToolFailed, match="can't be written to"):
+        with pytest.raises(ToolFailed, match="is read-only"):
             shell.ask()
     assert len(asked) == 1

@@ -253,7 +253,7 @@ def test_a_client_that_is_gone_is_not_asked(peer: Peer) -> None:
     peer.hang_up()
     until(lambda: peer.wire.closed, "the reader")
 
-    with pytest.raises(ToolFailed, match=r"gone \(its stream ended\); asked for 'progress'"):
+    with pytest.raises(ToolFailed, match=r"gone \(its stream ended\); the request was 'progress'"):
         peer.wire.ask("progress")
 
 

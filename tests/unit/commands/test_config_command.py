@@ -102,7 +102,7 @@ def test_a_check_with_ones_own_broker_is_of_its_line(
     assert cli.main(check) == 0
     assert lines == ["4.1"]
     assert cli.main([*check, "--version", "3.10"]) == 2
-    assert "add --version=4.1, or leave it out" in capsys.readouterr().err
+    assert "use --version=4.1, or omit the option" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

@@ -71,7 +71,7 @@ def test_the_runner_starts_here_and_finds_the_package_where_it_is(jobs: list[Any
     assert tmp_path / "test_a.py" in jobs[0].files
     assert jobs[0].environment["PYTHONPATH"] == f"{root}:/opt/rmqha/own:/opt/rmqha/site"
     assert jobs[0].outputs == (tmp_path / "reports",)
-    assert any(name.endswith("entry_points.txt") for name in jobs[0].more)
+    assert any(name.endswith("entry_points.txt") for name in jobs[0].generated)
     assert jobs[0].name.startswith("rmqha-runner-")
 
 

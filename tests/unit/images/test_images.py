@@ -17,8 +17,15 @@ from pytest_rmqha.commands import images
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.images import building, spec
 from pytest_rmqha.images import store as image_store
-from pytest_rmqha.images.pulling import NotPulled, Puller
-from pytest_rmqha.images.registry import is_exact, is_of_this_image_alone, name_and_tag, registry_of, through
+from pytest_rmqha.images.pulling import (
+    Puller,
+    PullFailed,
+    apply_prefix,
+    is_exact,
+    is_image_error,
+    registry_of,
+    split_tag,
+)
 from pytest_rmqha.images.spec import PACKAGED, ROLES, wanted
 
 NO_HOST = 'Get "https://registry-1.docker.io/v2/": dial tcp: lookup registry-1.docker.io: no such host'
@@ -33,13 +40,13 @@ class PullerOf(Puller):
 
     def __init__(self, registry: str | None, answers: dict[str, str]) -> None:
         self.said: list[str] = []
-        super().__init__(registry, self.said.append, given_up={})
+        super().__init__(registry, self.said.append, failed_registries={})
         self.answers, self.asked = answers, list[str]()
 
     def _pull(self, name: str) -> None:
         self.asked.append(name)
         if name in self.answers:
-            raise NotPulled(self.answers[name])
+            raise PullFailed(self.answers[name])
 
 
 @pytest.mark.parametrize("line", PACKAGED)
@@ -138,9 +145,9 @@ def test_an_official_image_that_can_not_be_had_says_what_to_do(monkeypatch: pyte
         image_store.ensure(wanted("4.1", {}), registry=None, say=silent, puller=nobody)
 
     assert str(told.value) == (
-        "image of RabbitMQ 4.1: got rabbitmq:4.1-management, which can't be pulled; expected the official one, for no "
-        "package carries that line. To do: name a registry that has it (--registry), load it with 'docker load', or take one "
-        "of the lines 3.8, 3.10, 4.0, 4.3."
+        "image of RabbitMQ 4.1: got rabbitmq:4.1-management, which could not be pulled; expected the official image, because no "
+        "Debian package provides that release series. To do: name a registry that has it (--registry), load it with 'docker load', or use one "
+        "of the series 3.8, 3.10, 4.0, 4.3."
     )
 
 
@@ -149,7 +156,7 @@ def test_a_line_that_lacks_images_is_named_with_the_command(monkeypatch: pytest.
     monkeypatch.setattr(image_store, "missing", lambda _specs: specs[:1])
 
     with pytest.raises(
-        UserInputError, match=r"not there: rabbitmq:4\.1-management; .*'rmqha images build --version 4\.1'"
+        UserInputError, match=r"no rabbitmq:4\.1-management on the engine; .*'rmqha images build --version 4\.1'"
     ):
         image_store.present(specs)
 
@@ -206,7 +213,7 @@ def test_an_unknown_role_is_named() -> None:
     ],
 )
 def test_a_prefix_takes_the_place_of_the_registry(prefix: str | None, image: str, name: str) -> None:
-    assert through(prefix, image) == name
+    assert apply_prefix(prefix, image) == name
 
 
 @pytest.mark.parametrize(
@@ -234,7 +241,7 @@ def test_whom_a_name_asks(image: str, host: str) -> None:
     ],
 )
 def test_one_tag_is_pulled_never_all(image: str, halves: tuple[str, str]) -> None:
-    assert name_and_tag(image) == halves
+    assert split_tag(image) == halves
 
 
 def test_a_prefix_has_no_say_in_a_name_with_its_own_registry_or_digest() -> None:
@@ -251,12 +258,12 @@ def test_a_prefix_has_no_say_in_a_name_with_its_own_registry_or_digest() -> None
         ("manifest for debian:x not found", True),
         (NO_HOST, False),
         ("dial tcp 127.0.0.1:9: connect: connection refused", False),
-        ("timeout: nothing moved for 20 s", False),
+        ("timeout: no progress for 20 s", False),
         ("toomanyrequests: rate limit", False),
     ],
 )
 def test_what_a_refusal_means(refusal: str, alone: bool) -> None:
-    assert is_of_this_image_alone(refusal) is alone
+    assert is_image_error(refusal) is alone
 
 
 def test_a_registry_that_cant_be_reached_is_asked_once() -> None:
@@ -274,7 +281,7 @@ def test_a_registry_without_one_image_is_asked_for_the_next() -> None:
 
 
 def test_the_process_remembers_who_gave_nothing() -> None:
-    assert Puller(None, silent).given_up is Puller("mirror.example", silent).given_up
+    assert Puller(None, silent).failed_registries is Puller("mirror.example", silent).failed_registries
 
 
 def ticking(monkeypatch: pytest.MonkeyPatch, step: float) -> None:
@@ -289,26 +296,26 @@ def events(*each: dict[str, Any]) -> Iterator[dict[str, Any]]:
 def test_a_slow_pull_that_moves_is_left_to_it(monkeypatch: pytest.MonkeyPatch) -> None:
     ticking(monkeypatch, 15.0)
     moving = [{"id": "l", "status": "Downloading", "progressDetail": {"current": n}} for n in range(50)]
-    assert len(list(Puller(None, silent)._moving(events(*moving)))) == 50
+    assert len(list(Puller(None, silent)._watch_progress(events(*moving)))) == 50
 
 
 @pytest.mark.parametrize("status", ["Retrying in 5 seconds", "Waiting", "Downloading"])
 def test_a_pull_in_which_nothing_moves_is_given_up(monkeypatch: pytest.MonkeyPatch, status: str) -> None:
     ticking(monkeypatch, 1.0)
     still = [{"id": "l", "status": status, "progressDetail": {"current": 7}} for _ in range(100)]
-    with pytest.raises(NotPulled, match="nothing moved for 20 s"):
-        list(Puller(None, silent)._moving(events(*still)))
+    with pytest.raises(PullFailed, match="no progress for 20 s"):
+        list(Puller(None, silent)._watch_progress(events(*still)))
 
 
 def test_an_error_in_the_stream_is_a_refusal() -> None:
-    with pytest.raises(NotPulled, match="no space left"):
-        list(Puller(None, silent)._moving(events({"error": "no space left"})))
+    with pytest.raises(PullFailed, match="no space left"):
+        list(Puller(None, silent)._watch_progress(events({"error": "no space left"})))
 
 
 def test_missing_images_are_named_with_the_command_that_makes_them(monkeypatch: pytest.MonkeyPatch) -> None:
     specs = wanted("3.10", {})
     monkeypatch.setattr(image_store, "missing", lambda _specs: specs[:1])
-    with pytest.raises(UserInputError, match=r"not there: rmqha/broker:3\.10-\w{12}; .*'rmqha images build'"):
+    with pytest.raises(UserInputError, match=r"no rmqha/broker:3\.10-\w{12} on the engine; .*'rmqha images build'"):
         image_store.present(specs)
 
 
@@ -329,7 +336,7 @@ class Told:
 
 def test_a_suite_that_moved_on_does_not_pass_for_the_line_it_left(monkeypatch: pytest.MonkeyPatch) -> None:
     Told(monkeypatch, 0, "4.4.0\nErlang 29")
-    with pytest.raises(ToolFailed, match=r"4\.3\. was expected, it says: 4\.4\.0"):
+    with pytest.raises(ToolFailed, match=r"expected version 4\.3, found 4\.4\.0"):
         image_store.programs(wanted("4.3", {})[:1])
 
 
@@ -340,7 +347,7 @@ def test_the_right_version_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_programs_that_do_not_start_are_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     Told(monkeypatch, 127, "rabbitmqctl: not found")
-    with pytest.raises(ToolFailed, match="ended with 127: rabbitmqctl: not found"):
+    with pytest.raises(ToolFailed, match="exited with code 127: rabbitmqctl: not found"):
         image_store.programs([replace(wanted("3.10", {})[0], version=None)])
 
 
@@ -350,16 +357,16 @@ def test_a_build_context_keeps_the_run_bit_of_what_runs() -> None:
 
 
 def test_a_tool_that_fails_is_quoted() -> None:
-    with pytest.raises(ToolFailed, match="failed with 3: no such suite"):
+    with pytest.raises(ToolFailed, match="exited with code 3: no such suite"):
         building.run_tool(["sh", "-c", "echo no such suite; exit 3"], silent)
 
 
 def test_a_tool_that_hangs_is_ended_and_said_to_be_at_work(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(building, "SAY_EVERY", 0.05)
+    monkeypatch.setattr(building, "PROGRESS_INTERVAL", 0.05)
     said: list[str] = []
-    with pytest.raises(ToolFailed, match="sleep was not done within 0 s"):
+    with pytest.raises(ToolFailed, match="sleep did not finish within 0 s"):
         building.run_tool(["sleep", "30"], said.append, limit=0.2)
-    assert said and said[0].startswith("sleep: at work for")
+    assert said and said[0].startswith("sleep: still running after")
 
 
 class Debian:

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.adapters.deferred_signals import NotedSignals, put_off
+from pytest_rmqha.adapters.deferred_signals import SignalRecorder, put_off
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.runner.container import SOCKET, Job, Runner, archive_of, socket_of
+from pytest_rmqha.runner.container import SOCKET, Job, Runner, create_archive, find_engine_socket
 from tests.support.fake_runner_engine import FakeContainer, FakeEngine
 
 
@@ -83,7 +83,7 @@ def test_the_first_signal_is_pytests_and_the_reports_still_come_back(tmp_path: P
 
     assert container.done == ["attach", "start", "kill SIGTERM", "remove"]
     assert (tmp_path / "reports/timeline.jsonl").exists()
-    assert "SIGTERM goes to pytest" in said.ours[-1]
+    assert "forwarding SIGTERM to pytest" in said.ours[-1]
 
 
 def test_the_second_signal_ends_it_hard(tmp_path: Path) -> None:
@@ -109,7 +109,7 @@ def test_a_signal_before_the_start_is_obeyed_and_leaves_nothing(tmp_path: Path) 
 
 def test_signals_are_ours_again_afterwards() -> None:
     before = signal.getsignal(signal.SIGINT)
-    with NotedSignals() as noted:
+    with SignalRecorder() as noted:
         os.kill(os.getpid(), signal.SIGINT)
         assert noted.seen == [signal.SIGINT]
     assert signal.getsignal(signal.SIGINT) is before
@@ -132,7 +132,7 @@ def test_what_is_not_pytests_to_write_is_refused_and_the_runner_goes(tmp_path: P
     container = FakeContainer()
     container.gives[f"{tmp_path}/reports"] = {"reports/../../escaped": b"x"}
 
-    with pytest.raises(ToolFailed, match="is not of"):
+    with pytest.raises(ToolFailed, match="is outside"):
         runner(container, Said(), tmp_path).run()
 
     assert container.done[-1] == "remove"
@@ -157,7 +157,7 @@ def test_a_socket_that_is_not_there_names_the_option(tmp_path: Path) -> None:
     run = runner(FakeContainer(), Said(), tmp_path, socket="/no.sock")
     run.client.refusal = "invalid mount config: bind source path does not exist: /no.sock"  # type: ignore[attr-defined]
 
-    with pytest.raises(UserInputError, match=r"--engine-socket: got /no\.sock, which is not there"):
+    with pytest.raises(UserInputError, match=r"--engine-socket: got /no\.sock, which does not exist"):
         run.run()
 
 
@@ -166,7 +166,7 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
     run = runner(container, Said(), tmp_path)
     (tmp_path / "a.py").unlink()
 
-    with pytest.raises(UserInputError, match=r"what the run needs: got .*a\.py \(No such file"):
+    with pytest.raises(UserInputError, match=r"files for the runner: got .*a\.py \(No such file"):
         run.run()
 
     assert container.done[-1] == "remove"
@@ -184,7 +184,7 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
     ],
 )
 def test_the_engines_socket_is_where_the_engine_has_it(system: str, host: str, platform: str, socket: str) -> None:
-    assert socket_of({"OperatingSystem": system}, host, platform) == socket
+    assert find_engine_socket({"OperatingSystem": system}, host, platform) == socket
 
 
 def test_files_keep_their_place_and_their_executable_bit(tmp_path: Path) -> None:
@@ -193,7 +193,7 @@ def test_files_keep_their_place_and_their_executable_bit(tmp_path: Path) -> None
     script.chmod(0o700)
     link.symlink_to(script)
 
-    with tarfile.open(fileobj=io.BytesIO(archive_of([script, link], {"/opt/x": b"1"}))) as archive:
+    with tarfile.open(fileobj=io.BytesIO(create_archive([script, link], {"/opt/x": b"1"}))) as archive:
         found = {f"/{member.name}": member for member in archive}
 
     assert {name: (member.mode, member.isfile()) for name, member in found.items()} == {

@@ -15,7 +15,7 @@ from packaging.requirements import Requirement
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.images.spec import wanted
 from pytest_rmqha.runner import image
-from pytest_rmqha.runner.image import own_description, packages, runner_spec, site
+from pytest_rmqha.runner.image import plugin_metadata, read_site_files, required_packages, runner_spec
 
 
 def test_the_name_is_a_digest_of_all_that_goes_in() -> None:
@@ -33,14 +33,14 @@ def test_no_compiled_part_and_no_program_goes_in() -> None:
 
 
 def test_what_the_plugin_needs_is_there_and_what_checks_its_code_is_not() -> None:
-    names = {package.name.lower() for package in packages()}
+    names = {package.name.lower() for package in required_packages()}
 
     assert {"pytest", "docker", "pika", "testcontainers", "toxiproxy-python", "allure-pytest", "urllib3"} <= names
     assert not names & {"pytest-rmqha", "ruff", "mypy"}
 
 
 def test_without_compiled_parts_everything_imports_and_the_load_clients_image_keeps_its_name(tmp_path: Path) -> None:
-    for name, content in {**runner_spec().context, **own_description("own")}.items():
+    for name, content in {**runner_spec().context, **plugin_metadata("own")}.items():
         place = tmp_path / name
         place.parent.mkdir(parents=True, exist_ok=True)
         place.write_bytes(content)
@@ -71,13 +71,13 @@ def test_a_package_that_is_missing_here_is_named(monkeypatch: pytest.MonkeyPatch
 
     monkeypatch.setattr(image, "distribution", nothing)
     with pytest.raises(UserInputError, match="python package: got allure-pytest, which is not installed"):
-        packages()
+        required_packages()
 
 
 def test_a_package_without_a_list_of_its_files_is_an_error_not_an_empty_image(tmp_path: Path) -> None:
     (tmp_path / "METADATA").write_text("Metadata-Version: 2.1\nName: bare\nVersion: 1\n")
     with pytest.raises(UserInputError, match="bare, which is installed without a list of its files"):
-        site([PathDistribution(tmp_path)])
+        read_site_files([PathDistribution(tmp_path)])
 
 
 def test_markers_are_read_as_the_runner_would() -> None:

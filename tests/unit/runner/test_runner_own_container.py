@@ -136,13 +136,13 @@ def test_to_leave_what_is_gone_or_was_never_joined_is_fine(engine: Any) -> None:
 @pytest.mark.usefixtures("in_runner")
 def test_a_network_that_is_not_there_is_ours_to_explain(engine: Any) -> None:
     engine.there = []
-    with pytest.raises(ToolFailed, match="network of run r1: there is none"):
+    with pytest.raises(ToolFailed, match="network of run r1: it does not exist"):
         own_container.join(engine, "198.18.40.198")
 
 
 def test_a_runner_of_another_engine_is_refused(engine: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("RMQHA_RUNNER", "elsewhere")
-    with pytest.raises(UserInputError, match="elsewhere, which the engine does not know"):
+    with pytest.raises(UserInputError, match="elsewhere, which does not exist on the engine"):
         own_container.join(engine, "198.18.40.198")
 
 
@@ -163,30 +163,30 @@ def listening() -> socket.socket:
 def test_a_connection_and_a_refusal_are_answers() -> None:
     with listening() as door:
         port = int(door.getsockname()[1])
-        assert route.answers("127.0.0.1", port)
-    assert route.answers("127.0.0.1", port)
+        assert route.is_reachable("127.0.0.1", port)
+    assert route.is_reachable("127.0.0.1", port)
 
 
 @pytest.mark.usefixtures("outside")
 def test_a_silent_address_of_a_running_container_is_one_message(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(route, "answers", lambda *_: False)
+    monkeypatch.setattr(route, "is_reachable", lambda *_: False)
     with pytest.raises(UserInputError) as told:
         route.refuse_unreachable(InState("running"), "rmqha-toxiproxy", "198.18.40.200", 8474, seconds(0.1))
 
     said = str(told.value)
-    assert said.startswith("network of the run: got no way from here to 198.18.40.200, where rmqha-toxiproxy runs;")
-    assert "'rmqha run -- '" in said
+    assert said.startswith("network of the run: got no route to rmqha-toxiproxy at 198.18.40.200;")
+    assert "'rmqha run --'" in said
     assert "\n" not in said
 
 
 @pytest.mark.usefixtures("outside")
 def test_a_container_that_does_not_run_is_somebody_elses_to_explain(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(route, "answers", lambda *_: False)
+    monkeypatch.setattr(route, "is_reachable", lambda *_: False)
     route.refuse_unreachable(InState("exited"), "rmqha-toxiproxy", "198.18.40.200", 8474, seconds(0.1))
 
 
 @pytest.mark.usefixtures("in_runner")
 def test_in_a_runner_the_same_silence_is_ours(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(route, "answers", lambda *_: False)
-    with pytest.raises(ToolFailed, match="the runner, which is in its network, can't reach"):
+    monkeypatch.setattr(route, "is_reachable", lambda *_: False)
+    with pytest.raises(ToolFailed, match="the runner in its network cannot reach"):
         route.refuse_unreachable(InState("running"), "rmqha-toxiproxy", "198.18.40.200", 8474, seconds(0.1))

@@ -10,7 +10,7 @@ import pytest
 from _pytest.config import get_config
 
 from pytest_rmqha.runner import command_line
-from pytest_rmqha.runner.transfer import pack
+from pytest_rmqha.runner.transfer import plan_transfer
 from tests.plugin.bad_input import machine
 
 FOLDERS = ("top", "top/app", "top/app/tests", "top/other")
@@ -72,7 +72,7 @@ def test_a_runner_has_what_pytest_finds_here(
     here = asked(start, words)
     assert {line.removeprefix("loaded ") for line in here if line.startswith("loaded ")} == set(loaded.split())
 
-    kept = pack(words, {}, start).files
+    kept = plan_transfer(words, {}, start).files
     for place in tree:
         if tmp_path / place not in kept:
             (tmp_path / place).unlink()
@@ -86,7 +86,7 @@ def test_a_home_is_not_swallowed_for_what_pytest_loads_of_it(tmp_path: Path, mon
         (tmp_path / name).touch()
 
     for arguments in ([], ["test_a.py"], ["--rootdir=.."], ["--confcutdir", ".."]):
-        files = pack(arguments, {}, tmp_path / "work").files
+        files = plan_transfer(arguments, {}, tmp_path / "work").files
         found = {str(path.relative_to(tmp_path)) for path in files if tmp_path in path.parents}
         assert found == {"pyproject.toml", "conftest.py", "work/test_a.py", "work/helper.py"}, arguments
 
@@ -95,6 +95,6 @@ def test_every_option_of_pytests_own_that_has_a_value_is_known() -> None:
     parser: Any = get_config([])._parser
     theirs = (parser.optparser if hasattr(parser, "optparser") else parser._getparser())._actions  # 9 and 8
     valued = {name for action in theirs if action.nargs != 0 for name in action.option_strings}
-    places = {name for names in command_line.PLACES.values() for name in names}
+    places = {name for names in command_line.PATH_OPTIONS.values() for name in names}
 
-    assert valued - {*command_line.VALUED.split(), *command_line.PERHAPS_VALUED, *places} == set()
+    assert valued - {*command_line.VALUE_OPTIONS.split(), *command_line.OPTIONAL_VALUE_OPTIONS, *places} == set()

@@ -10,7 +10,7 @@ import pytest_rmqha
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.runner import ini_file, transfer
-from pytest_rmqha.runner.transfer import pack
+from pytest_rmqha.runner.transfer import plan_transfer
 
 
 @pytest.fixture
@@ -36,23 +36,27 @@ def project(tmp_path: Path) -> Path:
     return tmp_path / "project"
 
 
-def inside(found: transfer.Parcel, folder: Path) -> set[str]:
+def inside(found: transfer.Transfer, folder: Path) -> set[str]:
     return {str(path.relative_to(folder)) for path in found.files if folder in path.parents}
 
 
 def test_the_project_goes_in_without_what_is_hidden_generated_or_written(project: Path) -> None:
-    assert inside(pack(["tests"], {}, project), project) == {"pytest.ini", "tests/test_a.py", "out/r1/manifest.json"}
+    assert inside(plan_transfer(["tests"], {}, project), project) == {
+        "pytest.ini",
+        "tests/test_a.py",
+        "out/r1/manifest.json",
+    }
 
 
 def test_the_ini_files_folder_is_the_project_wherever_pytest_starts(project: Path) -> None:
-    found = pack(["."], {}, project / "tests")
+    found = plan_transfer(["."], {}, project / "tests")
 
     assert {"pytest.ini", "tests/test_a.py"} <= inside(found, project)
     assert found.start == project / "tests"
 
 
 def test_what_the_ini_file_names_goes_in_and_what_its_addopts_name_comes_back(project: Path) -> None:
-    found = pack(["tests"], {}, project)
+    found = plan_transfer(["tests"], {}, project)
 
     assert inside(found, project.parent / "elsewhere") == {"rabbitmq.conf", "node1/rabbitmq.conf"}
     assert found.reports == project / "out"
@@ -74,7 +78,7 @@ def test_what_is_named_elsewhere_goes_in(project: Path, arguments: list[str], en
     mine.parent.mkdir()
     mine.touch()
 
-    assert mine in pack(arguments, environment, project).files
+    assert mine in plan_transfer(arguments, environment, project).files
 
 
 @pytest.mark.parametrize("by_option", [True, False])
@@ -89,7 +93,7 @@ def test_an_agreement_goes_in_and_is_no_compose_file(project: Path, by_option: b
     }.items():
         (beside / name).write_text(text)
     given = ["--rmq-agreement=../terms/agreement.yaml"] if by_option else []
-    found = pack(given, {} if by_option else {"RMQ_AGREEMENT": "../terms/agreement.yaml"}, project)
+    found = plan_transfer(given, {} if by_option else {"RMQ_AGREEMENT": "../terms/agreement.yaml"}, project)
 
     assert inside(found, beside) == {"agreement.yaml"}
 
@@ -98,18 +102,18 @@ def test_a_linked_folder_of_a_configuration_goes_in_and_a_link_to_nothing_is_tol
     elsewhere = project.parent / "elsewhere"
     (elsewhere / "node1").rename(project.parent / "real")
     (elsewhere / "node1").symlink_to(project.parent / "real")
-    assert inside(pack(["tests"], {}, project), elsewhere) == {"rabbitmq.conf", "node1/rabbitmq.conf"}
+    assert inside(plan_transfer(["tests"], {}, project), elsewhere) == {"rabbitmq.conf", "node1/rabbitmq.conf"}
 
     (elsewhere / "node1" / "advanced.config").symlink_to("/nowhere")
     with pytest.raises(UserInputError, match=r"node1/advanced\.config; expected a readable file"):
-        pack(["tests"], {}, project)
+        plan_transfer(["tests"], {}, project)
 
 
 def test_a_tests_id_names_its_file(project: Path) -> None:
     other = project.parent / "test_other.py"
     other.touch()
 
-    assert other in pack([f"{other}::test_it[a/b]"], {}, project).files
+    assert other in plan_transfer([f"{other}::test_it[a/b]"], {}, project).files
 
 
 def test_a_topology_brings_what_compose_reads_with_it_and_the_variables_in_it(project: Path) -> None:
@@ -119,7 +123,7 @@ def test_a_topology_brings_what_compose_reads_with_it_and_the_variables_in_it(pr
     for name in ("base.yaml", ".env", "other.yaml"):
         (far / name).touch()
 
-    found = pack([f"--rmq-topology={far}/stack.yaml"], {"IMAGE": "i", "SECRET": "s", "RMQ_SEED": "1"}, project)
+    found = plan_transfer([f"--rmq-topology={far}/stack.yaml"], {"IMAGE": "i", "SECRET": "s", "RMQ_SEED": "1"}, project)
 
     assert inside(found, far) == {"stack.yaml", "base.yaml", ".env"}
     assert found.environment == {"IMAGE": "i", "RMQ_SEED": "1"}
@@ -135,24 +139,24 @@ def test_env_files_of_compose_go_in_with_the_variables_that_they_and_extended_fi
         (project / name).write_text(text)
     shell = {"IMAGE": "i", "BESIDE": "b", "NAMED": "n"}
 
-    beside = pack(["--rmq-topology=./stack.yaml"], shell, project)
+    beside = plan_transfer(["--rmq-topology=./stack.yaml"], shell, project)
     assert project / ".env" in beside.files
     assert beside.environment == {"IMAGE": "i", "BESIDE": "b"}
 
     shell["COMPOSE_ENV_FILES"] = "../project/own.env"
     for arguments in (["--rmq-topology=./stack.yaml"], ["--rmq-topology=3node"]):
-        named = pack(arguments, shell, project)
+        named = plan_transfer(arguments, shell, project)
         assert project / "own.env" in named.files
         assert {"NAMED", "COMPOSE_ENV_FILES"} <= set(named.environment)
 
 
 def test_a_runner_is_not_told_that_it_is_another_one(project: Path) -> None:
-    assert pack([], {"RMQHA_RUNNER": "x", "RMQHA_RUNNER_OWNER": "y"}, project).environment == {}
+    assert plan_transfer([], {"RMQHA_RUNNER": "x", "RMQHA_RUNNER_OWNER": "y"}, project).environment == {}
 
 
 def test_what_pytest_writes_comes_back_each_once_and_does_not_go_in(project: Path) -> None:
     (project / "junit.xml").touch()
-    found = pack(
+    found = plan_transfer(
         ["--junitxml=junit.xml", "--alluredir", "out/allure", "--html=../far/r.html", "--rmq-reports=out"], {}, project
     )
 
@@ -166,11 +170,11 @@ def test_reports_of_earlier_runs_elsewhere_stay_here_but_for_their_manifests(pro
     for name in ("manifest.json", "timeline.jsonl"):
         (far / "r1" / name).touch()
 
-    assert inside(pack(["--rmq-reports", str(far)], {}, project), far) == {"r1/manifest.json"}
+    assert inside(plan_transfer(["--rmq-reports", str(far)], {}, project), far) == {"r1/manifest.json"}
 
 
 def test_the_package_and_all_that_is_shipped_goes_in(project: Path) -> None:
-    files = pack([], {}, project).files
+    files = plan_transfer([], {}, project).files
 
     assert Path(pytest_rmqha.__file__) in files
     assert shipped.topology_file("3node") in files
@@ -182,14 +186,14 @@ def test_a_whole_home_is_nobodys_project(tmp_path: Path, monkeypatch: pytest.Mon
     (tmp_path / "me").mkdir()
     (tmp_path / "me/letter.txt").touch()
 
-    assert inside(pack([], {}, tmp_path / "me"), tmp_path) == set()
+    assert inside(plan_transfer([], {}, tmp_path / "me"), tmp_path) == set()
 
 
 def test_more_than_a_project_is_refused(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(transfer, "MOST_FILES", 3)
+    monkeypatch.setattr(transfer, "MAX_FILES", 3)
 
-    with pytest.raises(UserInputError, match=r"what the run needs: got more than 64 MiB or 3 files"):
-        pack([], {}, project)
+    with pytest.raises(UserInputError, match=r"files for the runner: got more than 64 MiB or 3 files"):
+        plan_transfer([], {}, project)
 
 
 @pytest.mark.parametrize(

@@ -82,7 +82,7 @@ def test_another_line_than_the_images_is_refused(held: dict[str, str], three: To
 
     with pytest.raises(
         UserInputError,
-        match=rf"RabbitMQ line: got {stated}, but rabbitmq:4\.2-management holds 4\.2\.8; .*add --rmq-version=4\.2,",
+        match=rf"RabbitMQ release series: got {stated}, but rabbitmq:4\.2-management contains 4\.2\.8; .*use --rmq-version=4\.2,",
     ):
         on_its_line(asked(image="rabbitmq:4.2-management", version=stated), three)
 
@@ -90,7 +90,9 @@ def test_another_line_than_the_images_is_refused(held: dict[str, str], three: To
 def test_an_image_older_than_every_line_is_refused(held: dict[str, str], three: Topology) -> None:
     held["rabbitmq:3.7"] = "3.7.28"
 
-    with pytest.raises(UserInputError, match=r"older than every line.*take an image of one of the lines 3\.8, 3\.9"):
+    with pytest.raises(
+        UserInputError, match=r"older than every supported series.*use an image of one of the series 3\.8, 3\.9"
+    ):
         on_its_line(asked(image="rabbitmq:3.7"), three)
 
 

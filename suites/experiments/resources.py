@@ -1,4 +1,4 @@
-"""One broker runs out of memory by its own rules: who publishes is blocked on every broker, who consumes is not."""
+"""A memory alarm on one broker, which blocks publishers on every broker but not consumers."""
 
 from __future__ import annotations
 
@@ -20,22 +20,18 @@ QUEUE = "ha.backlog"
 
 @dataclass(frozen=True)
 class Alarm:
-    """``publishers``: all that there were, one on each broker among them (``on_each``: stream -> broker).
-
-    ``confirmed_while_blocked``: by all of them, while ``consumed_while_blocked`` messages of the backlog were delivered;
-    ``unblocked_after``: seconds from the end of the alarm until the last publisher was told so.
-    """
+    """Observations of a memory alarm."""
 
     history: History
     alarmed: str
     publishers: frozenset[str]
-    on_each: dict[str, str]
+    on_each: dict[str, str]  # stream -> the broker that its publisher is pinned to
     blocked: frozenset[str]
-    confirmed_while_blocked: int
+    confirmed_while_blocked: int  # for all publishers, while the backlog was consumed
     backlog: int
     consumed_while_blocked: int
     unblocked: frozenset[str]
-    unblocked_after: float
+    unblocked_after: float  # seconds from the end of the alarm until the last publisher was notified
 
 
 @experiment(seconds=11)
@@ -55,8 +51,8 @@ def one_broker_has_a_memory_alarm(stage: Stage) -> Alarm:
             before = _await_no_more_confirms(workload)
             consumed = _consume_the_backlog(workload)
             confirmed = _confirmed(workload) - before
-        over = next(e.at for e in stage.events if e.kind == "fault.healed")
-        unblocked = _await_told(stage, "unblocked", publishers, over)
+        cleared = next(e.at for e in stage.events if e.kind == "fault.healed")
+        unblocked = _await_told(stage, "unblocked", publishers, cleared)
         workload.await_progress(within=seconds(15), streams=sorted(publishers), deliveries=False)
     return Alarm(
         workload.history,
@@ -68,12 +64,12 @@ def one_broker_has_a_memory_alarm(stage: Stage) -> Alarm:
         BACKLOG,
         consumed,
         frozenset(unblocked),
-        max(unblocked.values()) - over,
+        max(unblocked.values()) - cleared,
     )
 
 
 def _one_publisher_on_each(stage: Stage, workload: Workload) -> dict[str, str]:
-    """On each broker's own address; the alarm is one broker's, the block is everybody's."""
+    """Connect a publisher directly to each broker, because one broker's alarm must block them all."""
     found = {}
     for node in stage.cluster.nodes:
         stream = f"on.{node}"
@@ -84,16 +80,16 @@ def _one_publisher_on_each(stage: Stage, workload: Workload) -> dict[str, str]:
 
 
 def _await_told(stage: Stage, what: str, publishers: frozenset[str], since: float) -> dict[str, float]:
-    """publisher -> when the broker told it (``connection.blocked`` or ``connection.unblocked``)."""
+    """Return when each publisher received ``connection.blocked`` or ``connection.unblocked``."""
 
     def ask() -> dict[str, float]:
-        mine = (e for e in stage.events if e.kind == "client" and e.text == what and e.at > since)
-        return {event.subject: event.at for event in mine if event.subject in publishers}
+        events = (e for e in stage.events if e.kind == "client" and e.text == what and e.at > since)
+        return {event.subject: event.at for event in events if event.subject in publishers}
 
     return await_match(
         ask,
-        lambda told: set(told) >= publishers,
-        what=f"every publisher {what}",
+        lambda notified: set(notified) >= publishers,
+        what=f"every publisher to be {what}",
         within=seconds(15),
         error=InvariantNotUpheld,
     )
@@ -104,7 +100,7 @@ def _confirmed(workload: Workload) -> int:
 
 
 def _await_no_more_confirms(workload: Workload) -> int:
-    """The count of confirms once it has stood still for 1.5 s: what was under way before the block is answered."""
+    """Return the confirm count once it has been stable for 1.5 s, so that messages in flight are included."""
     since = [(clock.now(), _confirmed(workload))]
 
     def ask() -> float:
@@ -115,7 +111,7 @@ def _await_no_more_confirms(workload: Workload) -> int:
 
     await_match(
         ask,
-        lambda still: still >= STILL,
+        lambda quiet: quiet >= STILL,
         what=f"{STILL:g} s without a new confirm",
         within=seconds(15),
         error=InvariantNotUpheld,
@@ -128,7 +124,7 @@ def _consume_the_backlog(workload: Workload) -> int:
     return await_match(
         lambda: workload.progress()["backlog"][1],
         lambda n: n >= BACKLOG,
-        what=f"{BACKLOG} messages consumed while publishers are blocked",
+        what=f"{BACKLOG} messages to be consumed while publishers are blocked",
         within=seconds(15),
         error=InvariantNotUpheld,
     )

@@ -1,10 +1,8 @@
-"""What a balancer writes down about itself: keepalived's notify log and haproxy's own log, read and put in order.
+"""Parsers for a balancer's logs: the keepalived notify log and the HAProxy log.
 
-Whether haproxy's log has each session that clients made through it: one line each, in the order in which they ended.
-
-The load client does not tell its ports, so a session and a line belong together by time: haproxy accepted it between the
-beginning and the end of the client's try. Each line counts for one session only. Limit: a line of a try that failed, of
-which no session is wanted, may stand for one that is missing within the same half second.
+The load client does not report its ports, so a session is matched to a log line by time: HAProxy must have accepted it
+during the client's connection attempt. Each line matches one session. Limitation: the line of a failed attempt can hide
+a session that is missing within the same half second.
 """
 
 from __future__ import annotations
@@ -31,15 +29,15 @@ TRANSITION = re.compile(r"Server (?P<server>\S+/\S+) is (?P<state>UP|DOWN)\b")
 
 @dataclass(frozen=True)
 class Notice:
-    """One line of the notify script; ``at`` in UTC. ``state`` is empty where the line is not one of the script's."""
+    """A line of the notify log."""
 
-    at: datetime
-    state: str
+    at: datetime  # UTC
+    state: str  # empty if the line is not in the notify script's format
     line: str
 
 
 def notices(balancer: Balancer, since: float) -> tuple[Notice, ...]:
-    """Lines that were written since then, in the order of the file. A line that can't be read is one with no state."""
+    """Return the lines of the notify log since ``since``, in file order."""
     begin, found = clock.utc(since), []
     for line in balancer.containers.must(balancer.service, "cat", NOTIFY_LOG).splitlines():
         match = NOTICE.fullmatch(line.strip())
@@ -50,7 +48,7 @@ def notices(balancer: Balancer, since: float) -> tuple[Notice, ...]:
 
 
 def logged_transitions(balancer: Balancer, since: float) -> dict[str, tuple[str, ...]]:
-    """server -> UP and DOWN in the order in which haproxy logged them; its console's copies begin otherwise."""
+    """Return the UP and DOWN transitions that HAProxy logged for each server, ignoring its console copies."""
     return _in_order(
         (match["server"], match["state"])
         for line in lines_since(balancer.containers, balancer.service, since)
@@ -59,7 +57,7 @@ def logged_transitions(balancer: Balancer, since: float) -> dict[str, tuple[str,
 
 
 def seen_transitions(balancer: Balancer, events: tuple[Event, ...]) -> dict[str, tuple[str, ...]]:
-    """The same from the timeline, of servers that were UP at first; a look that was not answered changes nothing."""
+    """Return each server's transitions on the timeline, starting from UP. Unanswered polls are ignored."""
     prefix, last, pairs = f"{balancer}/", dict[str, str](), []
     for event in events:
         if event.kind != "backend" or not event.subject.startswith(prefix):
@@ -80,14 +78,14 @@ def _in_order(pairs: Iterable[tuple[str, str]]) -> dict[str, tuple[str, ...]]:
 
 SESSION = re.compile(r"\S+:\d+ \[(?P<accepted>[^\]]+)\] \S+ amqp_brokers/\S+ \d+/\d+/(?P<lasted>\d+) ")
 ACCEPTED = "%d/%b/%Y:%H:%M:%S.%f"
-SLACK = 0.5  # the wall clock of the log against ours, which is anchored once
-ORDER = 0.5  # haproxy has several threads, on two busy cores
+SLACK = 0.5  # between the log's wall clock and the harness's clock, which is anchored once
+ORDER = 0.5  # HAProxy's threads may log out of order on a busy host
 WRITTEN_WITHIN = seconds(10)
 
 
 @dataclass(frozen=True)
 class Line:
-    """A session that reached a broker and has ended: when it was accepted and when it ended, monotonic seconds."""
+    """A finished session that reached a broker. Times are monotonic seconds."""
 
     accepted: float
     ended: float
@@ -95,39 +93,39 @@ class Line:
 
 @dataclass(frozen=True)
 class Logged:
-    """``made``: sessions that have to be in the log. ``missing`` and ``disordered``: sentences about those that are not, or late."""
+    """The result of comparing the clients' sessions with the HAProxy log."""
 
-    made: int
-    missing: tuple[str, ...]
-    disordered: tuple[str, ...]
-
-
-def through(history: History, way: str) -> tuple[Connect, ...]:
-    """Sessions that clients made there (``address:port``), in the order of time."""
-    return tuple(sorted((c for c in history.connects if c.ok and c.peer == way), key=lambda c: c.at))
+    made: int  # sessions that must be in the log
+    missing: tuple[str, ...]  # descriptions of those that are not
+    disordered: tuple[str, ...]  # descriptions of those that were logged out of order
 
 
-def over_before(history: History, way: str, until: float) -> tuple[Connect, ...]:
-    """Those of ``through`` that had ended by then: the prober's, and those whose client tried again.
+def through(history: History, endpoint: str) -> tuple[Connect, ...]:
+    """Return the successful connections to ``endpoint`` (``address:port``), oldest first."""
+    return tuple(sorted((c for c in history.connects if c.ok and c.peer == endpoint), key=lambda c: c.at))
 
-    What lived on until its haproxy was killed is logged by nobody.
+
+def over_before(history: History, endpoint: str, until: float) -> tuple[Connect, ...]:
+    """Return the sessions that had ended by ``until``: the prober's, and those whose client reconnected.
+
+    A session that is still open when HAProxy is killed is never logged.
     """
-    tries = [c for c in history.connects if c.at < until - SLACK]
-    last = {role: max(c.at for c in tries if c.role == role) for role in {c.role for c in tries}}
+    attempts = [c for c in history.connects if c.at < until - SLACK]
+    last = {role: max(c.at for c in attempts if c.role == role) for role in {c.role for c in attempts}}
     return tuple(
         c
-        for c in through(history, way)
+        for c in through(history, endpoint)
         if c.at + c.seconds < until - SLACK and (c.role == PROBER or c.at < last.get(c.role, 0.0))
     )
 
 
-def logged(balancer: Balancer, made: Sequence[Connect], since: float) -> Logged:
-    """How this balancer's log since then tells of ``made``; what is written when a session ends may lag behind."""
+def logged(balancer: Balancer, sessions: Sequence[Connect], since: float) -> Logged:
+    """Compare ``sessions`` with the balancer's log, waiting for lines that are written late."""
 
     def ask() -> Logged:
         lines = parsed(lines_since(balancer.containers, balancer.service, since))
-        missing = (f"{c.role} at +{c.at - since:.1f} s" for c in unmatched(made, lines))
-        return Logged(len(made), tuple(missing), out_of_order(lines, since))
+        missing = (f"{c.role} at +{c.at - since:.1f} s" for c in unmatched(sessions, lines))
+        return Logged(len(sessions), tuple(missing), out_of_order(lines, since))
 
     try:
         return await_match(
@@ -142,7 +140,7 @@ def logged(balancer: Balancer, made: Sequence[Connect], since: float) -> Logged:
 
 
 def parsed(lines: Sequence[str]) -> tuple[Line, ...]:
-    """The sessions of a log in ``option tcplog`` format that reached a broker, in its order; other lines are none."""
+    """Return the sessions that reached a broker, from a log in ``option tcplog`` format."""
     zero = clock.utc(0).timestamp()
     found = []
     for match in filter(None, map(SESSION.match, lines)):
@@ -152,35 +150,36 @@ def parsed(lines: Sequence[str]) -> tuple[Line, ...]:
     return tuple(found)
 
 
-def unmatched(made: Sequence[Connect], lines: Sequence[Line]) -> tuple[Connect, ...]:
-    """Sessions that are left without a line when as many as possible have one of their own.
+def unmatched(sessions: Sequence[Connect], lines: Sequence[Line]) -> tuple[Connect, ...]:
+    """Return the sessions that have no log line under a maximum matching.
 
-    In the order of time each line goes to the session, of those that it can be, whose time is over first: no other way to
-    pair moments with stretches leaves fewer.
+    Each line, in time order, is assigned to the candidate session that ends first. This greedy choice is optimal.
     """
-    waiting = sorted(made, key=lambda c: c.at)
-    open_: list[tuple[float, int]] = []
+    waiting = sorted(sessions, key=lambda c: c.at)
+    candidates: list[tuple[float, int]] = []
     left, begun = set(range(len(waiting))), 0
     for accepted in sorted(line.accepted for line in lines):
         while begun < len(waiting) and waiting[begun].at - SLACK <= accepted:
-            heapq.heappush(open_, (waiting[begun].at + waiting[begun].seconds + SLACK, begun))
+            heapq.heappush(candidates, (waiting[begun].at + waiting[begun].seconds + SLACK, begun))
             begun += 1
-        while open_ and open_[0][0] < accepted:
-            heapq.heappop(open_)
-        if open_:
-            left.remove(heapq.heappop(open_)[1])
+        while candidates and candidates[0][0] < accepted:
+            heapq.heappop(candidates)
+        if candidates:
+            left.remove(heapq.heappop(candidates)[1])
     return tuple(waiting[number] for number in sorted(left))
 
 
 def out_of_order(lines: Sequence[Line], since: float) -> tuple[str, ...]:
-    """Lines that stand behind one of a session that ended later; a few milliseconds are no order.
+    """Describe the sessions that were logged after one that ended later.
 
-    Sessions that were accepted before ``since`` are left out: haproxy's session time leaves out a freeze that they may have lived
-    through, so when they ended is not known.
+    Sessions accepted before ``since`` are skipped: HAProxy's session time excludes an earlier freeze, so their end time
+    is unknown.
     """
     found, latest = [], float("-inf")
     for line in (line for line in lines if line.accepted >= since):
         if line.ended < latest - ORDER:
-            found.append(f"one that ended at +{line.ended - since:.1f} s behind one of +{latest - since:.1f} s")
+            found.append(
+                f"a session that ended at +{line.ended - since:.1f} s is logged after one that ended at +{latest - since:.1f} s"
+            )
         latest = max(latest, line.ended)
     return tuple(found)

@@ -1,7 +1,4 @@
-"""Faults of the balancer that holds the VIP, and a frozen broker behind both of them.
-
-One program of the host that holds the VIP dies or freezes, while everything else on that host lives on.
-"""
+"""Faults on the balancer that holds the VIP, and a frozen broker behind both balancers."""
 
 from __future__ import annotations
 
@@ -36,15 +33,15 @@ TAKEN_WITHIN = seconds(15)
 DOWN_WITHIN = seconds(15)
 MOVED_WITHIN = seconds(2)
 PATIENT = 60.0
-"""Seconds; longer than the freeze: who moves was moved by a balancer, and did not give up by itself."""
+"""Seconds. Longer than the freeze, so a client that reconnects was disconnected by a balancer."""
 
 
 @dataclass(frozen=True)
 class Failover:
-    """``moved_after``: seconds from the fault until the other balancer alone held the VIP."""
+    """Observations of a VIP failover."""
 
     history: History
-    moved_after: float
+    moved_after: float  # seconds from the fault until the other balancer alone held the VIP
     interruptions: int
     events: tuple[Event, ...]
     window: tuple[float, float]
@@ -53,20 +50,15 @@ class Failover:
 
 @dataclass(frozen=True)
 class Frozen:
-    """balancer -> seconds from the freeze until it had every AMQP server of the broker DOWN; infinite if it had not in time.
-
-    Servers of its other ports (management) may have a check of their own, or a weaker one: ``elsewhere`` tells their states.
-    ``moved``: clients of the frozen broker that were connected elsewhere ``MOVED_WITHIN`` after that. ``drained``: AMQP servers of the
-    other brokers that were marked DOWN meanwhile.
-    """
+    """Observations of the balancers while a broker was frozen."""
 
     history: History
     victim: str
-    down_after: dict[str, float]
-    elsewhere: dict[str, frozenset[str]]
+    down_after: dict[str, float]  # balancer -> seconds until all the broker's AMQP servers were DOWN, or infinity
+    elsewhere: dict[str, frozenset[str]]  # balancer -> states of its non-AMQP servers, which may have other checks
     clients_on_victim: tuple[str, ...]
-    moved: tuple[str, ...]
-    drained: tuple[str, ...]
+    moved: tuple[str, ...]  # clients that had reconnected MOVED_WITHIN after it was marked DOWN
+    drained: tuple[str, ...]  # AMQP servers of other brokers that were marked DOWN meanwhile
     holder: str = ""
 
 
@@ -93,11 +85,11 @@ def the_balancers_no_longer_hear_each_other(stage: Stage) -> TwoHolders:
 @experiment(seconds=10)
 def a_broker_is_frozen(stage: Stage) -> Frozen:
     keeper, *_, victim = stage.cluster.nodes
-    if stage.line.metadata_needs_majority:  # its store's leader is missed by more than its clients
+    if stage.line.metadata_needs_majority:  # freezing the metadata leader affects more than its clients
         victim = metadata_led_by_another_than(keeper, stage.cluster)
     workload = stage.workload(stage.replicated("ha.load", home=keeper), stage.quorum("quorum.load", home=keeper))
     amqp = {balancer: amqp_servers(balancer, victim) for balancer in stage.balancers}
-    # One that a balancer does not know can't be drained there, and is no reason to judge nothing.
+    # A broker that a balancer does not list cannot be drained there, which does not prevent a verdict.
     others = {
         f"{balancer}/{server}"
         for balancer in stage.balancers
@@ -120,10 +112,11 @@ def a_broker_is_frozen(stage: Stage) -> Frozen:
 
 
 def _frozen(stage: Stage, victim: Node) -> Fault:
-    """Balancers that look away keep it frozen until its peers have given it up. On Mnesia it then goes on as a partition of its own,
-    whatever the strategy (docs/known-behaviour.md), and has to be restarted.
+    """Freeze a broker, and restart it if it resumes as a separate partition.
 
-    Nobody is asked while it is frozen: its peers' management waits for it, and it would be frozen for longer.
+    With slow health checks it stays frozen until its peers consider it down. With Mnesia it then remains partitioned
+    under any strategy (docs/known-behaviour.md). Do not query the peers during the freeze: their management API would
+    block and prolong it.
     """
     fault, peers = node_faults.frozen(stage.cluster, victim), stage.cluster.others(victim)
     restarted = False
@@ -134,7 +127,7 @@ def _frozen(stage: Stage, victim: Node) -> Fault:
             return True
         if not restarted and any(seen.get("partitions") for peer in peers for seen in peer.view().values()):
             restarted = True
-            stage.timeline.add("note", str(victim), "restarted: it came back as a partition of its own")
+            stage.timeline.add("note", str(victim), "restarted because it resumed as a separate partition")
             victim.kill()
             victim.start()
         return False
@@ -143,10 +136,10 @@ def _frozen(stage: Stage, victim: Node) -> Fault:
 
 
 def amqp_servers(balancer: Balancer, broker: Node) -> frozenset[str]:
-    """ "backend/server" of the broker's AMQP port in any backend; of all its ports where none is that one."""
+    """Return "backend/server" for each server on the broker's AMQP port, or on any port if there is none."""
     found = balancer.servers_of(broker, broker.services.amqp.port) or balancer.servers_of(broker)
     if not found:
-        raise NoVerdict(f"no server of {balancer} is at {broker.address}: whether it is marked DOWN can't be seen")
+        raise NoVerdict(f"{balancer} has no server at {broker.address}, so its health check cannot be observed")
     return found
 
 
@@ -159,8 +152,8 @@ def _when_down(servers: Mapping[Balancer, frozenset[str]], since: float) -> dict
     down: dict[str, float] = {}
 
     def ask() -> dict[str, float]:
-        for balancer, mine in servers.items():
-            if _states(balancer, mine) == {"DOWN"}:
+        for balancer, own in servers.items():
+            if _states(balancer, own) == {"DOWN"}:
                 down.setdefault(str(balancer), clock.now() - since)
         return down
 
@@ -168,7 +161,7 @@ def _when_down(servers: Mapping[Balancer, frozenset[str]], since: float) -> dict
         await_match(
             ask,
             lambda seen: len(seen) == len(servers),
-            what="a frozen broker DOWN on every balancer",
+            what="the frozen broker to be marked DOWN on every balancer",
             within=with_grace(DOWN_WITHIN),
             every=0.1,
             ignore=(ToolFailed,),
@@ -185,7 +178,7 @@ def _moved(stage: Stage, clients: tuple[str, ...], since: float) -> tuple[str, .
         return await_match(
             ask,
             lambda names: len(names) == len(clients),
-            what=f"clients of the frozen broker ({', '.join(clients)}) connected elsewhere",
+            what=f"clients of the frozen broker ({', '.join(clients)}) to reconnect",
             within=MOVED_WITHIN,
             every=0.05,
         )
@@ -198,44 +191,44 @@ def _load(stage: Stage) -> Workload:
     return stage.workload(stage.replicated("ha.load", home=first), stage.quorum("quorum.load", home=second))
 
 
-def taken_over(stage: Stage, heir: Balancer) -> bool:
-    """Wait until ``heir`` alone holds the VIP. How long it took is on the timeline, and never is a value, too."""
+def taken_over(stage: Stage, successor: Balancer) -> bool:
+    """Wait until ``successor`` alone holds the VIP. Return False on a timeout."""
     with stage.timeline.waiting("the VIP to be taken over"):
         try:
-            stage.vip.await_holder(heir, within=TAKEN_WITHIN)
+            stage.vip.await_holder(successor, within=TAKEN_WITHIN)
         except InvariantNotUpheld:
             return False
     return True
 
 
-def _failover(stage: Stage, strike: Callable[[Balancer, Vip], Fault], workload: Workload) -> Failover:
+def _failover(stage: Stage, make_fault: Callable[[Balancer, Vip], Fault], workload: Workload) -> Failover:
     holder = stage.vip.holder()
     other = stage.vip.other(holder)
 
     with workload.running():
-        with stage.chaos.inject(strike(holder, stage.vip)):
+        with stage.chaos.inject(make_fault(holder, stage.vip)):
             if taken_over(stage, other):
                 workload.await_progress(within=seconds(15))
         workload.await_progress(within=seconds(15))
     window = (stage.started, clock.now())
-    struck = next(e.at for e in stage.events if e.kind == "fault.injected")
-    everything = tuple(stage.timeline.events)
-    mine = (e for e in stage.events if e.kind == "vip" and e.data.get("member") == str(other))
-    taken = min((e.at for e in mine if e.at > struck and e.data.get("held")), default=float("inf"))
+    injected_at = next(e.at for e in stage.events if e.kind == "fault.injected")
+    events = tuple(stage.timeline.events)
+    own = (e for e in stage.events if e.kind == "vip" and e.data.get("member") == str(other))
+    taken = min((e.at for e in own if e.at > injected_at and e.data.get("held")), default=float("inf"))
     slow = find_slow_balancer(stage.events, stage.vip.address, holder.service, other.service)
-    moves = interruptions(stretches(everything, stage.vip.address, window))
-    return Failover(workload.history, taken - struck, moves, everything, window, slow)
+    moves = interruptions(stretches(events, stage.vip.address, window))
+    return Failover(workload.history, taken - injected_at, moves, events, window, slow)
 
 
-BLACK_HOLE = 12.0  # longer than any promise about a balancer lets clients wait
+BLACK_HOLE = 12.0  # seconds; longer than any outage that a balancer promise allows
 
 
 @dataclass(frozen=True)
 class HaproxyFrozen:
-    """``moved_after``: seconds from the freeze until the other balancer alone held the VIP; ``window``: of the play."""
+    """Observations of a VIP failover caused by a frozen HAProxy."""
 
     history: History
-    moved_after: float
+    moved_after: float  # seconds from the freeze until the other balancer alone held the VIP
     interruptions: int
     events: tuple[Event, ...]
     window: tuple[float, float]
@@ -244,12 +237,12 @@ class HaproxyFrozen:
 
 @dataclass(frozen=True)
 class BlackHole:
-    """``holders``: all that were seen while haproxy was frozen; ``process_was_there``: what the weak check asks for."""
+    """Observations of a frozen HAProxy that keepalived's check does not detect."""
 
     history: History
     frozen: str
-    holders: frozenset[str]
-    process_was_there: bool
+    holders: frozenset[str]  # every VIP holder seen during the freeze
+    process_was_there: bool  # whether the weak check still passed
     longest_wait: float
 
 
@@ -270,10 +263,10 @@ def haproxy_freezes_on_the_holder(stage: Stage) -> HaproxyFrozen:
                 workload.await_progress(within=seconds(15))
         workload.await_progress(within=seconds(15))
     window = (stage.started, clock.now())
-    everything = tuple(stage.timeline.events)
+    events = tuple(stage.timeline.events)
     slow = find_slow_balancer(stage.events, stage.vip.address, holder.service, other.service)
-    moves = interruptions(stretches(everything, stage.vip.address, window))
-    return HaproxyFrozen(workload.history, _taken(stage, other) - _struck(stage), moves, everything, window, slow)
+    moves = interruptions(stretches(events, stage.vip.address, window))
+    return HaproxyFrozen(workload.history, _taken(stage, other) - _struck(stage), moves, events, window, slow)
 
 
 @experiment(seconds=53)
@@ -284,23 +277,23 @@ def haproxy_freezes_behind_a_check_of_the_process_table(stage: Stage) -> BlackHo
     with workload.running():
         with stage.chaos.inject(haproxy_frozen(holder, stage.vip)):
             holders = _await_nobody_served(stage, workload)
-            there = _is_in_the_process_table(holder)
+            process_exists = _is_in_the_process_table(holder)
         workload.await_progress(within=seconds(30))
     waits = [gap.seconds for gap in workload.history.gaps if gap.kind == "publish"]
-    return BlackHole(workload.history, str(holder), holders, there, max(waits, default=0.0))
+    return BlackHole(workload.history, str(holder), holders, process_exists, max(waits, default=0.0))
 
 
 def _await_nobody_served(stage: Stage, workload: Workload) -> frozenset[str]:
-    """Look until no confirm has come for ``BLACK_HOLE`` seconds; everybody who held the VIP meanwhile."""
+    """Wait until no confirm has arrived for ``BLACK_HOLE`` seconds. Return the VIP holders seen meanwhile."""
     holders: set[str] = set()
-    looked: list[tuple[float, int]] = []
+    samples: list[tuple[float, int]] = []
 
     def ask() -> float:
         holders.update(map(str, stage.vip.holders()))
         confirmed = sum(count for count, _ in workload.progress().values())
-        if not looked or looked[-1][1] != confirmed:
-            looked.append((clock.now(), confirmed))
-        return clock.now() - looked[-1][0]
+        if not samples or samples[-1][1] != confirmed:
+            samples.append((clock.now(), confirmed))
+        return clock.now() - samples[-1][0]
 
     await_match(
         ask,
@@ -313,7 +306,7 @@ def _await_nobody_served(stage: Stage, workload: Workload) -> frozenset[str]:
 
 
 def _is_in_the_process_table(holder: Balancer) -> bool:
-    """What ``killall -0`` asks: does the process exist, whatever it does?"""
+    """Return whether an HAProxy process exists, which is all that ``killall -0`` checks."""
     return holder.containers.exec(holder.service, "killall", "-0", "haproxy").code == 0
 
 
@@ -322,6 +315,6 @@ def _struck(stage: Stage) -> float:
 
 
 def _taken(stage: Stage, balancer: Balancer) -> float:
-    """When this balancer was first seen holding the VIP after the fault; infinite if never."""
-    mine = (e for e in stage.events if e.kind == "vip" and e.data.get("member") == str(balancer) and e.data.get("held"))
-    return min((e.at for e in mine if e.at > _struck(stage)), default=float("inf"))
+    """Return when the balancer was first seen holding the VIP after the fault, or infinity."""
+    own = (e for e in stage.events if e.kind == "vip" and e.data.get("member") == str(balancer) and e.data.get("held"))
+    return min((e.at for e in own if e.at > _struck(stage)), default=float("inf"))

@@ -1,7 +1,7 @@
-"""A broker dies and comes back, then haproxy dies on the VIP's holder: what everybody who looks on is told meanwhile.
+"""Monitoring interfaces while a broker is killed and restarted, and then HAProxy is killed on the VIP holder.
 
-The management API behind the VIP (V19), the statistics pages (V20), keepalived's notify log (V21), haproxy's log (V23) and
-the spread of connections (V18) are asked at each point of the same two faults.
+Each step checks the management API behind the VIP (V19), the statistics pages (V20), the keepalived notify log (V21),
+the HAProxy log (V23) and the distribution of connections (V18).
 """
 
 from __future__ import annotations
@@ -50,24 +50,16 @@ Pages = dict[str, dict[str, frozenset[str]]]
 
 @dataclass(frozen=True)
 class Look:
-    """One moment. ``login``: through the VIP, from the fault or the asking on.
+    """The monitoring interfaces at one step. The last poll is kept, even if pages and brokers disagree."""
 
-    ``pages``: balancer -> broker -> states on its statistics page; ``serving``: broker -> do its ports answer? Both as they
-    were at last, whether they agreed in time or not.
-    """
-
-    login: Login
-    pages: Pages
-    serving: dict[str, bool]
+    login: Login  # through the VIP, timed from the fault or from the first attempt
+    pages: Pages  # balancer -> broker -> states on the statistics page
+    serving: dict[str, bool]  # broker -> whether its ports accept connections
 
 
 @dataclass(frozen=True)
 class Seen:
-    """``shares``: when -> Erlang node -> how many of ``DEALT`` new connections it got; ``lasting``: who has those that were
-    opened before the kill, once the broker is back. ``taken_at``: when the new holder was first seen with the VIP, monotonic
-    seconds. ``sessions``: balancer -> what its log has of those that clients made through it. ``ramp_is_longer``: why the
-    spread after the return was looked at too early to be judged.
-    """
+    """Observations of the monitoring interfaces across both faults."""
 
     history: History
     victim: str
@@ -76,14 +68,14 @@ class Seen:
     struck_holder: str
     new_holder: str
     looks: dict[str, Look]
-    shares: dict[str, dict[str, int]]
-    lasting: dict[str, int]
+    shares: dict[str, dict[str, int]]  # step -> node name -> new connections that it received
+    lasting: dict[str, int]  # node name -> connections from before the kill, counted after the restart
     notified: dict[str, tuple[Notice, ...]]
-    taken_at: float
+    taken_at: float  # when the new holder was first seen with the VIP, in monotonic seconds
     transitions_seen: Transitions
     transitions_logged: Transitions
-    sessions: dict[str, Logged]
-    ramp_is_longer: str = ""
+    sessions: dict[str, Logged]  # by balancer
+    ramp_is_longer: str = ""  # why the distribution after the restart was measured too early to judge
     waiting: str = ""
 
 
@@ -97,21 +89,21 @@ def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> Seen
         line for b in stage.balancers for file in stage.stack.config_files[b.service] for line in file.lines
     )
     waiting = ", ".join(map(str, waiting_brokers(stage)))
-    looks: dict[str, Look] = {}
+    snapshots: dict[str, Look] = {}
     shares: dict[str, dict[str, int]] = {}
 
     with workload.running():
-        looks[BEFORE] = _look(stage, looks, stage.balancers, clock.now())
+        snapshots[BEFORE] = _look(stage, snapshots, stage.balancers, clock.now())
         shares[BEFORE] = _deal(stage, workload, BEFORE)
         with stage.chaos.inject(node_faults.killed(stage.cluster, victim)):
-            looks[DEAD] = _look(stage, looks, stage.balancers, _last(stage, "fault.injected"))
+            snapshots[DEAD] = _look(stage, snapshots, stage.balancers, _last(stage, "fault.injected"))
         await_match(
             lambda: [str(node) for node in stage.cluster.nodes if not _serves(node)],
-            lambda deaf: not deaf,
-            what="both ports of every broker, which open one after the other",
+            lambda closed: not closed,
+            what="the AMQP and management ports of every broker to open",
             within=seconds(15),
         )
-        looks[BACK] = _look(stage, looks, stage.balancers, clock.now())
+        snapshots[BACK] = _look(stage, snapshots, stage.balancers, clock.now())
         if 0 < ramp <= LONGEST_RAMP:
             _await_the_end_of(stage, ramp)
         shares[BACK] = _deal(stage, workload, BACK)
@@ -119,15 +111,15 @@ def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> Seen
         undisturbed = clock.now()
         with stage.chaos.inject(haproxy_killed(holder, stage.vip)):
             injected = max((e for e in stage.events if e.kind == "fault.injected"), key=lambda e: e.at)
-            struck, killed = injected.at, injected.at + float(str(injected.data["took"]))
-            looks[MOVED] = _look(stage, looks, (other,), struck)
+            injected_at, killed = injected.at, injected.at + float(str(injected.data["took"]))
+            snapshots[MOVED] = _look(stage, snapshots, (other,), injected_at)
             stage.vip.await_holder(other, within=seconds(15))
             workload.await_progress(within=seconds(15))
-        looks[AFTER] = _look(stage, looks, stage.balancers, clock.now())
+        snapshots[AFTER] = _look(stage, snapshots, stage.balancers, clock.now())
         workload.await_progress(within=seconds(15))
-    taken = _taken(stage, other, struck)
+    taken = _taken(stage, other, injected_at)
     quiet = tuple(e for e in stage.events if e.at < undisturbed)
-    history, way = workload.history, f"{stage.vip.address}:{stage.services.front.port}"
+    history, endpoint = workload.history, f"{stage.vip.address}:{stage.services.front.port}"
     return Seen(
         history,
         str(victim),
@@ -135,7 +127,7 @@ def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> Seen
         frozenset(str(node.api.get("cluster-name")["name"]) for node in stage.cluster.nodes),
         str(holder),
         str(other),
-        looks,
+        snapshots,
         shares,
         lasting,
         {str(b): _noticed(b, stage.started) for b in stage.balancers},
@@ -143,30 +135,30 @@ def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> Seen
         {str(b): seen_transitions(b, quiet) for b in stage.balancers},
         {str(b): logged_transitions(b, stage.started) for b in stage.balancers},
         {
-            str(holder): logged(holder, over_before(history, way, undisturbed), stage.started),
-            str(other): logged(other, [c for c in through(history, way) if c.at > killed], stage.started),
+            str(holder): logged(holder, over_before(history, endpoint, undisturbed), stage.started),
+            str(other): logged(other, [c for c in through(history, endpoint) if c.at > killed], stage.started),
         },
-        f"slowstart takes {ramp:g} s, the look ends after {LONGEST_RAMP:g}" if ramp > LONGEST_RAMP else "",
+        f"slowstart takes {ramp:g} s, but the scenario waits at most {LONGEST_RAMP:g} s" if ramp > LONGEST_RAMP else "",
         waiting,
     )
 
 
 def slowstart(lines: Iterable[str]) -> float:
-    """The longest ramp, in seconds, over which haproxy gives a server that is back its weight; 0 where no line states one."""
+    """Return the longest ``slowstart`` in the configuration, in seconds, or 0 if none is set."""
     stated = (match for line in lines if (match := _SLOWSTART.search(line.split("#")[0])))
     return max((int(match[1]) * SECONDS[match[2]] for match in stated), default=0.0)
 
 
 def _await_the_end_of(stage: Stage, ramp: float) -> None:
-    until, weight = clock.now() + ramp, "the returned broker's full weight (slowstart)"
-    with stage.timeline.waiting(weight):
-        await_match(clock.now, lambda at: at >= until, what=weight, within=seconds(ramp + 5), every=0.5)
+    until, label = clock.now() + ramp, "the restarted broker to reach its full weight (slowstart)"
+    with stage.timeline.waiting(label):
+        await_match(clock.now, lambda at: at >= until, what=label, within=seconds(ramp + 5), every=0.5)
 
 
 def _look(stage: Stage, before: dict[str, Look], balancers: Sequence[Balancer], since: float) -> Look:
-    """Log in through the VIP, then see every page tell what the brokers do. What did not come true in time is told, too.
+    """Log in through the VIP, then wait until the statistics pages match the brokers. Timeouts do not raise.
 
-    Where nobody could log in before anything had happened, nobody tries again: the other ids of this play wait for it.
+    If the login failed before the first fault it is not retried, because that would delay the other scenarios.
     """
     if BEFORE in before and not before[BEFORE].login.worked:
         return Look(before[BEFORE].login, *_pages(stage, balancers))
@@ -182,7 +174,7 @@ def _pages(stage: Stage, balancers: Sequence[Balancer]) -> tuple[Pages, dict[str
         return await_match(
             ask,
             lambda seen: all(page == told(seen[1]) for page in seen[0].values()),
-            what="statistics pages that say of each broker what it does",
+            what="the statistics pages to show the state of each broker",
             within=TOLD_WITHIN,
         )
     except BudgetSpent:
@@ -190,12 +182,12 @@ def _pages(stage: Stage, balancers: Sequence[Balancer]) -> tuple[Pages, dict[str
 
 
 def told(serving: dict[str, bool]) -> dict[str, frozenset[str]]:
-    """What a page has to say of brokers that serve, or do not."""
+    """Return the states that a statistics page should show for these brokers."""
     return {broker: frozenset({"UP" if serves else "DOWN"}) for broker, serves in serving.items()}
 
 
 def _serves(node: Node) -> bool:
-    """Both of its ports are open; a dead broker has neither."""
+    """Return whether both the AMQP and the management port accept connections."""
     for port in (node.services.amqp.port, node.services.management.port):
         try:
             socket.create_connection((node.address, port), timeout=0.5).close()
@@ -205,7 +197,7 @@ def _serves(node: Node) -> bool:
 
 
 def _deal(stage: Stage, workload: Workload, when: str) -> dict[str, int]:
-    """Open ``DEALT`` connections through the VIP, one after the other, and see which broker each one got."""
+    """Open ``NEW_CONNECTIONS`` connections through the VIP in sequence. Return how many each node received."""
     for number in range(DEALT):
         workload.idle(f"{when}.{number}")
     return await_match(
@@ -218,39 +210,38 @@ def _deal(stage: Stage, workload: Workload, when: str) -> dict[str, int]:
 
 
 def _count(stage: Stage, when: str) -> dict[str, int]:
-    """Erlang node -> how many of the connections that were dealt then it has now."""
+    """Return how many of the connections opened at step ``when`` each node has."""
     found = Counter({node.name: 0 for node in stage.cluster.nodes})
     found.update(node for name, node in stage.cluster.clients().items() if name.startswith(f"{when}."))
     return dict(found)
 
 
 def unevenly(shares: dict[str, int], lasting: dict[str, int], back: str) -> str:
-    """Why connections are not spread after ``back`` (Erlang node) has returned; empty if they are.
+    """Describe how connections are unbalanced after the node ``back`` has restarted, or return "".
 
-    Round robin deals the new ones evenly, whoever has how many; leastconn gives the one that is back nearly all of them
-    until everybody has as many. Either is a spread: of the new ones, or of the old and the new together. In neither is a
-    broker left out, least of all the one that is back.
+    ``roundrobin`` balances the new connections, and ``leastconn`` the old and new ones together. Both are accepted,
+    provided that every broker receives some.
     """
     total = {node: shares[node] + lasting[node] for node in shares}
-    if left_out := [node for node, count in shares.items() if not count]:
-        return f"{', '.join(left_out)} got none of the new ones"
+    if unused := [node for node, count in shares.items() if not count]:
+        return f"{', '.join(unused)} received none of the new connections"
     if shares[back] < FAIR:
-        return f"{back} is back and got {shares[back]} of the new ones, at least {FAIR} are needed"
+        return f"the restarted node {back} received {shares[back]} of the new connections; the minimum is {FAIR}"
     if min(shares.values()) < FAIR and min(total.values()) < sum(total.values()) // 6:
-        return "neither the new ones nor all of them are spread"
+        return "neither the new connections nor the total are evenly distributed"
     return ""
 
 
 def _noticed(balancer: Balancer, since: float) -> tuple[Notice, ...]:
-    """Nothing where the configuration has no script that writes this log: the other ids of this play do without."""
-    there = balancer.containers.exec(balancer.service, "test", "-e", NOTIFY_LOG).code == 0
-    return notices(balancer, since) if there else ()
+    """Return the notify log, or nothing if no script writes one: the other scenarios do not need it."""
+    exists = balancer.containers.exec(balancer.service, "test", "-e", NOTIFY_LOG).code == 0
+    return notices(balancer, since) if exists else ()
 
 
 def _last(stage: Stage, kind: str) -> float:
     return max(e.at for e in stage.events if e.kind == kind)
 
 
-def _taken(stage: Stage, balancer: Balancer, struck: float) -> float:
-    mine = (e for e in stage.events if e.kind == "vip" and e.data.get("member") == str(balancer) and e.data.get("held"))
-    return min((e.at for e in mine if e.at > struck), default=float("inf"))
+def _taken(stage: Stage, balancer: Balancer, injected_at: float) -> float:
+    own = (e for e in stage.events if e.kind == "vip" and e.data.get("member") == str(balancer) and e.data.get("held"))
+    return min((e.at for e in own if e.at > injected_at), default=float("inf"))

@@ -1,4 +1,4 @@
-"""The balancer with the higher priority dies and comes back: who holds the VIP then, and how often clients paid for it."""
+"""VIP preemption: the balancer with the higher priority is killed and restarted."""
 
 from __future__ import annotations
 
@@ -19,22 +19,19 @@ from pytest_rmqha.workload.history import History
 
 CONFIGURATION = "/etc/keepalived/keepalived.conf"
 PRIORITY = re.compile(r"^\s*priority\s+(\d+)", re.MULTILINE)
-SETTLED = 6.0  # a balancer that preempts does so 3.4 s after it is BACKUP (measured: 3 × advert_int and the skew time)
+SETTLED = 6.0  # seconds; preemption was measured at 3.4 s after BACKUP (3 × advert_int plus skew time)
 
 
 @dataclass(frozen=True)
 class Return:
-    """``returned_after``: seconds from the boot of the failed master until it held the VIP again; None if it did not.
-
-    ``interruptions`` count the failure and the return. ``settings``: the words of its configuration that decide.
-    """
+    """Observations of the VIP while the master failed and returned."""
 
     history: History
     master: str
     holder_at_the_end: str
-    interruptions: int
-    returned_after: float | None
-    settings: frozenset[str]
+    interruptions: int  # caused by the failure and by the return
+    returned_after: float | None  # seconds from the master's boot until it held the VIP again
+    settings: frozenset[str]  # its nopreempt and preempt_delay lines
     events: tuple[Event, ...]
     window: tuple[float, float]
 
@@ -60,15 +57,15 @@ def _return(stage: Stage, *, takes_over: bool) -> Return:
         with stage.chaos.inject(killed(master, stage.vip)):
             stage.vip.await_holder(other, within=seconds(15))
             workload.await_progress(within=seconds(15))
-        with stage.timeline.waiting(f"the VIP {f'back at {master}' if takes_over else f'settled at {other}'}"):
+        with stage.timeline.waiting(f"the VIP {f'to return to {master}' if takes_over else f'to stay on {other}'}"):
             if takes_over:
                 stage.vip.await_holder(master, within=seconds(40))
             else:
                 _await_settled(stage, other)
         workload.await_progress(within=seconds(15))
     window = (began, clock.now())
-    everything = tuple(stage.timeline.events)
-    moves = interruptions(stretches(everything, stage.vip.address, window))
+    events = tuple(stage.timeline.events)
+    moves = interruptions(stretches(events, stage.vip.address, window))
     return Return(
         workload.history,
         str(master),
@@ -76,7 +73,7 @@ def _return(stage: Stage, *, takes_over: bool) -> Return:
         moves,
         _returned_after(stage, master),
         _settings(master),
-        everything,
+        events,
         window,
     )
 
@@ -84,7 +81,7 @@ def _return(stage: Stage, *, takes_over: bool) -> Return:
 def _of_higher_priority(stage: Stage) -> Balancer:
     found = {balancer: int(match[1]) for balancer, match in _priorities(stage) if match}
     if len(found) < 2 or len(set(found.values())) < 2:
-        raise NoVerdict(f"no balancer has a higher priority than the other: {[*found.values()]}")
+        raise NoVerdict("the balancers do not have different priorities; set 'priority' in each keepalived.conf")
     return max(found, key=lambda balancer: found[balancer])
 
 
@@ -102,7 +99,7 @@ def _settings(balancer: Balancer) -> frozenset[str]:
 
 
 def _let_it_hold_the_vip(stage: Stage, master: Balancer) -> None:
-    """Under ``nopreempt`` whoever took the VIP last has it: take it from the other one, which comes back as backup."""
+    """Move the VIP to ``master`` by restarting the other keepalived. Under ``nopreempt`` either may hold it."""
     holder = stage.vip.holder()
     if holder != master:
         with stage.chaos.inject(keepalived_stopped(holder, stage.vip)):
@@ -110,7 +107,7 @@ def _let_it_hold_the_vip(stage: Stage, master: Balancer) -> None:
 
 
 def _await_settled(stage: Stage, holder: Balancer) -> None:
-    """Both programs of the returned host run and every look of 6 s has seen the same holder."""
+    """Wait until ``holder`` has been the only VIP holder for ``STABLE_FOR`` seconds."""
     since: list[float] = []
 
     def ask() -> float:
@@ -123,7 +120,7 @@ def _await_settled(stage: Stage, holder: Balancer) -> None:
     await_match(
         ask,
         lambda length: length >= SETTLED,
-        what=f"{holder} alone holding the VIP for {SETTLED:g} s",
+        what=f"{holder} to be the only VIP holder for {SETTLED:g} s",
         within=seconds(30),
         every=0.3,
         ignore=(ToolFailed,),
@@ -133,6 +130,6 @@ def _await_settled(stage: Stage, holder: Balancer) -> None:
 
 def _returned_after(stage: Stage, master: Balancer) -> float | None:
     booted = max(e.at for e in stage.events if e.kind == "fault.healed")
-    mine = (e for e in stage.events if e.kind == "vip" and e.data.get("member") == str(master) and e.data.get("held"))
-    taken = [e.at for e in mine if e.at > booted]
+    own = (e for e in stage.events if e.kind == "vip" and e.data.get("member") == str(master) and e.data.get("held"))
+    taken = [e.at for e in own if e.at > booted]
     return min(taken) - booted if taken else None

@@ -1,7 +1,7 @@
-"""Two balancers hold the VIP at once, each sure that it is alone; then the fault is over, and clients must find the right one.
+"""VRRP split brain: both balancers hold the VIP, and clients must find the right one after the heal.
 
-Where VRRP is slow (``advert_int 10``) the second holder comes after half a minute: the split is waited for, or there is no
-recovery to look at. Nothing of the recovery is waited for as a condition: it is measured, and the tests judge it.
+With slow VRRP (``advert_int 10``) the second holder appears after half a minute, so the experiment waits for the split.
+The recovery is only measured; the scenarios judge it.
 """
 
 from __future__ import annotations
@@ -29,29 +29,25 @@ SERVED_AGAIN_WITHIN = seconds(60)
 
 @dataclass(frozen=True)
 class TwoHolders:
-    """Names of the holders before the fault, while it lasted, and after it.
-
-    ``recovery``: from the end of the heal to the end of the play, for the VIP's events. ``served_again_after``: seconds from
-    the heal that a publisher stood still at most. ``neighbour_is_holder``: the load client's ARP cache names the holder.
-    """
+    """The VIP holders before, during and after a split brain."""
 
     history: History
     before: str
     during: frozenset[str]
     after: frozenset[str]
-    served_again_after: float
-    neighbour_is_holder: bool
+    served_again_after: float  # longest publisher stall after the heal, in seconds
+    neighbour_is_holder: bool  # whether the load client's ARP cache points to the holder
     events: tuple[Event, ...]
-    recovery: tuple[float, float]
+    recovery: tuple[float, float]  # from the end of the heal to the end of the experiment
 
 
 def two_balancers_hold_the_vip(
-    stage: Stage, workload: Workload, strike: Callable[[Balancer, Vip], Fault]
+    stage: Stage, workload: Workload, make_fault: Callable[[Balancer, Vip], Fault]
 ) -> TwoHolders:
     holder = stage.vip.holder()
 
     with workload.running():
-        with stage.chaos.inject(strike(holder, stage.vip)):
+        with stage.chaos.inject(make_fault(holder, stage.vip)):
             during = _holders(stage, 2, SPLIT_WITHIN)
             _served(workload, seconds(15))
         after = _holders(stage, 1, ONE_AGAIN_WITHIN)
@@ -71,13 +67,13 @@ def two_balancers_hold_the_vip(
 
 
 def publishers_stood_still_after(history: History, healed: float) -> float:
-    """Seconds from there on. Consumers only listen, and learn of a move from a heartbeat: the oracle has a limit for them."""
+    """Return the longest publisher stall after ``healed``. Consumers rely on heartbeats and have their own limit."""
     gaps = gaps_under_load(history, "publish")
     return max((gap.end - max(gap.start, healed) for gap in gaps if gap.end > healed), default=0.0)
 
 
 def _holders(stage: Stage, count: int, within: Budget) -> tuple[Balancer, ...]:
-    """As soon as there are so many; or else those that there are when time is over."""
+    """Return the VIP holders as soon as there are ``count``, or the current ones on a timeout."""
     try:
         return stage.vip.await_holders(count, within=within)
     except InvariantNotUpheld:
@@ -85,20 +81,20 @@ def _holders(stage: Stage, count: int, within: Budget) -> tuple[Balancer, ...]:
 
 
 def _served(workload: Workload, within: Budget) -> None:
-    """Wait for progress. How long clients waited is in the history, so that none in time is no error here."""
+    """Wait for progress. A timeout is not an error, because the history records the outage."""
     with contextlib.suppress(InvariantNotUpheld, NoVerdict):
         workload.await_progress(within=within)
 
 
 def _healed(stage: Stage) -> tuple[float, float]:
-    """When the last heal began and when it was done."""
+    """Return when the last heal began and ended."""
     event = max((e for e in stage.events if e.kind == "fault.healed"), key=lambda e: e.at)
     return event.at, event.at + float(str(event.data.get("took", 0)))
 
 
 def _neighbour_is(stage: Stage, holder: Balancer) -> bool:
-    """Does the load client's own ARP cache name the holder's hardware address for the VIP?"""
-    link = holder.containers.must(holder.service, "cat", "/sys/class/net/eth0/address").strip()
+    """Return whether the load client's ARP cache maps the VIP to the holder's MAC address."""
+    mac = holder.containers.must(holder.service, "cat", "/sys/class/net/eth0/address").strip()
 
     def cached() -> str:
         return holder.containers.exec("rmqha-client", "ip", "neigh", "show", stage.vip.address).out
@@ -106,8 +102,8 @@ def _neighbour_is(stage: Stage, holder: Balancer) -> bool:
     try:
         await_match(
             cached,
-            lambda text: link in text,
-            what=f"{stage.vip.address} at {link} in the client's ARP cache",
+            lambda text: mac in text,
+            what=f"{stage.vip.address} at {mac} in the client's ARP cache",
             within=seconds(15),
             every=0.5,
         )

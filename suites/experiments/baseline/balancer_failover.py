@@ -1,14 +1,10 @@
-"""Each balancer has its turn: the holder's host dies, comes back, and then haproxy freezes on each that has the VIP.
+"""Failover of each balancer: the VIP holder's host is killed and restarted, then HAProxy is frozen on each holder.
 
-All strikes are silent. A host that says goodbye, or a haproxy that is gone from the process table, would hide slow timers
-and checks that ask the process table. Heartbeats are short, so that the broker soon requeues what the consumer's
-abandoned connections hold.
+All faults are silent, because a clean shutdown would hide slow timers and checks that only test for a process.
+Heartbeats are short, so that the broker soon requeues the messages of abandoned consumer connections.
 
-How long a balancer that is back may take to take the VIP back, by what keepalived's own files state: how long to look.
-
-Only the length of the look comes from the files, never what is promised. Limits: a delay that a program of theirs makes (a
-check or notify script that sleeps, a start of keepalived that waits) is in no file that is read here, and a return that is
-due later than ``LONGEST`` is not watched at all.
+The keepalived configuration determines only how long to watch for preemption, never the limits. Delays in user scripts
+are not detected, and a preemption that is due later than ``LONGEST_WATCH`` is not observed.
 """
 
 from __future__ import annotations
@@ -34,38 +30,31 @@ from pytest_rmqha.workload.workload import Workload
 
 TAKEN_WITHIN = seconds(10)
 APART = 6.0
-"""Seconds between two strikes. Failed connects that are less than 5 s apart count as one wait."""
+"""Seconds. Connection failures less than 5 s apart would count as one outage."""
 
 
 @dataclass(frozen=True)
 class Turn:
-    """``taken_after``: seconds from the strike until the heir alone held the VIP; None if it did not in ``TAKEN_WITHIN``.
-
-    ``served``: whether the heir's clients were served then. ``others``: the same seconds for each other address that the struck
-    host had. ``slow_host``: the balancer that took longer over its part.
-    """
+    """One VIP takeover."""
 
     struck: str
     how: str
     heir: str
-    taken_after: float | None
-    served: bool
-    others: Mapping[str, float | None] = field(default_factory=dict)
-    slow_host: str = ""
+    taken_after: float | None  # seconds until the successor alone held the VIP; None on a timeout
+    served: bool  # whether clients were then served
+    others: Mapping[str, float | None] = field(default_factory=dict)  # taken_after for the host's other VIPs
+    slow_host: str = ""  # the balancer that contributed more to the delay
 
 
 @dataclass(frozen=True)
 class Turns:
-    """``interrupted_by_return``: changes of holder from the heir's take-over until ``watched`` seconds after the return.
-
-    ``unseen``: why that was not counted; empty if it was.
-    """
+    """All takeovers, and the effect of the first balancer's return."""
 
     history: History
     turns: tuple[Turn, ...]
-    interrupted_by_return: int
-    watched: float
-    unseen: str
+    interrupted_by_return: int  # changes of holder from the takeover until the end of the watch
+    watched: float  # seconds that the VIP was watched after the return
+    unseen: str  # why the changes were not counted; empty if they were
 
 
 @experiment(seconds=29)
@@ -83,15 +72,14 @@ def each_balancer_has_its_turn(stage: Stage) -> Turns:
     workload.await_progress(within=seconds(20))
 
     first = vip.holder()
-    heir = vip.other(first)
-    turns = [_turn(stage, workload, vip_faults.killed(first, vip), "host killed", first, heir)]
+    successor = vip.other(first)
+    turns = [_turn(stage, workload, vip_faults.killed(first, vip), "host killed", first, successor)]
     interrupted, unseen = _interrupted_by_return(stage, turns[0], watched)
-    if any(
-        other.holder() == heir for other in stage.other_vips
-    ):  # crossed addresses: that host's death takes others away
-        turns.append(_turn(stage, workload, vip_faults.killed(heir, vip), "host killed", heir, first))
+    # With VIPs on both hosts, killing the successor moves the other addresses.
+    if any(other.holder() == successor for other in stage.other_vips):
+        turns.append(_turn(stage, workload, vip_faults.killed(successor, vip), "host killed", successor, first))
         _await_end_of(stage, clock.now(), APART)
-    for _ in stage.balancers:  # each has a check of its own
+    for _ in stage.balancers:  # each has its own check script
         holder = vip.holder()
         frozen = vip_faults.haproxy_frozen(holder, vip)
         turns.append(_turn(stage, workload, frozen, "haproxy frozen", holder, vip.other(holder)))
@@ -99,29 +87,29 @@ def each_balancer_has_its_turn(stage: Stage) -> Turns:
     return Turns(workload.collect(), tuple(turns), interrupted, watched, unseen)
 
 
-def _turn(stage: Stage, workload: Workload, fault: Fault, how: str, struck: Balancer, heir: Balancer) -> Turn:
-    # A check that looks at haproxy need not move what another program serves.
-    moving = [other for other in stage.other_vips if how == "host killed" and other.held_by(struck)]
+def _turn(stage: Stage, workload: Workload, fault: Fault, how: str, failed: Balancer, successor: Balancer) -> Turn:
+    # A check on HAProxy need not move a VIP that another program serves.
+    moving = [other for other in stage.other_vips if how == "host killed" and other.held_by(failed)]
     with stage.chaos.inject(fault):
         began = max(e.at for e in stage.events if e.kind == "fault.injected")
         with stage.timeline.waiting("the VIP to be taken over"):
-            taken = _taken(stage.vip, heir, began)
-            others = {other.address: _taken(other, heir, began) for other in moving}
+            taken = _taken(stage.vip, successor, began)
+            others = {other.address: _taken(other, successor, began) for other in moving}
         served = taken is not None and _served(stage, workload)
-    slow_host = find_slow_balancer(stage.events, stage.vip.address, str(struck), str(heir))
-    return Turn(str(struck), how, str(heir), taken, served, others, slow_host)
+    slow_host = find_slow_balancer(stage.events, stage.vip.address, str(failed), str(successor))
+    return Turn(str(failed), how, str(successor), taken, served, others, slow_host)
 
 
-def _taken(vip: Vip, heir: Balancer, since: float) -> float | None:
+def _taken(vip: Vip, successor: Balancer, since: float) -> float | None:
     try:
-        vip.await_holder(heir, within=TAKEN_WITHIN)
+        vip.await_holder(successor, within=TAKEN_WITHIN)
     except InvariantNotUpheld:
         return None
     return clock.now() - since
 
 
 def _served(stage: Stage, workload: Workload) -> bool:
-    """Where AMQP is not behind the VIP, whoever asks the management there is the heir's client."""
+    """Return whether clients make progress or, if AMQP is not behind the VIP, whether the management API answers."""
     if stage.services.amqp_at_vip is None:
         return _management_answers(stage)
     try:
@@ -132,71 +120,75 @@ def _served(stage: Stage, workload: Workload) -> bool:
 
 
 def _management_answers(stage: Stage) -> bool:
-    asked = "the management through the VIP"
+    label = "the management API to answer through the VIP"
     try:
-        await_match(stage.name_through_the_vip, bool, what=asked, within=seconds(10), ignore=(ToolFailed, KeyError))
+        await_match(stage.name_through_the_vip, bool, what=label, within=seconds(10), ignore=(ToolFailed, KeyError))
     except BudgetSpent:
         return False
     return True
 
 
 def _await_what_is_due(stage: Stage, within: float) -> None:
-    """A balancer that came back just now may still be about to preempt: its return is not the one that is looked at."""
+    """Wait until a balancer that started recently can no longer preempt, which would distort the measurement."""
     if within > LONGEST:
         return
-    mine = {balancer.service for balancer in stage.balancers}
+    services = {balancer.service for balancer in stage.balancers}
     events = stage.timeline.events
-    came = [e.at for e in events if e.kind == "fault.gone" and mine & set(e.data["targets"])]
+    returned = [e.at for e in events if e.kind == "fault.gone" and services & set(e.data["targets"])]
     built = [e.at for e in events if e.kind == "note" and e.subject == "stack"] or [events[0].at]
-    _await_end_of(stage, max(came + built), within)
+    _await_end_of(stage, max(returned + built), within)
 
 
 def _interrupted_by_return(stage: Stage, turn: Turn, watched: float) -> tuple[int, str]:
-    """(changes of holder since the heir was alone with it, why they were not counted)"""
+    """Return the number of holder changes since the takeover, and the reason if they could not be counted."""
     if turn.taken_after is None:
-        return 0, "the VIP was not taken over, so nobody had anything to lose by a return"
+        return 0, "the VIP was not taken over, so the balancer's return could not interrupt clients"
     if watched > LONGEST:
-        return 0, f"by keepalived's files a return may take {watched:g} s to be felt: at most {LONGEST:g} s are watched"
+        return (
+            0,
+            f"keepalived may preempt up to {watched:g} s after a restart; the scenario waits at most {LONGEST:g} s",
+        )
     _await_end_of(stage, clock.now(), watched)
     address = stage.vip.address
-    struck = max(e.at for e in stage.events if e.kind == "fault.injected")
-    held = stretches(stage.timeline.events, address, (struck, clock.now()))
+    injected_at = max(e.at for e in stage.events if e.kind == "fault.injected")
+    held = stretches(stage.timeline.events, address, (injected_at, clock.now()))
     own = next((n for n, stretch in enumerate(held) if stretch.sole == turn.heir), len(held))
     if own == len(held) or (held[-1].sole is None and held[-1].unknown):
-        return 0, f"who held {address} after the return was not seen: {[s.describe(struck) for s in held]}"
+        history = "; ".join(stretch.describe(injected_at) for stretch in held)
+        return 0, f"the holder of {address} after the restart is unknown: {history}"
     return interruptions(held[own:]), ""
 
 
 def _await_end_of(stage: Stage, since: float, watched: float) -> None:
-    until, settled = since + seconds(watched).seconds, "a return to settle"
+    until, label = since + seconds(watched).seconds, "a possible preemption by the restarted balancer"
     try:
-        with stage.timeline.waiting(settled):
-            await_match(clock.now, lambda at: at >= until, what=settled, within=seconds(watched), every=0.5)
+        with stage.timeline.waiting(label):
+            await_match(clock.now, lambda at: at >= until, what=label, within=seconds(watched), every=0.5)
     except BudgetSpent:
-        raise NoVerdict("the return was not watched to its end") from None
+        raise NoVerdict("the wait for a possible preemption timed out") from None
 
 
 def _due_within(stage: Stage) -> float:
-    """Of all balancers: every line that a keepalived reads, included files and ``@host`` lines among them."""
+    """Return the preemption window over all balancers' configurations, with includes and ``@host`` lines."""
     read_by = (read(stage.stack.config_files[balancer.service]) for balancer in stage.balancers)
     return due_within(line.text for reading in read_by for line in reading.lines)
 
 
 SHORTEST, LONGEST = 12.0, 90.0
-"""Seconds: three advertisements of 2 s, the skew time and a script's first answers; and what one scenario may wait."""
+"""Seconds: three 2 s advertisements, the skew time and a script's first results; and a scenario's longest wait."""
 SLACK = 5.0
-ADVERTISEMENTS = 4  # three of silence, and the skew time, which is less than one more
+ADVERTISEMENTS = 4  # three missed advertisements, and the skew time, which is less than one more
 STATED = re.compile(r"(?<![\w-])(vrrp_startup_delay|preempt_delay|advert_int|interval|rise)\s+(\d+(?:\.\d+)?)(?![\w.])")
 USUAL = {"advert_int": 1.0, "interval": 1.0, "rise": 1.0}
 COMMENT = re.compile(r"(?:^|\s)[#!].*")
 
 
 def due_within(lines: Iterable[str]) -> float:
-    """Seconds after a return within which a preemption that these lines make has begun; the longest of each delay counts."""
-    stated = dict(USUAL)
+    """Return the seconds after a restart within which preemption begins, using the longest value of each timer."""
+    timers = dict(USUAL)
     for line in lines:
         for key, value in STATED.findall(COMMENT.sub("", line)):
-            stated[key] = max(float(value), stated.get(key, 0.0))
-    delays = stated.get("vrrp_startup_delay", 0.0) + stated.get("preempt_delay", 0.0)
-    own = ADVERTISEMENTS * stated["advert_int"] + stated["interval"] * stated["rise"] + SLACK
+            timers[key] = max(float(value), timers.get(key, 0.0))
+    delays = timers.get("vrrp_startup_delay", 0.0) + timers.get("preempt_delay", 0.0)
+    own = ADVERTISEMENTS * timers["advert_int"] + timers["interval"] * timers["rise"] + SLACK
     return delays + max(own, SHORTEST)

@@ -1,4 +1,4 @@
-"""Everything that the judged files declare, and what of it each node has: names, and the properties that a restart tests."""
+"""Comparison of the resources that the definitions declare with those that exist on each node."""
 
 from __future__ import annotations
 
@@ -31,15 +31,12 @@ NAMED: Mapping[str, tuple[str, ...]] = {
 
 @dataclass(frozen=True)
 class Whole:
-    """``missing``: sentences, per node, with the place of what is missing in the file that declares it.
-
-    ``able``: users of theirs with permissions somewhere. ``members``: node -> its peers.
-    """
+    """The declared resources and the cluster membership, as the nodes report them."""
 
     declared: int
-    missing: tuple[str, ...]
-    able: frozenset[str]
-    members: Mapping[str, frozenset[str]]
+    missing: tuple[str, ...]  # one message per resource and node, with the location of the declaration
+    able: frozenset[str]  # the configuration's users that have permissions in some vhost
+    members: Mapping[str, frozenset[str]]  # node -> its running peers
     declares_users: bool
 
 
@@ -47,7 +44,7 @@ def looked_at(stack: Any, lossy: Sequence[LossyQueues] = ()) -> Whole:
     cluster: Cluster = stack.cluster
     files = stack.configuration.definitions
     expected = [*expected_entries(files, lossy)]
-    missing = [f"{thing} on {node}" for node in cluster.nodes for thing in missing_on(node, expected)]
+    missing = [f"{resource} on {node}" for node in cluster.nodes for resource in missing_on(node, expected)]
     export = cluster.nodes[0].api.definitions()
     return Whole(
         len(expected),
@@ -59,7 +56,7 @@ def looked_at(stack: Any, lossy: Sequence[LossyQueues] = ()) -> Whole:
 
 
 def self_deleting_queues(files: Sequence[ConfigFile]) -> set[tuple[str, str]]:
-    """Return vhost and name of the declared queues that the broker deletes when they are unused. G12 judges those."""
+    """Return the vhost and name of each declared queue that the broker deletes when unused. G12 judges those."""
     expiring = [policy for file in files for _, _, policy in policies_in(file) if "expires" in policy["definition"]]
     return {
         (queue.get("vhost"), queue.get("name"))
@@ -72,8 +69,8 @@ def self_deleting_queues(files: Sequence[ConfigFile]) -> set[tuple[str, str]]:
 
 
 def expected_entries(files: Sequence[ConfigFile], lossy: Sequence[LossyQueues]) -> Iterator[Declared]:
-    """Yield what has to exist at all times: everything but what deletes itself or may be lost, and the bindings of that."""
-    entries = [(file, name, one) for file in files for name, its in definitions_of(file).items() for one in its]
+    """Yield the entries that must always exist: all but self-deleting and lossy ones, and their bindings."""
+    entries = [(file, name, one) for file in files for name, group in definitions_of(file).items() for one in group]
     optional = {("queues", *key) for key in self_deleting_queues(files)}
     for file, section, entry in entries:
         key = str(entry.get("vhost")), str(entry.get("name"))
@@ -83,7 +80,7 @@ def expected_entries(files: Sequence[ConfigFile], lossy: Sequence[LossyQueues]) 
             optional.add((section, *key))
     for file, section, entry in entries:
         ends = ((section, "name"), ("exchanges", "source"), (f"{entry.get('destination_type')}s", "destination"))
-        if section in NAMED and not any((its, entry.get("vhost"), entry.get(key)) in optional for its, key in ends):
+        if section in NAMED and not any((group, entry.get("vhost"), entry.get(key)) in optional for group, key in ends):
             yield file, section, entry
 
 
@@ -95,7 +92,7 @@ def missing_on(node: Node, expected: Iterable[Declared]) -> Iterator[str]:
         return {json.dumps([one.get(key) for key in keys]) for one in export.get(section, ())}
 
     for file, section, entry in expected:
-        stated = {key: entry[key] for key in NAMED[section] if key in entry}
-        if json.dumps([*stated.values()]) not in existing(section, tuple(stated)):
-            what = ", ".join(f"{key} {value}" for key, value in stated.items())
+        declared = {key: entry[key] for key in NAMED[section] if key in entry}
+        if json.dumps([*declared.values()]) not in existing(section, tuple(declared)):
+            what = ", ".join(f"{key} {value}" for key, value in declared.items())
             yield f"{section}: {what} ({file.where(line_of(file, section, entry, NAMED[section][0]))})"

@@ -1,4 +1,4 @@
-"""What can be seen of a stack while nobody does it any harm: queues, ways in, doors. One lease, no fault."""
+"""Observations of the stack without a fault: queues, connection distribution and unauthenticated endpoints."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 
 from experiments.probes.backup_servers import not_ready, waiting_brokers
 from experiments.workloads.user_queues import is_judged, user_queues
-from pytest_rmqha.checkers.notes import Note
+from pytest_rmqha.checkers.notes import Note, format_count
 from pytest_rmqha.config.haproxy.binds import Listens, listens
 from pytest_rmqha.config.haproxy.parser import words_of
 from pytest_rmqha.config.source.config_file import haproxy_texts
@@ -27,7 +27,7 @@ GUEST_BY_AMQP = """
 import json, sys
 from rmqha_client.patience import opened
 try:
-    opened({**json.loads(sys.argv[1]), "user": "guest", "password": "guest", "vhost": "/"}, "knock")
+    opened({**json.loads(sys.argv[1]), "user": "guest", "password": "guest", "vhost": "/"}, "probe")
     print("in")
 except Exception as error:
     print("out" if "10.30" in str(error) else "in" if "10.41" in str(error) else "unknown", error)
@@ -36,10 +36,10 @@ KNOCK = """
 import base64, http.client, json, ssl, sys, urllib.error, urllib.request
 unverified = ssl.create_default_context()
 unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
-deaf = set()
+unreachable = set()
 for url, user in json.loads(sys.argv[1]):
-    door = url.split("/")[0], url.split("/")[2]
-    if door in deaf:
+    endpoint = url.split("/")[0], url.split("/")[2]
+    if endpoint in unreachable:
         continue
     request = urllib.request.Request(url)
     if user:
@@ -51,34 +51,29 @@ for url, user in json.loads(sys.argv[1]):
     except urllib.error.HTTPError as error:
         code = error.code
     except (OSError, ValueError, http.client.HTTPException) as error:
-        # Who answers one path late or not at all may answer the next one: only where nobody listens, or nobody speaks
-        # TLS, is there nothing more to knock at.
+        # A server that times out on one path may still answer the next. Skip the endpoint only if the
+        # connection is refused or the TLS handshake fails.
         if isinstance(getattr(error, "reason", error), (ConnectionRefusedError, ssl.SSLError)):
-            deaf.add(door)
+            unreachable.add(endpoint)
     print(json.dumps([url, user, code, "Statistics Report" in body or "pxname" in body]))
 """
 
 
 @dataclass(frozen=True)
 class Peace:
-    """``served``: connections through the VIP that were opened, of ``CONNECTIONS``; ``direct``: one past the balancers was.
-
-    ``by_broker``: how many of them each broker has. ``open_doors``: sentences. ``knocked``: doors that gave any answer. ``guest_by_amqp``:
-    in, out, or unknown when the broker did not say. ``unread``: lines of haproxy.cfg whose port can't be told.
-    ``waiting``: brokers that are to get no client while another one lives; ``not_ready``: sentences, who of them could not.
-    """
+    """Observations of the stack before any fault."""
 
     queues: tuple[Queue, ...]
     nodes: tuple[str, ...]
-    served: int
-    direct: bool
+    served: int  # connections opened through the VIP, out of CONNECTIONS
+    direct: bool  # whether any connection succeeded, through the VIP or directly
     by_broker: Mapping[str, int]
-    open_doors: tuple[str, ...]
-    knocked: int
-    guest_by_amqp: str
-    unread: tuple[str, ...]
-    waiting: tuple[str, ...] = ()
-    not_ready: tuple[str, ...] = ()
+    open_doors: tuple[str, ...]  # one message per endpoint that needs no valid login
+    knocked: int  # endpoints that answered
+    guest_by_amqp: str  # "in", "out" or "unknown"
+    unread: tuple[str, ...]  # haproxy.cfg lines whose port could not be determined
+    waiting: tuple[str, ...] = ()  # backup brokers
+    not_ready: tuple[str, ...] = ()  # one message per backup broker that is not UP
     notes: tuple[Note, ...] = ()
     holders: tuple[str, ...] = ()
 
@@ -87,14 +82,18 @@ class Peace:
         return len(self.nodes)
 
     def not_spread(self, busiest_share: int) -> tuple[str, ...]:
-        """Who has too few or too many of the connections, as sentences. ``busiest_share``: the most that one of several may have, in %."""
+        """Describe each broker with too few or too many connections. ``busiest_share`` is the limit in per cent."""
         serving = [node for node in self.nodes if node not in self.waiting]
-        found = [f"{node} got none of them" for node in serving if not self.by_broker.get(node)]
-        found += [f"{node} is a backup and got {n}" for node in self.waiting if (n := self.by_broker.get(node, 0))]
+        found = [f"{node} received no connections" for node in serving if not self.by_broker.get(node)]
+        found += [
+            f"{node} is a backup but received {format_count(n, 'connection')}"
+            for node in self.waiting
+            if (n := self.by_broker.get(node, 0))
+        ]
         for node, count in self.by_broker.items():
             share = round(100 * count / CONNECTIONS)
             if share > busiest_share and len(serving) > 1:
-                found.append(f"{node} got {share} % of them, budget {busiest_share} %")
+                found.append(f"{node} received {share} % of the connections; the limit is {busiest_share} %")
         return tuple(found)
 
 
@@ -126,7 +125,7 @@ def nobody_does_any_harm(stage: Stage) -> Peace:
 
 
 def _served(wire: Any, roles: Mapping[str, str | None]) -> int:
-    """How many idle clients, each through its host (None: the VIP), are connected in time."""
+    """Connect an idle client per role to its host (None: the VIP). Return how many connected in time."""
     for role, host in roles.items():
         wire.ask("idle", role=role, **({"host": host} if host else {}))
 
@@ -135,13 +134,13 @@ def _served(wire: Any, roles: Mapping[str, str | None]) -> int:
         return sum(bool(known[role]["connected"]) for role in roles)
 
     try:
-        return await_match(connected, lambda n: n == len(roles), what="idle clients connected", within=SERVED_WITHIN)
+        return await_match(connected, lambda n: n == len(roles), what="idle clients to connect", within=SERVED_WITHIN)
     except BudgetSpent:
         return connected()
 
 
 def _by_broker(stage: Stage, served: int) -> Mapping[str, int]:
-    """A connection is in the API a moment after it is open."""
+    """Return the connections per broker, waiting until the API lists all of them."""
 
     def ask() -> Counter[str]:
         return Counter(node for name, node in stage.cluster.clients().items() if name.startswith("fan."))
@@ -166,35 +165,35 @@ def _listened(stage: Stage) -> Listens:
 
 def _doors(stage: Stage) -> tuple[tuple[str, ...], int, str]:
     containers, vip = stage.cluster.nodes[0].containers, stage.vip.address
-    asked = [*_pages(stage, vip)]
+    requests = [*_pages(stage, vip)]
     if (management := stage.services.management_at_vip) is not None:
-        asked += [(f"{management.url(vip)}/api/whoami", "guest:guest"), (f"{management.url(vip)}/api/overview", "")]
-    patience = 20 + 2.0 * len(asked)  # as if none of them answered
-    told = containers.must("rmqha-client", "python3", "-c", KNOCK, json.dumps(asked), within=patience)
-    answers = [json.loads(line) for line in told.splitlines()]
+        requests += [(f"{management.url(vip)}/api/whoami", "guest:guest"), (f"{management.url(vip)}/api/overview", "")]
+    timeout = 20 + 2.0 * len(requests)  # enough even if every request times out
+    output = containers.must("rmqha-client", "python3", "-c", KNOCK, json.dumps(requests), within=timeout)
+    answers = [json.loads(line) for line in output.splitlines()]
     found = [_sentence(*answer) for answer in answers]
-    way = stage.services.front
-    place = {"host": stage.stack.front, "port": way.port, "tls": way.tls}
+    endpoint = stage.services.front
+    place = {"host": stage.stack.front, "port": endpoint.port, "tls": endpoint.tls}
     guest = containers.must("rmqha-client", "python3", "-c", GUEST_BY_AMQP, json.dumps(place)).partition(" ")[0].strip()
     if guest == "in":
-        found.append(f"guest logs in with its default password at {place['host']}:{way.port}")
-    knocked = sum(code > 0 for _, _, code, _ in answers) + (guest != "unknown")
-    return tuple(dict.fromkeys(sentence for sentence in found if sentence)), knocked, guest
+        found.append(f"guest can log in with the default password at {place['host']}:{endpoint.port}")
+    answered = sum(code > 0 for _, _, code, _ in answers) + (guest != "unknown")
+    return tuple(dict.fromkeys(message for message in found if message)), answered, guest
 
 
 def _sentence(url: str, user: str, code: int, is_statistics: bool) -> str:
     if code == 200 and is_statistics and not user:
-        return f"the statistics page at {url} is open to all"
+        return f"the statistics page at {url} requires no login"
     if code == 200 and "/api/" in url:
-        return f"guest logs in with its default password at {url}" if user else f"{url} is open to all"
+        return f"guest can log in with the default password at {url}" if user else f"{url} requires no login"
     return ""
 
 
 def _pages(stage: Stage, vip: str) -> Iterable[tuple[str, str]]:
-    """Every port that a haproxy.cfg listens on but AMQP's, in the clear and by TLS, with the usual paths and those that the file names."""
+    """Return the URLs to probe: each non-AMQP HAProxy port, over HTTP and HTTPS, with configured and common paths."""
     files = [file for member in stage.stack.config_files.values() for file in member]
     known = [words_of(line) for file in haproxy_texts(files) for line in file.lines]
     ports = _listened(stage).ports - {stage.services.front.port}
     paths = dict.fromkeys((*(words[2] for words in known if words[:2] == ["stats", "uri"] and words[2:]), *USUAL_PAGES))
-    schemes = ("http", "https")  # a page may be behind TLS; whose certificate it is does not matter here
+    schemes = ("http", "https")  # the certificate is not verified
     return [(f"{scheme}://{vip}:{port}{path}", "") for port in sorted(ports) for scheme in schemes for path in paths]

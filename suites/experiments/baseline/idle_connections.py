@@ -1,4 +1,4 @@
-"""Idle and silent clients that wait beside everything else from the session's first scenario to its last."""
+"""Idle and silent clients that stay connected in the background for the entire session."""
 
 from __future__ import annotations
 
@@ -16,19 +16,18 @@ from pytest_rmqha.waiting import Budget, await_match, seconds
 
 VHOST, CLIENT = "rmqha.patience", "rmqha-client"
 ASKED, TOLD = "/run/rmqha/patience.json", "/run/rmqha/patience.jsonl"
-IDLE, SILENT = 3, 1
+IDLE, SILENT = 3, 1  # one idle client per broker; few, because autoheal counts connections
 LONGER = 20.0
-"""Seconds that a silent client waits beyond what is promised of it."""
-"""One idle client for each broker; few, because autoheal counts connections."""
+"""Seconds that a silent client waits beyond its limit."""
 PROGRAM = f"python3 -m rmqha_client.patience {ASKED} {TOLD} </dev/null >/dev/null 2>&1 &"
 Check = Callable[[Sequence[Wait], Sequence[Spell], float, Budget], Verdict]
 
 
 class Patience:
-    """The waiting clients of one session, in a process of their own beside the load client."""
+    """The idle and silent clients of one session. They run in a separate process in the load client's container."""
 
     def __init__(self, stack: Any, *, silent_for: Budget) -> None:
-        """``silent_for``: how long a silent client may go unnoticed."""
+        """``silent_for`` is the time within which a silent client must be disconnected."""
         self._stack = stack
         self._give_up = seconds(silent_for.stated + LONGER)
 
@@ -37,11 +36,11 @@ class Patience:
         api.put_vhost(VHOST)
         for user in ("rmqha-admin", LOAD_USER):
             api.put_permissions(VHOST, user)
-        way = self._stack.services.front
-        asked = {
+        endpoint = self._stack.services.front
+        request = {
             "host": self._stack.front,
-            "port": way.port,
-            "tls": way.tls,
+            "port": endpoint.port,
+            "tls": endpoint.tls,
             "user": LOAD_USER,
             "password": self._stack.load_password,
             "vhost": VHOST,
@@ -49,25 +48,25 @@ class Patience:
             "silent": SILENT,
             "give_up": self._give_up.seconds,
         }
-        self._stack.engine.put(CLIENT, [FileToPut(ASKED, json.dumps(asked).encode(), 0o600)])
+        self._stack.engine.put(CLIENT, [FileToPut(ASKED, json.dumps(request).encode(), 0o600)])
         self._stack.engine.must(CLIENT, "sh", "-c", PROGRAM)
 
     def end(self) -> None:
-        """The clients go and their vhost with them, as far as there still is a stack."""
+        """Stop the clients and delete their vhost."""
         self._stack.engine.exec(CLIENT, "pkill", "-f", "rmqha_client.patience")
         self._stack.cluster.any_answering().api.delete_vhost(VHOST)
 
     def waits(self) -> tuple[Wait, ...]:
-        """Every connection so far. A stack that was built anew has lost its waiting clients: they begin again."""
+        """Return every connection so far. If a rebuild of the stack ended the clients, restart them and raise."""
         if self._stack.engine.exec(CLIENT, "pgrep", "-f", "rmqha_client.patience").code != 0:
             self.begin()
-            raise HarnessError("the waiting clients had ended; they begin again")
-        told = self._stack.engine.exec(CLIENT, "cat", TOLD)
-        last = {line["name"]: Wait(**line) for line in map(json.loads, told.out.splitlines()) if line}
+            raise HarnessError("the idle clients were no longer running and have been restarted")
+        output = self._stack.engine.exec(CLIENT, "cat", TOLD)
+        last = {line["name"]: Wait(**line) for line in map(json.loads, output.out.splitlines()) if line}
         return tuple(last.values())
 
     def decided(self, check: Check, budget: Budget) -> Verdict:
-        """The verdict, waited for as long as it takes for one connection to last; mostly it is there already."""
+        """Return the verdict of ``check``, waiting if no connection has yet lasted long enough without a fault."""
 
         def ask() -> Verdict:
             return check(self.waits(), spells(self._stack.timeline.events), clock.now(), budget)
@@ -76,8 +75,8 @@ class Patience:
             return await_match(
                 ask,
                 lambda verdict: verdict.outcome is not Outcome.UNDECIDED,
-                what=f"{budget} without a fault for one waiting client",
-                within=seconds(2 * budget.stated + 45),  # a client that a fault has touched ends first, then one lasts
+                what=f"an idle client to last {budget} without a fault",
+                within=seconds(2 * budget.stated + 45),  # a connection affected by a fault must end first
                 every=1.0,
                 ignore=(HarnessError,),
             )

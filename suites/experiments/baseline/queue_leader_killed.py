@@ -1,7 +1,7 @@
-"""Kills the leader of one of the user's queues of each kind, under load, and then leaves the queues without consumers.
+"""Kill the leader of one user queue of each kind under load, then leave the queues without consumers.
 
-Quorum queues have their leaders moved to one broker first. Classic queues stay where they are, so each further broker that
-leads one is killed in a round of its own. The broker returns to a backlog: a mirror that does not synchronise stays behind.
+Quorum queue leaders are first moved to one broker. Classic queues cannot be moved, so each other broker that leads one
+is killed in a separate round. The broker returns to a backlog, which exposes mirrors that do not synchronise.
 """
 
 from __future__ import annotations
@@ -44,20 +44,15 @@ TAKE_LEADERSHIP = (
 
 @dataclass(frozen=True)
 class Round:
-    """The kill of one broker. ``history`` is that of the live traffic.
-
-    ``led_after``: seconds until another node led the queue, None if none did. ``behind``: queues whose replicas did not catch
-    up, and how. ``crowd``: new connections that were served while the broker was dead. ``served_again``: whether every
-    publisher got confirms then.
-    """
+    """Observations of the kill of one broker."""
 
     victim: str
-    history: History
+    history: History  # of the live traffic
     messages: tuple[Messages, ...]
-    led_after: Mapping[Queue, float | None]
-    behind: Mapping[Queue, str]
-    crowd: int
-    served_again: bool
+    led_after: Mapping[Queue, float | None]  # seconds until another node led the queue; None if none did
+    behind: Mapping[Queue, str]  # queues whose replicas did not catch up, with the reason
+    crowd: int  # new connections that were served while the broker was down
+    served_again: bool  # whether every publisher received confirms meanwhile
 
     @property
     def leaderless(self) -> list[Queue]:
@@ -66,11 +61,11 @@ class Round:
 
 @dataclass(frozen=True)
 class Killed:
-    """``skipped``: queues that should have been loaded, or represented by another, and were not."""
+    """Observations of all rounds."""
 
     plan: Plan
     rounds: tuple[Round, ...]
-    skipped: tuple[str, ...]
+    skipped: tuple[str, ...]  # queues that should have been tested, directly or through a similar one, but were not
     notes: tuple[Note, ...]
 
 
@@ -80,7 +75,7 @@ def the_home_of_queues_like_theirs_is_killed(stage: Stage) -> Killed:
         plan = make_plan(read_inventory(stage, found.queues), stage.lossy_queues)
         pending: list[Kind] = [*plan.kinds]
         rounds: list[Round] = []
-        serving = the_one_that_serves(stage)  # with backup servers, only its death makes the others carry the clients
+        serving = the_one_that_serves(stage)  # backup servers take clients only if this broker is killed
         for _ in range(len(stage.cluster.nodes) + 1):
             victim, targets = _choose(stage, pending, None if rounds else serving)
             with load_access(stage, {queue for target in targets for queue in target.affected_queues}):
@@ -89,7 +84,7 @@ def the_home_of_queues_like_theirs_is_killed(stage: Stage) -> Killed:
             if not pending or rounds[-1].leaderless or rounds[-1].behind:
                 break
             stage.stack.steady.wait(within=seconds(60), error=NoVerdict, what="a healthy stack before the next kill")
-    messages = [one for its in rounds for one in its.messages]
+    messages = [one for round_ in rounds for one in round_.messages]
     moved = [one.target for one in messages if one.backlog and one.backlog.late.count()]
     skipped = (str(target.queue) for kind in (*pending, plan.excess) for target in kind)
     unread = (Note(NOT_TESTED, "the broker did not report its settings", (name,)) for name in found.unread)
@@ -151,7 +146,7 @@ def _kill(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
         with stage.timeline.waiting("new clients to be served"):
             crowd = _last(lambda: _connected(load.workload), lambda n: n == CROWD, CROWD_WITHIN)
         if served_again:
-            load.is_served(live, DELIVERED_WITHIN, deliveries=True)  # the history tells how long it took
+            load.is_served(live, DELIVERED_WITHIN, deliveries=True)  # the history records how long it took
         load.stop()
         if served_again:
             load.leave_backlog([target for target in lasting if target in available])
@@ -166,7 +161,7 @@ def _kill(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
 
 
 def _own_queue(stage: Stage, home: Node) -> Target:
-    """Declare a quorum queue, so that brokers and balancers are under load even if no queue of the user can be."""
+    """Declare a quorum queue, so that brokers and balancers are under load even if no user queue can be loaded."""
     name = stage.quorum(f"quorum.load.{len(stage.workloads)}", home=home)
     return make_plan(Inventory([Queue.from_api(home.api.queue(stage.cluster.vhost, name))])).targets[0]
 
@@ -176,20 +171,20 @@ def _replicas(via: Node, queue: Queue) -> Replicas:
 
 
 def _await_leaders(stage: Stage, queues: Sequence[Queue], victim: Node) -> Mapping[Queue, float | None]:
-    struck = max(e.at for e in stage.events if e.kind == "fault.injected")
+    injected_at = max(e.at for e in stage.events if e.kind == "fault.injected")
     led: dict[Queue, float] = {}
 
     def ask() -> dict[Queue, float]:
         via = stage.cluster.any_answering(excluded=(victim,))
         alive = via.running_peers() - {victim.name}
         for queue in (queue for queue in queues if queue not in led):
-            with contextlib.suppress(KeyError):  # unavailable or deleted: the others are asked all the same
+            with contextlib.suppress(KeyError):  # unavailable or deleted; continue with the other queues
                 seen = _replicas(via, queue)
                 if seen.leader in alive and seen.state in ("running", "idle", "flow"):
-                    led[queue] = clock.now() - struck
+                    led[queue] = clock.now() - injected_at
         return led
 
-    with stage.timeline.waiting("other leaders"):
+    with stage.timeline.waiting("new queue leaders"):
         _last(ask, lambda found: len(found) == len(queues), with_grace(LED_WITHIN), otherwise=led)
     return {queue: led.get(queue) for queue in queues}
 
@@ -215,8 +210,10 @@ def _connected(workload: Workload) -> int:
 
 
 def _last(ask: Callable[[], T], matches: Callable[[T], bool], within: Budget, otherwise: T | None = None) -> T:
-    """Return the answer that matched, or the last one when time is over: the test judges it."""
+    """Return the first matching answer or, on a timeout, the last one. The scenario judges it."""
     try:
-        return await_match(ask, matches, what="what is promised", within=within, ignore=(HarnessError, KeyError))
+        return await_match(
+            ask, matches, what="the expected queue or client state", within=within, ignore=(HarnessError, KeyError)
+        )
     except BudgetSpent:
         return ask() if otherwise is None else otherwise

@@ -1,7 +1,7 @@
-"""Beside the careful load: a publisher as most are written, with its library's defaults and one message at a time.
+"""A publisher with typical library defaults, which sends one message at a time and has no confirm timeout.
 
-It waits for a confirm for as long as its connection lives, and connects again as soon as it is cut off. On a line that forgets
-such a publisher (docs/known-behaviour.md) it stays without confirms until somebody closes its connection.
+It reconnects as soon as it is disconnected. Some release series never confirm its pending message after a failover
+(docs/known-behaviour.md), so it stalls until its connection is closed.
 """
 
 from __future__ import annotations
@@ -20,31 +20,31 @@ FOR_GOOD = 600.0
 
 @dataclass(frozen=True)
 class Ordinary:
-    """``outage``: the longest time without a confirm since the fault, in seconds. ``connected_again``: how often it had to.
+    """The effect of a fault on the default publisher."""
 
-    ``served_at_last``: it had a confirm after the fault was gone.
-    """
-
-    outage: float
-    connected_again: int
-    served_at_last: bool
+    outage: float  # longest time without a confirm since the fault, in seconds
+    connected_again: int  # number of reconnections
+    served_at_last: bool  # whether it received a confirm after the heal
 
 
 def begin(workload: Workload, queue: str) -> None:
     workload.publish(queue, stream=NAME, rate=20, window=1, patience=FOR_GOOD)
     await_match(
-        lambda: workload.progress().get(NAME, (0, 0))[0], lambda n: n > 0, what="its first confirm", within=seconds(10)
+        lambda: workload.progress().get(NAME, (0, 0))[0],
+        lambda n: n > 0,
+        what="the default publisher's first confirm",
+        within=seconds(10),
     )
 
 
 def is_served(workload: Workload) -> bool:
-    """Its confirms go on now. A second is long for it: it gets some twenty."""
+    """Return whether the publisher receives another confirm within 3 s. It normally receives 20 per second."""
     before = workload.progress()[NAME][0]
     try:
         await_match(
             lambda: workload.progress()[NAME][0],
             lambda n: n > before,
-            what="a confirm for the ordinary publisher",
+            what="a confirm for the default publisher",
             within=seconds(3),
         )
     except BudgetSpent:
@@ -53,12 +53,12 @@ def is_served(workload: Workload) -> bool:
 
 
 def end(workload: Workload) -> None:
-    """One that waits for ever is not waited for."""
+    """Stop the publisher without waiting for a confirm that may never arrive."""
     workload.stop(stream=NAME, within=1)
 
 
 def seen(stage: Stage, history: History, served_at_last: bool) -> Ordinary:
-    struck = next(e.at for e in stage.events if e.kind == "fault.injected")
-    gaps = [gap.end - max(gap.start, struck) for gap in history.gaps if gap.role == NAME and gap.end > struck]
-    again = [c for c in history.connects if c.role == NAME and c.ok and c.at > struck]
+    injected_at = next(e.at for e in stage.events if e.kind == "fault.injected")
+    gaps = [gap.end - max(gap.start, injected_at) for gap in history.gaps if gap.role == NAME and gap.end > injected_at]
+    again = [c for c in history.connects if c.role == NAME and c.ok and c.at > injected_at]
     return Ordinary(max(gaps, default=0.0), len(again), served_at_last)

@@ -1,9 +1,8 @@
-"""A broker with clients on it dies: how each way to connect leads back, and whether consumers are subscribed once again.
+"""Client reconnection after a broker is killed: through a broker list, a DNS name with a short TTL, and the VIP.
 
-Three ways: a list of brokers, a name with a short time to live, and the VIP. In the load client both names are
-lines of /etc/hosts: the list has every broker's address, the victim's first; the other name has one address, which is
-exchanged when the balancers have the dead broker DOWN, as a monitor with the same checks would do, or after 8 s. How long
-the balancers take is V11's promise: here nobody waits for a slower one, or its delay would be the clients'.
+Both names are entries in the load client's /etc/hosts. The list has every broker's address, the victim's first. The
+single name is repointed when the balancers mark the victim DOWN, as a monitor with the same checks would do, or after 8
+s at the latest: V11 judges slow balancers, and their delay must not be attributed to the clients.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ from pytest_rmqha.workload.workload import Workload
 
 CLIENT = "rmqha-client"
 LIST, NAME = "brokers.rmqha", "broker.rmqha"
-BY_LIST, BY_NAME, BY_VIP = "by a list of brokers", "by a name with a short time to live", "by the VIP"
+BY_LIST, BY_NAME, BY_VIP = "by a list of brokers", "by a DNS name with a short TTL", "by the VIP"
 MOST_CONSUMERS = 12
 MONITOR = seconds(8)
 QUEUE = "ha.consumed"
@@ -33,20 +32,15 @@ QUEUE = "ha.consumed"
 
 @dataclass(frozen=True)
 class WaysBack:
-    """``back_after``: way -> seconds from the kill to the first confirm on the new connection; infinite if there was none.
-
-    ``name_changed_after``: seconds from the kill until the short-lived name led elsewhere. ``consumers_*``: what the broker
-    counts on the queue, once it agrees with how many there are (``wanted``), or at last. ``returned``: the consumer that was
-    on the dead broker; ``delivered_again_after``: seconds from the kill, infinite if nothing came.
-    """
+    """Observations of reconnecting clients. Times are seconds after the kill, or infinity for never."""
 
     history: History
-    back_after: dict[str, float]
-    name_changed_after: float
+    back_after: dict[str, float]  # connection method -> first confirm on the new connection
+    name_changed_after: float  # when the DNS name was repointed
     on_victim_before: dict[str, bool]
-    returned: str
-    wanted: int
-    consumers_before: int
+    returned: str  # the consumer that was on the killed broker
+    wanted: int  # the true number of consumers
+    consumers_before: int  # as counted by the broker
     consumers_after: int
     delivered_again_after: float
 
@@ -60,9 +54,9 @@ def the_clients_broker_is_killed(stage: Stage) -> WaysBack:
     try:
         _resolve(containers, {LIST: (victim, keeper, third), NAME: (victim,)})
         with workload.running():
-            ways = _clients_by_each_way(workload, cluster, victim)
+            methods = _clients_by_each_way(workload, cluster, victim)
             where = cluster.clients()
-            on_victim = {way: where.get(stream) == victim.name for way, stream in ways.items()}
+            on_victim = {method: where.get(stream) == victim.name for method, stream in methods.items()}
             consumer, wanted = _consumer_on(victim, workload, cluster)
             before = _await_consumers(cluster, wanted)
             with stage.chaos.inject(killed(cluster, victim)):
@@ -70,7 +64,7 @@ def the_clients_broker_is_killed(stage: Stage) -> WaysBack:
                 _await_down(stage, victim)
                 _resolve(containers, {LIST: (victim, keeper, third), NAME: (keeper,)})
                 changed_at = clock.now()
-                back = _await_events(stage, "first_confirm", tuple(ways.values()), killed_at)
+                back = _await_events(stage, "first_confirm", tuple(methods.values()), killed_at)
                 again = _await_events(stage, "first_delivery", (consumer,), killed_at)
             workload.await_progress(within=seconds(15))
             after = _await_consumers(cluster, wanted)
@@ -78,7 +72,7 @@ def the_clients_broker_is_killed(stage: Stage) -> WaysBack:
         _resolve(containers, {})
     return WaysBack(
         workload.history,
-        {way: back[stream] - killed_at for way, stream in ways.items()},
+        {method: back[stream] - killed_at for method, stream in methods.items()},
         changed_at - killed_at,
         on_victim,
         consumer,
@@ -90,21 +84,21 @@ def the_clients_broker_is_killed(stage: Stage) -> WaysBack:
 
 
 def _resolve(containers: Containers, names: dict[str, tuple[Node, ...]]) -> None:
-    """The load client's names, and no others of ours; the file is written in place because the engine mounts it."""
+    """Replace the load client's ``.rmqha`` host entries. The file is a mount, so it is written in place."""
     lines = "".join(f"{node.address} {name}\\n" for name, nodes in names.items() for node in nodes)
     script = f"grep -v '\\.rmqha$' /etc/hosts >/tmp/hosts; printf '{lines}' >>/tmp/hosts; cat /tmp/hosts >/etc/hosts"
     containers.must(CLIENT, "sh", "-c", f"echo 'multi on' >/etc/host.conf; {script}")
 
 
 def _clients_by_each_way(workload: Workload, cluster: Cluster, victim: Node) -> dict[str, str]:
-    """way -> stream; each publishes to a queue that is led elsewhere, so that it waits for nothing but its connection."""
+    """Return a publisher's stream per connection method. Their queue is led elsewhere, to time only reconnection."""
     for stream, host in (("by.list", LIST), ("by.name", NAME)):
         workload.publish("ha.load", stream=stream, host=host, rate=20, window=100)
     for stream in ("by.list", "by.name"):
         _await_connected(cluster, stream)
     through_the_vip = someone_on(victim, "ha.load", workload, cluster)
     if not through_the_vip:
-        raise NoVerdict(f"nobody who connects through the VIP got {victim} in 20 tries")
+        raise NoVerdict(f"none of 20 connections through the VIP was routed to {victim}")
     return {BY_LIST: "by.list", BY_NAME: "by.name", BY_VIP: through_the_vip[0]}
 
 
@@ -120,10 +114,9 @@ def _await_connected(cluster: Cluster, client: str) -> str:
 
 
 def _consumer_on(victim: Node, workload: Workload, cluster: Cluster) -> tuple[str, int]:
-    """(a consumer on the victim, how many the queue has now).
+    """Return a consumer on the victim, and the queue's number of consumers.
 
-    As many at once as there are brokers: one by one, in step with the prober's connections, each would be dealt to the same
-    broker.
+    They connect in batches of one per broker. Singly, in step with the prober, all could be routed to one broker.
     """
     brokers = len(cluster.nodes)
     for first in range(0, MOST_CONSUMERS, brokers):
@@ -132,12 +125,12 @@ def _consumer_on(victim: Node, workload: Workload, cluster: Cluster) -> tuple[st
             workload.consume(QUEUE, role=role)
         for role in roles:
             if _await_connected(cluster, role) == victim.name:
-                return role, first + brokers + 1  # the load's own is one
-    raise NoVerdict(f"no consumer got {victim} in {MOST_CONSUMERS} tries")
+                return role, first + brokers + 1  # plus the workload's own consumer
+    raise NoVerdict(f"none of {MOST_CONSUMERS} consumers was routed to {victim}")
 
 
 def _await_consumers(cluster: Cluster, wanted: int) -> int:
-    """What the broker counts on the queue, once that is what is there, or at last: a zombie would stay counted."""
+    """Return the broker's consumer count once it equals ``wanted``, or on a timeout. Stale consumers inflate it."""
 
     def ask() -> int:
         return cluster.any_answering().api.consumers(cluster.vhost, QUEUE)
@@ -155,12 +148,12 @@ def _await_consumers(cluster: Cluster, wanted: int) -> int:
 
 
 def _await_down(stage: Stage, node: Node) -> bool:
-    """Was it DOWN on every balancer in time? A page that does not answer says neither."""
+    """Return whether every balancer marked the node DOWN in time."""
     try:
         await_match(
             lambda: [b.sees(node) for b in stage.balancers],
             lambda pages: all(page == {"DOWN"} for page in pages),
-            what=f"{node} DOWN on every balancer",
+            what=f"{node} to be marked DOWN on every balancer",
             within=MONITOR,
         )
     except BudgetSpent:
@@ -169,7 +162,7 @@ def _await_down(stage: Stage, node: Node) -> bool:
 
 
 def _await_events(stage: Stage, kind: str, clients: tuple[str, ...], since: float) -> dict[str, float]:
-    """client -> when it first said so after ``since``; infinite if it did not in time."""
+    """Return when each client first reported the event ``kind`` after ``since``, or infinity on a timeout."""
 
     def ask() -> dict[str, float]:
         found: dict[str, float] = {}

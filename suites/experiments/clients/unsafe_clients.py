@@ -1,12 +1,11 @@
-"""A message to an exchange without bindings, and a look into a queue that nobody declared, as an old how-to prints them.
+"""Unsafe client practices, compared with a safe client on a broker that is briefly frozen and then killed.
 
-``rabbitmqadmin publish`` and ``rabbitmqadmin get`` ask the management API, and so is it asked here.
+Publishing without confirms, automatic acknowledgement and transient messages each lose messages. The queues are not
+replicated, so that replication hides nothing. All but the transient one are hosted on another broker, so what they lose
+was in transit.
 
-Three unsafe habits of clients beside a careful one, under the same broker: it freezes for a moment and is then killed.
-
-No confirms, automatic acknowledgement and transient messages each lose something of their own. The queues are not mirrored,
-so that nobody else's care hides the habit. All but the transient one are led elsewhere: they outlive the broker, and what is
-lost was on its way through it.
+The experiment also publishes to an unbound exchange and reads from an undeclared queue, through the management API as
+``rabbitmqadmin`` does.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ ONE = {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}
 
 @dataclass(frozen=True)
 class Nowhere:
-    """``published``: what the broker answered to the message. ``got``: to who wanted one from the queue."""
+    """The broker's responses to an unroutable message and to a read from an undeclared queue."""
 
     published: dict[str, object]
     got: str
@@ -64,29 +63,25 @@ SENT_INTO_THE_VOID = 200
 
 @dataclass(frozen=True)
 class Habits:
-    """``sent_while_frozen``: by the publisher without confirms; ``never_arrived``: of all its messages.
-
-    ``taken_before_freeze``: messages of the backlog that the automatically acknowledging consumer had by then. ``beside``:
-    persistent messages in the queue of the transient ones; ``left``: messages that still wait in any queue at the end.
-    """
+    """What each unsafe practice lost."""
 
     careful: History
     unconfirmed: Stream
-    sent_while_frozen: int
-    never_arrived: int
+    sent_while_frozen: int  # by the publisher without confirms
+    never_arrived: int  # out of all that publisher's messages
     auto_acked: Stream
     backlog: int
-    taken_before_freeze: int
+    taken_before_freeze: int  # backlog messages that the auto-acknowledging consumer had received
     transient: Stream
-    beside: Stream
-    left: int
+    beside: Stream  # persistent messages in the same queue as the transient ones
+    left: int  # messages remaining in all queues at the end
     nowhere: Nowhere
 
 
 @experiment(seconds=22)
 def unsafe_clients_share_a_broker_that_dies(stage: Stage) -> Habits:
     keeper, victim, *_ = stage.cluster.nodes
-    nowhere = publish_and_get(stage.cluster)
+    unroutable = publish_and_get(stage.cluster)
     workload = _prepared(stage, keeper, victim)
     _begin(workload, victim)
     workload.consume(AUTO_ACKED, host=victim.address, ack=False)
@@ -115,12 +110,12 @@ def unsafe_clients_share_a_broker_that_dies(stage: Stage) -> Habits:
         streams[TRANSIENT],
         streams[PERSISTENT],
         sum(stage.cluster.settled_messages(queue, keeper) for queue in workload.queues),
-        nowhere,
+        unroutable,
     )
 
 
 def _prepared(stage: Stage, keeper: Node, victim: Node) -> Workload:
-    """Queues, the transient messages and a backlog that takes a consumer longer to read than the broker has to live."""
+    """Declare the queues and publish the transient messages, and a backlog too large to consume before the kill."""
     cluster = stage.cluster
     for queue in (CAREFUL, UNCONFIRMED, AUTO_ACKED):
         cluster.declare(queue, home=keeper)
@@ -134,7 +129,7 @@ def _prepared(stage: Stage, keeper: Node, victim: Node) -> Workload:
 
 
 def _begin(workload: Workload, victim: Node) -> None:
-    """The careful client and the one without confirms, both connected to the broker that is about to die."""
+    """Connect the safe client and the publisher without confirms to the victim."""
     at = victim.address
     workload.consume(CAREFUL, host=at)
     workload.publish(CAREFUL, stream=CAREFUL, host=at, rate=100, window=500)
@@ -151,12 +146,12 @@ def _await(workload: Workload, stream: str, what: str, least: int) -> None:
     await_match(
         lambda: _count(workload, stream, what),
         lambda n: n >= least,
-        what=f"{least} messages {what} of {stream}",
+        what=f"stream {stream} to have {least} or more messages {what}",
         within=seconds(15),
         every=0.02,
     )
 
 
 def _await_new_confirms(workload: Workload) -> None:
-    """The careful client goes on by itself once its broker is back."""
+    """Wait until the safe client has resumed publishing."""
     _await(workload, CAREFUL, "confirmed", _count(workload, CAREFUL, "confirmed") + 1)

@@ -1,8 +1,7 @@
-"""A mirrored queue's messages are moved to a quorum queue by a shovel, while its application goes on.
+"""Migration of a mirrored queue to a quorum queue with a shovel, under load and without a fault.
 
-The shovel's plug-in is switched on while the brokers run. Then the consumers go first, the shovel brings them what is published to the
-old queue, the publishers follow, and the old queue is deleted with its policy. No fault is injected: the move itself is the risk.
-docs/from-mirrored-to-quorum.md has the same steps for an operator.
+The shovel plugin is enabled on the running brokers. Consumers move first, the shovel forwards the old queue's messages,
+publishers follow, and the old queue and its policy are deleted. See docs/from-mirrored-to-quorum.md.
 """
 
 from __future__ import annotations
@@ -28,27 +27,22 @@ BACKLOG, MESSAGES, RATE = "backlog", 2000, 150
 RUNS = f"lists:keymember({PLUGIN}, 1, application:which_applications())."
 ENABLED_PLUGINS = "element(2, application:get_env(rabbit, enabled_plugins_file))."
 OFF_AGAIN = f'[ ! -e "$1.kept" ] || {{ rabbitmq-plugins disable {PLUGIN}; mv "$1.kept" "$1"; }}'
-"""The file is put back as it was: the command writes it anew, without its comments."""
+"""Restores the plugins file, because ``rabbitmq-plugins`` rewrites it without its comments."""
 ALL_OF = "{ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<VHOST>>, queue, <<QUEUE>>)), proplists:get_value(messages, rabbit_amqqueue:info(Q, [messages]))."
-"""Ready ones and those that the shovel has not acknowledged yet. The management API tells them some seconds late."""
+"""Counts ready and unacknowledged messages. The management API reports them several seconds late."""
 
 
 @dataclass(frozen=True)
 class Moved:
-    """``left``: messages in the old queue when the shovel was taken away. ``before`` and ``after``: the replicas of the old queue and of
-    the new one. ``holders``: who had the VIP, at first and at last; ``vip_moves``: how often it was interrupted.
-
-    ``switched_on``: broker whose plug-in was off -> whether it runs now, in the process that it was before. ``remains``: what brokers still know of
-    the old queue and its policy, after both were deleted.
-    """
+    """Observations of the migration."""
 
     history: History
-    switched_on: dict[str, bool]
-    before: Replicas
-    after: Replicas
-    left: int
-    remains: tuple[str, ...]
-    holders: tuple[str, str]
+    switched_on: dict[str, bool]  # broker that lacked the plugin -> whether it was enabled without a restart
+    before: Replicas  # of the old queue
+    after: Replicas  # of the new queue
+    left: int  # messages in the old queue when the shovel was removed
+    remains: tuple[str, ...]  # what the brokers still list of the deleted queue and policy
+    holders: tuple[str, str]  # of the VIP, at the start and at the end
     vip_moves: int
 
 
@@ -87,7 +81,7 @@ def a_mirrored_queue_is_moved_to_a_quorum_queue(stage: Stage) -> Moved:
 
 @contextlib.contextmanager
 def _plugin(cluster: Cluster) -> Iterator[dict[str, bool]]:
-    """Switched on where it is off, one broker after the other, while all of them serve; off again afterwards."""
+    """Enable the shovel plugin within the block, one broker at a time, where it is disabled."""
     without = [node for node in cluster.nodes if not _runs_shovels(node)]
     processes = {node: _process(node) for node in without}
     try:
@@ -109,7 +103,6 @@ def _runs_shovels(node: Node) -> bool:
 
 
 def _process(node: Node) -> str:
-    """The broker's process id: another one once it was restarted."""
     return node.evaluate("os:getpid().").strip()
 
 
@@ -119,10 +112,7 @@ def _enabled_plugins(node: Node) -> str:
 
 @contextlib.contextmanager
 def _shovel(cluster: Cluster) -> Iterator[None]:
-    """From the old queue to the new one: a message leaves the old one when the new one has confirmed it.
-
-    It connects within the broker (a URI without a host), past balancers and logins.
-    """
+    """Run a shovel from the old queue to the new one. A URI without a host bypasses balancers and logins."""
     vhost = quote(cluster.vhost, safe="")
     path, here = f"parameters/shovel/{vhost}/{SHOVEL}", f"amqp:///{vhost}"
     value = {
@@ -142,11 +132,11 @@ def _shovel(cluster: Cluster) -> Iterator[None]:
 
 
 def _emptied(cluster: Cluster, queue: str) -> int:
-    """Wait until the queue has nothing more, neither ready nor on its way; returns what it has then."""
+    """Wait until the queue has no ready or unacknowledged messages, and return its count."""
     return await_match(
         lambda: messages_in(cluster, queue),
         lambda count: count == 0,
-        what=f"everything moved out of {queue}",
+        what=f"the shovel to empty {queue}",
         within=seconds(60),
         ignore=(ToolFailed,),
         error=InvariantNotUpheld,
@@ -154,7 +144,7 @@ def _emptied(cluster: Cluster, queue: str) -> int:
 
 
 def _deleted(cluster: Cluster) -> tuple[str, ...]:
-    """Delete the old queue, which has to be empty, and its policy; returns what a broker still knows of them."""
+    """Delete the empty old queue and its policy. Return what any broker still lists of them."""
     vhost = quote(cluster.vhost, safe="")
     queue, policy = f"queues/{vhost}/{OLD}", f"policies/{vhost}/for-{OLD}"
     api = cluster.any_answering().api
@@ -163,7 +153,7 @@ def _deleted(cluster: Cluster) -> tuple[str, ...]:
     return await_match(
         lambda: tuple(f"{path} on {node}" for node in cluster.nodes for path in (queue, policy) if _knows(node, path)),
         lambda remains: not remains,
-        what=f"{OLD} and its policy gone from every broker",
+        what=f"{OLD} and its policy to be deleted on every broker",
         within=seconds(10),
         ignore=(ToolFailed,),
         error=InvariantNotUpheld,
@@ -179,12 +169,12 @@ def _knows(node: Node, path: str) -> bool:
 
 
 def messages_in(cluster: Cluster, queue: str) -> int:
-    """Asked of the queue itself (0.2 s); ToolFailed where it does not tell."""
+    """Return the message count from the queue process itself (0.2 s). Raise ToolFailed if it reports none."""
     expression = ALL_OF.replace("VHOST", _bytes(cluster.vhost)).replace("QUEUE", _bytes(queue))
-    said = cluster.any_answering().evaluate(expression).strip()
-    if not said.isdecimal():
-        raise ToolFailed(f"{queue} does not tell how many messages it has: {said[:100]!r}")
-    return int(said)
+    output = cluster.any_answering().evaluate(expression).strip()
+    if not output.isdecimal():
+        raise ToolFailed(f"could not read the message count of {queue}: {output[:100]!r}")
+    return int(output)
 
 
 def _bytes(text: str) -> str:

@@ -1,7 +1,7 @@
-"""A rolling upgrade as RabbitMQ's guide has it: feature flags first, then broker by broker, and the new flags at the end.
+"""A rolling upgrade: enable feature flags, upgrade each broker in turn, then enable the new flags.
 
-Sources: https://www.rabbitmq.com/docs/rolling-upgrade and https://www.rabbitmq.com/docs/upgrade. docs/from-mirrored-to-quorum.md
-has the same steps for an operator.
+See https://www.rabbitmq.com/docs/rolling-upgrade, https://www.rabbitmq.com/docs/upgrade and
+docs/from-mirrored-to-quorum.md.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from experiments.probes.effective_policies import IN_FORCE
 from experiments.workloads.user_queues import with_policies
 from pytest_rmqha import clock
+from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.checkers.vip import interruptions, stretches
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
@@ -27,28 +28,24 @@ MESSAGES = 500
 
 @dataclass(frozen=True)
 class Upgraded:
-    """``versions``: broker -> its version before and after, as it says itself. ``wished``: the line that was asked for.
-
-    ``parked``: messages of a queue with one copy that were left when its broker was upgraded. ``holders``: who had the VIP, at first and
-    at last; ``vip_moves``: how often it was interrupted.
-    """
+    """Observations of a rolling upgrade."""
 
     history: History
-    versions: dict[str, tuple[str, str]]
-    wished: str
-    parked: int
-    holders: tuple[str, str]
+    versions: dict[str, tuple[str, str]]  # broker -> the version that it reported before and after
+    wished: str  # the target release series
+    parked: int  # messages left in an unreplicated queue after the upgrade
+    holders: tuple[str, str]  # of the VIP, at the start and at the end
     vip_moves: int
 
 
 @experiment(seconds=180)
 def every_broker_is_upgraded_in_turn(stage: Stage) -> Upgraded:
-    cluster, wished = stage.cluster, stage.upgrade_line
+    cluster, target = stage.cluster, stage.upgrade_line
     home, other, *_ = cluster.nodes
-    if stage.line.has_mirrors and not wished.has_mirrors:
+    if stage.line.has_mirrors and not target.has_mirrors:
         refuse_mirrors(stage)
     queues = [stage.quorum(QUORUM, home=home)]
-    queues += [stage.mirrored(MIRRORED, home=other)] if stage.line.has_mirrors and wished.has_mirrors else []
+    queues += [stage.mirrored(MIRRORED, home=other)] if stage.line.has_mirrors and target.has_mirrors else []
     cluster.declare(PARKED, home=home)
     workload = stage.workload(*queues)
     workload.prepare()
@@ -71,47 +68,46 @@ def every_broker_is_upgraded_in_turn(stage: Stage) -> Upgraded:
     held = stretches(stage.timeline.events, stage.vip.address, (stage.started, clock.now()))
     versions = {name: (version, after[name]) for name, version in before.items()}
     holders = (holder, str(stage.vip.holder()))
-    return Upgraded(workload.history, versions, wished.name, parked, holders, interruptions(held))
+    return Upgraded(workload.history, versions, target.name, parked, holders, interruptions(held))
 
 
 def refuse_mirrors(stage: Stage) -> None:
-    """InvariantNotUpheld before anything is done: the next version leaves a mirrored queue with a single copy."""
-    theirs = with_policies(stage.cluster, lambda queue: not queue["vhost"].startswith(OURS))
-    if untold := [queue["name"] for queue in theirs if IN_FORCE not in queue]:
+    """Raise InvariantNotUpheld if a user queue is mirrored: the upgrade would leave it with a single replica."""
+    queues = with_policies(stage.cluster, lambda queue: not queue["vhost"].startswith(OURS))
+    if unknown := [queue["name"] for queue in queues if IN_FORCE not in queue]:
         raise NoVerdict(
-            f"no broker tells the policies of {', '.join(untold[:3])}: whether it is mirrored can't be said"
+            f"cannot determine whether queues are mirrored: no broker reported the policies of {format_list(unknown)}"
         )
-    mirrored = [f"{q['name']} in {q['vhost']}" for q in theirs if "ha-mode" in (q[IN_FORCE] or {})]
+    mirrored = [f"{q['name']} in {q['vhost']}" for q in queues if "ha-mode" in (q[IN_FORCE] or {})]
     if mirrored:
-        more = f" and {len(mirrored) - 3} more" if len(mirrored) > 3 else ""
         raise InvariantNotUpheld(
             f"RabbitMQ {stage.upgrade_line.name} has no mirrored queues and would leave a single copy of "
-            f"{', '.join(mirrored[:3])}{more}: move them to quorum queues first (docs/from-mirrored-to-quorum.md)"
+            f"{format_list(mirrored)}: move them to quorum queues first (docs/from-mirrored-to-quorum.md)"
         )
 
 
 def enable_feature_flags(node: Node) -> None:
-    """All that are stable, for the whole cluster."""
+    """Enable all stable feature flags in the cluster."""
     node.containers.must(node.service, "rabbitmqctl", "enable_feature_flag", "all")
 
 
 def await_quorum_without(stage: Stage, node: Node) -> None:
-    """The broker's own tool waits until no quorum queue loses its majority by the stop. An image may lack it."""
+    """Wait until stopping ``node`` would cost no quorum queue its majority, if the image has ``rabbitmq-upgrade``."""
     if node.containers.exec(node.service, "sh", "-c", "command -v rabbitmq-upgrade").code != 0:
         stage.timeline.add(
-            "note", str(node), "its image has no rabbitmq-upgrade on its path: the queues alone were asked"
+            "note", str(node), "rabbitmq-upgrade is not on the image's PATH; only the queues were checked"
         )
         return
-    said = node.containers.exec(node.service, "rabbitmq-upgrade", "await_online_quorum_plus_one")
-    if said.code != 0:
+    result = node.containers.exec(node.service, "rabbitmq-upgrade", "await_online_quorum_plus_one")
+    if result.code != 0:
         raise InvariantNotUpheld(
-            f"{node} can't be stopped without taking a queue's majority: {(said.err or said.out).strip()[-300:]}"
+            f"stopping {node} would leave a queue without a majority: {(result.err or result.out).strip()[-300:]}"
         )
 
 
 def await_whole(stage: Stage) -> None:
-    """Every broker a full member, every queue's replicas in sync, every balancer with all of them in service."""
-    what = "every broker and queue whole again, before the upgrade goes on"
+    """Wait until every broker is a member, all replicas are synchronised and the balancers have all brokers UP."""
+    what = "all brokers and queues to be healthy before the upgrade continues"
     with stage.timeline.waiting(what):
         await_match(
             lambda: stage.stack.steady.problems(metadata=False),

@@ -1,11 +1,7 @@
-"""A disc node is killed under load, and everything is declared anew while it is away; perhaps it was the only one.
+"""Loss of a disc node in a cluster that also has RAM nodes.
 
-A disc node dies, a queue is declared and filled, and then everybody else goes down, too: who still knows the queue?
-
-RAM nodes have the queues' definitions in memory, and what a disc node wrote last is where the cluster begins again. Started alone, a
-RAM node can't boot: it has nobody to get them from.
-
-The last disc node can't leave nor become a RAM node, and a RAM node is as good as any other to join a cluster through.
+RAM nodes keep definitions only in memory, so the cluster restarts from what a disc node last wrote, and a RAM node
+cannot boot alone. The last disc node can neither leave nor become a RAM node. A node can join through a RAM node.
 """
 
 from __future__ import annotations
@@ -33,23 +29,21 @@ Names = dict[str, frozenset[str]]
 
 @dataclass(frozen=True)
 class WithoutIt:
-    """``types``: of every broker. ``declared``: by kind, through a RAM node while the disc node was away; ``refused``: what that
-    said instead. ``exports``: what each node exported once all were back.
-    """
+    """Observations of declarations made while a disc node was down."""
 
     history: History
     victim: str
     types: dict[str, str]
-    declared: Names
-    refused: str
-    exports: dict[str, Names]
+    declared: Names  # by kind, through a RAM node
+    refused: str  # the error, if the declarations failed
+    exports: dict[str, Names]  # each node's definitions after the restart
 
 
 @experiment(seconds=35)
 def a_disc_node_is_killed(stage: Stage) -> WithoutIt:
     cluster = stage.cluster
     victim, keeper = of_type(cluster, DISC)[0], of_type(cluster, RAM)[0]
-    told = types(cluster)
+    node_types = types(cluster)
     workload = stage.workload(stage.replicated("ha.load", home=victim), stage.quorum("quorum.load", home=victim))
     declared: Names = {}
     refused = ""
@@ -63,31 +57,29 @@ def a_disc_node_is_killed(stage: Stage) -> WithoutIt:
             except ToolFailed as error:
                 refused = str(error)
     exports = {str(node): exported(node, cluster.vhost) for node in cluster.nodes}
-    return WithoutIt(workload.history, str(victim), told, declared, refused, exports)
+    return WithoutIt(workload.history, str(victim), node_types, declared, refused, exports)
 
 
 EARLY, LATE = "before.its.death", "after.its.death"
 MESSAGES = 100
 ALONE = "failed_to_cluster_with"
-"""What a RAM node's boot ends with when it reaches nobody (``change_extra_db_nodes`` in rabbit_mnesia.erl of v3.10.8)."""
+"""The boot error of a RAM node without peers (``change_extra_db_nodes`` in rabbit_mnesia.erl, v3.10.8)."""
 
 
 @dataclass(frozen=True)
 class Forgotten:
-    """``confirmed`` and ``left``: persistent messages by queue; both queues are durable and have their home on a RAM node. None:
-    nobody knows the queue any more. ``ram_alone``: what the RAM node did that was started first.
-    """
+    """Persistent messages in two durable queues on a RAM node, one declared after a disc node was killed."""
 
     types: dict[str, str]
-    ram_alone: GivenUp
+    ram_alone: GivenUp  # the RAM node that was started first
     confirmed: dict[str, int]
-    left: dict[str, int | None]
+    left: dict[str, int | None]  # None if the queue no longer exists
 
 
 @experiment(seconds=90)
 def everybody_goes_down_after_a_disc_node(stage: Stage) -> Forgotten:
     cluster = stage.cluster
-    told, (first_disc, *discs), rams = types(cluster), of_type(cluster, DISC), of_type(cluster, RAM)
+    node_types, (first_disc, *discs), rams = types(cluster), of_type(cluster, DISC), of_type(cluster, RAM)
     home = rams[0]
     workload = stage.workload(cluster.declare(EARLY, home=home), quiet_clients=False)
     workload.prepare()
@@ -113,10 +105,12 @@ def everybody_goes_down_after_a_disc_node(stage: Stage) -> Forgotten:
         cluster.await_messages(LATE, MESSAGES)
         confirmed = {queue: workload.progress()[queue][0] for queue in (EARLY, LATE)}
         others = stopped_whole(cluster, stop=(*rams, *discs), start=(home,))
-        title = f"the others stopped as well, and {home}, a RAM node, started first"
+        title = f"the remaining brokers stopped, and the RAM node {home} started first"
         with stage.chaos.inject(dataclasses.replace(others, title=title, heal=start_a_ram_node_first)):
             pass
-    return Forgotten(told, seen[0], confirmed, {queue: remaining(cluster, queue, home) for queue in (EARLY, LATE)})
+    return Forgotten(
+        node_types, seen[0], confirmed, {queue: remaining(cluster, queue, home) for queue in (EARLY, LATE)}
+    )
 
 
 RESET, CONVERT = ("reset",), ("change_cluster_node_type", RAM)
@@ -124,16 +118,14 @@ RESET, CONVERT = ("reset",), ("change_cluster_node_type", RAM)
 
 @dataclass(frozen=True)
 class LastDisc:
-    """``answers``: what the last disc node was asked -> exit code and words. ``types``: broker -> its type, before and after a RAM
-    node had left and joined again ``through`` another one. ``members``: node -> whom it had running then.
-    """
+    """Observations of attempts to remove the last disc node, and of a join through a RAM node."""
 
     disc: str
-    answers: dict[str, tuple[int, str]]
+    answers: dict[str, tuple[int, str]]  # command -> exit code and output on the last disc node
     joined: str
     through: str
-    types: tuple[dict[str, str], dict[str, str]]
-    members: dict[str, frozenset[str]]
+    types: tuple[dict[str, str], dict[str, str]]  # node types before and after the join
+    members: dict[str, frozenset[str]]  # node -> its running peers after the join
 
 
 @experiment(seconds=60)
@@ -143,7 +135,7 @@ def the_last_disc_node_is_asked_to_go_and_a_ram_node_joins_through_another(stage
     before = types(cluster)
 
     with stage.chaos.inject(app_stopped(cluster, disc)):
-        answers = {" ".join(words): _asked(disc, *words) for words in (RESET, CONVERT)}
+        answers = {" ".join(arguments): _asked(disc, *arguments) for arguments in (RESET, CONVERT)}
     cluster.await_rejoined(disc, within=seconds(60))
     with stage.chaos.inject(left_by_reset(cluster, stage.links, joins, through=disc, node_type=RAM)):
         join_by_hand(stage.links, joins, through=through, node_type=RAM)
@@ -153,6 +145,6 @@ def the_last_disc_node_is_asked_to_go_and_a_ram_node_joins_through_another(stage
     return LastDisc(str(disc), answers, str(joins), str(through), (before, after), members)
 
 
-def _asked(node: Node, *words: str) -> tuple[int, str]:
-    said = node.containers.exec(node.service, "rabbitmqctl", *words)
-    return said.code, f"{said.out} {said.err}".strip()
+def _asked(node: Node, *arguments: str) -> tuple[int, str]:
+    result = node.containers.exec(node.service, "rabbitmqctl", *arguments)
+    return result.code, f"{result.out} {result.err}".strip()

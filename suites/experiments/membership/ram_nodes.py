@@ -1,9 +1,4 @@
-"""Disc and RAM nodes, as the brokers themselves tell them.
-
-A durable queue has its home on a RAM node, which restarts, while clients are served by another RAM node only.
-
-A RAM node becomes a disc node and a RAM node again, under load. What only it had is gone: the change is a reset.
-"""
+"""RAM nodes under load: the restart of one that hosts a durable queue, and a change of type, which resets it."""
 
 from __future__ import annotations
 
@@ -23,17 +18,17 @@ DISC, RAM = "disc", "ram"
 
 
 def types(cluster: Cluster) -> dict[str, str]:
-    """broker -> its type, as one of them tells it of all."""
+    """Return the type of each broker, as reported by one of them."""
     view = cluster.any_answering().view()
     return {str(node): str(view[node.name].get("type", "")) for node in cluster.nodes}
 
 
 def of_type(cluster: Cluster, kind: str) -> tuple[Node, ...]:
-    """At least one; NoVerdict where there is none."""
-    told = types(cluster)
-    found = tuple(node for node in cluster.nodes if told[str(node)] == kind)
+    """Return the nodes of this type. Raise NoVerdict if there is none."""
+    node_types = types(cluster)
+    found = tuple(node for node in cluster.nodes if node_types[str(node)] == kind)
     if not found:
-        raise NoVerdict(f"nobody is a {kind} node: {told}")
+        raise NoVerdict(f"the scenario needs a {kind} node, but the cluster has none")
     return found
 
 
@@ -43,13 +38,13 @@ PERSISTENT, TRANSIENT = 100, 40
 
 @dataclass(frozen=True)
 class RamHome:
-    """``before`` and ``left``: messages in the queue. ``served_by``: the nodes that the load's clients were connected to."""
+    """Observations of a durable queue whose RAM node restarted."""
 
     history: History
     home: str
     front: str
-    served_by: frozenset[str]
-    before: int
+    served_by: frozenset[str]  # the nodes that the publishers were connected to
+    before: int  # messages in the queue
     left: int
 
 
@@ -58,7 +53,7 @@ def the_ram_node_of_a_queue_restarts(stage: Stage) -> RamHome:
     cluster = stage.cluster
     rams = of_type(cluster, RAM)
     if len(rams) < 2:
-        raise NoVerdict(f"{rams[0]} is the only RAM node: nobody else of its kind can serve clients")
+        raise NoVerdict(f"{rams[0]} is the only RAM node; the scenario needs a second one to serve clients")
     home, front = rams[:2]
     queue = cluster.declare(QUEUE, home=home)
     loaded = stage.replicated("ha.load", home=front), stage.quorum("quorum.load", home=front)
@@ -88,17 +83,15 @@ MESSAGES = 100
 
 @dataclass(frozen=True)
 class Changed:
-    """``before``, ``during`` and ``after``: broker -> its type. ``confirmed`` and ``left``: persistent messages by queue, before the
-    first change and after it; None: nobody knows the queue any more.
-    """
+    """Node types before, during and after the change, and its effect on persistent messages."""
 
     history: History
     changed: str
     before: dict[str, str]
     during: dict[str, str]
     after: dict[str, str]
-    confirmed: dict[str, int]
-    left: dict[str, int | None]
+    confirmed: dict[str, int]  # by queue, before the first change
+    left: dict[str, int | None]  # by queue, after it; None if the queue no longer exists
 
 
 @experiment(seconds=60)

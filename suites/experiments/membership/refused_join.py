@@ -1,6 +1,7 @@
-"""Mistakes of whoever forms a cluster by hand, each of which is refused: a misspelt host in ``join_cluster``, a name that stands beside
-another broker's address in ``/etc/hosts``, a command line with another cookie, and a cookie file as a careless copy leaves it, which
-others may read or the broker can't.
+"""Common mistakes in forming a cluster by hand, each of which RabbitMQ refuses.
+
+They are a misspelt host in ``join_cluster``, a wrong address in ``/etc/hosts``, a CLI call with the wrong cookie, and a
+cookie file that other users can read or that the broker cannot.
 """
 
 from __future__ import annotations
@@ -29,30 +30,26 @@ code=$?
 cat /tmp/hosts.kept >/etc/hosts
 exit $code
 """
-"""For ``sh``: asks a node while its host's name has another host's address. The engine mounts the file, so it is written in place."""
+"""Queries a node whose host name resolves to another host. /etc/hosts is a mount, so it is written in place."""
 ANOTHER = "NOTTHECOOKIEOFTHISCLUSTER"
 REFUSED = "Erlang distribution failed"
-"""Every failure of the command line ends with a list of possible reasons, cookies among them; this is what it found."""
+"""The actual diagnosis. Every CLI failure also lists possible causes, which always mention cookies."""
 OUT_OF_REACH = ("unable to connect to epmd", "unable to perform an operation", "noconnection")
-"""What ``join_cluster`` says of a host that nobody can find. Newer versions compare feature flags first, and say the last alone."""
+"""Errors of ``join_cluster`` for an unknown host. Newer versions check feature flags first and print only the last."""
 
 
 @dataclass(frozen=True)
 class Refused:
-    """``too_open`` and ``unreadable``: the broker's own line about a cookie file that others may read, and about one that belongs to
-    somebody else; empty if it had none. ``admitted``: exit code of the command line with the right cookie and name; ``refused``: its exit code
-    and text with another one; ``misdirected``: those where ``/etc/hosts`` has another broker's address for the name; ``misspelt``:
-    those of ``join_cluster`` with ``nobody``, a broker on a host that does not exist.
-    """
+    """The response to each mistake. Tuples hold the exit code and the output."""
 
     history: History
-    too_open: str
-    unreadable: str
-    admitted: int
-    refused: tuple[int, str]
-    misdirected: tuple[int, str]
-    nobody: str
-    misspelt: tuple[int, str]
+    too_open: str  # the log line about a cookie file that others can read; empty if there is none
+    unreadable: str  # the same for a file that the broker cannot read
+    admitted: int  # the CLI's exit code with the correct cookie and name
+    refused: tuple[int, str]  # with the wrong cookie
+    misdirected: tuple[int, str]  # with the wrong address in /etc/hosts
+    nobody: str  # a node name whose host does not exist
+    misspelt: tuple[int, str]  # join_cluster with that name
 
 
 @experiment(seconds=85)
@@ -60,10 +57,10 @@ def a_broker_starts_with_a_cookie_file_that_others_may_read(stage: Stage) -> Ref
     keeper, third, *_, victim = stage.cluster.nodes
     workload = stage.workload(stage.replicated("ha.load", home=keeper), stage.quorum("quorum.load", home=keeper))
 
-    nobody = f"{keeper.name}x"
+    unknown_node = f"{keeper.name}x"
     with workload.running():
         with stage.chaos.inject(app_stopped(stage.cluster, victim)):
-            misspelt = victim.containers.exec(victim.service, "rabbitmqctl", "join_cluster", nobody)
+            misspelt = victim.containers.exec(victim.service, "rabbitmqctl", "join_cluster", unknown_node)
             workload.await_progress(within=seconds(15))
         admitted = victim.containers.exec(victim.service, "rabbitmqctl", "--node", keeper.name, "status")
         refused = keeper.containers.exec(keeper.service, "rabbitmqctl", "--erlang-cookie", ANOTHER, "status")
@@ -82,27 +79,27 @@ def a_broker_starts_with_a_cookie_file_that_others_may_read(stage: Stage) -> Ref
         admitted.code,
         (refused.code, refused.out + refused.err),
         (misdirected.code, misdirected.out + misdirected.err),
-        nobody,
+        unknown_node,
         (misspelt.code, misspelt.out + misspelt.err),
     )
 
 
 def reason_of(text: str) -> str:
-    """The last line of a refused ``join_cluster`` that says why; empty if none does."""
+    """Return the last line of a failed ``join_cluster`` that gives the reason, or ""."""
     return next((line.strip() for line in reversed(text.splitlines()) if any(one in line for one in OUT_OF_REACH)), "")
 
 
 def _reason(node: Node, since: float, why: str) -> str:
-    """What it says when somebody has started it again, 10 s after its end; empty if it has not named the file by then."""
+    """Return the log line about the cookie file, or "" on a timeout. The broker is restarted 10 s after it exits."""
 
-    def names_it(line: str) -> bool:
+    def is_cookie_error(line: str) -> bool:
         return why in line and "cookie" in line.lower()
 
     try:
         return await_match(
-            lambda: next(filter(names_it, lines_since(node.containers, node.service, since)), ""),
+            lambda: next(filter(is_cookie_error, lines_since(node.containers, node.service, since)), ""),
             bool,
-            what=f"{node} naming its cookie file",
+            what=f"{node} to log an error about its cookie file",
             within=seconds(30),
         )
     except BudgetSpent:
@@ -110,14 +107,14 @@ def _reason(node: Node, since: float, why: str) -> str:
 
 
 def _give(node: Node, owner: str, mode: str) -> None:
-    """The cookie file, to ``owner``; closed first, so that it is never open to both."""
+    """Set the cookie file's owner and mode. It is restricted first, so both owners never have access at once."""
     node.containers.must(
         node.service, "sh", "-ec", f"chmod 400 {COOKIE}; chown {owner} {COOKIE}; chmod {mode} {COOKIE}"
     )
 
 
 def _readable_by_others(cluster: Cluster, node: Node) -> Fault:
-    """The broker's process dies, and whoever starts it again finds the file so. Seen when the file is, and no peer has it running."""
+    """Make the cookie file readable by other users and kill the broker, so that it cannot restart."""
 
     def state() -> list[str]:
         return node.containers.must(node.service, "stat", "-c", "%U %a", COOKIE).split()
@@ -134,8 +131,8 @@ def _readable_by_others(cluster: Cluster, node: Node) -> Fault:
         )
 
     def is_back() -> bool:
-        everybody = {n.name for n in cluster.nodes}
-        return all(n.running_peers() == everybody for n in cluster.nodes)
+        all_nodes = {n.name for n in cluster.nodes}
+        return all(n.running_peers() == all_nodes for n in cluster.nodes)
 
     return Fault(
         title=f"the cookie file of {node} readable by others",

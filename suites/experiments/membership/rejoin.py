@@ -1,7 +1,4 @@
-"""One broker leaves, runs alone and is joined again by hand; one comes back with a cookie that its peers refuse.
-
-``rabbitmqctl reset``: the broker leaves its cluster, and whatever only it had is gone, in the cluster as well.
-"""
+"""Leaving and rejoining a cluster: ``rabbitmqctl reset``, a manual join, and a restart with the wrong cookie."""
 
 from __future__ import annotations
 
@@ -24,58 +21,50 @@ from pytest_rmqha.workload.workload import Workload
 
 REFUSAL = "rejected. Invalid challenge reply"
 KEPT_OUT = 35.0
-"""Seconds since its start for which a refused broker may not serve, unless its log says 5 s before that it waits.
+"""Seconds after its start for which a refused broker must not serve, unless it has reported for 5 s that it waits.
 
-An ordinary boot serves within 15 s. The 70 s of ``lonely_start`` are for peers that are dead, each of which is dialled
-several times, 7 s a try; a peer that refuses the cookie answers at once.
+A normal boot serves within 15 s. ``start_alone`` needs 70 s because dead peers are dialled repeatedly, for 7 s each
+time, whereas a peer that refuses the cookie answers at once.
 """
 Names = frozenset[str]
 
 
 @dataclass(frozen=True)
 class Rejoined:
-    """Nodes by Erlang name. ``members_*``: node -> whom it knows as members; ``copies_*``: queue -> where its replicas are.
-
-    ``alone``: whom the leaver itself had running after ``reset`` and ``start_app``. ``joined_after``: seconds from the first
-    command of joining until each sees each running and every queue has its replicas in sync.
-    """
+    """Membership and replicas before a node left, while it was out, and after it rejoined, by node name."""
 
     history: History
     leaver: str
     everybody: Names
-    members_before: dict[str, Names]
+    members_before: dict[str, Names]  # node -> the members that it lists
     members_while_out: dict[str, Names]
-    alone: Names
+    alone: Names  # the running nodes that the leaver listed after reset and start_app
     members_after: dict[str, Names]
-    copies_before: dict[str, Names]
+    copies_before: dict[str, Names]  # queue -> nodes with a replica
     copies_while_out: dict[str, Names]
     copies_after: dict[str, Names]
-    joined_after: float
+    joined_after: float  # seconds from the first join command until all replicas were synchronised
 
 
 @dataclass(frozen=True)
 class Refused:
-    """``said``: peer -> the line with which it refused the stranger; ``running``: peer -> whom it had running then."""
+    """Observations of a broker that restarted with the wrong cookie."""
 
     history: History
     stranger: str
-    said: dict[str, str]
-    running: dict[str, Names]
+    said: dict[str, str]  # peer -> the log line with which it refused the broker
+    running: dict[str, Names]  # peer -> the running nodes that it listed
     kept_out: KeptOut
 
 
 @dataclass(frozen=True)
 class KeptOut:
-    """``served``: the stranger's ports beside those of the cluster, at any of the ``looks``. ``waits_for``: seconds since the
-    first look in which its log said that it waits; None if it did not.
+    """Evidence that a refused broker served no clients."""
 
-    ``lasted``: seconds from its start to the last look.
-    """
-
-    served: frozenset[int] = frozenset()
+    served: frozenset[int] = frozenset()  # client ports that it listened on at any poll
     looks: int = 0
-    waits_for: float | None = None
-    lasted: float = 0.0
+    waits_for: float | None = None  # seconds since it first reported waiting; None if it did not
+    lasted: float = 0.0  # seconds from its start to the last poll
 
     @property
     def is_certain(self) -> bool:
@@ -119,40 +108,38 @@ def a_broker_leaves_by_reset_and_is_joined_again_by_hand(stage: Stage) -> Rejoin
 
 @experiment(seconds=35)
 def a_broker_comes_back_with_another_cookie(stage: Stage) -> Refused:
-    keeper, *others, stranger = stage.cluster.nodes
+    keeper, *others, outsider = stage.cluster.nodes
     workload = _load_led_by(keeper, stage)
 
-    with workload.running(), stage.chaos.inject(another_cookie(stage.cluster, stranger)):
+    with workload.running(), stage.chaos.inject(another_cookie(stage.cluster, outsider)):
         injected = next(e for e in stage.events if e.kind == "fault.injected")
-        with stage.timeline.waiting("a peer to refuse it"):
-            said = _await_refusals(stranger, (keeper, *others), injected.at)
+        with stage.timeline.waiting("a peer to refuse the wrong cookie"):
+            refusals = _await_refusals(outsider, (keeper, *others), injected.at)
         workload.await_progress(within=seconds(15))
-        kept_out = watched_outside(stranger, injected.at + float(str(injected.data["took"])), stage.line)
+        exclusion = watched_outside(outsider, injected.at + float(str(injected.data["took"])), stage.line)
         running = {str(n): n.running_peers() for n in (keeper, *others)}
-    return Refused(workload.history, stranger.name, said, running, kept_out)
+    return Refused(workload.history, outsider.name, refusals, running, exclusion)
 
 
 def watched_outside(node: Node, since: float, line: Line | None = None) -> KeptOut:
-    """Watch a refused broker that was started at ``since`` (monotonic seconds) until it has said for 5 s that it waits, or serves,
-    or 35 s are over. A look that fails is no look.
-    """
+    """Watch a refused broker, started at ``since``, until it serves, has waited for 5 s, or 35 s have passed."""
     seen = KeptOut()
-    said_since: list[float] = []
+    waiting_since: list[float] = []
 
-    def look() -> KeptOut:
+    def poll() -> KeptOut:
         nonlocal seen
         ports, at = listens_on(node), clock.now()
-        if not said_since and says_that_it_waits(node, since, line):
-            said_since.append(at)
-        waits_for = at - said_since[0] if said_since else None
+        if not waiting_since and says_that_it_waits(node, since, line):
+            waiting_since.append(at)
+        waits_for = at - waiting_since[0] if waiting_since else None
         seen = KeptOut(seen.served | served_on(ports), seen.looks + 1, waits_for, at - since)
         return seen
 
     try:
         return await_match(
-            look,
-            lambda kept: kept.is_certain or bool(kept.served),
-            what=f"{node} kept out",
+            poll,
+            lambda state: state.is_certain or bool(state.served),
+            what=f"{node} to stay out of the cluster",
             within=seconds(KEPT_OUT + 20),
             every=0.5,
             ignore=(ToolFailed,),
@@ -177,7 +164,7 @@ def _await_copies(cluster: Cluster, queues: tuple[str, ...], *, without: Node) -
     return await_match(
         lambda: _copies(cluster, queues),
         lambda found: not any(without.name in members for members in found.values()),
-        what=f"no replica listed on {without}, which has left",
+        what=f"the replicas on {without} to be removed after it left",
         within=seconds(15),
         ignore=(ToolFailed, KeyError),
         error=InvariantNotUpheld,
@@ -185,12 +172,11 @@ def _await_copies(cluster: Cluster, queues: tuple[str, ...], *, without: Node) -
 
 
 def _await_together(cluster: Cluster) -> None:
-    """Each sees each running."""
-    everybody = frozenset(n.name for n in cluster.nodes)
+    all_nodes = frozenset(n.name for n in cluster.nodes)
     await_match(
         lambda: {str(n): n.running_peers() for n in cluster.nodes},
-        lambda views: all(view == everybody for view in views.values()),
-        what="every node running in the view of every node, after it was joined by hand",
+        lambda views: all(view == all_nodes for view in views.values()),
+        what="all nodes to see each other running after the manual join",
         within=seconds(60),
         ignore=(ToolFailed,),
         error=InvariantNotUpheld,
@@ -198,33 +184,32 @@ def _await_together(cluster: Cluster) -> None:
 
 
 def _await_everywhere(cluster: Cluster, queues: tuple[str, ...]) -> None:
-    """Each queue has a replica on every node, in sync."""
-    everybody = frozenset(n.name for n in cluster.nodes)
+    all_nodes = frozenset(n.name for n in cluster.nodes)
     await_match(
         lambda: {queue: cluster.replicas(queue) for queue in queues},
-        lambda found: all(r.members == everybody and r.in_sync >= everybody for r in found.values()),
-        what="a replica of every queue on every node, in sync, after one was joined by hand",
+        lambda found: all(r.members == all_nodes and r.in_sync >= all_nodes for r in found.values()),
+        what="a synchronised replica of every queue on every node after the manual join",
         within=seconds(30),
         ignore=(ToolFailed, KeyError),
         error=InvariantNotUpheld,
     )
 
 
-def _await_refusals(stranger: Node, peers: tuple[Node, ...], since: float) -> dict[str, str]:
-    """The stranger dials each peer while it boots; one that refused it is enough to know why it does not join."""
+def _await_refusals(outsider: Node, peers: tuple[Node, ...], since: float) -> dict[str, str]:
+    """Return the peers' log lines that refuse the broker, as soon as there is one."""
 
     def refusals() -> dict[str, str]:
         found: dict[str, str] = {}
         for peer in peers:
             for line in lines_since(peer.containers, peer.service, since):
-                if REFUSAL in line and stranger.name in line:
+                if REFUSAL in line and outsider.name in line:
                     found.setdefault(str(peer), line)
         return found
 
     return await_match(
         refusals,
         bool,
-        what=f"a line in a peer's log that refuses {stranger.name}",
+        what=f"a peer to log its refusal of {outsider.name}",
         within=seconds(40),
         every=0.5,
         error=InvariantNotUpheld,
@@ -237,16 +222,13 @@ MESSAGES = 100
 
 @dataclass(frozen=True)
 class Reset:
-    """Persistent messages by queue: ``confirmed`` before, ``left`` in the cluster while the broker is out, and ``left_after`` it has
-    joined again; None: nobody knows the queue. ``queues_on_it``: how many queues the broker itself knew before and after the reset; None where it
-    does not start alone, and tells nothing.
-    """
+    """Persistent messages by queue around a reset. None means that the queue no longer exists."""
 
     leaver: str
     confirmed: dict[str, int]
-    queues_on_it: tuple[int, int | None]
-    left: dict[str, int | None]
-    left_after: dict[str, int | None]
+    queues_on_it: tuple[int, int | None]  # on the leaver before and after the reset; None if it cannot start alone
+    left: dict[str, int | None]  # while the broker was out of the cluster
+    left_after: dict[str, int | None]  # after it rejoined
 
 
 @experiment(seconds=45)
@@ -270,8 +252,8 @@ def a_broker_is_reset(stage: Stage) -> Reset:
 
 
 def _queues_known_to(node: Node) -> int:
-    """By its own Erlang: a blank broker lets nobody into its API."""
-    said = node.evaluate("length(rabbit_amqqueue:list()).")
-    if (number := re.search(r"\d+", said)) is None:
-        raise ToolFailed(f"{node} does not tell how many queues it knows: {said.strip()[:100]!r}")
+    """Count the queues through ``rabbitmqctl eval``, because a reset broker has no API user."""
+    output = node.evaluate("length(rabbit_amqqueue:list()).")
+    if (number := re.search(r"\d+", output)) is None:
+        raise ToolFailed(f"could not read the number of queues on {node}: {output.strip()[:100]!r}")
     return int(number[0])

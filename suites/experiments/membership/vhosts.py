@@ -1,6 +1,6 @@
-"""A load in one vhost while permissions are taken, messages pile up and the whole vhost disappears next door.
+"""Vhost isolation: a load in one vhost while another has its permissions revoked, fills up and is deleted.
 
-Both vhosts have a queue of the same name, so that a message which took the wrong door is seen.
+Both vhosts have a queue of the same name, so that a misrouted message is detected.
 """
 
 from __future__ import annotations
@@ -21,25 +21,21 @@ from pytest_rmqha.workload.workload import Workload
 
 QUEUE = "ha.load"
 NEXT_DOOR = 200
-PARKED, DOOMED, CONSUMER = "next-door.parked", "next-door.doomed", "c.next-door"
+PARKED, DOOMED, CONSUMER = "other-vhost.parked", "other-vhost.doomed", "c.other-vhost"
 
 
 @dataclass(frozen=True)
 class Neighbours:
-    """``strayed``: messages for next door that this vhost's consumers got, of ``parked``; ``arrived``: next door, later.
-
-    ``refused``: what the load user was told there without permissions. ``disturbed``: clients of this vhost that were cut
-    off meanwhile; ``doomed_attempted``: messages sent to next door before it was deleted.
-    """
+    """Observations of one vhost during faults in another."""
 
     history: History
-    parked: int
-    strayed: int
-    arrived: int
-    refused: str
-    doomed_attempted: int
+    parked: int  # messages published to the other vhost
+    strayed: int  # those that this vhost's consumers received
+    arrived: int  # those that were later consumed in the other vhost
+    refused: str  # the broker's response to the load user without permissions
+    doomed_attempted: int  # messages sent to the other vhost before it was deleted
     doomed_cut_off: bool
-    disturbed: tuple[str, ...]
+    disturbed: tuple[str, ...]  # clients of this vhost that were disconnected
 
 
 @experiment(seconds=4)
@@ -73,7 +69,7 @@ def the_vhost_next_door_is_struck(stage: Stage) -> Neighbours:
 
 
 def _furnish(api: BrokerApi, vhost: str) -> None:
-    """A vhost with the load user in it and a queue that is called like the one here."""
+    """Create the vhost, with permissions for the load user and a queue of the same name."""
     api.put_vhost(vhost)
     for user in ("rmqha-admin", LOAD_USER):
         api.put_permissions(vhost, user)
@@ -82,7 +78,7 @@ def _furnish(api: BrokerApi, vhost: str) -> None:
 
 @contextlib.contextmanager
 def _inside(workload: Workload, vhost: str) -> Iterator[None]:
-    """What is asked of the load client in this block happens in another vhost; roles that run stay where they are."""
+    """Direct new load client commands to ``vhost`` within the block. Running roles are not affected."""
     workload.open(vhost=vhost)
     try:
         yield
@@ -91,13 +87,13 @@ def _inside(workload: Workload, vhost: str) -> Iterator[None]:
 
 
 def _permissions_taken(api: BrokerApi, vhost: str) -> Fault:
-    """The load user may do nothing next door; given back afterwards."""
+    """Revoke the load user's permissions in the other vhost."""
 
     def is_allowed() -> bool:
         return any(p["user"] == LOAD_USER for p in api.get(f"vhosts/{vhost}/permissions"))
 
     return Fault(
-        title=f"permissions of {LOAD_USER} in {vhost} taken",
+        title=f"permissions of {LOAD_USER} in {vhost} revoked",
         inject=lambda: api.ask("DELETE", f"permissions/{vhost}/{LOAD_USER}", timeout=15),
         heal=lambda: api.put_permissions(vhost, LOAD_USER),
         in_effect=lambda: not is_allowed(),
@@ -107,23 +103,23 @@ def _permissions_taken(api: BrokerApi, vhost: str) -> Fault:
 
 
 def _deleted(api: BrokerApi, vhost: str) -> Fault:
-    """The vhost and all that is in it; made anew, with an empty queue, afterwards."""
+    """Delete the other vhost. The heal recreates it with an empty queue."""
 
-    def is_there() -> bool:
+    def exists() -> bool:
         return vhost in {str(v["name"]) for v in api.get("vhosts")}
 
     return Fault(
         title=f"vhost {vhost} deleted",
         inject=lambda: api.delete_vhost(vhost),
         heal=lambda: _furnish(api, vhost),
-        in_effect=lambda: not is_there(),
-        is_gone=is_there,
+        in_effect=lambda: not exists(),
+        is_gone=exists,
         targets=(vhost,),
     )
 
 
 def _declare(workload: Workload) -> str:
-    """What the broker says to a passive declare of the queue."""
+    """Return the broker's response to a passive declaration of the queue."""
     try:
         workload.declare([{"name": QUEUE, "passive": True}], within=20)
     except HarnessError as error:
@@ -136,7 +132,7 @@ def _consume_what_is_parked(workload: Workload) -> int:
     arrived = await_match(
         lambda: workload.progress()[PARKED][1],
         lambda n: n >= NEXT_DOOR,
-        what=f"the {NEXT_DOOR} messages next door at their own consumer",
+        what=f"the other vhost's consumer to receive its {NEXT_DOOR} messages",
         within=seconds(15),
     )
     workload.stop(role=CONSUMER, within=30)
@@ -161,15 +157,15 @@ def _await_cut_off(stage: Stage, stream: str) -> bool:
             for e in stage.events
         ),
         bool,
-        what=f"{stream} cut off with its vhost",
+        what=f"{stream} to be disconnected when its vhost is deleted",
         within=seconds(15),
     )
 
 
 def _disturbed(stage: Stage) -> tuple[str, ...]:
-    """Clients of this vhost that lost their connection since the first fault next door."""
-    struck = min(e.at for e in stage.events if e.kind == "fault.injected")
-    lost = {e.subject for e in stage.events if e.kind == "client" and e.text == "disconnected" and e.at > struck}
+    """Return this vhost's clients that were disconnected since the first fault."""
+    injected_at = min(e.at for e in stage.events if e.kind == "fault.injected")
+    lost = {e.subject for e in stage.events if e.kind == "client" and e.text == "disconnected" and e.at > injected_at}
     return tuple(sorted(lost - {PARKED, DOOMED, CONSUMER}))
 
 

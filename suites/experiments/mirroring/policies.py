@@ -1,8 +1,6 @@
-"""A mirroring policy whose pattern does not match the queue that it was written for; its twin's name does match.
+"""Mirroring policies: a pattern that misses its intended queue, and policies that change under load.
 
-Mirroring policies set, changed and removed under load, on a queue that was there before and on one that came after.
-
-No fault is injected: a policy that removes replicas, the leader's own among them, is risk enough.
+The changes need no injected fault, because removing replicas, including the leader's, is the risk under test.
 """
 
 from __future__ import annotations
@@ -27,13 +25,13 @@ MISMATCHED_POLICY, MISMATCHED_PATTERN = "mirrors-for-payments", "^ha-"
 
 @dataclass(frozen=True)
 class Misnamed:
-    """Of the two queues, by name: nodes with a copy and the policy in force ("" if none). ``asked``: while the home was away."""
+    """Two queues, of which only one matches the mirroring policy."""
 
     policies_in_vhost: frozenset[str]
-    policy_in_force: dict[str, str]
-    copies: dict[str, frozenset[str]]
-    asked: str = ""
-    twin_led_by: str = ""
+    policy_in_force: dict[str, str]  # queue -> policy name, or ""
+    copies: dict[str, frozenset[str]]  # queue -> nodes with a replica
+    asked: str = ""  # the response to a passive declaration of the unmatched queue while its node was down
+    twin_led_by: str = ""  # the new leader of the matched queue
 
 
 def declare(stage: Stage, home: Node) -> Misnamed:
@@ -51,15 +49,15 @@ def declare(stage: Stage, home: Node) -> Misnamed:
 
 
 def _policy_of(node: Node, vhost: str, queue: str) -> str:
-    """As the broker has it now; the API tells it with the queue's statistics, seconds later."""
+    """Return the queue's current policy name. The management API reports it several seconds late."""
     found = f'{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"{vhost}">>, queue, <<"{queue}">>))'
     return "".join(node.evaluate(f"{found}, rabbit_policy:name(Q).").split('"')[1:2])
 
 
 def seen_while_away(pair: Misnamed, stage: Stage, workload: Workload, home: Node) -> Misnamed:
-    """With a broker's answer when the misnamed queue is asked for, and the node that leads its twin."""
-    twin = stage.cluster.await_leader(NAMED, other_than=home, within=seconds(15))
-    return dataclasses.replace(pair, asked=answer_to(workload, MISNAMED, passive=True), twin_led_by=twin.name)
+    """Add the new leader of the matched queue, and the response to a passive declaration of the other."""
+    leader = stage.cluster.await_leader(NAMED, other_than=home, within=seconds(15))
+    return dataclasses.replace(pair, asked=answer_to(workload, MISNAMED, passive=True), twin_led_by=leader.name)
 
 
 POLICY, OLD, NEW, BORN = "replicas", "mirrored.later", "mirrored.from-birth", "mirrored.born-under"
@@ -68,19 +66,16 @@ PATTERN = r"^mirrored\."
 
 @dataclass(frozen=True)
 class Step:
-    """What the policy says from now on (None: it is removed), and the replicas that have to follow from it."""
+    """A policy change and the replicas that must result from it."""
 
     title: str
-    definition: Mapping[str, object] | None
+    definition: Mapping[str, object] | None  # None removes the policy
     wanted: Callable[[Replicas], bool]
 
 
 @dataclass(frozen=True)
 class Seen:
-    """``replicas``: step -> queue -> replicas once they followed; ``progressed``: steps after which the load moved on.
-
-    ``born``: step -> replicas of the queue that was declared in it, under the load and after the policy.
-    """
+    """Replicas after each policy change."""
 
     history: History
     home: str
@@ -88,9 +83,9 @@ class Seen:
     second: str
     before: Replicas
     at_birth: Replicas
-    replicas: Mapping[str, Mapping[str, Replicas]]
-    born: Mapping[str, Replicas]
-    progressed: tuple[str, ...]
+    replicas: Mapping[str, Mapping[str, Replicas]]  # step -> queue -> replicas
+    born: Mapping[str, Replicas]  # step -> replicas of a queue declared under that step's policy
+    progressed: tuple[str, ...]  # steps after which the load made progress
     everybody: frozenset[str]
 
 
@@ -121,13 +116,13 @@ def mirroring_policies_are_set_changed_and_removed(stage: Stage) -> Seen:
             followed[step.title] = {q: _await_followed(stage, step.title, q, step.wanted) for q in workload.queues}
             fresh = cluster.declare(f"{BORN}-{number}")
             born[step.title] = _await_followed(stage, step.title, fresh, step.wanted)
-            # It goes before the next step: a policy that moves the leaders of five queues at once leaves one standing still.
+            # Delete it before the next step: a policy that moves five leaders at once can stall one of the queues.
             cluster.any_answering().api.ask("DELETE", f"queues/{cluster.vhost}/{fresh}", timeout=15)
             workload.await_progress(within=seconds(15))
             progressed.append(step.title)
     names = (home.name, third.name, second.name)
-    everybody = frozenset(node.name for node in cluster.nodes)
-    return Seen(workload.history, *names, before, at_birth, followed, born, tuple(progressed), everybody)
+    all_nodes = frozenset(node.name for node in cluster.nodes)
+    return Seen(workload.history, *names, before, at_birth, followed, born, tuple(progressed), all_nodes)
 
 
 def _nodes(title: str, *names: str) -> Step:
@@ -144,11 +139,11 @@ def _put(stage: Stage, step: Step) -> None:
 
 
 def _await_followed(stage: Stage, title: str, queue: str, wanted: Callable[[Replicas], bool]) -> Replicas:
-    with stage.timeline.waiting("replicas as the policy says"):
+    with stage.timeline.waiting("the replicas to match the policy"):
         return await_match(
             lambda: stage.cluster.replicas(queue),
             lambda r: wanted(r) and r.leader in r.members and r.in_sync >= r.members,
-            what=f"replicas of {queue} as the policy says ({title}), in sync",
+            what=f"synchronised replicas of {queue} that match the policy ({title})",
             within=seconds(20),
             ignore=(ToolFailed, KeyError),
             error=InvariantNotUpheld,

@@ -1,11 +1,7 @@
-"""The documented way to lose a mirrored queue: restart one node, then the other, and never let the mirror catch up.
+"""Consecutive graceful restarts of the only two nodes of a mirrored queue.
 
-Two queues with the same unsafe policy take the same two restarts; one is synchronised between them, the other is not. Where nobody
-asks what that costs there is only the first.
-
-Two graceful restarts, one after the other, of the only two nodes with a queue that synchronises by itself.
-
-The same restarts lose a queue that doesn't (``restarts_without_sync``).
+With manual synchronisation and unconditional promotion, the queue loses its messages unless it is synchronised between
+the restarts. That loss is shown only in demonstrations. With automatic synchronisation nothing is lost.
 """
 
 from __future__ import annotations
@@ -35,18 +31,18 @@ UNSAFE = {
 
 @dataclass(frozen=True)
 class Seen:
-    """Messages by queue ("synced", "unsynced"). ``unsynced`` is None where there was no such queue."""
+    """Message counts of the queues "synced" and "unsynced"."""
 
     confirmed: dict[str, int]
     left: dict[str, int]
-    unsynced: Stream | None
+    unsynced: Stream | None  # None if that queue was not declared
     unsynced_replicas_before_second: int
     history_of_synced: History
 
 
 @experiment(seconds=29)
 def two_restarts_with_and_without_a_sync_between(stage: Stage) -> Seen:
-    _, first, second, *_ = stage.cluster.nodes  # the first one is spared, as in experiments.partitions.cuts
+    _, first, second, *_ = stage.cluster.nodes  # spare the first node, as in experiments.partitions.cuts
     cluster = stage.cluster
     queues = ("unsynced", "synced") if stage.demonstrates else ("synced",)
     for queue in queues:
@@ -81,7 +77,7 @@ def two_restarts_with_and_without_a_sync_between(stage: Stage) -> Seen:
 
 
 def _left(stage: Stage, queue: str, stopped_node: str) -> int:
-    """What the queue still has once another node leads it and its statistics have been written anew."""
+    """Return the queue's message count once it has a new leader and fresh statistics."""
     cluster = stage.cluster
     cluster.await_leader(queue, other_than=cluster.node(stopped_node), within=seconds(15))
     via = cluster.any_answering(excluded=(cluster.node(stopped_node),))
@@ -95,19 +91,16 @@ ALWAYS = {"ha_promote_on_shutdown": "always", "ha_promote_on_failure": "always"}
 
 @dataclass(frozen=True)
 class SynchronisedRestarts:
-    """``in_sync_without_first``: while it was stopped. ``synced_after``: seconds from its return until it was in sync.
-
-    ``kept``: messages that the first node alone delivered while the second was stopped.
-    """
+    """Observations of a queue with automatic synchronisation across both restarts."""
 
     history: History
     first: str
     second: str
     in_sync_without_first: frozenset[str]
     led_without_first: str
-    synced_after: float
+    synced_after: float  # seconds from the first node's return until it was synchronised
     led_without_second: str
-    kept: int
+    kept: int  # messages that the first node delivered while the second was stopped
     streams: tuple[Stream, ...]
 
 
@@ -148,13 +141,13 @@ def two_restarts_of_a_queue_that_synchronises_by_itself(stage: Stage) -> Synchro
 
 
 def _await_synced_by_itself(stage: Stage, *nodes: Node) -> float:
-    """Nobody asks for the sync: seconds from the moment at which the node was seen back until both are in sync."""
+    """Return the seconds from the node's return until both replicas are synchronised."""
     wanted = frozenset(node.name for node in nodes)
     back_at = max(e.at for e in stage.events if e.kind == "fault.gone")
     await_match(
         lambda: stage.cluster.replicas(QUEUE).in_sync,
         lambda in_sync: in_sync >= wanted,
-        what=f"{QUEUE} in sync on {', '.join(map(str, nodes))} by itself",
+        what=f"{QUEUE} to synchronise automatically on {', '.join(map(str, nodes))}",
         within=seconds(30),
         ignore=(ToolFailed, KeyError),
         error=InvariantNotUpheld,
@@ -163,7 +156,7 @@ def _await_synced_by_itself(stage: Stage, *nodes: Node) -> float:
 
 
 def _delivered_by_what_is_left(workload: Workload) -> int:
-    """Both streams' messages that came; all of them are waited for, but not insisted on."""
+    """Consume both streams and return the number of messages delivered. A shortfall is not an error here."""
     workload.consume(QUEUE)
 
     def delivered() -> int:
@@ -174,7 +167,7 @@ def _delivered_by_what_is_left(workload: Workload) -> int:
         await_match(
             delivered,
             lambda count: count == AUTOMATIC_SYNC_BACKLOG + MORE,
-            what=f"all {AUTOMATIC_SYNC_BACKLOG + MORE} messages of {QUEUE} delivered by its only node",
+            what=f"all {AUTOMATIC_SYNC_BACKLOG + MORE} messages of {QUEUE} to be delivered by its remaining node",
             within=seconds(15),
         )
     return delivered()

@@ -1,6 +1,6 @@
-"""The master dies, or stops, while no mirror of it is in sync: the policy decides between a loss and a queue out of reach.
+"""The leader is killed or stopped without a synchronised mirror: the policy chooses between loss and unavailability.
 
-A mirror that joins a full queue has nothing of it until somebody synchronises it, so nobody has to be restarted to fall behind.
+A mirror added to a non-empty queue stays unsynchronised under manual synchronisation, so no restart is needed.
 """
 
 from __future__ import annotations
@@ -37,24 +37,23 @@ OF_A_STOP: Policies = {
     FAILURE_WINS: {"ha_promote_on_shutdown": "always", "ha_promote_on_failure": "when-synced"},
 }
 MANY, BODY, NARROWED, BATCH = 12_000, 500, 100, 2
-"""Messages, their bytes, kB a second, and the smallest batch that RabbitMQ obeys. A master sends 4 000 batches before it waits for
-its mirrors: 4 MB, which take 40 s here.
+"""Message count, body bytes, link speed in kB/s, and the smallest batch size that RabbitMQ honours.
+
+A leader sends 4,000 batches before it waits for its mirrors. That is 4 MB, or 40 s at this speed.
 """
 UNDER_WAY = re.compile(r"Synchronising: (mirrors \[|\d+ messages\s*$)")
-"""The mirrors are named when it begins; a slow one then tells how many messages have been sent."""
+"""The log names the mirrors at the start. A slow synchronisation then logs the number of messages sent."""
 LED_WITHIN = seconds(8)
 
 
 @dataclass(frozen=True)
 class Unsynced:
-    """``in_sync``: mirrors that had everything, just before the strike. ``heir``: who led the queue while its master was away, if
-    anybody did, and ``answer``: what a broker said of the queue then. ``is_heard``: it answered for one that is led at the same time.
-    """
+    """Observations of one queue while its leader was down."""
 
-    in_sync: frozenset[str]
-    heir: str | None
-    answer: str
-    is_heard: bool
+    in_sync: frozenset[str]  # synchronised mirrors just before the fault
+    heir: str | None  # the new leader, if any
+    answer: str  # a broker's response to a query for the queue
+    is_heard: bool  # whether the broker answered for a queue that did have a leader
     stream: Stream
 
 
@@ -89,28 +88,29 @@ def _struck(
         cluster.await_members(queue, *cluster.nodes)
     in_sync = {queue: cluster.replicas(queue).in_sync - {victim.name} for queue in policies}
 
-    with contextlib.ExitStack() as around:
+    with contextlib.ExitStack() as faults:
         if is_synchronising:
             links = stage.links.around(victim)
-            around.enter_context(stage.chaos.inject(narrowed(cluster, links, kilobytes_per_second=NARROWED)))
+            faults.enter_context(stage.chaos.inject(narrowed(cluster, links, kilobytes_per_second=NARROWED)))
             _synchronise(cluster, victim, policies)
-        around.enter_context(stage.chaos.inject(fault(cluster, victim)))
-        heirs = {queue: _heir(cluster, queue, victim) for queue in policies}
+        faults.enter_context(stage.chaos.inject(fault(cluster, victim)))
+        new_leaders = {queue: _heir(cluster, queue, victim) for queue in policies}
         answers = {queue: _answer(cluster, queue, victim) for queue in policies}
-    for queue in policies:  # a mirror that joined by hand may stay out of sync, even of a queue that was emptied since
-        cluster.await_members(queue, *cluster.nodes)  # asked earlier, it would pass over the one that is not there yet
+    for queue in policies:  # a mirror under manual synchronisation may stay unsynchronised even if the queue is empty
+        cluster.await_members(queue, *cluster.nodes)  # an earlier sync would skip the returning mirror
         cluster.any_answering().api.queue_action(cluster.vhost, queue, "sync")
         cluster.await_synced(queue, copies=len(cluster.nodes))
         workload.consume(queue)
-    is_heard = ACCEPTED in answers.values()
+    control_answered = ACCEPTED in answers.values()
     streams = {stream.queue: stream for stream in workload.collect().streams}
     return {
-        queue: Unsynced(in_sync[queue], heirs[queue], answers[queue], is_heard, streams[queue]) for queue in policies
+        queue: Unsynced(in_sync[queue], new_leaders[queue], answers[queue], control_answered, streams[queue])
+        for queue in policies
     }
 
 
 def _answer(cluster: Cluster, queue: str, victim: Node) -> str:
-    """What a broker says of the queue. Asked by the harness, which gives up after 5 s: the load would wait for many minutes."""
+    """Return a broker's response for the queue. The API call times out after 5 s; the load would wait for minutes."""
     try:
         cluster.any_answering(excluded=(victim,)).api.counts(cluster.vhost, queue)
     except (ToolFailed, KeyError) as error:
@@ -118,20 +118,20 @@ def _answer(cluster: Cluster, queue: str, victim: Node) -> str:
     return ACCEPTED
 
 
-def _synchronise(cluster: Cluster, master: Node, queues: Iterable[str]) -> None:
-    """Begin it, and return while every queue is in the middle of it. Its log tells: a master that synchronises answers nobody."""
+def _synchronise(cluster: Cluster, leader: Node, queues: Iterable[str]) -> None:
+    """Start synchronising, and return once the log shows it in progress. A synchronising leader answers no queries."""
     began = clock.now()
     for queue in queues:
-        master.api.queue_action(cluster.vhost, queue, "sync")
+        leader.api.queue_action(cluster.vhost, queue, "sync")
 
-    def said() -> dict[str, str]:
-        lines = lines_since(master.containers, master.service, began)
+    def last_lines() -> dict[str, str]:
+        lines = lines_since(leader.containers, leader.service, began)
         return {queue: next((line for line in reversed(lines) if f"'{queue}'" in line), "") for queue in queues}
 
     await_match(
-        said,
+        last_lines,
         lambda last: all(UNDER_WAY.search(line) for line in last.values()),
-        what="each queue in the middle of its synchronisation",
+        what="every queue to start synchronising",
         within=seconds(10),
     )
 

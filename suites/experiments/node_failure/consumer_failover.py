@@ -1,9 +1,7 @@
-"""The leader of a mirrored queue dies under a consumer that acknowledges by itself: no mirror has what was on its way any more.
+"""Consumers of a mirrored queue whose leader is killed: automatic acknowledgement and ``x-cancel-on-ha-failover``.
 
-The consumer is connected to the leader's broker, which freezes for a moment before it is killed, so that everybody else is done with what
-it had said.
-
-A consumer that asks to be told when its mirrored queue gets another master, beside one that does not ask.
+For automatic acknowledgement the leader is frozen briefly before the kill, so that the mirrors and the consumer have
+processed everything that it sent.
 """
 
 from __future__ import annotations
@@ -19,15 +17,15 @@ from pytest_rmqha.workload.workload import Workload
 
 QUEUE, FIRST, NEXT = "ha.auto-acked", "acknowledges by itself", "takes the rest"
 BACKLOG, BODY, FLOWING = 12_000, 4_000, 1_500
-"""It takes its consumer longer to read than the broker has to live. From so many messages on, the mirrors are told of each that goes."""
+"""The backlog outlasts the broker. After ``FLOWING`` deliveries, the mirrors are informed of each further one."""
 
 
 @dataclass(frozen=True)
 class AutoAcked:
-    """``taken``: messages that the consumer had when the broker froze. The next leader has given out all that it had."""
+    """The auto-acknowledged stream after the new leader has delivered everything that it had."""
 
     stream: Stream
-    taken: int
+    taken: int  # messages that the consumer had received when the broker froze
 
 
 @experiment(seconds=45)
@@ -41,7 +39,7 @@ def the_leader_is_killed_under_automatic_acknowledgement(stage: Stage) -> AutoAc
     await_match(
         lambda: _delivered(workload),
         lambda count: count >= FLOWING,
-        what=f"{FLOWING} messages delivered of {QUEUE}",
+        what=f"{FLOWING} deliveries from {QUEUE}",
         within=seconds(15),
         every=0.02,
     )
@@ -64,13 +62,11 @@ ASKS, DOES_NOT = "asks", "does.not.ask"
 
 @dataclass(frozen=True)
 class Told:
-    """``cancelled``: role -> how often the broker ended its subscription after the master's death. ``served_again``: the one that
-    asks had subscribed again then, and got messages.
-    """
+    """Observations of consumers with and without ``x-cancel-on-ha-failover``."""
 
     history: History
-    cancelled: dict[str, int]
-    served_again: bool
+    cancelled: dict[str, int]  # role -> cancellations by the broker after the kill
+    served_again: bool  # whether the notified consumer resubscribed and received messages
 
 
 @experiment(seconds=40)
@@ -84,10 +80,10 @@ def the_master_of_two_consumers_is_killed(stage: Stage) -> Told:
             workload.consume(queue, role=role, host=keeper.address, arguments={"x-cancel-on-ha-failover": asks})
         _await_delivered(stage)
         with stage.chaos.inject(killed(stage.cluster, victim)):
-            struck = next(e.at for e in stage.events if e.kind == "fault.injected")
+            injected_at = next(e.at for e in stage.events if e.kind == "fault.injected")
             stage.cluster.await_leader(queue, other_than=victim, within=seconds(15))
             workload.await_progress(within=seconds(15))
-    events = [e for e in stage.events if e.kind == "client" and e.at > struck]
+    events = [e for e in stage.events if e.kind == "client" and e.at > injected_at]
     return Told(
         workload.history,
         {role: sum(e.subject == role and e.text == "cancelled" for e in events) for role in (ASKS, DOES_NOT)},

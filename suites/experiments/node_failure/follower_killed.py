@@ -1,4 +1,4 @@
-"""A node that leads nothing of the load is killed; before that, what queues give through their home and through another node."""
+"""Kill a node that leads no loaded queue, after measuring throughput through a leader and through another node."""
 
 from __future__ import annotations
 
@@ -22,21 +22,17 @@ MESSAGES = 3000
 
 @dataclass(frozen=True)
 class Passage:
-    """``MESSAGES`` published and consumed through one node's own address, as fast as confirms allow.
-
-    ``seconds``: from the request to publish until all were confirmed and delivered. ``roles``: publisher and consumer;
-    ``peers``: the addresses that they were connected to.
-    """
+    """The time to publish and consume ``MESSAGES`` directly through one node, as fast as confirms allow."""
 
     queue: str
     leader: str | None
     through: str
     address: str
-    roles: tuple[str, str]
+    roles: tuple[str, str]  # publisher and consumer
     confirmed: int
     delivered: int
-    seconds: float
-    peers: frozenset[str] = frozenset()
+    seconds: float  # from the publish request until all were confirmed and delivered
+    peers: frozenset[str] = frozenset()  # the addresses that the roles connected to
 
     @property
     def is_home(self) -> bool:
@@ -44,16 +40,16 @@ class Passage:
 
     @property
     def rate(self) -> float:
-        """Messages a second, published and consumed."""
+        """Return the messages published and consumed per second."""
         return self.delivered / self.seconds
 
     def __str__(self) -> str:
-        return f"{self.queue} {self.rate:.0f}/s through {'its home' if self.is_home else self.through}"
+        return f"{self.queue} {self.rate:.0f}/s through {'its leader' if self.is_home else self.through}"
 
 
 @dataclass(frozen=True)
 class Seen:
-    """Replicas by queue of the load, before the kill, while the follower was dead and after its return."""
+    """Replicas of each loaded queue before the kill, while the follower was down, and after its return."""
 
     history: History
     victim: str
@@ -73,7 +69,7 @@ def a_followers_node_is_killed(stage: Stage) -> Seen:
         measured.append(stage.mirrored("rate.mirrored", home=home))
     workload = stage.workload(*queues)
     workload.prepare()
-    passages = [_pass(stage, workload, queue, node) for queue in measured for node in (home, other)]
+    measurements = [_pass(stage, workload, queue, node) for queue in measured for node in (home, other)]
     before = {queue: cluster.replicas(queue) for queue in queues}
 
     with workload.running():
@@ -88,7 +84,7 @@ def a_followers_node_is_killed(stage: Stage) -> Seen:
         before,
         during,
         after,
-        tuple(dataclasses.replace(p, peers=_peers(history, p)) for p in passages),
+        tuple(dataclasses.replace(p, peers=_peers(history, p)) for p in measurements),
     )
 
 
@@ -105,12 +101,12 @@ def _pass(stage: Stage, workload: Workload, queue: str, node: Node) -> Passage:
     )
     began = clock.now()
     workload.publish(queue, stream=stream, host=node.address, limit=MESSAGES, rate=0, window=500)
-    passed = f"{MESSAGES} messages of {queue} confirmed and delivered through {node}"
-    with stage.timeline.waiting(passed):
+    label = f"{MESSAGES} messages of {queue} to be confirmed and delivered through {node}"
+    with stage.timeline.waiting(label):
         confirmed, delivered = await_match(
             lambda: workload.progress().get(stream, (0, 0)),
             lambda counts: min(counts) >= MESSAGES,
-            what=passed,
+            what=label,
             within=seconds(30),
             every=0.02,
             error=InvariantNotUpheld,
@@ -121,16 +117,16 @@ def _pass(stage: Stage, workload: Workload, queue: str, node: Node) -> Passage:
 
 
 def _await_missed(stage: Stage, queue: str, victim: Node) -> Replicas:
-    """The queue's replicas once the dead one is no longer counted as in sync, or online."""
+    """Return the queue's replicas once the victim no longer counts as synchronised or online."""
     return await_match(
         lambda: stage.cluster.replicas(queue),
         lambda r: victim.name not in r.in_sync,
-        what=f"{queue} without its replica on {victim}",
+        what=f"the replica of {queue} on {victim} to go offline",
         within=seconds(15),
         ignore=(ToolFailed, KeyError),
         error=InvariantNotUpheld,
     )
 
 
-def _peers(history: History, passage: Passage) -> frozenset[str]:
-    return frozenset(c.peer.rsplit(":", 1)[0] for c in history.connects if c.ok and c.role in passage.roles)
+def _peers(history: History, measurement: Passage) -> frozenset[str]:
+    return frozenset(c.peer.rsplit(":", 1)[0] for c in history.connects if c.ok and c.role in measurement.roles)

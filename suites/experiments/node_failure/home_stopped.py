@@ -1,4 +1,4 @@
-"""A broker is stopped in good order that is the home of queues without copies: N15."""
+"""Graceful stop of a broker that hosts unreplicated queues (N15)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The leader's node is frozen for half the tick time and thawed again: a pause of the machine, not a death."""
+"""Freeze the leader's node for half of ``net_ticktime``, as a paused virtual machine would, and resume it."""
 
 from __future__ import annotations
 
@@ -13,26 +13,22 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 
-EARLIEST = 0.75  # silence is noticed after the tick time, more or less a quarter of it
+EARLIEST = 0.75  # a silent peer is detected after 0.75 to 1.25 times the tick time
 
 
 @dataclass(frozen=True)
 class Seen:
-    """``frozen_for``: seconds from the request to freeze until the thaw was done. Leaders by queue, Erlang names.
-
-    ``stalled_for``: longest stretch, by queue, without a confirm that the freeze fell into. ``partitions``: node ->
-    the peers that it says it was partitioned from, afterwards. ``marked_down``: backends DOWN since the freeze.
-    """
+    """Observations of a short freeze. Leaders are node names by queue."""
 
     history: History
     tick_time: float
     victim: str
-    frozen_for: float
-    stalled_for: Mapping[str, float]
+    frozen_for: float  # seconds from the freeze request until the node had resumed
+    stalled_for: Mapping[str, float]  # queue -> longest gap in confirms that overlaps the freeze
     leaders_before: Mapping[str, str | None]
     leaders_after: Mapping[str, str | None]
-    partitions: Mapping[str, tuple[str, ...]]
-    marked_down: tuple[str, ...]
+    partitions: Mapping[str, tuple[str, ...]]  # node -> the partitions that it reported afterwards
+    marked_down: tuple[str, ...]  # HAProxy servers marked DOWN since the freeze
 
 
 @experiment(seconds=6)
@@ -44,12 +40,12 @@ def the_leaders_node_is_frozen_for_half_the_tick_time(stage: Stage) -> Seen:
     tick_time = victim.tick_time()
 
     with workload.running():
-        with stage.chaos.inject(frozen(stage.cluster, victim)), stage.timeline.waiting("frozen for half the tick time"):
-            thaw_at = _struck(stage) + tick_time / 2
+        with stage.chaos.inject(frozen(stage.cluster, victim)), stage.timeline.waiting("half the tick time to pass"):
+            resume_at = _struck(stage) + tick_time / 2
             await_match(
                 clock.now,
-                lambda at: at >= thaw_at,
-                what="half the tick time",
+                lambda at: at >= resume_at,
+                what="half the tick time to pass",
                 within=seconds(tick_time / 2 + 30),
                 every=0.05,
             )
@@ -57,7 +53,7 @@ def the_leaders_node_is_frozen_for_half_the_tick_time(stage: Stage) -> Seen:
         after = {queue: stage.cluster.replicas(queue).leader for queue in queues}
         partitions = _partitions(stage.cluster)
 
-    struck, thawed = _struck(stage), _thawed(stage)
+    frozen_at, resumed_at = _struck(stage), _thawed(stage)
     history = workload.history
     stalls = {
         queue: max(
@@ -66,8 +62,8 @@ def the_leaders_node_is_frozen_for_half_the_tick_time(stage: Stage) -> Seen:
                 for gap in history.gaps
                 if gap.kind == "publish"
                 and gap.role == workload.stream_of(queue)
-                and gap.start < thawed
-                and gap.end > struck
+                and gap.start < resumed_at
+                and gap.end > frozen_at
             ),
             default=0.0,
         )
@@ -75,10 +71,14 @@ def the_leaders_node_is_frozen_for_half_the_tick_time(stage: Stage) -> Seen:
     }
     down = tuple(
         sorted(
-            {e.subject for e in stage.events if e.kind == "backend" and e.at > struck and e.data.get("state") == "DOWN"}
+            {
+                e.subject
+                for e in stage.events
+                if e.kind == "backend" and e.at > frozen_at and e.data.get("state") == "DOWN"
+            }
         )
     )
-    return Seen(history, tick_time, victim.name, thawed - struck, stalls, before, after, partitions, down)
+    return Seen(history, tick_time, victim.name, resumed_at - frozen_at, stalls, before, after, partitions, down)
 
 
 def _struck(stage: Stage) -> float:

@@ -1,7 +1,7 @@
-"""One kill, many questions: the node that leads the loaded queues is killed under load, and heals.
+"""Kill the node that leads the loaded queues, and restart it.
 
-On the same node live an unmirrored queue, the mirror of a two-replica queue and a publisher that floods: N1, N5, N15,
-S10, V11, C9, K1 and K12 each look at their own part.
+It also hosts an unreplicated queue, a mirror of a two-replica queue and a flooding publisher. N1, N5, N15, S10, V11,
+C9, K1 and K12 share this experiment.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ DOWN_WITHIN = seconds(15)
 
 @dataclass(frozen=True)
 class Seen:
-    """What each id needs. Nodes by Erlang name, times in seconds after the kill."""
+    """Observations of the kill. Nodes are given by node name, and times in seconds after the kill."""
 
     history: History
     victim: str
@@ -132,7 +132,7 @@ def _new_mirror(cluster: Cluster, queue: str, home: Node, victim: Node) -> Repli
     return await_match(
         lambda: cluster.replicas(queue),
         lambda r: bool(r.members - {home.name, victim.name}) and victim.name not in r.members | r.in_sync,
-        what=f"a new mirror of {queue}, the dead one on {victim} no longer listed",
+        what=f"a new mirror of {queue} to replace the one on {victim}",
         within=seconds(15),
         ignore=(ToolFailed, KeyError),
         error=InvariantNotUpheld,
@@ -140,22 +140,22 @@ def _new_mirror(cluster: Cluster, queue: str, home: Node, victim: Node) -> Repli
 
 
 def _two_replicas_with_its_mirror_on(victim: Node, home: Node, stage: Stage) -> str:
-    """``exactly 2`` puts its mirror where it likes: declare until it likes the victim, which takes longer among more brokers."""
-    tries = 12 * (len(stage.cluster.nodes) - 2)
-    for number in range(tries):
+    """Declare ``exactly 2`` queues until RabbitMQ places a mirror on the victim, and return that queue."""
+    attempts = 12 * (len(stage.cluster.nodes) - 2)
+    for number in range(attempts):
         name = stage.mirrored(f"ha.two.{number}", home=home, ha_mode="exactly", ha_params=2, ha_sync_mode="manual")
         if victim.name in stage.cluster.replicas(name).members:
             return name
-    raise NoVerdict(f"no queue with exactly two replicas got its mirror on {victim} in {tries} tries")
+    raise NoVerdict(f"none of {attempts} queues with two replicas had its mirror placed on {victim}")
 
 
 def _flood(workload: Workload, queue: str, node: Node) -> None:
-    """A publisher with many unanswered messages, pinned to the node that is about to die and not coming back by itself."""
+    """Start a publisher with many unconfirmed messages, which is pinned to ``node`` and does not reconnect."""
     workload.publish(queue, stream="flood", host=node.address, window=500, rate=0, limit=100_000, reconnect=False)
     await_match(
         lambda: workload.progress().get("flood", (0, 0))[0],
         lambda n: n > 0,
-        what="the flood's first confirm",
+        what="the flooding publisher's first confirm",
         within=seconds(10),
     )
 
@@ -176,42 +176,38 @@ def _await_reconnected(stage: Stage, clients: tuple[str, ...]) -> tuple[str, ...
     return await_match(
         lambda: _reconnected(stage),
         lambda back: set(clients) <= set(back),
-        what=f"{', '.join(clients)} connected again",
+        what=f"{', '.join(clients)} to reconnect",
         within=with_grace(seconds(15)),
         error=InvariantNotUpheld,
     )
 
 
 def _broken_elsewhere(stage: Stage, placed: Mapping[str, str], victim: Node) -> tuple[str, ...]:
-    """Clients that were cut off while the victim was dead although their connection was not on it."""
-    struck = next(e.at for e in stage.events if e.kind == "fault.injected")
+    """Return the clients of other nodes that were disconnected while the victim was down, except by own timeouts."""
+    injected_at = next(e.at for e in stage.events if e.kind == "fault.injected")
     healed = next(e.at for e in stage.events if e.kind == "fault.healed")
-    during = [e for e in stage.events if e.kind == "client" and struck < e.at < healed]
-    gave_up = {
-        e.subject for e in during if e.text in ("confirm_timeout", "delivery_timeout")
-    }  # those cut themselves off
-    cut = {e.subject for e in during if e.text == "disconnected"} - gave_up
+    during = [e for e in stage.events if e.kind == "client" and injected_at < e.at < healed]
+    timed_out = {e.subject for e in during if e.text in ("confirm_timeout", "delivery_timeout")}
+    cut = {e.subject for e in during if e.text == "disconnected"} - timed_out
     return tuple(sorted(name for name in cut if placed.get(name) not in (None, victim.name)))
 
 
 def when_marked_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> dict[str, float]:
-    """``servers``: balancer -> "backend/server" of the victim. Seconds from the kill until its haproxy had the last of them
-    DOWN, whatever they and their backends are called; infinite if it had not ``DOWN_WITHIN`` later.
-    """
-    struck = next(e.at for e in stage.events if e.kind == "fault.injected")
+    """Return the seconds from the kill until each balancer had all its ``servers`` DOWN, or infinity on a timeout."""
+    injected_at = next(e.at for e in stage.events if e.kind == "fault.injected")
 
     def ask() -> dict[str, float]:
         first: dict[str, float] = {}
         for e in stage.events:
-            if e.kind == "backend" and e.at > struck and e.data.get("state") == "DOWN":
-                first.setdefault(e.subject, e.at - struck)
-        return {b: max(first.get(f"{b}/{server}", math.inf) for server in mine) for b, mine in servers.items()}
+            if e.kind == "backend" and e.at > injected_at and e.data.get("state") == "DOWN":
+                first.setdefault(e.subject, e.at - injected_at)
+        return {b: max(first.get(f"{b}/{server}", math.inf) for server in own) for b, own in servers.items()}
 
     try:
         return await_match(
             ask,
             lambda seen: max(seen.values()) < math.inf,
-            what="the victim DOWN on every balancer",
+            what="the killed broker to be marked DOWN on every balancer",
             within=with_grace(DOWN_WITHIN),
         )
     except BudgetSpent:
@@ -221,19 +217,21 @@ def when_marked_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> dic
 def _servers_of(stage: Stage, victim: Node) -> dict[str, frozenset[str]]:
     found = {str(balancer): balancer.servers_of(victim) for balancer in stage.balancers}
     if without := [balancer for balancer, servers in found.items() if not servers]:
-        raise NoVerdict(f"no server of {' and '.join(without)} is at {victim.address}: a DOWN could not be seen")
+        raise NoVerdict(
+            f"no server at {victim.address} is configured on {' and '.join(without)}, so its health check cannot be observed"
+        )
     return found
 
 
 def others_up(stage: Stage, servers: Mapping[str, frozenset[str]]) -> bool:
-    """No server but the victim's was marked DOWN."""
-    own = {f"{balancer}/{server}" for balancer, mine in servers.items() for server in mine}
+    """Return whether only the victim's servers were marked DOWN."""
+    own = {f"{balancer}/{server}" for balancer, own in servers.items() for server in own}
     downs = (e for e in stage.events if e.kind == "backend" and e.data.get("state") == "DOWN")
     return all(e.subject in own for e in downs)
 
 
 def declare_everything(cluster: Cluster, via: Node, user: str) -> dict[str, frozenset[str]]:
-    """One of each kind, declared while a node is down. ``user`` is new: users outlive the scenario's vhost."""
+    """Declare one resource of each kind. ``user`` must be unique, because users outlive the scenario's vhost."""
     api, vhost = via.api, cluster.vhost
     api.put_queue(vhost, "during.queue", {})
     api.put_exchange(vhost, "during.exchange")
@@ -250,7 +248,7 @@ def declare_everything(cluster: Cluster, via: Node, user: str) -> dict[str, froz
 
 
 def exported(node: Node, vhost: str) -> dict[str, frozenset[str]]:
-    """Names in one node's own export, in the scenario's vhost (users have none)."""
+    """Return the names in the node's definitions export, by kind: all users, and the resources of ``vhost``."""
     export = node.api.definitions()
     found = {
         kind: frozenset(o["name"] for o in export[kind] if o.get("vhost", vhost) == vhost)
@@ -263,5 +261,5 @@ def exported(node: Node, vhost: str) -> dict[str, frozenset[str]]:
 
 
 def _counts(cluster: Cluster, queue: str) -> dict[str, int]:
-    """What clients of each node are told is in the queue."""
+    """Return the queue's message count as each node reports it."""
     return {str(node): cluster.settled_messages(queue, node) for node in cluster.nodes}

@@ -1,8 +1,6 @@
-"""The node that leads the loaded queues leaves: its service manager stops it, or its host is gone.
+"""Loss of the node that leads the loaded queues through a graceful stop, a host failure or ``stop_app``.
 
-``stop_app`` on the leader's node: the broker in it stops, the Erlang node around it stays reachable.
-
-The node is also the home of queues without mirrors and leads a queue whose batch a consumer holds: N14 and N15.
+For ``stop_app`` it also hosts unreplicated queues and a queue with an unacknowledged batch (N14 and N15).
 """
 
 from __future__ import annotations
@@ -37,7 +35,7 @@ def the_leaders_node_is_stopped(stage: Stage) -> Seen:
 
 @experiment(seconds=19)
 def the_leaders_host_is_gone(stage: Stage) -> Seen:
-    """Nobody refuses those who dial the dead node: peers, balancers and clients wait for an answer."""
+    """Kill the host, so that peers, balancers and clients time out instead of being refused."""
     return _strike(stage, host_killed)
 
 
@@ -56,12 +54,12 @@ def _strike(stage: Stage, fault: Callable[[Cluster, Node], Fault]) -> Seen:
 
 @dataclass(frozen=True)
 class AppStopped:
-    """``runs_inside``: what the Erlang node itself answered, while the app was stopped, to whether a broker runs in it."""
+    """Observations of ``stop_app`` on the leader's node."""
 
     history: History
     victim: str
     container: str
-    runs_inside: str
+    runs_inside: str  # the result of rabbit:is_running() while the application was stopped
     mirrors_in_sync_before: frozenset[str]
     mirror_promoted: str
     quorum_leader_elected: str
@@ -107,5 +105,5 @@ def the_leaders_app_is_stopped(stage: Stage) -> AppStopped:
 
 
 def _runs_inside(node: Node) -> str:
-    """The Erlang node's own answer, ``true`` or ``false``; a node that can't be reached is a ToolFailed."""
+    """Return "true" or "false". Raise ToolFailed if the Erlang node is unreachable."""
     return node.evaluate("rabbit:is_running().").strip()

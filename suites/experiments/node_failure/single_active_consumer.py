@@ -1,4 +1,4 @@
-"""A queue whose consumers wait in line (single active consumer): the broker of the active one is lost, the queue's leader is not."""
+"""Single active consumer: the active consumer's broker is lost, while the queue leader survives."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ QUEUE, STREAM, MESSAGES = "quorum.in-line", "in-line", 20
 
 @dataclass(frozen=True)
 class TakenOver:
-    """``after``: seconds from the loss until the next in line had everything; ``timeout``: how long the files let it wait."""
+    """The takeover by the waiting consumer."""
 
     delivered_before: int
     delivered: int
-    after: float
-    timeout: float
+    after: float  # seconds from the loss until it had received every message
+    timeout: float  # the delay that the configuration allows
 
 
 def line_up(stage: Stage, workload: Workload, lost: Node, keeper: Node) -> int:
-    """The first consumer is on the broker that will be lost, the next on the leader's; how many messages the first one had."""
+    """Start the active consumer on ``lost`` and a waiting one on the leader. Return the first one's deliveries."""
     stage.cluster.declare(QUEUE, home=keeper, x_queue_type="quorum", x_single_active_consumer=True)
     stage.cluster.await_synced(QUEUE, copies=min(len(stage.cluster.nodes), QUORUM_MEMBERS))
     for role, node in (("first", lost), ("next", keeper)):
@@ -36,7 +36,7 @@ def line_up(stage: Stage, workload: Workload, lost: Node, keeper: Node) -> int:
     return await_match(
         lambda: workload.progress()[f"{STREAM}.before"][1],
         lambda delivered: delivered == MESSAGES,
-        what="messages delivered to the first in line",
+        what="deliveries to the active consumer",
         within=seconds(10),
     )
 
@@ -46,7 +46,7 @@ def await_taken_over(workload: Workload, before: int, lost_at: float, timeout: f
     delivered = await_match(
         lambda: workload.progress()[STREAM][1],
         lambda count: count == MESSAGES,
-        what="messages delivered to the next in line",
+        what="deliveries to the waiting consumer",
         within=seconds(20 + timeout),
         error=InvariantNotUpheld,
     )
@@ -57,7 +57,7 @@ def _await_connected(workload: Workload, role: str) -> None:
     await_match(
         lambda: workload.status()["roles"][role]["connected"],
         bool,
-        what=f"{role} connected",
+        what=f"{role} to connect",
         within=seconds(10),
         every=0.05,
     )

@@ -1,11 +1,8 @@
-"""Messages that are settled for good before the leader dies: one half acknowledged, another queue purged.
+"""Kill the leader's node with messages in every state: just confirmed, unacknowledged, acknowledged and purged.
 
-What has to stay away is sent without confirms; the kept half, which lay behind it in the same queue, is confirmed.
-Order does the proof: what came back from another replica would come before the kept half, and before what follows the purge.
-
-The leader's node is killed while messages are in every state: one just confirmed, a batch held, some settled for good.
-
-On the same node live queues without mirrors: N4, N7, N15, S13 and S14 each look at their own part.
+Messages that must not reappear are published without confirms, ahead of confirmed ones in the same queue. Any that
+another replica restored would therefore be delivered first. The node also hosts unreplicated queues. N4, N7, N15, S13
+and S14 share this experiment.
 """
 
 from __future__ import annotations
@@ -36,19 +33,16 @@ GONE_FOR_GOOD = ("halved.acked", "purged.before")
 
 @dataclass(frozen=True)
 class Settled:
-    """``acked``: taken and acknowledged. ``came_back``: deliveries by stream."""
+    """The outcome for messages that were acknowledged or purged before the kill."""
 
     acked: int
     kept_delivered_while_away: int
     after_purge_delivered_while_away: int
-    came_back: dict[str, int]
+    came_back: dict[str, int]  # stream -> deliveries
 
 
 def settle(stage: Stage, workload: Workload, home: Node) -> int:
-    """Fill two replicated queues led by ``home``, acknowledge half of one and purge the other; how many were acknowledged.
-
-    BudgetSpent where the queue that is to be purged does not have all 200 messages before, and none after.
-    """
+    """Fill two replicated queues, acknowledge half of one and purge the other. Return the number acknowledged."""
     cluster = stage.cluster
     for queue in (HALVED, PURGED):
         stage.replicated(queue, home=home)
@@ -66,7 +60,7 @@ def settle(stage: Stage, workload: Workload, home: Node) -> int:
 
 
 def look_while_away(workload: Workload) -> tuple[int, int]:
-    """(kept half, messages sent after the purge) that the new leaders deliver."""
+    """Return how many of the remaining half, and of the messages sent after the purge, the new leaders deliver."""
     for queue in (HALVED, PURGED):
         workload.consume(queue)
     workload.publish_some(PURGED, AFTER, stream="purged.after")
@@ -78,14 +72,14 @@ def look_while_away(workload: Workload) -> tuple[int, int]:
     return await_match(
         ask,
         lambda seen: seen == (HALF, AFTER),
-        what="the kept half, and what was sent after the purge, delivered by the new leaders",
+        what="the new leaders to deliver the remaining messages and those published after the purge",
         within=seconds(20),
         error=InvariantNotUpheld,
     )
 
 
 def what_became_of_it(workload: Workload, acked: int, while_away: tuple[int, int]) -> Settled:
-    """Once the load has ended: put it together, and take what had to stay away out of the history."""
+    """Summarise the finished load, and remove the acknowledged and purged streams from its history."""
     came_back = {s.name: s.delivered.count() for s in workload.history.streams if s.name in GONE_FOR_GOOD}
     workload.leave_out(lambda stream: stream in GONE_FOR_GOOD)
     return Settled(acked, *while_away, came_back)
@@ -97,21 +91,17 @@ BATCHES = ("ha.batch", "quorum.batch")
 
 @dataclass(frozen=True)
 class Seen:
-    """``killed_after``: seconds from the last of the single confirms until the node was dead.
-
-    ``one_delivered``: by queue, from the survivors. ``redelivered``: of the batch, to a consumer that stayed. ``misnamed``: where
-    there is mirroring. ``delivery_counts``: x-delivery-count -> messages of the quorum queue's batch.
-    """
+    """Observations of messages in each state across the kill."""
 
     history: History
     victim: str
-    killed_after: float
-    one_delivered: dict[str, int]
-    redelivered: int
-    delivery_counts: dict[int, int]
+    killed_after: float  # seconds from the last single confirm until the node was down
+    one_delivered: dict[str, int]  # queue -> deliveries by the surviving nodes
+    redelivered: int  # messages of the batch, to a consumer that stayed connected
+    delivery_counts: dict[int, int]  # x-delivery-count -> messages of the quorum queue's batch
     batches: dict[str, Stream]
     unmirrored: unmirrored.Unmirrored
-    misnamed: misnamed.Misnamed | None
+    misnamed: misnamed.Misnamed | None  # None if the release series has no mirroring
     settled: Settled
     leaders: dict[str, str]
     next_in_line: next_in_line.TakenOver
@@ -133,7 +123,7 @@ def the_leaders_node_is_killed_under_unsettled_messages(stage: Stage) -> Seen:
     acked = settle(stage, workload, victim)
     unacknowledged_batch.hold_a_batch(workload, "ha.batch", keeper)
     unacknowledged_batch.hold_a_batch(workload, "quorum.batch", victim, reconnect=False)
-    first_had = next_in_line.line_up(stage, workload, victim, keeper)
+    delivered_before = next_in_line.line_up(stage, workload, victim, keeper)
     timeout = keeper.gives_up_consumers_after()
 
     dead_at: list[float] = []
@@ -144,7 +134,7 @@ def the_leaders_node_is_killed_under_unsettled_messages(stage: Stage) -> Seen:
                 for q in (ha, quorum, *ONE, *BATCHES)
             }
             one = _what_survivors_deliver(workload)
-            taken_over = next_in_line.await_taken_over(workload, first_had, dead_at[0], timeout)
+            taken_over = next_in_line.await_taken_over(workload, delivered_before, dead_at[0], timeout)
             counts = unacknowledged_batch.delivery_counts(cluster, "quorum.batch", keeper, timeout)
             kept = look_while_away(workload)
             redelivered = unacknowledged_batch.redelivered_to_its_holder(stage, workload, "ha.batch")
@@ -157,7 +147,7 @@ def the_leaders_node_is_killed_under_unsettled_messages(stage: Stage) -> Seen:
         after = unmirrored.look_afterwards(stage, workload)
 
     plain = unmirrored.what_became_of_it(workload, victim, parked, away, after)
-    for_good = what_became_of_it(workload, acked, kept)
+    settled = what_became_of_it(workload, acked, kept)
     history = workload.history.without_waits_of("in-line.first", "in-line.next")
     return Seen(
         history,
@@ -169,14 +159,14 @@ def the_leaders_node_is_killed_under_unsettled_messages(stage: Stage) -> Seen:
         {s.queue: s for s in history.streams if s.queue in BATCHES},
         plain,
         pair,
-        for_good,
+        settled,
         leaders,
         taken_over,
     )
 
 
 def _killed_right_after_a_confirm(cluster: Cluster, victim: Node, workload: Workload, dead_at: list[float]) -> Fault:
-    """One message to each queue of ``ONE``; the node dies as soon as both are confirmed."""
+    """Publish one message to each of two queues, and kill the node as soon as both are confirmed."""
 
     def inject() -> None:
         for queue in ONE:
@@ -190,7 +180,7 @@ def _killed_right_after_a_confirm(cluster: Cluster, victim: Node, workload: Work
         )
         victim.kill_host()
         dead_at.append(clock.now())
-        victim.kill()  # it is dead already; from now on its host stands again and refuses
+        victim.kill()  # already down; this restores its host, which then refuses connections
 
     fault = killed(cluster, victim)
     return dataclasses.replace(fault, title=f"{fault.title} right after a confirm", inject=inject)
@@ -202,7 +192,7 @@ def _what_survivors_deliver(workload: Workload) -> dict[str, int]:
     return await_match(
         lambda: {queue: workload.progress()[f"one.{queue}"][1] for queue in ONE},
         lambda delivered: all(delivered.values()),
-        what="the one confirmed message of each queue, delivered by a survivor",
+        what="a surviving node to deliver the confirmed message of each queue",
         within=seconds(20),
         error=InvariantNotUpheld,
     )

@@ -1,4 +1,4 @@
-"""Partitions under load: one broker cut off cleanly, one silently with a publisher pinned to it, one pair cut."""
+"""Network partitions under load: a broker isolated cleanly or silently, and a cut between one pair of brokers."""
 
 from __future__ import annotations
 
@@ -22,42 +22,39 @@ from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
 NOTICED_AT_ONCE = seconds(30)
-"""For how long a pause is waited for that nothing has to be missed for."""
+"""The time allowed for a pause after a clean cut, which needs no timeout to be detected."""
 MARGIN = 20.0
-"""Seconds beyond the latest moment at which a silent peer is missed: a broker that pauses closes its listeners after that."""
+"""Seconds allowed for a broker to close its listeners after the latest possible detection of a silent peer."""
 LOOKED_ON = seconds(3)
-"""After both of a cut pair have paused: a broker looks once a second whether it is in a minority, and a third would be one too many."""
+"""Long enough to detect a third broker pausing: each checks once a second whether it is in a minority."""
 
 HELD = seconds(8)
-"""Where nobody is to pause: a balancer whose check asks the metadata store drains one of the pair after 6 s."""
+"""Used if no broker should pause. A health check on the metadata store drains one of the pair after 6 s."""
 
 
 @dataclass(frozen=True)
 class Isolation:
-    """Times in seconds after the cut; ``attempted_while_cut`` counts the pinned publisher's messages before the pause.
-
-    ``tick_time``: the longest that a running broker told, where the cut was silent.
-    """
+    """Observations of an isolated broker."""
 
     history: History
-    paused_after: float
+    paused_after: float  # seconds after the cut
     others_answered: bool
-    attempted_while_cut: int = 0
+    attempted_while_cut: int = 0  # by the pinned publisher, before the pause
     confirmed_while_cut: int = 0
-    tick_time: float = 0.0
+    tick_time: float = 0.0  # the longest that a running broker reported; silent cuts only
 
     @property
     def through_the_vip(self) -> History:
-        """Without the waits of the publisher whose one address is the isolated broker's, and its consumer."""
+        """Return the history without the outages of the pinned publisher and its consumer."""
         return self.history.without_waits_of("pinned", "c.pinned")
 
 
 @dataclass(frozen=True)
 class PartialPartition:
-    """``strategy``: how the brokers are to handle partitions, as one of them tells it."""
+    """Observations of a cut between two brokers."""
 
     history: History
-    strategy: str
+    strategy: str  # cluster_partition_handling, as a broker reports it
     cut: tuple[str, str]
     paused: frozenset[str]
     served_again_after: float
@@ -65,7 +62,7 @@ class PartialPartition:
 
 @experiment(seconds=14)
 def a_broker_is_cut_off_cleanly(stage: Stage) -> Isolation:
-    *others, victim = stage.cluster.nodes  # the first one is spared: the idle clients of G1 need 90 s in peace
+    *others, victim = stage.cluster.nodes  # spare the first node: G1's idle clients need 90 s without a fault
     workload = _load_led_by(victim, stage)
 
     with workload.running(), stage.chaos.inject(isolated(stage.cluster, stage.links, victim)):
@@ -77,10 +74,10 @@ def a_broker_is_cut_off_cleanly(stage: Stage) -> Isolation:
 
 @experiment(seconds=24)
 def a_broker_is_cut_off_silently(stage: Stage) -> Isolation:
-    """The load waits for its confirms until the cut is noticed, 1.25 tick times after it: no channel is opened on the isolated broker.
+    """Isolate a broker silently. Publishers wait for their confirms until the cut is detected (1.25 tick times).
 
-    What new channels on it are told is a trap of its own (``experiments.partitions.new_channels``), and would be met here by chance only: when
-    the balancers deal a publisher that gave up to the isolated broker, and its mirror is promoted in its last tenth of a second.
+    They must not reconnect, or one could open a channel on the isolated broker and by chance meet the separate problem
+    that ``experiments.partitions.new_channels`` covers.
     """
     keeper, victim, *others = stage.cluster.nodes
     tick_time = stage.cluster.tick_time()
@@ -104,7 +101,7 @@ def a_broker_is_cut_off_silently(stage: Stage) -> Isolation:
 
 @experiment(seconds=15)
 def the_link_of_a_pair_is_cut(stage: Stage) -> PartialPartition:
-    """Load a quorum queue only: on RabbitMQ 3.x this cut loses messages of mirrored queues by chance, whatever the files say."""
+    """Load only a quorum queue: on RabbitMQ 3.x this cut can lose mirrored messages under any configuration."""
     stage.judges_classic_queues = not stage.line.has_mirrors  # the same race can stop an idle, empty mirrored queue
     return _cut_a_pair(stage, stage.workload(stage.quorum("quorum.load", home=stage.cluster.nodes[0])))
 
@@ -117,11 +114,11 @@ def the_link_between_two_mirrors_is_cut(stage: Stage) -> PartialPartition:
 def _cut_a_pair(stage: Stage, workload: Workload) -> PartialPartition:
     c, a, b, *_ = stage.cluster.nodes
     strategy = partition_strategy(c.evaluate)
-    goes_on = expect_partial_partition(stage.line, strategy).outcome == PartitionOutcome.SERVES
+    keeps_serving = expect_partial_partition(stage.line, strategy).outcome == PartitionOutcome.SERVES
 
     with workload.running():
         with stage.chaos.inject(pair_cut(stage.cluster, stage.links, a, b)):
-            paused = all_that_pause(stage, HELD) if goes_on else _all_of_a_pair(stage)
+            paused = all_that_pause(stage, HELD) if keeps_serving else _all_of_a_pair(stage)
         healed = max(e.at for e in stage.events if e.kind == "fault.healed")
         workload.await_progress(within=seconds(30))
     served = served_again_after(workload.history, healed)
@@ -129,37 +126,37 @@ def _cut_a_pair(stage: Stage, workload: Workload) -> PartialPartition:
 
 
 def _all_of_a_pair(stage: Stage) -> frozenset[str]:
-    """Who refuses clients, once two do, or after 15 s, and a little longer; whether they are the right ones is the scenario's verdict."""
+    """Return the paused brokers, after waiting up to 15 s for two to pause and then watching for a third."""
     with contextlib.suppress(BudgetSpent):
         await_match(
-            lambda: refusing(stage), lambda nodes: len(nodes) >= 2, what="two brokers paused", within=seconds(15)
+            lambda: refusing(stage), lambda nodes: len(nodes) >= 2, what="two brokers to pause", within=seconds(15)
         )
     return all_that_pause(stage, LOOKED_ON)
 
 
 def all_that_pause(stage: Stage, within: Budget) -> frozenset[str]:
-    """Whoever refuses clients at any look in that time, the last one just before the cut is mended."""
+    """Return every broker that refuses clients at any poll during ``within``."""
     paused: set[str] = set()
     until = clock.now() + within.seconds
 
-    def look() -> float:
+    def poll() -> float:
         began = clock.now()
         paused.update(refusing(stage))
         return began
 
-    await_match(look, lambda at: at >= until, what="what the cut leads to", within=seconds(within.seconds + 30))
+    await_match(poll, lambda at: at >= until, what="the effects of the partition", within=seconds(within.seconds + 30))
     return frozenset(paused)
 
 
 def refusing(stage: Stage) -> frozenset[str]:
-    """Brokers that take no clients: pause_minority closes every listener, and the kernel answers for one that is slow."""
+    """Return the brokers whose AMQP port is closed, as under ``pause_minority``. A slow broker's port stays open."""
     return frozenset(str(node) for node in stage.cluster.nodes if not _listens(node))
 
 
 def served_again_after(history: History, healed: float) -> float:
-    """The longest that a publisher or consumer stood still after the heal, counted from there on; seconds, 0 if none did.
+    """Return the longest publisher or consumer stall after ``healed``, in seconds, or 0.
 
-    It may begin later than the heal: a broker that comes back can interrupt those that were served meanwhile.
+    It may begin after the heal, because a returning broker can interrupt clients that were being served.
     """
     gaps = gaps_under_load(history, "publish") + gaps_under_load(history, "deliver")
     return max((gap.end - max(gap.start, healed) for gap in gaps if gap.end > healed), default=0.0)
@@ -170,29 +167,29 @@ def _load_led_by(home: Node, stage: Stage, **options: float) -> Workload:
 
 
 def until_noticed(tick_time: float) -> Budget:
-    """How long a silent cut is held: as long as these files need to notice it, and a margin."""
+    """Return how long to hold a silent cut: the configuration's detection time plus a margin."""
     return seconds(LATEST * tick_time + MARGIN)
 
 
 def until_served(tick_time: float) -> Budget:
-    """How long the load is waited for once one broker has noticed: the last one does up to half a tick time after the first."""
+    """Return how long to wait for progress. The last broker detects a cut up to half a tick time after the first."""
     return seconds(tick_time / 2 + 25)
 
 
 def patience(tick_time: float) -> float:
-    """Seconds that a publisher waits for a confirm where a peer may be missed for 1.25 tick times unnoticed."""
+    """Return a confirm timeout, in seconds, that outlasts the detection of a silent peer."""
     return LATEST * tick_time + 2
 
 
 def await_pause(stage: Stage, node: Node, within: Budget = NOTICED_AT_ONCE) -> float:
-    """Seconds from the cut until the node's listeners are closed. Infinite: it went on alone, and what that costs is seen."""
+    """Return the seconds from the cut until the node closed its listeners, or infinity if it kept serving."""
     cut_at = next(e.at for e in stage.events if e.kind == "fault.injected")
     with stage.timeline.waiting(f"{node} to pause"):
         try:
             await_match(
                 lambda: _listens(node),
                 lambda open_: not open_,
-                what=f"{node} paused",
+                what=f"{node} to pause",
                 within=with_grace(within),
                 every=0.1,
             )
@@ -202,11 +199,11 @@ def await_pause(stage: Stage, node: Node, within: Budget = NOTICED_AT_ONCE) -> f
 
 
 def _await_drained(stage: Stage, node: Node) -> None:
-    """Every balancer that has the node in service has it DOWN: what follows is the cluster without it."""
+    """Wait until every balancer that lists the node has marked it DOWN."""
     await_match(
         lambda: [b for b in stage.balancers if b.servers_of(node) and b.sees(node) != {"DOWN"}],
         lambda still: not still,
-        what=f"{node} DOWN on every balancer",
+        what=f"{node} to be marked DOWN on every balancer",
         within=with_grace(seconds(15)),
         ignore=(HarnessError,),
     )
@@ -221,7 +218,7 @@ def _listens(node: Node) -> bool:
 
 
 def pin_a_publisher(workload: Workload, stream: str, queue: str, node: Node) -> None:
-    """A publisher on one broker's own address: it stays where the balancer would have taken it away, until its broker closes."""
+    """Start a publisher that connects directly to ``node``, so that no balancer can move it."""
     workload.publish(queue, stream=stream, host=node.address, rate=100, window=5000, reconnect=False)
     await_match(
         lambda: workload.progress().get(stream, (0, 0))[0],
@@ -233,6 +230,6 @@ def pin_a_publisher(workload: Workload, stream: str, queue: str, node: Node) -> 
 
 
 def pinned_so_far(workload: Workload) -> tuple[int, int]:
-    """Of the pinned publisher's messages: (attempted, confirmed)."""
+    """Return the pinned publisher's attempted and confirmed message counts."""
     counters = workload.status()["streams"]["pinned"]
     return int(counters["attempted"]), int(counters["confirmed"])

@@ -1,9 +1,4 @@
-"""A blink of the network: all connections between one broker and its peers end at the same moment, and may be made anew at once.
-
-One direction of one pair of brokers swallowed: what the one says the other does not hear, while it is still heard itself.
-
-Links that are slow but not cut: 200 ms of latency on each direction of every link, for longer than any tick time.
-"""
+"""Degraded links between brokers: a momentary disconnection, a one-way cut, and 200 ms of added latency."""
 
 from __future__ import annotations
 
@@ -40,71 +35,73 @@ def a_brokers_connections_to_its_peers_end(stage: Stage) -> History:
 
 
 def _blink(stage: Stage) -> Fault:
-    """Over before anybody can look, so it is seen in the logs of the peers. Whole again the cluster has to be by itself."""
+    """Close all connections between a broker and its peers, and allow new ones at once.
+
+    The fault is too short to probe, so the peers' logs confirm it. The cluster must recover by itself.
+    """
     _, victim, *_ = stage.cluster.nodes
     around = stage.links.around(victim)
     down = re.compile(rf"node '?{re.escape(victim.name)}'? down")
     began = clock.now()
 
-    def strike() -> None:
+    def inject() -> None:
         stage.links.close_at_once(around)
         stage.links.open_again(around)
 
-    def is_told() -> bool:
+    def is_logged() -> bool:
         peers = stage.cluster.others(victim)
         return all(any(map(down.search, lines_since(peer.containers, peer.service, began))) for peer in peers)
 
     cut = isolated(stage.cluster, stage.links, victim)
-    return dataclasses.replace(cut, title=f"a blink between {victim} and its peers", inject=strike, in_effect=is_told)
+    return dataclasses.replace(
+        cut, title=f"a momentary disconnection between {victim} and its peers", inject=inject, in_effect=is_logged
+    )
 
 
 LOOKED_ON = seconds(6)
-"""After the first pause: the other one of the pair follows within 5 s, and a third would be one too many."""
+"""After the first pause, the other broker of the pair follows within 5 s. A third must not."""
 
 
 @dataclass(frozen=True)
 class OneWay:
-    """``swallowed``: link -> what stands on each of its proxies. Times in seconds after the cut, ``served_again_after`` after healing.
-
-    ``noticed_after`` is infinite where nobody paused. ``paused``: who refused clients at any look until the cut was mended.
-    """
+    """Observations of a link that drops traffic in one direction."""
 
     history: History
     speaker: str
     listener: str
     third: str
-    swallowed: Mapping[str, tuple[str, ...]]
-    noticed_after: float
-    paused: frozenset[str]
-    served_again_after: float
+    swallowed: Mapping[str, tuple[str, ...]]  # link -> the toxics on its proxies
+    noticed_after: float  # seconds from the cut until a broker paused, or infinity
+    paused: frozenset[str]  # brokers that refused clients at any poll before the heal
+    served_again_after: float  # seconds after the heal
 
 
 @experiment(seconds=25)
 def what_one_broker_says_to_another_is_swallowed(stage: Stage) -> OneWay:
-    speaker, listener, third, *_ = stage.cluster.nodes
+    sender, receiver, third, *_ = stage.cluster.nodes
     workload = stage.workload(stage.replicated("ha.load", home=third), stage.quorum("quorum.load", home=third))
     in_time = until_noticed(stage.cluster.tick_time())
 
     with workload.running():
-        with stage.chaos.inject(one_way_cut(stage.cluster, stage.links, speaker, listener)):
+        with stage.chaos.inject(one_way_cut(stage.cluster, stage.links, sender, receiver)):
             cut_at = next(e.at for e in stage.events if e.kind == "fault.injected")
-            swallowed = {
+            toxics = {
                 str(link): tuple(toxic for proxy in link.proxies for toxic in link.server.toxics(proxy))
-                for link in stage.links.between(speaker, listener)
+                for link in stage.links.between(sender, receiver)
             }
             noticed_after = _await_noticed(stage, cut_at, in_time)
             paused = all_that_pause(stage, LOOKED_ON) if math.isfinite(noticed_after) else frozenset()
         healed = max(e.at for e in stage.events if e.kind == "fault.healed")
         workload.await_progress(within=seconds(30))
     served = served_again_after(workload.history, healed)
-    names = (str(speaker), str(listener), str(third))
-    return OneWay(workload.history, *names, swallowed, noticed_after, paused, served)
+    names = (str(sender), str(receiver), str(third))
+    return OneWay(workload.history, *names, toxics, noticed_after, paused, served)
 
 
 def _await_noticed(stage: Stage, cut_at: float, within: Budget) -> float:
-    """Seconds from the cut until a broker refuses clients: pause_minority closes every listener. Infinite if none does."""
+    """Return the seconds from the cut until a broker refuses clients, or infinity."""
     try:
-        await_match(lambda: refusing(stage), bool, what="a broker paused", within=within)
+        await_match(lambda: refusing(stage), bool, what="a broker to pause", within=within)
     except BudgetSpent:
         return math.inf
     return clock.now() - cut_at
@@ -112,7 +109,7 @@ def _await_noticed(stage: Stage, cut_at: float, within: Budget) -> float:
 
 LATENCY = 200
 ENOUGH = 400  # 2.7 s at the load's rate
-LONGER_THAN_ANY_TICK = 1.5  # silence is a partition after three quarters to five quarters of the tick time
+LONGER_THAN_ANY_TICK = 1.5  # a silent peer is detected after 0.75 to 1.25 times the tick time
 TERM = (
     'lists:max([T || Member <- rabbit_quorum_queue:status(<<"{vhost}">>, <<"{queue}">>), '
     '{{<<"Term">>, T}} <- Member, is_integer(T)]).'
@@ -121,22 +118,19 @@ TERM = (
 
 @dataclass(frozen=True)
 class Slow:
-    """``confirm_*``: median wait for a confirm in seconds. ``looks``: answered views; ``missed``: what they had amiss.
-
-    ``elections``: Raft terms that passed on the loaded quorum queue. Leaders by queue, Erlang names.
-    """
+    """Observations under added latency. Leaders are node names by queue."""
 
     history: History
     tick_time: float
     held_for: float
-    confirm_before: float
+    confirm_before: float  # median confirm latency in seconds
     confirm_during: float
-    looks: int
+    looks: int  # answered polls of the brokers' cluster views
     unanswered: int
-    missed: tuple[str, ...]
+    missed: tuple[str, ...]  # problems that those views showed
     leaders_before: Mapping[str, str | None]
     leaders_after: Mapping[str, str | None]
-    elections: int
+    elections: int  # Raft terms that passed on the loaded quorum queue
 
 
 @experiment(seconds=23)
@@ -147,19 +141,19 @@ def every_link_gets_200_ms_of_latency(stage: Stage) -> Slow:
     before = {queue: stage.cluster.replicas(queue).leader for queue in queues}
     term, tick_time = _term(stage, home, "quorum.load"), home.tick_time()
     longer = tick_time * LONGER_THAN_ANY_TICK
-    missed: list[str] = []
-    answers = {"looks": 0, "unanswered": 0}
+    problems: list[str] = []
+    answers = {"answered": 0, "unanswered": 0}
 
     with workload.running():
         _await_confirms(workload, ENOUGH)
         fast_until = clock.now()
         with stage.chaos.inject(slowed(stage.cluster, stage.links.all, milliseconds=LATENCY)):
             slow_from = clock.now()
-            with stage.timeline.waiting("slow for longer than any tick time"):
+            with stage.timeline.waiting("the latency to outlast the tick time"):
                 await_match(
-                    lambda: _look(stage, answers, missed),
+                    lambda: _look(stage, answers, problems),
                     lambda at: at >= slow_from + longer,
-                    what="more than a tick time of latency",
+                    what="the latency to outlast the tick time",
                     within=seconds(longer + 30),
                     every=0.5,
                 )
@@ -174,9 +168,9 @@ def every_link_gets_200_ms_of_latency(stage: Stage) -> Slow:
         slow_until - slow_from,
         _median_confirm(history, history.window[0], fast_until),
         _median_confirm(history, slow_from + 1, slow_until),
-        answers["looks"],
+        answers["answered"],
         answers["unanswered"],
-        tuple(missed),
+        tuple(problems),
         before,
         after,
         elections,
@@ -184,7 +178,7 @@ def every_link_gets_200_ms_of_latency(stage: Stage) -> Slow:
 
 
 def _await_confirms(workload: Workload, count: int) -> None:
-    """More confirms on every queue, at the load's own rate: the time before the fault, to compare with."""
+    """Wait for ``count`` more confirms on every queue, as a baseline for the latency."""
     wanted = {stream: confirmed + count for stream, (confirmed, _) in workload.progress().items()}
     await_match(
         workload.progress,
@@ -194,22 +188,24 @@ def _await_confirms(workload: Workload, count: int) -> None:
     )
 
 
-def _look(stage: Stage, answers: dict[str, int], missed: list[str]) -> float:
-    """Each broker's view of all; what is not as it should be is written down. Answers with the time."""
+def _look(stage: Stage, answers: dict[str, int], problems: list[str]) -> float:
+    """Poll each broker's view of the cluster, add anything abnormal to ``problems``, and return the time."""
     for node in stage.cluster.nodes:
         try:
             view = node.api.get("nodes", timeout=8)
         except HarnessError:
             answers["unanswered"] += 1
             continue
-        answers["looks"] += 1
-        missed += [f"{node}: {n['name']} not running" for n in view if not n.get("running")]
-        missed += [f"{node}: {n['name']} partitioned from {n['partitions']}" for n in view if n.get("partitions")]
+        answers["answered"] += 1
+        problems += [f"{node}: {n['name']} not running" for n in view if not n.get("running")]
+        problems += [
+            f"{node}: {n['name']} partitioned from {', '.join(n['partitions'])}" for n in view if n.get("partitions")
+        ]
     return clock.now()
 
 
 def _term(stage: Stage, node: Node, queue: str) -> int:
-    """The newest Raft term that a quorum queue's members know, asked on ``node``. Each election is at least one more."""
+    """Return the highest Raft term among the queue's members. Each election increases it."""
     ask = TERM.format(vhost=stage.cluster.vhost, queue=queue)
     return await_match(
         lambda: int(node.evaluate(ask)),
@@ -222,7 +218,7 @@ def _term(stage: Stage, node: Node, queue: str) -> int:
 
 
 def _median_confirm(history: History, start: float, end: float) -> float:
-    """Of the waits that ended in a second that lies wholly within the stretch; 0 if there was none."""
+    """Return the median confirm latency over the full seconds between ``start`` and ``end``, or 0."""
     steps = sorted(
         step
         for second, found in history.latencies.get("publish", ())

@@ -1,7 +1,7 @@
-"""A broker without its peers, behind balancers that still reach it: who is served, and whom do the balancers drain?
+"""A broker that is isolated from its peers but still reachable from the balancers.
 
-Where the metadata store needs a majority (Khepri) no broker pauses. The isolated one goes on listening, and whoever publishes
-through it waits for confirms that never come. Only the balancers can keep clients away from it.
+With Khepri no broker pauses. The isolated one keeps listening, and its publishers wait for confirms that never arrive.
+Only the balancers can keep clients away from it.
 """
 
 from __future__ import annotations
@@ -27,28 +27,23 @@ LEADER = "ra_leaderboard:lookup_leader(rabbitmq_metadata)."
 HANDED_OVER = "ra:transfer_leadership({rabbitmq_metadata, node()}, {rabbitmq_metadata, '%s'})."
 DRAINED_WITHIN = seconds(25)
 NEWCOMERS = 12
-"""Connections opened one after the other: round robin deals four of them to each of three brokers, and at least two to each of five."""
+"""Opened in sequence, so round robin routes four to each of three brokers, or at least two to each of five."""
 PATIENT = 120.0
-"""The load's publishers wait for a confirm as an ordinary client does: for good, in the time that is looked at."""
+"""Seconds. Longer than the experiment, because a typical client waits for a confirm indefinitely."""
 
 
 @dataclass(frozen=True)
 class Isolated:
-    """``drained_after``: seconds from the cut until the last balancer had the victim DOWN; None if one never had.
-
-    ``waiting``: clients that connected once that was over, of ``NEWCOMERS``, and had no confirm 5 s later. ``held``: publishers
-    that were on the victim when it was cut off. ``others``: servers of healthy brokers that a balancer had DOWN meanwhile.
-    ``*_while_cut``: messages of a publisher that stays on the victim, for a queue that the victim led.
-    """
+    """Observations of clients and balancers while a broker was isolated."""
 
     history: History
     victim: str
     led_the_metadata: bool
-    drained_after: float | None
-    waiting: tuple[str, ...]
-    held: tuple[str, ...]
-    others: tuple[str, ...]
-    attempted_while_cut: int
+    drained_after: float | None  # seconds until every balancer had the victim DOWN; None on a timeout
+    waiting: tuple[str, ...]  # clients that connected after that and had no confirm 5 s later
+    held: tuple[str, ...]  # publishers that were on the victim when it was isolated
+    others: tuple[str, ...]  # servers of healthy brokers that were marked DOWN
+    attempted_while_cut: int  # by a publisher pinned to the victim, to a queue that it led
     confirmed_while_cut: int
 
     @property
@@ -83,7 +78,7 @@ def _cut_off(stage: Stage, choose: Callable[[Node, Node], Node], *, silently: bo
     with workload.running():
         pin_a_publisher(workload, "pinned", pinned_queue, victim)
         held = someone_on(victim, "quorum.load", workload, cluster, patience=PATIENT)
-        before = pinned_so_far(workload)  # a silent cut is seen in effect seconds after it struck
+        before = pinned_so_far(workload)  # a silent cut is confirmed only seconds after it begins
         with stage.chaos.inject(isolated(cluster, stage.links, victim, silently=silently)):
             cut = next(e.at for e in stage.events if e.kind == "fault.injected")
             drained_after = _await_drained(stage, victim, cut)
@@ -109,26 +104,30 @@ def _cut_off(stage: Stage, choose: Callable[[Node, Node], Node], *, silently: bo
 
 
 def metadata_leader(cluster: Cluster) -> Node:
-    """Who leads the metadata store, as a broker knows it."""
+    """Return the leader of the metadata store."""
     node = cluster.any_answering()
-    said = node.evaluate(LEADER)
-    if (found := re.search(r"\{rabbitmq_metadata,\s*'?([^'}]+)'?\}", said)) is None:
-        raise ToolFailed(f"{node} does not tell who leads the metadata store: {said.strip()[:100]!r}")
+    output = node.evaluate(LEADER)
+    if (found := re.search(r"\{rabbitmq_metadata,\s*'?([^'}]+)'?\}", output)) is None:
+        raise ToolFailed(f"could not read the metadata store's leader from {node}: {output.strip()[:100]!r}")
     return cluster.node(found[1])
 
 
 def metadata_led_by_another_than(spared: Node, cluster: Cluster) -> Node:
-    """The idle clients of G1 need one broker that no fault touches for 90 s, and whoever survived the deaths before leads by now.
+    """Try to move the metadata leadership away from ``spared``, and return the leader.
 
-    Where it keeps the metadata all the same, G1 has to wait longer: no reason to judge nothing.
+    G1's idle clients need one broker without a fault for 90 s, and earlier kills tend to make that one the leader. If
+    the transfer fails, G1 only takes longer.
     """
     leader = metadata_leader(cluster)
     if leader == spared:
-        heir = cluster.others(spared)[-1]
+        successor = cluster.others(spared)[-1]
         with contextlib.suppress(BudgetSpent, ToolFailed):
-            leader.evaluate(HANDED_OVER % heir.name)
+            leader.evaluate(HANDED_OVER % successor.name)
             await_match(
-                lambda: metadata_leader(cluster), lambda now: now == heir, what=f"{heir} leads", within=seconds(5)
+                lambda: metadata_leader(cluster),
+                lambda now: now == successor,
+                what=f"{successor} to lead the metadata store",
+                within=seconds(5),
             )
     return metadata_leader(cluster)
 
@@ -137,9 +136,9 @@ def _await_drained(stage: Stage, victim: Node, cut: float) -> float | None:
     servers = {balancer: balancer.servers_of(victim, victim.services.amqp.port) for balancer in stage.balancers}
     try:
         await_match(
-            lambda: [str(b) for b, mine in servers.items() if not _is_down(b, mine)],
+            lambda: [str(b) for b, own in servers.items() if not _is_down(b, own)],
             lambda still: not still,
-            what=f"{victim} DOWN on every balancer",
+            what=f"{victim} to be marked DOWN on every balancer",
             within=DRAINED_WITHIN,
             ignore=(HarnessError,),
         )

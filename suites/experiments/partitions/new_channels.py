@@ -1,8 +1,8 @@
-"""A silent cut that nobody has noticed yet: channels that the isolated broker knows, beside new ones that it has never confirmed to.
+"""Existing and new channels on a broker whose silent isolation has not been detected yet.
 
-A broker under ``pause_minority`` asks before each confirm whether it still sees a majority (``pause_partition_guard`` of
-rabbit_node_monitor), for a leader that has just dropped its mirrors has nobody left to wait for. A channel begins with "no
-peers, all well" as what it saw last: if its first confirm is due when its broker sees nobody, it takes that for unchanged.
+Under ``pause_minority`` a broker checks for a majority before each confirm (``pause_partition_guard`` in
+rabbit_node_monitor), because a leader that has dropped its mirrors no longer waits for them. A new channel starts with
+an empty peer list cached as healthy, so if its broker sees no peers at the first confirm, the check passes.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ ENOUGH = 100
 
 @dataclass(frozen=True)
 class Channels:
-    """One publisher each on the isolated leader. ``opened_after``, ``paused_after``: seconds after the cut."""
+    """One publisher per stream on the isolated leader. Times are seconds after the cut."""
 
     known: Stream
     fresh: Stream

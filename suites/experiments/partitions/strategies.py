@@ -1,10 +1,8 @@
-"""With ``ignore`` a cut leaves two clusters. Mending the link does not join them: somebody has to restart one side.
+"""Partition handling strategies other than ``pause_minority``.
 
-One broker is cut off, and the cluster is to heal itself: whoever loses restarts and takes over what the winner has.
-
-The side with most clients wins. Without clients of our own on the larger side, the broker that was cut off won.
-
-``pause_if_all_down`` with one broker in its list: when that one dies, the healthy majority pauses.
+With ``ignore`` the sides stay split until one is restarted. With ``autoheal`` the side with fewer clients restarts, so
+the experiment adds clients to the intended winner. With ``pause_if_all_down`` and one listed broker, the healthy
+majority pauses when that broker dies.
 """
 
 from __future__ import annotations
@@ -28,10 +26,10 @@ TOLD_WITHIN = seconds(30)
 
 @dataclass(frozen=True)
 class Split:
-    """``still_split``: node -> whom it takes for partitioned, with the links whole again and before anybody was restarted."""
+    """Observations of a partition under ``ignore``."""
 
     sides: Healed
-    still_split: dict[str, frozenset[str]]
+    still_split: dict[str, frozenset[str]]  # node -> the partitions that it reported between heal and restart
 
 
 @experiment(seconds=90)
@@ -39,35 +37,35 @@ def both_sides_go_on(stage: Stage) -> Split:
     cluster = stage.cluster
     keeper, cut_off, _ = cluster.nodes
     cut = isolated(cluster, stage.links, cut_off)
-    told: dict[str, frozenset[str]] = {}
+    partitions: dict[str, frozenset[str]] = {}
 
-    def mend_and_restart_one_side() -> None:
+    def heal_and_restart_one_side() -> None:
         cut.heal()
-        told.update(_await_told(cluster))
+        partitions.update(_await_told(cluster))
         cut_off.stop_app()
         cut_off.start_app()
 
-    fault = dataclasses.replace(cut, title=f"{cut}, then restarted", heal=mend_and_restart_one_side)
+    fault = dataclasses.replace(cut, title=f"{cut}, then restarted", heal=heal_and_restart_one_side)
     sides = both_sides_confirm(stage, fault, loser=cut_off, winner=keeper)
-    return Split(sides, told)
+    return Split(sides, partitions)
 
 
 def _await_told(cluster: Cluster) -> dict[str, frozenset[str]]:
-    def told() -> dict[str, frozenset[str]]:
+    def partitions() -> dict[str, frozenset[str]]:
         views = {str(node): node.view().get(node.name, {}) for node in cluster.nodes}
         return {node: frozenset(map(str, view.get("partitions") or ())) for node, view in views.items()}
 
     try:
         return await_match(
-            told,
+            partitions,
             lambda split: all(split.values()),
-            what="every broker that tells of a partition",
+            what="every broker to report the partition",
             within=TOLD_WITHIN,
             every=0.5,
             ignore=(ToolFailed,),
         )
     except BudgetSpent:
-        return told()
+        return partitions()
 
 
 MORE = 200
@@ -76,10 +74,10 @@ WITH_THE_WINNER = 20
 
 @dataclass(frozen=True)
 class Healed:
-    """``confirmed_while_cut``: messages that the losing side confirmed when the other side had a leader for the queue, too."""
+    """Observations of a partition in which both sides kept serving."""
 
     heir: str
-    confirmed_while_cut: int
+    confirmed_while_cut: int  # by the losing side, while the other side also had a leader for the queue
     pinned: Stream
 
 
@@ -98,7 +96,7 @@ def the_broker_cut_off_wins(stage: Stage) -> Healed:
 
 
 def both_sides_confirm(stage: Stage, cut: Fault, *, loser: Node, winner: Node) -> Healed:
-    """A queue led by ``loser`` gets another leader on the ``winner``'s side, and a publisher on the loser's goes on."""
+    """Keep publishing to a queue on ``loser`` after the side of ``winner`` has promoted its own leader."""
     queue, load = stage.replicated("ha.pinned", home=loser), stage.replicated("ha.load", home=winner)
     workload = stage.workload(load)
 
@@ -107,23 +105,23 @@ def both_sides_confirm(stage: Stage, cut: Fault, *, loser: Node, winner: Node) -
             workload.publish(load, stream=f"with.the.winner.{number}", host=winner.address, rate=5, window=100)
         pin_a_publisher(workload, "pinned", queue, loser)
         with stage.chaos.inject(cut):
-            heir = _leader_beside(loser, queue, winner, stage.cluster)
+            new_leader = _leader_beside(loser, queue, winner, stage.cluster)
             before = pinned_so_far(workload)[1]
             await_match(
                 lambda: pinned_so_far(workload)[1],
                 lambda confirmed: confirmed >= before + MORE,
-                what=f"{MORE} messages confirmed by the side that is to lose",
+                what=f"{MORE} confirms from the losing side",
                 within=seconds(15),
             )
             confirmed = pinned_so_far(workload)[1] - before
         workload.stop(stream="pinned", within=22)
         workload.consume(queue, role="c.pinned")
     pinned = next(stream for stream in workload.history.streams if stream.name == "pinned")
-    return Healed(heir, confirmed, pinned)
+    return Healed(new_leader, confirmed, pinned)
 
 
 def _leader_beside(loser: Node, queue: str, side: Node, cluster: Cluster) -> str:
-    """Who leads the queue in the eyes of one side, once that is somebody else."""
+    """Wait until ``side`` reports a leader other than ``loser``, and return it."""
     return await_match(
         lambda: str(side.api.queue(cluster.vhost, queue)["node"]),
         lambda name: name != loser.name,
@@ -135,7 +133,7 @@ def _leader_beside(loser: Node, queue: str, side: Node, cluster: Cluster) -> str
 
 @dataclass(frozen=True)
 class Paused:
-    """Services of brokers: who was killed, and who refused clients meanwhile."""
+    """The service names of the killed broker, the other brokers, and those that refused clients."""
 
     victim: str
     others: frozenset[str]
@@ -152,7 +150,7 @@ def the_only_listed_broker_is_killed(stage: Stage) -> Paused:
             paused = await_match(
                 lambda: refusing(stage),
                 lambda nodes: len(nodes) == len(cluster.nodes),
-                what="every broker paused",
+                what="every broker to pause",
                 within=seconds(20),
             )
         except BudgetSpent:

@@ -1,4 +1,4 @@
-"""Brokers that wait behind ``backup`` until the one that serves everybody dies: high availability, too."""
+"""Active/passive setups, in which HAProxy lists some brokers as ``backup`` servers."""
 
 from __future__ import annotations
 
@@ -12,26 +12,26 @@ from pytest_rmqha.lease import Stage
 
 
 def waiting_brokers(stage: Stage) -> tuple[Node, ...]:
-    """Those that get a client of the VIP only when every other broker is down: all their AMQP servers are backups there."""
+    """Return the brokers whose AMQP servers are all backups on the VIP holder."""
     holders = stage.vip.holders()
     return tuple(node for node in stage.cluster.nodes if holders and all(_waits(stage, b, node) for b in holders))
 
 
-def not_ready(stage: Stage, waiting: Sequence[Node]) -> tuple[str, ...]:
-    """Sentences: whom a balancer could not send anybody to if the one that serves died now."""
+def not_ready(stage: Stage, standby: Sequence[Node]) -> tuple[str, ...]:
+    """Describe each backup broker that a balancer could not route clients to."""
     return tuple(
-        f"{balancer} has {node} {', '.join(sorted(seen)) or 'not at all'}"
+        f"{balancer} reports {node} as {', '.join(sorted(seen)) or 'missing'}"
         for balancer in stage.balancers
-        for node in waiting
+        for node in standby
         if (seen := balancer.sees(node)) != {"UP"}
     )
 
 
 def the_one_that_serves(stage: Stage) -> Node | None:
-    """The only broker that does not wait, if the others do."""
-    waiting = waiting_brokers(stage)
-    serving = [node for node in stage.cluster.nodes if node not in waiting]
-    return serving[0] if waiting and len(serving) == 1 else None
+    """Return the only active broker if all others are backups, or None."""
+    standby = waiting_brokers(stage)
+    serving = [node for node in stage.cluster.nodes if node not in standby]
+    return serving[0] if standby and len(serving) == 1 else None
 
 
 def _waits(stage: Stage, balancer: Balancer, node: Node) -> bool:

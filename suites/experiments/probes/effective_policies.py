@@ -1,4 +1,4 @@
-"""The policies of quorum queues as a broker has them now: the management API tells them some 5 s after a declaration."""
+"""Effective policies of quorum queues, which the management API reports only about 5 s after a declaration."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ Queues = Sequence[Mapping[str, Any]]
 
 
 def completed(queues: Queues, node: Node) -> Queues:
-    """The API's queues; a quorum queue that tells who is online and no policy yet has the broker's. Unchanged if that does not tell."""
+    """Return the API's queues, with missing quorum queue policies read from the broker if it answers."""
     lacking = {(q["vhost"], q["name"]) for q in queues if IN_FORCE not in q and "online" in q}
     if not lacking:
         return queues
@@ -30,5 +30,5 @@ def completed(queues: Queues, node: Node) -> Queues:
         rows = json.loads(base64.b64decode(node.evaluate(POLICIES).strip().strip('<">'), validate=True))
     except (ToolFailed, ValueError):
         return queues
-    told = {(v, name): {"policy": policy, IN_FORCE: keys} for v, name, policy, keys in rows if (v, name) in lacking}
-    return tuple({**q, **told.get((q["vhost"], q["name"]), {})} for q in queues)
+    reported = {(v, name): {"policy": policy, IN_FORCE: keys} for v, name, policy, keys in rows if (v, name) in lacking}
+    return tuple({**q, **reported.get((q["vhost"], q["name"]), {})} for q in queues)

@@ -1,4 +1,4 @@
-"""Logins at the management behind the VIP: several in a row, because a single one may be luck while one broker is dead."""
+"""Management logins through the VIP. Several must succeed in a row, because one alone may miss a dead broker."""
 
 from __future__ import annotations
 
@@ -13,23 +13,19 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.topology import Way
 from pytest_rmqha.waiting import await_match, seconds
 
-IN_A_ROW = 4  # the first, and three more: as many as there are brokers, so that each has its turn
-LOOKED_FOR = seconds(20)  # longer than any budget that the first of them has
+IN_A_ROW = 4  # the first login, and one more per broker
+LOOKED_FOR = seconds(20)  # longer than any limit on the first login
 PAGE_WITHIN = seconds(5)
 
 
 @dataclass(frozen=True)
 class Login:
-    """``after``: seconds until the first of ``IN_A_ROW`` logins, of which none failed; infinite if there was no such row.
+    """The result of repeated logins through the VIP."""
 
-    ``names``: the cluster's, as each of them was told; ``page``: is the page at / the management's? ``why``: what the last
-    failed login met, where there was no row.
-    """
-
-    after: float
-    names: frozenset[str] = frozenset()
-    page: bool = False
-    why: str = ""
+    after: float  # seconds until the first of IN_A_ROW consecutive successful logins, or infinity
+    names: frozenset[str] = frozenset()  # the cluster names that they returned
+    page: bool = False  # whether / serves the management UI
+    why: str = ""  # the last error, if the logins did not succeed
 
     @property
     def worked(self) -> bool:
@@ -37,22 +33,21 @@ class Login:
 
 
 def logged_in(stage: Stage, since: float) -> Login:
-    """Log in through the VIP, each time on a connection of its own, until a row is complete or ``LOOKED_FOR`` is over.
+    """Log in through the VIP, on a new connection each time, until ``IN_A_ROW`` succeed or time runs out.
 
-    Never raises for what the stack does not do: a stack may keep its management off the VIP, and only who promises a login
-    may judge one.
+    A failure is returned, not raised, because a stack need not expose its management API on the VIP.
     """
-    row: list[tuple[float, str]] = []
+    streak: list[tuple[float, str]] = []
     failed: list[str] = []
 
     def ask() -> int:
         try:
             name = stage.name_through_the_vip()
-            row.append((clock.now() - since, name))
+            streak.append((clock.now() - since, name))
         except (HarnessError, KeyError) as error:
-            row.clear()
+            streak.clear()
             failed[:] = [f"{type(error).__name__}: {error}"]
-        return len(row)
+        return len(streak)
 
     try:
         await_match(
@@ -63,17 +58,19 @@ def logged_in(stage: Stage, since: float) -> Login:
             every=0.1,
         )
     except BudgetSpent:
-        return Login(math.inf, why=failed[0] if failed else f"only {len(row)} logins in {LOOKED_FOR}")
-    return Login(row[0][0], frozenset(name for _, name in row), _page(stage))
+        return Login(
+            math.inf, why=failed[0] if failed else f"only {len(streak)} of {IN_A_ROW} logins completed in {LOOKED_FOR}"
+        )
+    return Login(streak[0][0], frozenset(name for _, name in streak), _page(stage))
 
 
 def _page(stage: Stage) -> bool:
-    way = stage.services.management_at_vip
+    endpoint = stage.services.management_at_vip
     try:
         return await_match(
-            lambda: way is not None and is_the_managements(stage.vip.address, way),
+            lambda: endpoint is not None and is_the_managements(stage.vip.address, endpoint),
             bool,
-            what="the management's page through the VIP",
+            what="the management UI through the VIP",
             within=PAGE_WITHIN,
             ignore=(OSError, http.client.HTTPException),
         )
@@ -81,14 +78,14 @@ def _page(stage: Stage) -> bool:
         return False
 
 
-def is_the_managements(address: str, way: Way) -> bool:
-    """Is what / answers the page of RabbitMQ's management? It needs no login (3.8 to 4.3). OSError if nobody answers."""
-    if way.tls:
-        connection = http.client.HTTPSConnection(address, way.port, timeout=3, context=unverified())
+def is_the_managements(address: str, endpoint: Way) -> bool:
+    """Return whether / serves the management UI, which needs no login (3.8 to 4.3). Raise OSError if unreachable."""
+    if endpoint.tls:
+        connection = http.client.HTTPSConnection(address, endpoint.port, timeout=3, context=unverified())
     else:
-        connection = http.client.HTTPConnection(address, way.port, timeout=3)
+        connection = http.client.HTTPConnection(address, endpoint.port, timeout=3)
     try:
-        connection.request("GET", f"{way.prefix}/")
+        connection.request("GET", f"{endpoint.prefix}/")
         answer = connection.getresponse()
         return answer.status == 200 and b"rabbitmq" in answer.read(65536).lower()
     finally:

@@ -1,4 +1,4 @@
-"""What a member said since a moment: its container's log, by the engine's own time stamps."""
+"""Container logs, filtered by the container engine's timestamps."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ STAMP = "%Y-%m-%dT%H:%M:%S.%f"
 
 
 def lines_since(containers: Containers, service: str, since: float) -> tuple[str, ...]:
-    """Lines without their stamps; ``since`` in monotonic seconds. At most the last 20 000 lines are looked through."""
+    """Return the lines logged since ``since`` (monotonic seconds), without timestamps, out of the last 20,000."""
     begin = clock.utc(since).strftime(STAMP)
-    said = containers.logs(service, MOST).splitlines()
-    return tuple(line.partition(" ")[2] for line in said if line[: len(begin)] >= begin)
+    lines = containers.logs(service, MOST).splitlines()
+    return tuple(line.partition(" ")[2] for line in lines if line[: len(begin)] >= begin)

@@ -1,7 +1,7 @@
-"""The normal mode: one copy of a queue, on its home node. What clients meet while the home is away, and what is there afterwards.
+"""Unreplicated queues: what clients see while the hosting node is down, and what remains afterwards.
 
-A durable and a non-durable queue, each with persistent and transient messages: four combinations under one fault. What
-must vanish is sent without confirms, because nobody was promised it; that it was there is seen in the queue's count.
+A durable and a non-durable queue each hold persistent and transient messages. Those that are expected to be lost are
+published without confirms; the queue's message count proves that they arrived.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ ACCEPTED = "accepted"
 A_BROKERS_REFUSAL = re.compile(r"\(4\d\d[,)]")
 OUT_OF_REACH = re.compile(r"NOT_FOUND.*(down or inaccessible|process is stopped by supervisor)", re.DOTALL)
 SILENCE = re.compile(r"gives no answer|ReadTimeout")
-"""From 3.11 on nobody answers for a queue whose broker is dead, for longer than a client should wait (docs/known-behaviour.md)."""
+"""From 3.11 on, a query for a queue whose node is down gets no timely answer (docs/known-behaviour.md)."""
 WAITED = 5.0
 
 
 @dataclass(frozen=True)
 class Parked:
-    """By queue: the nodes with a copy, and the messages in it. Without ``FLEETING`` where the line refuses such a queue."""
+    """Replicas and message counts by queue. The non-durable queue is absent if the release series refuses it."""
 
     copies: dict[str, frozenset[str]]
     messages: dict[str, int]
@@ -39,35 +39,35 @@ class Parked:
 
 @dataclass(frozen=True)
 class WhileAway:
-    """What a broker answered: to a passive declaration (``asked``) and to an active one. ``fleeting_home``: its new node."""
+    """The broker's responses while the hosting node was down."""
 
-    asked: str
-    redeclared: str
+    asked: str  # to a passive declaration
+    redeclared: str  # to an active declaration
     fleeting_redeclared: str = ""
-    fleeting_home: str | None = None
+    fleeting_home: str | None = None  # the node of the redeclared non-durable queue
 
 
 @dataclass(frozen=True)
 class Afterwards:
-    """``counts``: node -> messages it says are in the durable queue."""
+    """The durable queue after its node has returned."""
 
-    counts: dict[str, int | None]
+    counts: dict[str, int | None]  # node -> the message count that it reports
     copies: frozenset[str]
 
 
 @dataclass(frozen=True)
 class Unmirrored:
-    """``delivered``: by stream, counted by the load client."""
+    """Observations of the unreplicated queues across a fault."""
 
     home: str
     parked: Parked
     away: WhileAway
     after: Afterwards
-    delivered: dict[str, int]
+    delivered: dict[str, int]  # by stream, as counted by the load client
 
 
 def park(stage: Stage, workload: Workload, home: Node) -> Parked:
-    """Declare both queues on ``home`` and fill them; returns when the counts are seen. The workload has to be prepared."""
+    """Declare and fill both queues on ``home``, and wait for their counts. The workload must be prepared."""
     cluster = stage.cluster
     queues = (DURABLE, FLEETING) if stage.line.allows_transient_queues else (DURABLE,)
     for queue in queues:
@@ -84,20 +84,20 @@ def park(stage: Stage, workload: Workload, home: Node) -> Parked:
 
 
 def send(workload: Workload, queue: str, count: int, *, stream: str, persistent: bool = True) -> None:
-    """Publish without confirms: for messages that the scenario itself makes vanish. Returns before they are there."""
+    """Start publishing messages that the scenario expects to lose. Do not wait for them to arrive."""
     workload.publish(queue, stream=stream, limit=count, rate=0, window=500, persistent=persistent, confirms=False)
 
 
 def look_while_away(stage: Stage, workload: Workload, home: Node) -> WhileAway:
-    """Ask for the durable queue and declare it again; see the other one gone, declare it anew and use it."""
+    """Redeclare the durable queue. Wait for the non-durable one to disappear, then redeclare and use it."""
     cluster = stage.cluster
-    asked, redeclared = answers_for(stage, workload, DURABLE, home)
+    passive_response, redeclared = answers_for(stage, workload, DURABLE, home)
     if not stage.line.allows_transient_queues:
-        return WhileAway(asked, redeclared)
+        return WhileAway(passive_response, redeclared)
     await_match(
         lambda: _exists(stage, FLEETING, home),
-        lambda there: not there,
-        what=f"{FLEETING} gone with {home}",
+        lambda exists: not exists,
+        what=f"{FLEETING} to disappear with {home}",
         within=seconds(15),
         ignore=(ToolFailed,),
         error=InvariantNotUpheld,
@@ -106,23 +106,23 @@ def look_while_away(stage: Stage, workload: Workload, home: Node) -> WhileAway:
     new_home = cluster.replicas(FLEETING, cluster.any_answering(excluded=(home,))).leader
     workload.publish_some(FLEETING, ANEW, stream="fleeting.anew")
     workload.consume(FLEETING)
-    return WhileAway(asked, redeclared, again, new_home)
+    return WhileAway(passive_response, redeclared, again, new_home)
 
 
 def answers_for(stage: Stage, workload: Workload, queue: str, home: Node) -> tuple[str, str]:
-    """What a broker says to a passive declaration of a queue whose ``home`` is away, and to an active one.
+    """Return the responses to a passive and an active declaration of a queue whose node is down.
 
-    Where nobody may answer, the harness asks by itself and gives up: the load would wait with its declaration.
+    If the release series may not answer, use the API, which times out. The load client would block.
     """
     if stage.line.answers_for_dead_homes:
         return answer_to(workload, queue, passive=True), answer_to(workload, queue)
     api, vhost = stage.cluster.any_answering(excluded=(home,)).api, stage.cluster.vhost
-    # From 4.0 on the declaration is compared with all that the queue was declared with, where its leader goes included.
+    # From 4.0 on, a redeclaration must repeat every original argument, including the leader locator.
     body = {"durable": True, "auto_delete": False, "arguments": {stage.line.home_argument: "client-local"}}
-    with ThreadPoolExecutor(1) as beside:  # each of the two may be a silence of 5 s
-        asked = beside.submit(_said_to, lambda: api.counts(vhost, queue))
+    with ThreadPoolExecutor(1) as pool:  # each request may take 5 s to time out
+        passive_response = pool.submit(_said_to, lambda: api.counts(vhost, queue))
         redeclared = _said_to(lambda: api.ask("PUT", f"queues/{vhost}/{queue}", body, timeout=WAITED))
-        return asked.result(), redeclared
+        return passive_response.result(), redeclared
 
 
 def _said_to(ask: Callable[[], object]) -> str:
@@ -140,7 +140,7 @@ def is_out_of_reach(answer: str, *, may_be_silent: bool) -> bool:
 
 
 def answer_to(workload: Workload, queue: str, *, durable: bool = True, passive: bool = False) -> str:
-    """What a broker behind the VIP says to a declaration: ``accepted`` or its refusal. A lost connection is no answer."""
+    """Return the response to a declaration through the VIP: "accepted" or the refusal. Retry lost connections."""
 
     def ask() -> str:
         wanted = {"name": queue, "durable": durable, "arguments": {}, "passive": passive}
@@ -152,14 +152,14 @@ def answer_to(workload: Workload, queue: str, *, durable: bool = True, passive: 
 
     return await_match(
         ask,
-        lambda said: said == ACCEPTED or A_BROKERS_REFUSAL.search(said) is not None,
+        lambda response: response == ACCEPTED or A_BROKERS_REFUSAL.search(response) is not None,
         what=f"a broker's answer to the declaration of {queue}",
         within=seconds(20),
     )
 
 
 def look_afterwards(stage: Stage, workload: Workload) -> Afterwards:
-    """What clients of each node are told is in the durable queue; then it is consumed."""
+    """Read the durable queue's message count from each node, then consume it."""
     cluster = stage.cluster
     counts: dict[str, int | None] = {str(node): cluster.settled_messages(DURABLE, node) for node in cluster.nodes}
     copies = cluster.replicas(DURABLE).members
@@ -168,7 +168,7 @@ def look_afterwards(stage: Stage, workload: Workload) -> Afterwards:
 
 
 def what_became_of_it(workload: Workload, home: Node, parked: Parked, away: WhileAway, after: Afterwards) -> Unmirrored:
-    """Once the load has ended: put it together, and take what had to vanish out of the history."""
+    """Summarise the finished load, and remove the streams that were expected to be lost from its history."""
     delivered = {s.name: s.delivered.count() for s in workload.history.streams if s.name in STREAMS}
     workload.leave_out(lambda stream: stream in VANISHING)
     return Unmirrored(home.name, parked, away, after, delivered)

@@ -1,1 +1,1 @@
-"""Chapter 4: stopping and starting the whole cluster."""
+"""Chapter 4: stopping and starting the cluster."""

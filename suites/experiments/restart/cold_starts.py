@@ -1,6 +1,6 @@
-"""The whole cluster goes down and comes back without an order: stopped and then started at once, or killed and one alone.
+"""Unordered cluster restarts: all brokers stopped and started at once, or all killed and one started alone.
 
-B12's objects lie beside the load: a durable and a fleeting one of each, and messages of both kinds in them.
+For B12, durable and non-durable resources with persistent and transient messages exist alongside the load.
 """
 
 from __future__ import annotations
@@ -30,26 +30,21 @@ NO_PROMISE = ("transient.durable", "persistent.fleeting")
 
 @dataclass(frozen=True)
 class ColdStart:
-    """``whole_after``: seconds from the start to a whole cluster. ``arrived``: stream -> (confirmed before, delivered after).
-
-    ``durable``: the queues that a restart keeps; ``states``: queue -> its state after the restart, "" where it tells none.
-    ``objects_*``: node -> what it lists of the durable and fleeting ones; a binding is ``exchange→queue``. ``fleeting_queue``:
-    this line takes a queue that is neither durable nor exclusive.
-    """
+    """Observations of a simultaneous restart of all brokers."""
 
     history: History
-    whole_after: float
-    durable: frozenset[str]
-    states: dict[str, str]
-    arrived: dict[str, tuple[int, int]]
-    objects_before: dict[str, Objects]
+    whole_after: float  # seconds from the start until the cluster was healthy
+    durable: frozenset[str]  # the queues that must survive
+    states: dict[str, str]  # queue -> state after the restart, or "" if it reported none
+    arrived: dict[str, tuple[int, int]]  # stream -> (confirmed before, delivered after)
+    objects_before: dict[str, Objects]  # by node
     objects_after: dict[str, Objects]
-    fleeting_queue: bool = True
+    fleeting_queue: bool = True  # whether non-durable, non-exclusive queues are allowed
 
 
 @dataclass(frozen=True)
 class OneAlone:
-    """``lonely``: what the one was seen to do before the others were started."""
+    """Observations of a broker that was started before its peers after a power failure."""
 
     history: History
     lonely: Lonely
@@ -59,14 +54,14 @@ class OneAlone:
 @experiment(seconds=27)
 def everything_stops_and_starts_at_once(stage: Stage) -> ColdStart:
     cluster = stage.cluster
-    first, takes_fleeting = cluster.nodes[0], stage.line.allows_transient_queues
+    first, allows_non_durable = cluster.nodes[0], stage.line.allows_transient_queues
     workload = _load(stage, first)
-    declare_both_kinds(cluster, first, fleeting_queue=takes_fleeting)
+    declare_both_kinds(cluster, first, fleeting_queue=allows_non_durable)
     parked = stage.quorum("quorum.parked", home=first)
     workload.prepare()
     workload.publish_some("durable.queue", PERSISTENT, stream="persistent.durable")
     workload.publish_some("durable.queue", TRANSIENT, stream="transient.durable", persistent=False)
-    if takes_fleeting:
+    if allows_non_durable:
         workload.publish_some("fleeting.queue", PERSISTENT, stream="persistent.fleeting")
     workload.publish_some(parked, PERSISTENT, stream="persistent.quorum")
     workload.publish_some(parked, TRANSIENT, stream="transient.quorum", persistent=False)
@@ -75,7 +70,7 @@ def everything_stops_and_starts_at_once(stage: Stage) -> ColdStart:
     with workload.running():
         with stage.chaos.inject(stopped_at_once(cluster)):
             pass
-        whole = since_the_start(stage)
+        healthy_after = since_the_start(stage)
         states = states_of_queues(cluster)
         after = _objects_by_node(cluster)
         for queue in ("durable.queue", parked):
@@ -83,7 +78,7 @@ def everything_stops_and_starts_at_once(stage: Stage) -> ColdStart:
     arrived = {s.name: (s.confirmed.count(), s.delivered.count()) for s in workload.history.streams}
     workload.leave_out(lambda stream: stream in NO_PROMISE)
     durable = frozenset({*workload.queues, "durable.queue", parked})
-    return ColdStart(workload.history, whole, durable, states, arrived, before, after, takes_fleeting)
+    return ColdStart(workload.history, healthy_after, durable, states, arrived, before, after, allows_non_durable)
 
 
 @experiment(seconds=27)
@@ -96,9 +91,9 @@ def everything_is_killed_and_one_starts_alone(stage: Stage) -> OneAlone:
         with stage.chaos.inject(_killed_with_one_first(stage.cluster, first)):
             started = clock.now()
             start_in_order((first,))
-            lonely = watched_alone(first, started, stage.line)
-        whole = since_the_start(stage)
-    return OneAlone(workload.history, lonely, whole)
+            wait = watched_alone(first, started, stage.line)
+        healthy_after = since_the_start(stage)
+    return OneAlone(workload.history, wait, healthy_after)
 
 
 def _load(stage: Stage, home: Node) -> Workload:
@@ -106,7 +101,7 @@ def _load(stage: Stage, home: Node) -> Workload:
 
 
 def _killed_with_one_first(cluster: Cluster, first: Node) -> Fault:
-    """A power cut whose first victim is known: ``first`` can't have seen the others go, so it may not start without them."""
+    """Kill every broker. One is killed before the others, so it cannot start without them."""
 
     def inject() -> None:
         first.kill()
@@ -120,25 +115,25 @@ def _objects_by_node(cluster: Cluster) -> dict[str, Objects]:
 
 
 def states_of_queues(cluster: Cluster) -> dict[str, str]:
-    """What each queue in the scenario's vhost says of itself, once all run, or as it was after 30 s: one may still be starting.
+    """Return the state of each queue once all are running, or after 30 s. The result is empty if no broker answered.
 
-    One that answers a client runs, although the management API may not tell it yet. "" is a queue that tells no state: a quorum
-    queue that nobody leads tells none (docs/known-behaviour.md). Empty where nobody answered.
+    A queue that answers a client counts as running even if the API lags. A leaderless quorum queue reports no state and
+    maps to "" (docs/known-behaviour.md).
     """
     states: dict[str, str] = {}
 
-    def look() -> dict[str, str]:
+    def poll() -> dict[str, str]:
         nonlocal states
         api = cluster.any_answering().api
-        told = {str(q["name"]): str(q.get("state") or "") for q in api.queues(cluster.vhost)}
-        states = {name: state or _answers(api, cluster.vhost, name) for name, state in told.items()}
+        reported = {str(q["name"]): str(q.get("state") or "") for q in api.queues(cluster.vhost)}
+        states = {name: state or _answers(api, cluster.vhost, name) for name, state in reported.items()}
         return states
 
     with contextlib.suppress(BudgetSpent):
         await_match(
-            look,
+            poll,
             lambda seen: bool(seen) and set(seen.values()) == {"running"},
-            what="every queue running",
+            what="every queue to be running",
             within=seconds(30),
             ignore=(ToolFailed, KeyError),
         )
@@ -146,7 +141,7 @@ def states_of_queues(cluster: Cluster) -> dict[str, str]:
 
 
 def _answers(api: BrokerApi, vhost: str, queue: str) -> str:
-    """``running``, or "" where nobody answers for the queue."""
+    """Return "running" if the queue answers, and "" otherwise."""
     try:
         api.counts(vhost, queue)
     except (ToolFailed, KeyError):

@@ -1,4 +1,4 @@
-"""A durable and a fleeting queue, exchange and binding of each: what lists of them before and after a restart can be compared."""
+"""Durable and non-durable queues, exchanges and bindings, for comparison across a restart."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ Objects = frozenset[str]
 
 
 def kept_by(line: Line) -> Objects:
-    """What a restart keeps: the durable objects, and the binding between two of them. Khepri keeps every exchange."""
+    """Return the resources that survive a restart: the durable ones and, with Khepri, every exchange."""
     return KEPT | {"fleeting.exchange", "fleeting.exchange→durable.queue"} if line.keeps_every_exchange else KEPT
 
 
 def declare_both_kinds(cluster: Cluster, home: Node | None = None, fleeting_queue: bool = True) -> None:
-    """Every exchange is bound to every queue. Without ``fleeting_queue`` the one that is not durable is left out."""
+    """Declare a durable and a non-durable exchange and queue, and bind each exchange to each queue."""
     via = home or cluster.any_answering()
     queues = (DURABLE, FLEETING) if fleeting_queue else (DURABLE,)
     for kind in queues:
@@ -30,7 +30,7 @@ def declare_both_kinds(cluster: Cluster, home: Node | None = None, fleeting_queu
 
 
 def objects_of(node: Node, vhost: str) -> Objects:
-    """What this node lists of them; a binding is ``exchange→queue``."""
+    """Return those of the resources that the node lists. A binding is written ``exchange→queue``."""
     queues = [str(q["name"]) for q in node.api.queues(vhost)]
     exchanges = [str(e["name"]) for e in node.api.get(f"exchanges/{vhost}")]
     bindings = [f"{b['source']}→{b['destination']}" for b in node.api.get(f"bindings/{vhost}") if b["source"]]

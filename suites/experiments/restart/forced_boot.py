@@ -1,9 +1,8 @@
-"""The broker that was stopped first is forced to boot: what it never learned is gone, and with it what was confirmed there.
+"""Recovery when the last broker to stop is unavailable.
 
-The brokers die one after the other, and the disk of the last one is lost: the others have to forget it before they boot.
-
-``forget_cluster_node --offline`` on the broker that died before it does that, promotes a stopped mirror in the place of each
-leader that is gone, and lets the survivor boot first. The lost broker comes back blank, as a new one.
+``force_boot`` starts an earlier broker, and loses what was declared and confirmed after it stopped. If the last
+broker's disk is lost, ``forget_cluster_node --offline`` on the previous one promotes stopped mirrors and lets it boot
+first. The lost broker then rejoins as a new node.
 """
 
 from __future__ import annotations
@@ -30,14 +29,12 @@ MESSAGES = 100
 
 @dataclass(frozen=True)
 class Forced:
-    """``alone``: how the forced broker came up. ``confirmed`` and ``left``: persistent messages by queue, before and afterwards; None:
-    nobody knows the queue any more. ``knew_before``: who of the others had the late queue before they were stopped.
-    """
+    """Persistent messages by queue before and after a forced boot."""
 
     alone: Alone
     confirmed: dict[str, int]
-    knew_before: frozenset[str]
-    left: dict[str, int | None]
+    knew_before: frozenset[str]  # the other brokers that had the late queue before they stopped
+    left: dict[str, int | None]  # None if the queue no longer exists
 
 
 @experiment(seconds=75)
@@ -80,26 +77,24 @@ WIPE = 'rm -rf "${RABBITMQ_MNESIA_BASE:-/var/lib/rabbitmq/mnesia}"'
 
 @dataclass
 class Without:
-    """``alone``: how the survivor came up that had forgotten the lost broker. ``members``: whom the survivors knew then. ``led_by`` and
-    ``left``: the mirrored queue's new leader, and persistent messages by queue; None: nobody knows the queue any more.
-    """
+    """The state of the survivors after they have forgotten the lost broker."""
 
     alone: Alone = field(default_factory=Alone)
     members: dict[str, frozenset[str]] = field(default_factory=dict)
-    led_by: str | None = None
-    left: dict[str, int | None] = field(default_factory=dict)
+    led_by: str | None = None  # the mirrored queue's new leader
+    left: dict[str, int | None] = field(default_factory=dict)  # None if the queue no longer exists
 
 
 @dataclass(frozen=True)
 class LostForGood:
-    """``without``: as the survivors were by themselves. ``left_after``: messages by queue once a blank broker had taken the place."""
+    """Observations of the recovery from a lost disk."""
 
     lost: str
     survivors: frozenset[str]
     confirmed: dict[str, int]
     led_before: str | None
     without: Without
-    left_after: dict[str, int | None]
+    left_after: dict[str, int | None]  # messages by queue after a new broker has replaced the lost one
 
 
 @experiment(seconds=90)
@@ -124,7 +119,10 @@ def the_last_broker_that_was_up_is_lost_for_good(stage: Stage) -> LostForGood:
 
 
 def _lost(cluster: Cluster, survivors: tuple[Node, Node], lost: Node, seen: Without) -> Fault:
-    """Healed as its operator does it; what the survivors have by themselves is noted in ``seen`` on the way."""
+    """Kill the brokers in turn and wipe the last one's disk.
+
+    The heal follows the operator's procedure, and records the survivors' state in ``seen``.
+    """
     a, b = survivors
 
     def inject() -> None:
@@ -158,19 +156,19 @@ def _await_missed(node: Node, by: tuple[Node, ...]) -> None:
     await_match(
         lambda: [one.running_peers() for one in by],
         lambda views: not any(node.name in view for view in views),
-        what=f"{node} missed by its peers",
+        what=f"the peers of {node} to report it down",
         within=seconds(15),
         ignore=(ToolFailed,),
     )
 
 
 def _await_together(survivors: tuple[Node, Node]) -> dict[str, frozenset[str]]:
-    """Whom each knows, once both run and see each other."""
+    """Return each survivor's list of members once both see each other running."""
     names = frozenset(node.name for node in survivors)
     await_match(
         lambda: [node.running_peers() for node in survivors],
         lambda views: all(view == names for view in views),
-        what=f"{' and '.join(map(str, survivors))} together",
+        what=f"{' and '.join(map(str, survivors))} to form a cluster",
         within=seconds(90),
         ignore=(ToolFailed,),
         error=InvariantNotUpheld,

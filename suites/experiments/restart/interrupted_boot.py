@@ -1,4 +1,4 @@
-"""A broker is killed while it boots, twice, and started again: as with a service manager that loses patience."""
+"""Kill a broker twice while it boots, as a service manager with a short start timeout would."""
 
 from __future__ import annotations
 
@@ -22,74 +22,71 @@ from pytest_rmqha.workload.history import History
 
 Ports = frozenset[int]
 Moment = Callable[[Node, float], bool]
-"""Has the broker that was started at that time come so far?"""
+"""Returns whether a broker that was started at the given time has reached a stage of its boot."""
 AGAIN = 3
-"""How often a boot that was faster than anybody looked is begun anew: the last of its moments lasts 0.7 s."""
+"""A boot is repeated if polling missed the stage. The last stage lasts only 0.7 s."""
 
 
 @dataclass(frozen=True)
 class Interrupted:
-    """``served``: at each kill, the ports beside those of the cluster that the broker had opened; none while it boots.
-
-    ``whole_after``: seconds from the last start until everybody saw everybody.
-    """
+    """Observations of interrupted boots."""
 
     history: History
     victim: str
-    served: tuple[Ports, ...]
-    whole_after: float
+    served: tuple[Ports, ...]  # client ports open at each kill; none if it was still booting
+    whole_after: float  # seconds from the last start until all nodes saw each other
 
 
 @experiment(seconds=55)
 def a_broker_is_killed_twice_while_it_boots(stage: Stage) -> Interrupted:
     keeper, victim, *_ = stage.cluster.nodes
     workload = stage.workload(stage.replicated("ha.load", home=keeper), stage.quorum("quorum.load", home=keeper))
-    moments = (_is_reachable, _is_reachable if stage.line.metadata_needs_majority else _loads_tables)
+    boot_stages = (_is_reachable, _is_reachable if stage.line.metadata_needs_majority else _loads_tables)
     served: list[Ports] = []
 
     with workload.running():
         await_written(stage.cluster, "quorum.load")
-        with stage.chaos.inject(_killed_while_it_boots(stage.cluster, victim, moments, served)):
+        with stage.chaos.inject(_killed_while_it_boots(stage.cluster, victim, boot_stages, served)):
             workload.await_progress(within=seconds(15))
-        whole = since_the_start(stage)
-    return Interrupted(workload.history, str(victim), tuple(served), whole)
+        healthy_after = since_the_start(stage)
+    return Interrupted(workload.history, str(victim), tuple(served), healthy_after)
 
 
-def _killed_while_it_boots(cluster: Cluster, node: Node, moments: Sequence[Moment], served: list[Ports]) -> Fault:
-    """Killed, started, and killed again at each of the moments. What it had opened by then is added to ``served``."""
+def _killed_while_it_boots(cluster: Cluster, node: Node, boot_stages: Sequence[Moment], served: list[Ports]) -> Fault:
+    """Kill a broker, then start it and kill it again at each of the given stages of its boot."""
 
     def inject() -> None:
         node.kill()
-        served.extend(_killed_in_the_middle(node, has_come) for has_come in moments)
+        served.extend(_killed_in_the_middle(node, has_reached) for has_reached in boot_stages)
 
-    title = f"{node} killed, and {len(moments)} times again while it boots"
+    title = f"{node} killed, and {len(boot_stages)} times again while it boots"
     return dataclasses.replace(killed(cluster, node), title=title, inject=inject)
 
 
-def _killed_in_the_middle(node: Node, has_come: Moment) -> Ports:
-    """Started and killed; returns what it had opened by then, which is nothing unless every try came too late."""
+def _killed_in_the_middle(node: Node, has_reached: Moment) -> Ports:
+    """Start the broker and kill it at a boot stage. Return its open client ports: none unless every kill was late."""
     served: Ports = frozenset()
     for _ in range(AGAIN):
         started = clock.now()
         node.start()
-        served = _await_boot(node, started, has_come)
+        served = _await_boot(node, started, has_reached)
         node.kill()
         if not served:
             break
     return served
 
 
-def _await_boot(node: Node, since: float, has_come: Moment) -> Ports:
-    """What it has opened when it has come so far: nothing, or it went on faster than anybody looked."""
+def _await_boot(node: Node, since: float, has_reached: Moment) -> Ports:
+    """Wait for a boot stage. Return the open client ports, which are empty unless the stage was missed."""
 
-    def look() -> tuple[bool, Ports]:
+    def poll() -> tuple[bool, Ports]:
         ports = listens_on(node)
-        return DISTRIBUTION in ports and has_come(node, since), served_on(ports)
+        return DISTRIBUTION in ports and has_reached(node, since), served_on(ports)
 
     _, served = await_match(
-        look,
+        poll,
         lambda seen: seen[0] or bool(seen[1]),
-        what=f"{node} in the middle of its boot",
+        what=f"{node} to reach the middle of its boot",
         within=seconds(30),
         every=0.05,
         ignore=(ToolFailed,),
@@ -98,7 +95,7 @@ def _await_boot(node: Node, since: float, has_come: Moment) -> Ports:
 
 
 def _is_reachable(_node: Node, _since: float) -> bool:
-    """Its distribution port listens, which is asked before."""
+    """Return True, because the caller has already checked the distribution port."""
     return True
 
 

@@ -1,6 +1,6 @@
-"""The single mode: one broker, stopped, killed, its application stopped, restarted, with nothing else to fall back on.
+"""A single broker that is stopped, killed, restarted, or has its application stopped.
 
-B12's objects and messages lie beside the load. Up to 4.2 a queue may be neither durable nor exclusive; 4.3 refuses it.
+For B12, durable and non-durable resources and messages exist alongside the load.
 """
 
 from __future__ import annotations
@@ -24,19 +24,15 @@ NO_PROMISE = ("transient.durable", "persistent.fleeting")
 
 @dataclass(frozen=True)
 class Seen:
-    """``arrived``: stream -> (confirmed before, delivered after). ``fleeting_queue``: this broker takes one.
-
-    ``objects_*``: what it lists of the durable and fleeting ones. ``durable``: the queues that a restart keeps; ``states``:
-    queue -> its state afterwards, "" where it tells none.
-    """
+    """Observations of a restart of the only broker."""
 
     history: History
-    arrived: dict[str, tuple[int, int]]
+    arrived: dict[str, tuple[int, int]]  # stream -> (confirmed before, delivered after)
     objects_before: Objects
     objects_after: Objects
-    fleeting_queue: bool
-    durable: frozenset[str]
-    states: dict[str, str]
+    fleeting_queue: bool  # whether non-durable, non-exclusive queues are allowed
+    durable: frozenset[str]  # the queues that must survive
+    states: dict[str, str]  # queue -> state after the restart, or "" if it reported none
 
 
 def the_only_broker_is_stopped(stage: Stage) -> Seen:
@@ -55,25 +51,25 @@ def the_only_broker_is_restarted(stage: Stage) -> Seen:
     return _through(stage, restarted)
 
 
-def _through(stage: Stage, strike: Callable[[Cluster, Node], Fault]) -> Seen:
+def _through(stage: Stage, make_fault: Callable[[Cluster, Node], Fault]) -> Seen:
     only, vhost = stage.cluster.nodes[0], stage.cluster.vhost
-    takes_fleeting = takes_a_fleeting_queue(only)
+    allows_non_durable = takes_a_fleeting_queue(only)
     workload = stage.workload(stage.cluster.declare("loaded"))
-    declare_both_kinds(stage.cluster, fleeting_queue=takes_fleeting)
+    declare_both_kinds(stage.cluster, fleeting_queue=allows_non_durable)
     parked = stage.quorum("quorum.parked")
     workload.prepare()
     workload.publish_some("durable.queue", PERSISTENT, stream="persistent.durable")
     workload.publish_some("durable.queue", TRANSIENT, stream="transient.durable", persistent=False)
-    if takes_fleeting:
+    if allows_non_durable:
         workload.publish_some("fleeting.queue", PERSISTENT, stream="persistent.fleeting")
     workload.publish_some(parked, PERSISTENT, stream="persistent.quorum")
     workload.publish_some(parked, TRANSIENT, stream="transient.quorum", persistent=False)
     before = objects_of(only, vhost)
-    if strike is killed:  # a broker that stops in good order closes Ra's file itself
+    if make_fault is killed:  # a graceful stop flushes Ra's file
         await_written(stage.cluster, parked)
 
     with workload.running():
-        with stage.chaos.inject(strike(stage.cluster, only)):
+        with stage.chaos.inject(make_fault(stage.cluster, only)):
             pass
         states = states_of_queues(stage.cluster)
         after = objects_of(only, vhost)
@@ -82,10 +78,10 @@ def _through(stage: Stage, strike: Callable[[Cluster, Node], Fault]) -> Seen:
     arrived = {s.name: (s.confirmed.count(), s.delivered.count()) for s in workload.history.streams}
     workload.leave_out(lambda stream: stream in NO_PROMISE)
     durable = frozenset({*workload.queues, "durable.queue", parked})
-    return Seen(workload.history, arrived, before, after, takes_fleeting, durable, states)
+    return Seen(workload.history, arrived, before, after, allows_non_durable, durable, states)
 
 
 def takes_a_fleeting_queue(node: Node) -> bool:
-    """Release notes of 4.3.0: ``transient_nonexcl_queues`` is denied by default."""
+    """Return False from 4.3.0 on, which denies ``transient_nonexcl_queues`` by default (see its release notes)."""
     version = str(node.api.get("overview")["rabbitmq_version"])
     return Line(line_for(version) or version).allows_transient_queues

@@ -1,6 +1,6 @@
-"""The whole cluster goes down under load and comes back: three orders of one fault.
+"""Restarts of the entire cluster under load, in three different orders.
 
-Beside the load lie parked messages in queues that nobody consumes, so that what a restart keeps can be counted.
+Queues without consumers hold a known number of messages, so that the survivors can be counted.
 """
 
 from __future__ import annotations
@@ -33,35 +33,24 @@ A_BINARY = re.compile(r'<<(?:"([A-Za-z0-9+/=]*)")?>>')
 
 @dataclass(frozen=True)
 class Seen:
-    """``left``: messages by parked queue after the restart; ``owed``: how many each had to have.
-
-    ``whole_after``: seconds from the last start to a whole cluster.
-    ``alone``: how the broker that was stopped last started; None where the metadata store needs a majority.
-
-    ``names``: the one set at run time, then what each node and the VIP say after the restart, empty where the VIP lets nobody
-    in; the VIP has no name where no haproxy.cfg listens for the management. ``configured_names``: what the brokers' own configuration calls the cluster, which RabbitMQ sets again at every boot;
-    empty where it says nothing. ``brokers``: how many say a name.
-    """
+    """Observations of a cluster restart."""
 
     history: History
-    left: dict[str, int]
-    owed: dict[str, int]
-    whole_after: float
-    alone: Alone | None = None
+    left: dict[str, int]  # messages by parked queue after the restart
+    owed: dict[str, int]  # messages that each must have
+    whole_after: float  # seconds from the last start until the cluster was healthy
+    alone: Alone | None = None  # the broker that was stopped last; None if metadata needs a majority
     lonely: Lonely | None = None
     transient_before: int = 0
-    names: tuple[str, ...] = ()
-    configured_names: frozenset[str] = frozenset()
+    names: tuple[str, ...] = ()  # the cluster name set at run time, then each node's, then the VIP's ("" if no login)
+    configured_names: frozenset[str] = frozenset()  # from the configuration; RabbitMQ reapplies them at boot
     management_at_the_vip: bool = True
-    brokers: int = 3
+    brokers: int = 3  # how many of the names are from brokers
 
 
 @experiment(seconds=41)
 def the_last_stopped_starts_first(stage: Stage) -> Seen:
-    """The documented order: the broker that was stopped last is up before the others are started.
-
-    Where the metadata store needs a majority nobody comes up alone: the second is started with the first.
-    """
+    """Restart in the documented order. If metadata needs a majority, start the others without waiting for the first."""
     cluster = stage.cluster
     backwards = cluster.nodes[::-1]
     alone: list[Alone] = []
@@ -78,22 +67,22 @@ def the_last_stopped_starts_first(stage: Stage) -> Seen:
         finally:
             start_in_order(backwards[together:])
 
-    whole_stop = stopped_whole(cluster, stop=cluster.nodes, start=backwards)
-    fault = dataclasses.replace(whole_stop, heal=start_the_last_then_the_others)
+    stop_all = stopped_whole(cluster, stop=cluster.nodes, start=backwards)
+    fault = dataclasses.replace(stop_all, heal=start_the_last_then_the_others)
     with ThreadPoolExecutor(max_workers=len(cluster.nodes)) as pool:
         configured = frozenset(filter(None, pool.map(configured_name, cluster.nodes)))
     name = f"renamed-{stage.started:.0f}"
     with _renamed(cluster, name):
-        workload, owed, left, whole = through(stage, fault)
+        workload, expected, left, healthy_after = through(stage, fault)
 
-        said = [str(node.api.get("cluster-name")["name"]) for node in cluster.nodes]
+        reported = [str(node.api.get("cluster-name")["name"]) for node in cluster.nodes]
         is_behind = stage.services.management_at_vip is not None
-        names = (*said, *(sorted(logged_in(stage, clock.now()).names or {""}) if is_behind else ()))
+        names = (*reported, *(sorted(logged_in(stage, clock.now()).names or {""}) if is_behind else ()))
     return Seen(
         workload.history,
         left,
-        owed,
-        whole,
+        expected,
+        healthy_after,
         alone=alone[0] if alone else None,
         names=(name, *names),
         configured_names=configured,
@@ -103,10 +92,10 @@ def the_last_stopped_starts_first(stage: Stage) -> Seen:
 
 
 def _stopped_together(cluster: Cluster) -> int:
-    """How many brokers are the last to go, when all are stopped one after the other: of three always one.
+    """Return how many brokers stop last when all are stopped in turn.
 
-    Of five, two are left when the third is stopped, and under ``pause_minority`` these stop serving at the same moment. Which of them
-    was the last nobody can tell, and one may wait for the other: they are started together.
+    Of five under ``pause_minority``, the last two pause at the same moment and may wait for each other, so they must be
+    started together.
     """
     minority = len(cluster.nodes) // 2
     return minority if minority > 1 and partition_strategy(cluster.nodes[0].evaluate) == "pause_minority" else 1
@@ -114,56 +103,58 @@ def _stopped_together(cluster: Cluster) -> int:
 
 @contextmanager
 def _renamed(cluster: Cluster, name: str) -> Iterator[None]:
-    """The cluster has its own name again afterwards; a play that broke off says why it did, and not that nobody took the name."""
+    """Rename the cluster within the block. A failure to restore the name does not mask the experiment's own error."""
     original = cluster.any_answering().api.get("cluster-name")["name"]
 
-    def call_it(what: str) -> None:
+    def rename(what: str) -> None:
         cluster.any_answering().api.ask("PUT", "cluster-name", {"name": what})
 
-    call_it(name)
+    rename(name)
     try:
         yield
     except BaseException:
         with suppress(HarnessError):
-            call_it(original)
+            rename(original)
         raise
-    call_it(original)
+    rename(original)
 
 
 @experiment(seconds=44)
 def the_first_stopped_starts_and_the_last_one_joins_in_time(stage: Stage) -> Seen:
     first, *others = stage.cluster.nodes
-    lonely: list[Lonely] = []
-    whole_stop = stopped_whole(stage.cluster, stop=stage.cluster.nodes, start=stage.cluster.nodes)
+    waits: list[Lonely] = []
+    stop_all = stopped_whole(stage.cluster, stop=stage.cluster.nodes, start=stage.cluster.nodes)
 
     def start_the_first_alone() -> None:
         started = clock.now()
         start_in_order((first,))
         try:
-            lonely.append(watched_alone(first, started, stage.line))
+            waits.append(watched_alone(first, started, stage.line))
         finally:
             start_in_order(others[::-1])
 
     numbers = [str(number) for number in range(1, len(others) + 2)]
     then = f"{', '.join(numbers[:1:-1])} and 2"
-    title = f"whole cluster stopped in the order {''.join(numbers)}, first 1 started alone, then {then}"
-    fault = dataclasses.replace(whole_stop, title=title, heal=start_the_first_alone)
-    workload, owed, left, whole = through(stage, fault)
-    return Seen(workload.history, left, owed, whole, lonely=lonely[0])
+    title = f"cluster stopped in the order {', '.join(numbers)}; node 1 started alone, then {then}"
+    fault = dataclasses.replace(stop_all, title=title, heal=start_the_first_alone)
+    workload, expected, left, healthy_after = through(stage, fault)
+    return Seen(workload.history, left, expected, healthy_after, lonely=waits[0])
 
 
 @experiment(seconds=21)
 def everything_is_killed_at_once(stage: Stage) -> Seen:
-    workload, owed, left, whole = through(stage, killed_whole(stage.cluster), transient=TRANSIENT, sudden=True)
-    return Seen(workload.history, left, owed, whole, transient_before=TRANSIENT)
+    workload, expected, left, healthy_after = through(
+        stage, killed_whole(stage.cluster), transient=TRANSIENT, sudden=True
+    )
+    return Seen(workload.history, left, expected, healthy_after, transient_before=TRANSIENT)
 
 
 def through(
     stage: Stage, fault: Fault, transient: int = 0, *, sudden: bool = False
 ) -> tuple[Workload, dict[str, int], dict[str, int], float]:
-    """Load, parked messages, the fault, and what is left of the parked ones afterwards: owed, left, seconds until all was whole.
+    """Apply the fault under load. Return the workload, the expected and actual message counts, and the recovery time.
 
-    A quorum queue writes every message to disk, whatever its publisher asked for. ``sudden``: no broker has the time to write.
+    Quorum queues also keep transient messages. Set ``sudden`` if the fault leaves the brokers no time to write.
     """
     first = stage.cluster.nodes[0]
     parked = (stage.replicated("parked.ha", home=first), stage.cluster.declare("parked.plain", home=first))
@@ -181,7 +172,7 @@ def through(
     with workload.running():
         with stage.chaos.inject(fault):
             pass
-        whole = clock.now() - max(
+        healthy_after = clock.now() - max(
             e.at + float(str(e.data.get("took", 0))) for e in stage.events if e.kind == "fault.healed"
         )
         left = {queue: stage.cluster.settled_messages(queue, first) for queue in parked}
@@ -189,14 +180,14 @@ def through(
             workload.consume(queue)
     workload.leave_out(lambda stream: stream.startswith("transient."))
     replicated, plain = parked
-    owed = {replicated: PERSISTENT + (0 if stage.line.has_mirrors else transient), plain: PERSISTENT}
-    return workload, owed, left, whole
+    expected = {replicated: PERSISTENT + (0 if stage.line.has_mirrors else transient), plain: PERSISTENT}
+    return workload, expected, left, healthy_after
 
 
 def configured_name(node: Node) -> str:
-    """The cluster's name in the node's own configuration as it runs, whichever file says it; empty if none does."""
+    """Return the ``cluster_name`` in the node's running configuration, or ""."""
     name = 'rabbit_data_coercion:to_binary(application:get_env(rabbit, cluster_name, ""))'
-    said = node.evaluate(f"base64:encode({name}).")
-    if (found := A_BINARY.search(said)) is None:
-        raise ToolFailed(f"{node} does not tell its configured cluster_name: {said.strip()[:100]!r}")
+    output = node.evaluate(f"base64:encode({name}).")
+    if (found := A_BINARY.search(output)) is None:
+        raise ToolFailed(f"could not read the configured cluster_name of {node}: {output.strip()[:100]!r}")
     return base64.b64decode(found[1] or "").decode(errors="replace")

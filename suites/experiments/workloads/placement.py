@@ -1,4 +1,4 @@
-"""Who is connected where: a balancer deals connections out, so a client on a certain broker has to be looked for."""
+"""Placement of a client on a given broker, although the balancer chooses where each connection goes."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ MOST = 20
 def someone_on(
     node: Node, queue: str, workload: Workload, cluster: Cluster, *, patience: float | None = None
 ) -> tuple[str, ...]:
-    """Publishers to a queue led elsewhere whose connection is on ``node``; () if the balancer sends none of them there.
+    """Open publishers through the VIP until some are routed to ``node``. Return those, or () if none is.
 
-    ``patience``: seconds that they wait for a confirm before they connect anew by themselves (None: as the client has it).
-    The API tells of a connection up to 5 s after it is there, so as many are opened at once as there are brokers.
+    ``patience`` is their confirm timeout in seconds (None: the client's default). The API lists a connection up to 5 s
+    late, so they are opened in batches of one per broker.
     """
-    deal = len(cluster.nodes)
-    for first in range(0, MOST, deal):
-        streams = [f"elsewhere.{number}" for number in range(first, first + deal)]
+    batch = len(cluster.nodes)
+    for first in range(0, MOST, batch):
+        streams = [f"elsewhere.{number}" for number in range(first, first + batch)]
         for stream in streams:
             workload.publish(queue, stream=stream, rate=20, window=100, patience=patience)
         seen = await_match(
@@ -31,6 +31,6 @@ def someone_on(
             every=0.1,
             ignore=(ToolFailed,),
         )
-        if there := tuple(stream for stream in streams if seen[stream] == node.name):
-            return there
+        if placed := tuple(stream for stream in streams if seen[stream] == node.name):
+            return placed
     return ()

@@ -22,7 +22,7 @@ READY_WITHIN = seconds(20)
 
 @dataclass(frozen=True)
 class Messages:
-    """What became of the messages of one queue; None for a part of the load that it did not get."""
+    """The outcome for the messages of one queue. A stream is None if the queue did not get that part of the load."""
 
     target: Target
     live: Stream | None
@@ -31,7 +31,7 @@ class Messages:
 
 
 class QueueLoad:
-    """Clients are named by number: a queue's name would make the size of a message depend on it."""
+    """A load on a set of queues. Clients are numbered, so that message sizes do not depend on queue names."""
 
     def __init__(self, stage: Stage, targets: Sequence[Target]) -> None:
         self.stage, self.targets = stage, targets
@@ -58,13 +58,13 @@ class QueueLoad:
         return True
 
     def stop(self) -> None:
-        """Stop every client. The broker owes what the holding consumers had."""
+        """Stop every client. The broker must redeliver the messages that consumers were holding."""
         for target in self._live:
             self.workload.stop(role=self._name(target, "held"))
         self.workload.stop(role="*")
 
     def leave_backlog(self, targets: Sequence[Target]) -> None:
-        """Fill the queues while a consumer acknowledges nothing, then disconnect it, as a fail-over would."""
+        """Fill the queues while a consumer acknowledges nothing, then disconnect it, as a failover would."""
         self._subscribe(targets, "stalled", hold=True, prefetch=HOLDS, reconnect=False)
         for target in targets:
             self._publish(target, "backlog", limit=target.backlog, window=50)
@@ -78,7 +78,7 @@ class QueueLoad:
         )
         for target in targets:
             self.workload.stop(role=self._name(target, "stalled"))
-        # One fail-over can return a message twice. Do so on purpose, or a delivery limit of 1 would fail by chance.
+        # One failover can return a message twice. Do so on purpose, or a delivery limit of 1 would fail by chance.
         twice = [target for target in targets if target.queue.limit("delivery-limit") == 1]
         self._subscribe(twice, "stalled", hold=True, prefetch=HOLDS, reconnect=False)
         with contextlib.suppress(NoVerdict):  # the backlog may have expired already

@@ -1,7 +1,7 @@
-"""The standard load with short heartbeats, for faults that leave sessions behind that nobody ends.
+"""The standard load with short heartbeats, for faults that leave stale sessions.
 
-A VIP that moves away from a living (or frozen) haproxy leaves the consumers' old sessions at the brokers, with up to 200
-prefetched messages each. With the reference's heartbeat of 20 s that costs each play a minute; with 4 s it costs 8.
+When the VIP leaves a running or frozen HAProxy, each old consumer session keeps up to 200 prefetched messages until its
+heartbeat expires. That takes a minute with the reference heartbeat of 20 s, and 8 s with 4 s.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ HEARTBEAT = 4
 
 
 def load_with_quick_heartbeats(stage: Stage) -> Workload:
-    """One mirrored and one quorum queue, led by different brokers."""
+    """Return a load on a replicated and a quorum queue that are led by different brokers."""
     first, second, *_ = stage.cluster.nodes
     workload = stage.workload(stage.replicated("ha.load", home=first), stage.quorum("quorum.load", home=second))
     workload.access = dataclasses.replace(workload.access, heartbeat=HEARTBEAT)

@@ -1,4 +1,4 @@
-"""A prefetched batch that its consumer holds unacknowledged while the queue's leader is struck."""
+"""A prefetched batch that a consumer holds unacknowledged while the queue's leader fails."""
 
 from __future__ import annotations
 
@@ -15,32 +15,28 @@ BATCH = 50
 
 
 def hold_a_batch(workload: Workload, queue: str, on: Node, *, reconnect: bool = True) -> None:
-    """Publish the batch (stream ``batch.<queue>``) and hold all of it in one consumer, connected to ``on`` itself."""
+    """Publish the stream ``batch.<queue>`` and hold all of it in a consumer that is connected directly to ``on``."""
     stream = f"batch.{queue}"
     workload.publish_some(queue, BATCH, stream=stream)
     workload.consume(queue, role=f"holder.{queue}", host=on.address, hold=True, prefetch=2 * BATCH, reconnect=reconnect)
     await_match(
         lambda: workload.progress()[stream][1],
         lambda held: held == BATCH,
-        what=f"the whole batch of {queue} held by its consumer",
+        what=f"the consumer of {queue} to hold the entire batch",
         within=seconds(15),
     )
 
 
 def redelivered_to_its_holder(stage: Stage, workload: Workload, queue: str) -> int:
-    """How many of the batch have come a second time to the consumer that holds it.
-
-    A promoted mirror delivers all of them, and they are waited for; a quorum queue knows who holds them.
-    """
+    """Return the number of redeliveries to the holder. A promoted mirror redelivers all; a quorum queue need not."""
     return await_redelivered(workload, queue) if stage.line.has_mirrors else _again(workload, queue)
 
 
 def await_redelivered(workload: Workload, queue: str) -> int:
-    """All of the batch, once they have come a second time."""
     return await_match(
         lambda: _again(workload, queue),
         lambda repeated: repeated >= BATCH,
-        what=f"the batch of {queue} delivered again",
+        what=f"the batch of {queue} to be redelivered",
         within=seconds(20),
         error=InvariantNotUpheld,
     )
@@ -51,10 +47,10 @@ def _again(workload: Workload, queue: str) -> int:
 
 
 def delivery_counts(cluster: Cluster, queue: str, via: Node, timeout: float) -> dict[int, int]:
-    """How often a message was given out before -> messages that say so, read once through the API and put back.
+    """Return the number of messages per delivery count, by reading the batch through the API and requeuing it.
 
-    A quorum queue takes a dead consumer's messages back in one step, so the first answer with any has them all. ``timeout``: how
-    long it lets a consumer whose broker is gone keep them.
+    A quorum queue requeues a lost consumer's messages in one step, so the first non-empty answer is complete.
+    ``timeout`` is how long the queue waits before it does so.
     """
 
     def peek() -> list[dict[str, object]]:
@@ -64,7 +60,7 @@ def delivery_counts(cluster: Cluster, queue: str, via: Node, timeout: float) -> 
     found = await_match(
         peek,
         bool,
-        what=f"the batch of {queue} back in the queue",
+        what=f"the batch of {queue} to be requeued",
         within=seconds(20 + timeout),
         every=0.5,
         ignore=(ToolFailed, KeyError),
@@ -74,7 +70,7 @@ def delivery_counts(cluster: Cluster, queue: str, via: Node, timeout: float) -> 
 
 
 def let_go(workload: Workload, queue: str) -> None:
-    """End the holder and consume what it held."""
+    """Stop the holder and consume what it held."""
     workload.stop(role=f"holder.{queue}", within=30)
     workload.consume(queue)
 
@@ -82,7 +78,7 @@ def let_go(workload: Workload, queue: str) -> None:
 def _delivery_count(message: dict[str, object]) -> int:
     properties = message.get("properties")
     headers = properties.get("headers", {}) if isinstance(properties, dict) else {}
-    return int(headers.get("x-acquired-count", headers.get("x-delivery-count", 0)))  # the first is 4.3's word for it
+    return int(headers.get("x-acquired-count", headers.get("x-delivery-count", 0)))  # renamed in 4.3
 
 
 def _stream(workload: Workload, name: str) -> Stream:

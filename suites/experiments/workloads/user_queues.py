@@ -1,4 +1,4 @@
-"""Reads the user's queues from the broker, and leaves them after an experiment as the definitions declare them."""
+"""Access to the user's queues, which are restored to their declared state after an experiment."""
 
 from __future__ import annotations
 
@@ -28,16 +28,16 @@ Entry = Mapping[str, Any]
 
 @dataclass(frozen=True)
 class UserQueues:
-    """``unread``: queues whose settings the broker did not report, because they expired first or have no statistics."""
+    """The user's queues as the broker reports them."""
 
     queues: tuple[Queue, ...]
-    unread: tuple[str, ...]
+    unread: tuple[str, ...]  # queues without reported settings, because they expired or have no statistics
     notes: tuple[Note, ...]
 
 
 @contextlib.contextmanager
 def user_queues(stage: Stage) -> Iterator[UserQueues]:
-    """Provide the user's queues. In vhosts without one to load, those of an assumed application exist in the block."""
+    """Yield the user's queues. A vhost without a testable queue gets assumed ones for the duration of the block."""
     temporary = restore_deleted(stage)
     entries = with_policies(stage.cluster, _is_users)
     assumed: Mapping[str, Sequence[Entry]] = {}
@@ -94,7 +94,7 @@ def read_inventory(stage: Stage, queues: Sequence[Queue]) -> Inventory:
 
 
 def restore_deleted(stage: Stage) -> set[tuple[str, str]]:
-    """Declare the durable auto-delete and expiring queues again, as their applications would; return vhost and name of each."""
+    """Redeclare durable auto-delete and expiring queues, as their applications would. Return their vhosts and names."""
     files = stage.stack.configuration.definitions
     temporary = self_deleting_queues(files)
     if not temporary:
@@ -117,7 +117,7 @@ def restore_deleted(stage: Stage) -> set[tuple[str, str]]:
 
 @contextlib.contextmanager
 def load_access(stage: Stage, queues: Collection[Queue]) -> Iterator[None]:
-    """Let the load client into the vhosts of these queues, and purge them afterwards."""
+    """Grant the load client access to the vhosts of these queues within the block, and purge the queues afterwards."""
     vhosts = sorted({queue.vhost for queue in queues} - {stage.cluster.vhost})
     try:
         for vhost in vhosts:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.experiment import experiment
@@ -37,7 +38,7 @@ class Alarm:
 @experiment(seconds=11)
 def one_broker_has_a_memory_alarm(stage: Stage) -> Alarm:
     keeper, *_, short_of_memory = stage.cluster.nodes
-    workload = stage.workload(stage.replicated("ha.load", home=keeper), stage.quorum("quorum.load", home=keeper))
+    workload = load_led_by(stage, keeper)
     stage.replicated(QUEUE, home=keeper)
     workload.prepare()
     workload.publish_some(QUEUE, BACKLOG, stream="backlog")

@@ -15,16 +15,21 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from experiments.probes.logs import lines_since
+from experiments.probes.polling import poll_until
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.errors import BudgetSpent
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.history import PROBER, Connect, History
 
 NOTIFY_LOG = "/var/log/keepalived/notify.log"
 NOTICE = re.compile(r"(?P<at>\S+Z) INSTANCE \S+ (?P<state>MASTER|BACKUP|FAULT|STOP) \d+")
 TRANSITION = re.compile(r"Server (?P<server>\S+/\S+) is (?P<state>UP|DOWN)\b")
+SESSION = re.compile(r"\S+:\d+ \[(?P<accepted>[^\]]+)\] \S+ amqp_brokers/\S+ \d+/\d+/(?P<lasted>\d+) ")
+ACCEPTED = "%d/%b/%Y:%H:%M:%S.%f"
+SLACK = 0.5  # between the log's wall clock and the harness's clock, which is anchored once
+ORDER = 0.5  # HAProxy's threads may log out of order on a busy host
+WRITTEN_WITHIN = seconds(10)
 
 
 @dataclass(frozen=True)
@@ -76,13 +81,6 @@ def _in_order(pairs: Iterable[tuple[str, str]]) -> dict[str, tuple[str, ...]]:
     return found
 
 
-SESSION = re.compile(r"\S+:\d+ \[(?P<accepted>[^\]]+)\] \S+ amqp_brokers/\S+ \d+/\d+/(?P<lasted>\d+) ")
-ACCEPTED = "%d/%b/%Y:%H:%M:%S.%f"
-SLACK = 0.5  # between the log's wall clock and the harness's clock, which is anchored once
-ORDER = 0.5  # HAProxy's threads may log out of order on a busy host
-WRITTEN_WITHIN = seconds(10)
-
-
 @dataclass(frozen=True)
 class Line:
     """A finished session that reached a broker. Times are monotonic seconds."""
@@ -127,16 +125,9 @@ def logged(balancer: Balancer, sessions: Sequence[Connect], since: float) -> Log
         missing = (f"{c.role} at +{c.at - since:.1f} s" for c in unmatched(sessions, lines))
         return Logged(len(sessions), tuple(missing), out_of_order(lines, since))
 
-    try:
-        return await_match(
-            ask,
-            lambda seen: not seen.missing,
-            what=f"every session in {balancer}'s log",
-            within=WRITTEN_WITHIN,
-            every=0.5,
-        )
-    except BudgetSpent:
-        return ask()
+    return poll_until(
+        ask, lambda seen: not seen.missing, what=f"every session in {balancer}'s log", within=WRITTEN_WITHIN, every=0.5
+    )
 
 
 def parsed(lines: Sequence[str]) -> tuple[Line, ...]:

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 
 from experiments.balancers.split_brain import TwoHolders, two_balancers_hold_the_vip
 from experiments.partitions.isolated_backend import metadata_led_by_another_than
-from experiments.workloads.placement import someone_on
+from experiments.probes.polling import poll_until
+from experiments.workloads.placement import load_led_by, someone_on
 from experiments.workloads.short_heartbeats import load_with_quick_heartbeats
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
@@ -34,6 +35,7 @@ DOWN_WITHIN = seconds(15)
 MOVED_WITHIN = seconds(2)
 PATIENT = 60.0
 """Seconds. Longer than the freeze, so a client that reconnects was disconnected by a balancer."""
+BLACK_HOLE = 12.0  # seconds; longer than any outage that a balancer promise allows
 
 
 @dataclass(frozen=True)
@@ -87,7 +89,7 @@ def a_broker_is_frozen(stage: Stage) -> Frozen:
     keeper, *_, victim = stage.cluster.nodes
     if stage.line.metadata_needs_majority:  # freezing the metadata leader affects more than its clients
         victim = metadata_led_by_another_than(keeper, stage.cluster)
-    workload = stage.workload(stage.replicated("ha.load", home=keeper), stage.quorum("quorum.load", home=keeper))
+    workload = load_led_by(stage, keeper)
     amqp = {balancer: amqp_servers(balancer, victim) for balancer in stage.balancers}
     # A broker that a balancer does not list cannot be drained there, which does not prevent a verdict.
     others = {
@@ -174,21 +176,24 @@ def _moved(stage: Stage, clients: tuple[str, ...], since: float) -> tuple[str, .
         new = (e.subject for e in stage.events if e.kind == "client" and e.text == "connected" and e.at > since)
         return tuple(sorted(set(new) & set(clients)))
 
-    try:
-        return await_match(
-            ask,
-            lambda names: len(names) == len(clients),
-            what=f"clients of the frozen broker ({', '.join(clients)}) to reconnect",
-            within=MOVED_WITHIN,
-            every=0.05,
-        )
-    except BudgetSpent:
-        return ask()
+    return poll_until(
+        ask,
+        lambda names: len(names) == len(clients),
+        what=f"clients of the frozen broker ({', '.join(clients)}) to reconnect",
+        within=MOVED_WITHIN,
+        every=0.05,
+    )
 
 
 def _load(stage: Stage) -> Workload:
     first, second, *_ = stage.cluster.nodes
     return stage.workload(stage.replicated("ha.load", home=first), stage.quorum("quorum.load", home=second))
+
+
+def takeover_time(stage: Stage, balancer: Balancer, since: float) -> float:
+    """Return when the balancer was first seen holding the VIP after ``since``, or infinity."""
+    own = (e for e in stage.events if e.kind == "vip" and e.data.get("member") == str(balancer) and e.data.get("held"))
+    return min((e.at for e in own if e.at > since), default=math.inf)
 
 
 def taken_over(stage: Stage, successor: Balancer) -> bool:
@@ -210,29 +215,17 @@ def _failover(stage: Stage, make_fault: Callable[[Balancer, Vip], Fault], worklo
             if taken_over(stage, other):
                 workload.await_progress(within=seconds(15))
         workload.await_progress(within=seconds(15))
+    return _summarise(stage, workload, holder, other)
+
+
+def _summarise(stage: Stage, workload: Workload, holder: Balancer, other: Balancer) -> Failover:
     window = (stage.started, clock.now())
     injected_at = next(e.at for e in stage.events if e.kind == "fault.injected")
     events = tuple(stage.timeline.events)
-    own = (e for e in stage.events if e.kind == "vip" and e.data.get("member") == str(other))
-    taken = min((e.at for e in own if e.at > injected_at and e.data.get("held")), default=float("inf"))
+    taken = takeover_time(stage, other, injected_at)
     slow = find_slow_balancer(stage.events, stage.vip.address, holder.service, other.service)
     moves = interruptions(stretches(events, stage.vip.address, window))
     return Failover(workload.history, taken - injected_at, moves, events, window, slow)
-
-
-BLACK_HOLE = 12.0  # seconds; longer than any outage that a balancer promise allows
-
-
-@dataclass(frozen=True)
-class HaproxyFrozen:
-    """Observations of a VIP failover caused by a frozen HAProxy."""
-
-    history: History
-    moved_after: float  # seconds from the freeze until the other balancer alone held the VIP
-    interruptions: int
-    events: tuple[Event, ...]
-    window: tuple[float, float]
-    slow_host: str = ""
 
 
 @dataclass(frozen=True)
@@ -252,7 +245,7 @@ def keepalived_alone_is_killed(stage: Stage) -> TwoHolders:
 
 
 @experiment(seconds=18)
-def haproxy_freezes_on_the_holder(stage: Stage) -> HaproxyFrozen:
+def haproxy_freezes_on_the_holder(stage: Stage) -> Failover:
     holder = stage.vip.holder()
     other = stage.vip.other(holder)
     workload = load_with_quick_heartbeats(stage)
@@ -262,11 +255,7 @@ def haproxy_freezes_on_the_holder(stage: Stage) -> HaproxyFrozen:
             if taken_over(stage, other):
                 workload.await_progress(within=seconds(15))
         workload.await_progress(within=seconds(15))
-    window = (stage.started, clock.now())
-    events = tuple(stage.timeline.events)
-    slow = find_slow_balancer(stage.events, stage.vip.address, holder.service, other.service)
-    moves = interruptions(stretches(events, stage.vip.address, window))
-    return HaproxyFrozen(workload.history, _taken(stage, other) - _struck(stage), moves, events, window, slow)
+    return _summarise(stage, workload, holder, other)
 
 
 @experiment(seconds=53)
@@ -308,13 +297,3 @@ def _await_nobody_served(stage: Stage, workload: Workload) -> frozenset[str]:
 def _is_in_the_process_table(holder: Balancer) -> bool:
     """Return whether an HAProxy process exists, which is all that ``killall -0`` checks."""
     return holder.containers.exec(holder.service, "killall", "-0", "haproxy").code == 0
-
-
-def _struck(stage: Stage) -> float:
-    return next(e.at for e in stage.events if e.kind == "fault.injected")
-
-
-def _taken(stage: Stage, balancer: Balancer) -> float:
-    """Return when the balancer was first seen holding the VIP after the fault, or infinity."""
-    own = (e for e in stage.events if e.kind == "vip" and e.data.get("member") == str(balancer) and e.data.get("held"))
-    return min((e.at for e in own if e.at > _struck(stage)), default=float("inf"))

@@ -23,13 +23,16 @@ from experiments.balancers.balancer_logs import (
     seen_transitions,
     through,
 )
+from experiments.balancers.failover import takeover_time
 from experiments.probes.backup_servers import waiting_brokers
 from experiments.probes.logins import Login, logged_in
+from experiments.probes.polling import poll_until
+from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.config.loading.origin import SECONDS
-from pytest_rmqha.errors import BudgetSpent, ToolFailed
+from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults import node as node_faults
 from pytest_rmqha.faults.vip import haproxy_killed
@@ -82,7 +85,7 @@ class Seen:
 @experiment(seconds=25)
 def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> Seen:
     keeper, victim, *_ = stage.cluster.nodes
-    workload = stage.workload(stage.replicated("ha.load", home=keeper), stage.quorum("quorum.load", home=keeper))
+    workload = load_led_by(stage, keeper)
     holder = stage.vip.holder()
     other = stage.vip.other(holder)
     ramp = slowstart(
@@ -117,7 +120,7 @@ def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> Seen
             workload.await_progress(within=seconds(15))
         snapshots[AFTER] = _look(stage, snapshots, stage.balancers, clock.now())
         workload.await_progress(within=seconds(15))
-    taken = _taken(stage, other, injected_at)
+    taken = takeover_time(stage, other, injected_at)
     quiet = tuple(e for e in stage.events if e.at < undisturbed)
     history, endpoint = workload.history, f"{stage.vip.address}:{stage.services.front.port}"
     return Seen(
@@ -170,15 +173,12 @@ def _pages(stage: Stage, balancers: Sequence[Balancer]) -> tuple[Pages, dict[str
         serving = {str(node): _serves(node) for node in stage.cluster.nodes}
         return {str(b): {str(node): b.sees(node) for node in stage.cluster.nodes} for b in balancers}, serving
 
-    try:
-        return await_match(
-            ask,
-            lambda seen: all(page == told(seen[1]) for page in seen[0].values()),
-            what="the statistics pages to show the state of each broker",
-            within=TOLD_WITHIN,
-        )
-    except BudgetSpent:
-        return ask()
+    return poll_until(
+        ask,
+        lambda seen: all(page == told(seen[1]) for page in seen[0].values()),
+        what="the statistics pages to show the state of each broker",
+        within=TOLD_WITHIN,
+    )
 
 
 def told(serving: dict[str, bool]) -> dict[str, frozenset[str]]:
@@ -240,8 +240,3 @@ def _noticed(balancer: Balancer, since: float) -> tuple[Notice, ...]:
 
 def _last(stage: Stage, kind: str) -> float:
     return max(e.at for e in stage.events if e.kind == kind)
-
-
-def _taken(stage: Stage, balancer: Balancer, injected_at: float) -> float:
-    own = (e for e in stage.events if e.kind == "vip" and e.data.get("member") == str(balancer) and e.data.get("held"))
-    return min((e.at for e in own if e.at > injected_at), default=float("inf"))

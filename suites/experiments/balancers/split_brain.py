@@ -10,15 +10,16 @@ import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from experiments.probes.polling import matches_in_time
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.availability import gaps_under_load
-from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, NoVerdict
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.vip import Vip
-from pytest_rmqha.waiting import Budget, await_match, seconds
+from pytest_rmqha.waiting import Budget, seconds
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
@@ -99,14 +100,10 @@ def _neighbour_is(stage: Stage, holder: Balancer) -> bool:
     def cached() -> str:
         return holder.containers.exec("rmqha-client", "ip", "neigh", "show", stage.vip.address).out
 
-    try:
-        await_match(
-            cached,
-            lambda text: mac in text,
-            what=f"{stage.vip.address} at {mac} in the client's ARP cache",
-            within=seconds(15),
-            every=0.5,
-        )
-    except BudgetSpent:
-        return False
-    return True
+    return matches_in_time(
+        cached,
+        lambda text: mac in text,
+        what=f"{stage.vip.address} at {mac} in the client's ARP cache",
+        within=seconds(15),
+        every=0.5,
+    )

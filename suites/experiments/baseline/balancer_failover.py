@@ -13,6 +13,7 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
+from experiments.probes.polling import matches_in_time
 from experiments.workloads.short_heartbeats import HEARTBEAT
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
@@ -31,6 +32,13 @@ from pytest_rmqha.workload.workload import Workload
 TAKEN_WITHIN = seconds(10)
 APART = 6.0
 """Seconds. Connection failures less than 5 s apart would count as one outage."""
+SHORTEST, LONGEST = 12.0, 90.0
+"""Seconds: three 2 s advertisements, the skew time and a script's first results; and a scenario's longest wait."""
+SLACK = 5.0
+ADVERTISEMENTS = 4  # three missed advertisements, and the skew time, which is less than one more
+STATED = re.compile(r"(?<![\w-])(vrrp_startup_delay|preempt_delay|advert_int|interval|rise)\s+(\d+(?:\.\d+)?)(?![\w.])")
+USUAL = {"advert_int": 1.0, "interval": 1.0, "rise": 1.0}
+COMMENT = re.compile(r"(?:^|\s)[#!].*")
 
 
 @dataclass(frozen=True)
@@ -121,11 +129,9 @@ def _served(stage: Stage, workload: Workload) -> bool:
 
 def _management_answers(stage: Stage) -> bool:
     label = "the management API to answer through the VIP"
-    try:
-        await_match(stage.name_through_the_vip, bool, what=label, within=seconds(10), ignore=(ToolFailed, KeyError))
-    except BudgetSpent:
-        return False
-    return True
+    return matches_in_time(
+        stage.name_through_the_vip, bool, what=label, within=seconds(10), ignore=(ToolFailed, KeyError)
+    )
 
 
 def _await_what_is_due(stage: Stage, within: float) -> None:
@@ -144,10 +150,7 @@ def _interrupted_by_return(stage: Stage, turn: Turn, watched: float) -> tuple[in
     if turn.taken_after is None:
         return 0, "the VIP was not taken over, so the balancer's return could not interrupt clients"
     if watched > LONGEST:
-        return (
-            0,
-            f"keepalived may preempt up to {watched:g} s after a restart; the scenario waits at most {LONGEST:g} s",
-        )
+        return 0, f"keepalived may preempt up to {watched:g} s after a restart; the watch ends at {LONGEST:g} s"
     _await_end_of(stage, clock.now(), watched)
     address = stage.vip.address
     injected_at = max(e.at for e in stage.events if e.kind == "fault.injected")
@@ -172,15 +175,6 @@ def _due_within(stage: Stage) -> float:
     """Return the preemption window over all balancers' configurations, with includes and ``@host`` lines."""
     read_by = (read(stage.stack.config_files[balancer.service]) for balancer in stage.balancers)
     return due_within(line.text for reading in read_by for line in reading.lines)
-
-
-SHORTEST, LONGEST = 12.0, 90.0
-"""Seconds: three 2 s advertisements, the skew time and a script's first results; and a scenario's longest wait."""
-SLACK = 5.0
-ADVERTISEMENTS = 4  # three missed advertisements, and the skew time, which is less than one more
-STATED = re.compile(r"(?<![\w-])(vrrp_startup_delay|preempt_delay|advert_int|interval|rise)\s+(\d+(?:\.\d+)?)(?![\w.])")
-USUAL = {"advert_int": 1.0, "interval": 1.0, "rise": 1.0}
-COMMENT = re.compile(r"(?:^|\s)[#!].*")
 
 
 def due_within(lines: Iterable[str]) -> float:

@@ -9,16 +9,17 @@ from dataclasses import dataclass
 from typing import Any
 
 from experiments.probes.backup_servers import not_ready, waiting_brokers
+from experiments.probes.polling import poll_until
 from experiments.workloads.user_queues import is_judged, user_queues
 from pytest_rmqha.checkers.notes import Note, format_count
 from pytest_rmqha.config.haproxy.binds import Listens, listens
 from pytest_rmqha.config.haproxy.parser import words_of
 from pytest_rmqha.config.source.config_file import haproxy_texts
-from pytest_rmqha.errors import BudgetSpent, ToolFailed
+from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.waiting import seconds
 
 CONNECTIONS = 12
 SERVED_WITHIN = seconds(10)
@@ -85,11 +86,8 @@ class Peace:
         """Describe each broker with too few or too many connections. ``busiest_share`` is the limit in per cent."""
         serving = [node for node in self.nodes if node not in self.waiting]
         found = [f"{node} received no connections" for node in serving if not self.by_broker.get(node)]
-        found += [
-            f"{node} is a backup but received {format_count(n, 'connection')}"
-            for node in self.waiting
-            if (n := self.by_broker.get(node, 0))
-        ]
+        backups = {node: count for node in self.waiting if (count := self.by_broker.get(node, 0))}
+        found += [f"{node} is a backup but received {format_count(n, 'connection')}" for node, n in backups.items()]
         for node, count in self.by_broker.items():
             share = round(100 * count / CONNECTIONS)
             if share > busiest_share and len(serving) > 1:
@@ -133,10 +131,7 @@ def _served(wire: Any, roles: Mapping[str, str | None]) -> int:
         known = wire.ask("progress", within=10)["roles"]
         return sum(bool(known[role]["connected"]) for role in roles)
 
-    try:
-        return await_match(connected, lambda n: n == len(roles), what="idle clients to connect", within=SERVED_WITHIN)
-    except BudgetSpent:
-        return connected()
+    return poll_until(connected, lambda n: n == len(roles), what="idle clients to connect", within=SERVED_WITHIN)
 
 
 def _by_broker(stage: Stage, served: int) -> Mapping[str, int]:
@@ -145,16 +140,13 @@ def _by_broker(stage: Stage, served: int) -> Mapping[str, int]:
     def ask() -> Counter[str]:
         return Counter(node for name, node in stage.cluster.clients().items() if name.startswith("fan."))
 
-    try:
-        return await_match(
-            ask,
-            lambda found: found.total() >= served,
-            what=f"{served} connections in the API",
-            within=seconds(8),
-            ignore=(ToolFailed,),
-        )
-    except BudgetSpent:
-        return ask()
+    return poll_until(
+        ask,
+        lambda found: found.total() >= served,
+        what=f"{served} connections in the API",
+        within=seconds(8),
+        ignore=(ToolFailed,),
+    )
 
 
 def _listened(stage: Stage) -> Listens:

@@ -6,13 +6,14 @@ import json
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from experiments.probes.polling import poll_until
 from pytest_rmqha import clock
 from pytest_rmqha.adapters.engine import FileToPut
 from pytest_rmqha.checkers.patience import Spell, Wait, spells
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.errors import BudgetSpent, HarnessError
+from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.lease import LOAD_USER
-from pytest_rmqha.waiting import Budget, await_match, seconds
+from pytest_rmqha.waiting import Budget, seconds
 
 VHOST, CLIENT = "rmqha.patience", "rmqha-client"
 ASKED, TOLD = "/run/rmqha/patience.json", "/run/rmqha/patience.jsonl"
@@ -71,14 +72,11 @@ class Patience:
         def ask() -> Verdict:
             return check(self.waits(), spells(self._stack.timeline.events), clock.now(), budget)
 
-        try:
-            return await_match(
-                ask,
-                lambda verdict: verdict.outcome is not Outcome.UNDECIDED,
-                what=f"an idle client to last {budget} without a fault",
-                within=seconds(2 * budget.stated + 45),  # a connection affected by a fault must end first
-                every=1.0,
-                ignore=(HarnessError,),
-            )
-        except BudgetSpent:
-            return ask()
+        return poll_until(
+            ask,
+            lambda verdict: verdict.outcome is not Outcome.UNDECIDED,
+            what=f"an idle client to last {budget} without a fault",
+            within=seconds(2 * budget.stated + 45),  # a connection affected by a fault must end first
+            every=1.0,
+            ignore=(HarnessError,),
+        )

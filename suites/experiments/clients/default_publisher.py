@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_rmqha.errors import BudgetSpent
+from experiments.probes.polling import matches_in_time
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
@@ -40,16 +40,12 @@ def begin(workload: Workload, queue: str) -> None:
 def is_served(workload: Workload) -> bool:
     """Return whether the publisher receives another confirm within 3 s. It normally receives 20 per second."""
     before = workload.progress()[NAME][0]
-    try:
-        await_match(
-            lambda: workload.progress()[NAME][0],
-            lambda n: n > before,
-            what="a confirm for the default publisher",
-            within=seconds(3),
-        )
-    except BudgetSpent:
-        return False
-    return True
+    return matches_in_time(
+        lambda: workload.progress()[NAME][0],
+        lambda n: n > before,
+        what="a confirm for the default publisher",
+        within=seconds(3),
+    )
 
 
 def end(workload: Workload) -> None:

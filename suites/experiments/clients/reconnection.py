@@ -10,10 +10,11 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
+from experiments.probes.polling import matches_in_time, poll_until
 from experiments.workloads.placement import someone_on
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import BudgetSpent, NoVerdict, ToolFailed
+from pytest_rmqha.errors import NoVerdict, ToolFailed
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
@@ -135,30 +136,23 @@ def _await_consumers(cluster: Cluster, wanted: int) -> int:
     def ask() -> int:
         return cluster.any_answering().api.consumers(cluster.vhost, QUEUE)
 
-    try:
-        return await_match(
-            ask,
-            lambda count: count == wanted,
-            what=f"exactly {wanted} consumers on {QUEUE}",
-            within=seconds(25),
-            ignore=(ToolFailed, KeyError),
-        )
-    except BudgetSpent:
-        return ask()
+    return poll_until(
+        ask,
+        lambda count: count == wanted,
+        what=f"exactly {wanted} consumers on {QUEUE}",
+        within=seconds(25),
+        ignore=(ToolFailed, KeyError),
+    )
 
 
 def _await_down(stage: Stage, node: Node) -> bool:
     """Return whether every balancer marked the node DOWN in time."""
-    try:
-        await_match(
-            lambda: [b.sees(node) for b in stage.balancers],
-            lambda pages: all(page == {"DOWN"} for page in pages),
-            what=f"{node} to be marked DOWN on every balancer",
-            within=MONITOR,
-        )
-    except BudgetSpent:
-        return False
-    return True
+    return matches_in_time(
+        lambda: [b.sees(node) for b in stage.balancers],
+        lambda pages: all(page == {"DOWN"} for page in pages),
+        what=f"{node} to be marked DOWN on every balancer",
+        within=MONITOR,
+    )
 
 
 def _await_events(stage: Stage, kind: str, clients: tuple[str, ...], since: float) -> dict[str, float]:
@@ -171,13 +165,10 @@ def _await_events(stage: Stage, kind: str, clients: tuple[str, ...], since: floa
                 found.setdefault(event.subject, event.at)
         return found
 
-    try:
-        found = await_match(
-            ask,
-            lambda found: set(found) == set(clients),
-            what=f"{kind} of {', '.join(clients)} after the kill",
-            within=seconds(20),
-        )
-    except BudgetSpent:
-        found = ask()
+    found = poll_until(
+        ask,
+        lambda found: set(found) == set(clients),
+        what=f"{kind} of {', '.join(clients)} after the kill",
+        within=seconds(20),
+    )
     return {client: found.get(client, math.inf) for client in clients}

@@ -27,6 +27,11 @@ from pytest_rmqha.workload.workload import Workload
 UNBOUND, UNDECLARED = "my-new-exchange", "my-new-queue"
 MESSAGE = {"properties": {}, "routing_key": "test", "payload": "hello, world", "payload_encoding": "string"}
 ONE = {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}
+CAREFUL, UNCONFIRMED, AUTO_ACKED, TRANSIENT = "careful", "unconfirmed", "auto-acked", "transient"
+PERSISTENT, BESIDE = "persistent, beside the transient ones", 50
+BACKLOG, BODY = 12_000, 4_000
+TRANSIENT_MESSAGES = 300
+SENT_INTO_THE_VOID = 200
 
 
 @dataclass(frozen=True)
@@ -52,13 +57,6 @@ def publish_and_get(cluster: Cluster) -> Nowhere:
 
 def is_not_found(answer: str) -> bool:
     return re.search(r"not.found", answer, re.IGNORECASE) is not None
-
-
-CAREFUL, UNCONFIRMED, AUTO_ACKED, TRANSIENT = "careful", "unconfirmed", "auto-acked", "transient"
-PERSISTENT, BESIDE = "persistent, beside the transient ones", 50
-BACKLOG, BODY = 12_000, 4_000
-TRANSIENT_MESSAGES = 300
-SENT_INTO_THE_VOID = 200
 
 
 @dataclass(frozen=True)

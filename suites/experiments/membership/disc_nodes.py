@@ -13,6 +13,7 @@ from experiments.membership.ram_nodes import DISC, RAM, of_type, types
 from experiments.node_failure.leader_killed import declare_everything, exported
 from experiments.probes.stored_state import await_written, remaining, write_down
 from experiments.restart.wrong_order import GivenUp, start_where_nobody_does, watched_until_it_gives_up
+from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import ToolFailed
@@ -25,6 +26,11 @@ from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.history import History
 
 Names = dict[str, frozenset[str]]
+EARLY, LATE = "before.its.death", "after.its.death"
+MESSAGES = 100
+ALONE = "failed_to_cluster_with"
+"""The boot error of a RAM node without peers (``change_extra_db_nodes`` in rabbit_mnesia.erl, v3.10.8)."""
+RESET, CONVERT = ("reset",), ("change_cluster_node_type", RAM)
 
 
 @dataclass(frozen=True)
@@ -44,7 +50,7 @@ def a_disc_node_is_killed(stage: Stage) -> WithoutIt:
     cluster = stage.cluster
     victim, keeper = of_type(cluster, DISC)[0], of_type(cluster, RAM)[0]
     node_types = types(cluster)
-    workload = stage.workload(stage.replicated("ha.load", home=victim), stage.quorum("quorum.load", home=victim))
+    workload = load_led_by(stage, victim)
     declared: Names = {}
     refused = ""
 
@@ -58,12 +64,6 @@ def a_disc_node_is_killed(stage: Stage) -> WithoutIt:
                 refused = str(error)
     exports = {str(node): exported(node, cluster.vhost) for node in cluster.nodes}
     return WithoutIt(workload.history, str(victim), node_types, declared, refused, exports)
-
-
-EARLY, LATE = "before.its.death", "after.its.death"
-MESSAGES = 100
-ALONE = "failed_to_cluster_with"
-"""The boot error of a RAM node without peers (``change_extra_db_nodes`` in rabbit_mnesia.erl, v3.10.8)."""
 
 
 @dataclass(frozen=True)
@@ -111,9 +111,6 @@ def everybody_goes_down_after_a_disc_node(stage: Stage) -> Forgotten:
     return Forgotten(
         node_types, seen[0], confirmed, {queue: remaining(cluster, queue, home) for queue in (EARLY, LATE)}
     )
-
-
-RESET, CONVERT = ("reset",), ("change_cluster_node_type", RAM)
 
 
 @dataclass(frozen=True)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from experiments.probes.stored_state import remaining
+from experiments.probes.stored_state import fill_queues, remaining
+from experiments.workloads.placement import load_led_by
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.experiment import experiment
@@ -15,6 +16,10 @@ from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.history import History
 
 DISC, RAM = "disc", "ram"
+QUEUE = "durable.on.ram"
+PERSISTENT, TRANSIENT = 100, 40
+ALONE, REPLICATED = "on.one.broker", "on.every.broker"
+MESSAGES = 100
 
 
 def types(cluster: Cluster) -> dict[str, str]:
@@ -30,10 +35,6 @@ def of_type(cluster: Cluster, kind: str) -> tuple[Node, ...]:
     if not found:
         raise NoVerdict(f"the scenario needs a {kind} node, but the cluster has none")
     return found
-
-
-QUEUE = "durable.on.ram"
-PERSISTENT, TRANSIENT = 100, 40
 
 
 @dataclass(frozen=True)
@@ -77,10 +78,6 @@ def _publishers(queues: tuple[str, ...]) -> frozenset[str]:
     return frozenset(f"p.{queue}" for queue in queues)
 
 
-ALONE, REPLICATED = "on.one.broker", "on.every.broker"
-MESSAGES = 100
-
-
 @dataclass(frozen=True)
 class Changed:
     """Node types before, during and after the change, and its effect on persistent messages."""
@@ -100,12 +97,9 @@ def a_ram_node_becomes_a_disc_node_and_back(stage: Stage) -> Changed:
     node, keeper = of_type(cluster, RAM)[0], of_type(cluster, DISC)[0]
     before = types(cluster)
     parked = cluster.declare(ALONE, home=node), stage.replicated(REPLICATED, home=node)
-    workload = stage.workload(stage.replicated("ha.load", home=keeper), stage.quorum("quorum.load", home=keeper))
+    workload = load_led_by(stage, keeper)
     workload.prepare()
-    for queue in parked:
-        workload.publish_some(queue, MESSAGES, stream=queue)
-        cluster.await_messages(queue, MESSAGES)
-    confirmed = {queue: workload.progress()[queue][0] for queue in parked}
+    confirmed = fill_queues(cluster, workload, parked, MESSAGES)
 
     with workload.running():
         with stage.chaos.inject(type_changed(cluster, node, DISC, through=keeper)):

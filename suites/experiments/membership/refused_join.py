@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from experiments.probes.logs import lines_since
+from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent
@@ -55,7 +56,7 @@ class Refused:
 @experiment(seconds=85)
 def a_broker_starts_with_a_cookie_file_that_others_may_read(stage: Stage) -> Refused:
     keeper, third, *_, victim = stage.cluster.nodes
-    workload = stage.workload(stage.replicated("ha.load", home=keeper), stage.quorum("quorum.load", home=keeper))
+    workload = load_led_by(stage, keeper)
 
     unknown_node = f"{keeper.name}x"
     with workload.running():

@@ -6,8 +6,9 @@ import re
 from dataclasses import dataclass
 
 from experiments.probes.logs import lines_since
-from experiments.probes.stored_state import remaining
+from experiments.probes.stored_state import fill_queues, remaining
 from experiments.restart.start_alone import SAID_LONG_ENOUGH, listens_on, says_that_it_waits, served_on
+from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, ToolFailed
@@ -17,7 +18,6 @@ from pytest_rmqha.faults.membership import another_cookie, grow_replicas, join_b
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.workload import Workload
 
 REFUSAL = "rejected. Invalid challenge reply"
 KEPT_OUT = 35.0
@@ -27,6 +27,8 @@ A normal boot serves within 15 s. ``start_alone`` needs 70 s because dead peers 
 time, whereas a peer that refuses the cookie answers at once.
 """
 Names = frozenset[str]
+ALONE, REPLICATED = "on.one.broker", "on.every.broker"
+MESSAGES = 100
 
 
 @dataclass(frozen=True)
@@ -75,7 +77,7 @@ class KeptOut:
 def a_broker_leaves_by_reset_and_is_joined_again_by_hand(stage: Stage) -> Rejoined:
     cluster = stage.cluster
     keeper, third, leaver = cluster.nodes
-    workload = _load_led_by(keeper, stage)
+    workload = load_led_by(stage, keeper)
     before, copies_before = _members(cluster.nodes), _copies(cluster, workload.queues)
 
     with workload.running():
@@ -109,7 +111,7 @@ def a_broker_leaves_by_reset_and_is_joined_again_by_hand(stage: Stage) -> Rejoin
 @experiment(seconds=35)
 def a_broker_comes_back_with_another_cookie(stage: Stage) -> Refused:
     keeper, *others, outsider = stage.cluster.nodes
-    workload = _load_led_by(keeper, stage)
+    workload = load_led_by(stage, keeper)
 
     with workload.running(), stage.chaos.inject(another_cookie(stage.cluster, outsider)):
         injected = next(e for e in stage.events if e.kind == "fault.injected")
@@ -146,10 +148,6 @@ def watched_outside(node: Node, since: float, line: Line | None = None) -> KeptO
         )
     except BudgetSpent:
         return seen
-
-
-def _load_led_by(home: Node, stage: Stage) -> Workload:
-    return stage.workload(stage.replicated("ha.load", home=home), stage.quorum("quorum.load", home=home))
 
 
 def _members(nodes: tuple[Node, ...]) -> dict[str, Names]:
@@ -216,10 +214,6 @@ def _await_refusals(outsider: Node, peers: tuple[Node, ...], since: float) -> di
     )
 
 
-ALONE, REPLICATED = "on.one.broker", "on.every.broker"
-MESSAGES = 100
-
-
 @dataclass(frozen=True)
 class Reset:
     """Persistent messages by queue around a reset. None means that the queue no longer exists."""
@@ -238,10 +232,7 @@ def a_broker_is_reset(stage: Stage) -> Reset:
     queues = cluster.declare(ALONE, home=leaver), stage.replicated(REPLICATED, home=leaver)
     workload = stage.workload(*queues, quiet_clients=False)
     workload.prepare()
-    for queue in queues:
-        workload.publish_some(queue, MESSAGES, stream=queue)
-        cluster.await_messages(queue, MESSAGES)
-    confirmed = {queue: workload.progress()[queue][0] for queue in queues}
+    confirmed = fill_queues(cluster, workload, queues, MESSAGES)
 
     before = _queues_known_to(leaver)
     with stage.chaos.inject(left_by_reset(cluster, stage.links, leaver, through=keeper)):

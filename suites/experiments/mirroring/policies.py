@@ -21,6 +21,8 @@ from pytest_rmqha.workload.workload import Workload
 
 MISNAMED, NAMED = "payments.ha", "ha-payments"
 MISMATCHED_POLICY, MISMATCHED_PATTERN = "mirrors-for-payments", "^ha-"
+POLICY, OLD, NEW, BORN = "replicas", "mirrored.later", "mirrored.from-birth", "mirrored.born-under"
+PATTERN = r"^mirrored\."
 
 
 @dataclass(frozen=True)
@@ -58,10 +60,6 @@ def seen_while_away(pair: Misnamed, stage: Stage, workload: Workload, home: Node
     """Add the new leader of the matched queue, and the response to a passive declaration of the other."""
     leader = stage.cluster.await_leader(NAMED, other_than=home, within=seconds(15))
     return dataclasses.replace(pair, asked=answer_to(workload, MISNAMED, passive=True), twin_led_by=leader.name)
-
-
-POLICY, OLD, NEW, BORN = "replicas", "mirrored.later", "mirrored.from-birth", "mirrored.born-under"
-PATTERN = r"^mirrored\."
 
 
 @dataclass(frozen=True)

@@ -27,6 +27,9 @@ UNSAFE = {
     "ha_promote_on_shutdown": "always",
     "ha_promote_on_failure": "always",
 }
+QUEUE = "automatic"
+AUTOMATIC_SYNC_BACKLOG, MORE = 500, 200
+ALWAYS = {"ha_promote_on_shutdown": "always", "ha_promote_on_failure": "always"}
 
 
 @dataclass(frozen=True)
@@ -82,11 +85,6 @@ def _left(stage: Stage, queue: str, stopped_node: str) -> int:
     cluster.await_leader(queue, other_than=cluster.node(stopped_node), within=seconds(15))
     via = cluster.any_answering(excluded=(cluster.node(stopped_node),))
     return cluster.settled_messages(queue, via)
-
-
-QUEUE = "automatic"
-AUTOMATIC_SYNC_BACKLOG, MORE = 500, 200
-ALWAYS = {"ha_promote_on_shutdown": "always", "ha_promote_on_failure": "always"}
 
 
 @dataclass(frozen=True)

@@ -18,6 +18,7 @@ from pytest_rmqha.workload.workload import Workload
 QUEUE, FIRST, NEXT = "ha.auto-acked", "acknowledges by itself", "takes the rest"
 BACKLOG, BODY, FLOWING = 12_000, 4_000, 1_500
 """The backlog outlasts the broker. After ``FLOWING`` deliveries, the mirrors are informed of each further one."""
+ASKS, DOES_NOT = "asks", "does.not.ask"
 
 
 @dataclass(frozen=True)
@@ -55,9 +56,6 @@ def the_leader_is_killed_under_automatic_acknowledgement(stage: Stage) -> AutoAc
 
 def _delivered(workload: Workload) -> int:
     return workload.progress().get(QUEUE, (0, 0))[1]
-
-
-ASKS, DOES_NOT = "asks", "does.not.ask"
 
 
 @dataclass(frozen=True)

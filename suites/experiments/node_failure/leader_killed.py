@@ -14,10 +14,11 @@ from typing import Any
 from experiments.clients import default_publisher as ordinary
 from experiments.clients.default_publisher import Ordinary
 from experiments.probes import unreplicated_queues
+from experiments.probes.polling import poll_until
 from experiments.workloads.placement import someone_on
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, NoVerdict, ToolFailed
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
@@ -203,15 +204,12 @@ def when_marked_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> dic
                 first.setdefault(e.subject, e.at - injected_at)
         return {b: max(first.get(f"{b}/{server}", math.inf) for server in own) for b, own in servers.items()}
 
-    try:
-        return await_match(
-            ask,
-            lambda seen: max(seen.values()) < math.inf,
-            what="the killed broker to be marked DOWN on every balancer",
-            within=with_grace(DOWN_WITHIN),
-        )
-    except BudgetSpent:
-        return ask()
+    return poll_until(
+        ask,
+        lambda seen: max(seen.values()) < math.inf,
+        what="the killed broker to be marked DOWN on every balancer",
+        within=with_grace(DOWN_WITHIN),
+    )
 
 
 def _servers_of(stage: Stage, victim: Node) -> dict[str, frozenset[str]]:
@@ -225,7 +223,7 @@ def _servers_of(stage: Stage, victim: Node) -> dict[str, frozenset[str]]:
 
 def others_up(stage: Stage, servers: Mapping[str, frozenset[str]]) -> bool:
     """Return whether only the victim's servers were marked DOWN."""
-    own = {f"{balancer}/{server}" for balancer, own in servers.items() for server in own}
+    own = {f"{balancer}/{server}" for balancer, names in servers.items() for server in names}
     downs = (e for e in stage.events if e.kind == "backend" and e.data.get("state") == "DOWN")
     return all(e.subject in own for e in downs)
 

@@ -92,15 +92,7 @@ def the_leaders_app_is_stopped(stage: Stage) -> AppStopped:
 
     plain = unmirrored.what_became_of_it(workload, victim, parked, away, after)
     return AppStopped(
-        workload.history,
-        victim.name,
-        container,
-        runs,
-        in_sync,
-        promoted.name,
-        elected.name,
-        redelivered,
-        plain,
+        workload.history, victim.name, container, runs, in_sync, promoted.name, elected.name, redelivered, plain
     )
 
 

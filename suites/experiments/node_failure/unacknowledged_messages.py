@@ -29,6 +29,8 @@ from pytest_rmqha.workload.workload import Workload
 HALVED, PURGED = "ha.halved", "ha.purged"
 HALF, WHOLE, AFTER = 100, 200, 20
 GONE_FOR_GOOD = ("halved.acked", "purged.before")
+ONE = ("ha.one", "quorum.one")
+BATCHES = ("ha.batch", "quorum.batch")
 
 
 @dataclass(frozen=True)
@@ -83,10 +85,6 @@ def what_became_of_it(workload: Workload, acked: int, while_away: tuple[int, int
     came_back = {s.name: s.delivered.count() for s in workload.history.streams if s.name in GONE_FOR_GOOD}
     workload.leave_out(lambda stream: stream in GONE_FOR_GOOD)
     return Settled(acked, *while_away, came_back)
-
-
-ONE = ("ha.one", "quorum.one")
-BATCHES = ("ha.batch", "quorum.batch")
 
 
 @dataclass(frozen=True)

@@ -7,6 +7,7 @@ import math
 import socket
 from dataclasses import dataclass
 
+from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.cluster import Node
@@ -63,7 +64,7 @@ class PartialPartition:
 @experiment(seconds=14)
 def a_broker_is_cut_off_cleanly(stage: Stage) -> Isolation:
     *others, victim = stage.cluster.nodes  # spare the first node: G1's idle clients need 90 s without a fault
-    workload = _load_led_by(victim, stage)
+    workload = load_led_by(stage, victim)
 
     with workload.running(), stage.chaos.inject(isolated(stage.cluster, stage.links, victim)):
         paused_after = await_pause(stage, victim)
@@ -81,7 +82,7 @@ def a_broker_is_cut_off_silently(stage: Stage) -> Isolation:
     """
     keeper, victim, *others = stage.cluster.nodes
     tick_time = stage.cluster.tick_time()
-    workload = _load_led_by(keeper, stage, patience=patience(tick_time))
+    workload = load_led_by(stage, keeper, patience=patience(tick_time))
     pinned_queue = stage.replicated("ha.pinned", home=victim)
 
     with workload.running():
@@ -108,7 +109,7 @@ def the_link_of_a_pair_is_cut(stage: Stage) -> PartialPartition:
 
 @experiment(seconds=15)
 def the_link_between_two_mirrors_is_cut(stage: Stage) -> PartialPartition:
-    return _cut_a_pair(stage, _load_led_by(stage.cluster.nodes[0], stage))
+    return _cut_a_pair(stage, load_led_by(stage, stage.cluster.nodes[0]))
 
 
 def _cut_a_pair(stage: Stage, workload: Workload) -> PartialPartition:
@@ -160,10 +161,6 @@ def served_again_after(history: History, healed: float) -> float:
     """
     gaps = gaps_under_load(history, "publish") + gaps_under_load(history, "deliver")
     return max((gap.end - max(gap.start, healed) for gap in gaps if gap.end > healed), default=0.0)
-
-
-def _load_led_by(home: Node, stage: Stage, **options: float) -> Workload:
-    return stage.workload(stage.replicated("ha.load", home=home), stage.quorum("quorum.load", home=home), **options)
 
 
 def until_noticed(tick_time: float) -> Budget:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from experiments.partitions.cuts import all_that_pause, refusing, served_again_after, until_noticed
 from experiments.probes.logs import lines_since
+from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, HarnessError
@@ -20,6 +21,16 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import Budget, await_match, seconds
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
+
+LOOKED_ON = seconds(6)
+"""After the first pause, the other broker of the pair follows within 5 s. A third must not."""
+LATENCY = 200
+ENOUGH = 400  # 2.7 s at the load's rate
+LONGER_THAN_ANY_TICK = 1.5  # a silent peer is detected after 0.75 to 1.25 times the tick time
+TERM = (
+    'lists:max([T || Member <- rabbit_quorum_queue:status(<<"{vhost}">>, <<"{queue}">>), '
+    '{{<<"Term">>, T}} <- Member, is_integer(T)]).'
+)
 
 
 @experiment(seconds=45)
@@ -58,10 +69,6 @@ def _blink(stage: Stage) -> Fault:
     )
 
 
-LOOKED_ON = seconds(6)
-"""After the first pause, the other broker of the pair follows within 5 s. A third must not."""
-
-
 @dataclass(frozen=True)
 class OneWay:
     """Observations of a link that drops traffic in one direction."""
@@ -79,7 +86,7 @@ class OneWay:
 @experiment(seconds=25)
 def what_one_broker_says_to_another_is_swallowed(stage: Stage) -> OneWay:
     sender, receiver, third, *_ = stage.cluster.nodes
-    workload = stage.workload(stage.replicated("ha.load", home=third), stage.quorum("quorum.load", home=third))
+    workload = load_led_by(stage, third)
     in_time = until_noticed(stage.cluster.tick_time())
 
     with workload.running():
@@ -105,15 +112,6 @@ def _await_noticed(stage: Stage, cut_at: float, within: Budget) -> float:
     except BudgetSpent:
         return math.inf
     return clock.now() - cut_at
-
-
-LATENCY = 200
-ENOUGH = 400  # 2.7 s at the load's rate
-LONGER_THAN_ANY_TICK = 1.5  # a silent peer is detected after 0.75 to 1.25 times the tick time
-TERM = (
-    'lists:max([T || Member <- rabbit_quorum_queue:status(<<"{vhost}">>, <<"{queue}">>), '
-    '{{<<"Term">>, T}} <- Member, is_integer(T)]).'
-)
 
 
 @dataclass(frozen=True)

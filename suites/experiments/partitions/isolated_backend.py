@@ -12,6 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from experiments.partitions.cuts import pin_a_publisher, pinned_so_far
+from experiments.probes.polling import poll_until
 from experiments.workloads.placement import someone_on
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
@@ -91,15 +92,7 @@ def _cut_off(stage: Stage, choose: Callable[[Node, Node], Node], *, silently: bo
         workload.stop(stream="pinned", within=22)
         workload.consume(pinned_queue, role="c.pinned")
     return Isolated(
-        workload.history,
-        str(victim),
-        victim == leader,
-        drained_after,
-        waiting,
-        held,
-        others,
-        attempted,
-        confirmed,
+        workload.history, str(victim), victim == leader, drained_after, waiting, held, others, attempted, confirmed
     )
 
 
@@ -157,10 +150,7 @@ def _without_a_confirm(streams: list[str], progress: Callable[[], Counters]) -> 
         known = progress()
         return tuple(name for name in streams if not known.get(name, (0, 0))[0])
 
-    try:
-        return await_match(ask, lambda left: not left, what="a confirm for every new client", within=seconds(5))
-    except BudgetSpent:
-        return ask()
+    return poll_until(ask, lambda left: not left, what="a confirm for every new client", within=seconds(5))
 
 
 def _others_down(stage: Stage, victim: Node, cut: float) -> tuple[str, ...]:

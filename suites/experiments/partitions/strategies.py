@@ -11,8 +11,9 @@ import dataclasses
 from dataclasses import dataclass
 
 from experiments.partitions.cuts import pin_a_publisher, pinned_so_far, refusing
+from experiments.probes.polling import poll_until
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import BudgetSpent, ToolFailed
+from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import isolated
@@ -22,6 +23,8 @@ from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import Stream
 
 TOLD_WITHIN = seconds(30)
+MORE = 200
+WITH_THE_WINNER = 20
 
 
 @dataclass(frozen=True)
@@ -55,21 +58,14 @@ def _await_told(cluster: Cluster) -> dict[str, frozenset[str]]:
         views = {str(node): node.view().get(node.name, {}) for node in cluster.nodes}
         return {node: frozenset(map(str, view.get("partitions") or ())) for node, view in views.items()}
 
-    try:
-        return await_match(
-            partitions,
-            lambda split: all(split.values()),
-            what="every broker to report the partition",
-            within=TOLD_WITHIN,
-            every=0.5,
-            ignore=(ToolFailed,),
-        )
-    except BudgetSpent:
-        return partitions()
-
-
-MORE = 200
-WITH_THE_WINNER = 20
+    return poll_until(
+        partitions,
+        lambda split: all(split.values()),
+        what="every broker to report the partition",
+        within=TOLD_WITHIN,
+        every=0.5,
+        ignore=(ToolFailed,),
+    )
 
 
 @dataclass(frozen=True)
@@ -146,13 +142,10 @@ def the_only_listed_broker_is_killed(stage: Stage) -> Paused:
     *others, listed = cluster.nodes
 
     with stage.chaos.inject(killed(cluster, listed)):
-        try:
-            paused = await_match(
-                lambda: refusing(stage),
-                lambda nodes: len(nodes) == len(cluster.nodes),
-                what="every broker to pause",
-                within=seconds(20),
-            )
-        except BudgetSpent:
-            paused = refusing(stage)
+        paused = poll_until(
+            lambda: refusing(stage),
+            lambda nodes: len(nodes) == len(cluster.nodes),
+            what="every broker to pause",
+            within=seconds(20),
+        )
     return Paused(str(listed), frozenset(map(str, others)), paused)

@@ -2,10 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.workload.workload import Workload
 
 NAMED = 'grep -qaF "$1" "$2"/*/names.dets'
+
+
+def fill_queues(cluster: Cluster, workload: Workload, queues: Sequence[str], count: int) -> dict[str, int]:
+    """Publish ``count`` persistent messages to each queue, as a stream of the same name. Return the confirm counts."""
+    for queue in queues:
+        workload.publish_some(queue, count, stream=queue)
+        cluster.await_messages(queue, count)
+    return {queue: workload.progress()[queue][0] for queue in queues}
 
 
 def remaining(cluster: Cluster, queue: str, via: Node) -> int | None:

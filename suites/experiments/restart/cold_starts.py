@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from experiments.probes.stored_state import await_written
 from experiments.restart.durability import Objects, declare_both_kinds, objects_of
 from experiments.restart.start_alone import Lonely, watched_alone
+from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
@@ -22,7 +23,6 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.outside import BrokerApi
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.workload import Workload
 
 PERSISTENT, TRANSIENT = 100, 40
 NO_PROMISE = ("transient.durable", "persistent.fleeting")
@@ -55,7 +55,7 @@ class OneAlone:
 def everything_stops_and_starts_at_once(stage: Stage) -> ColdStart:
     cluster = stage.cluster
     first, allows_non_durable = cluster.nodes[0], stage.line.allows_transient_queues
-    workload = _load(stage, first)
+    workload = load_led_by(stage, first)
     declare_both_kinds(cluster, first, fleeting_queue=allows_non_durable)
     parked = stage.quorum("quorum.parked", home=first)
     workload.prepare()
@@ -84,7 +84,7 @@ def everything_stops_and_starts_at_once(stage: Stage) -> ColdStart:
 @experiment(seconds=27)
 def everything_is_killed_and_one_starts_alone(stage: Stage) -> OneAlone:
     first, *others = stage.cluster.nodes
-    workload = _load(stage, others[0])
+    workload = load_led_by(stage, others[0])
 
     with workload.running():
         await_written(stage.cluster, "quorum.load")
@@ -94,10 +94,6 @@ def everything_is_killed_and_one_starts_alone(stage: Stage) -> OneAlone:
             wait = watched_alone(first, started, stage.line)
         healthy_after = since_the_start(stage)
     return OneAlone(workload.history, wait, healthy_after)
-
-
-def _load(stage: Stage, home: Node) -> Workload:
-    return stage.workload(stage.replicated("ha.load", home=home), stage.quorum("quorum.load", home=home))
 
 
 def _killed_with_one_first(cluster: Cluster, first: Node) -> Fault:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import dataclasses
 from dataclasses import dataclass, field
 
-from experiments.probes.stored_state import remaining, write_down
+from experiments.probes.stored_state import fill_queues, remaining, write_down
 from experiments.restart.start_alone import Alone, started_alone
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
@@ -25,6 +25,8 @@ from pytest_rmqha.waiting import await_match, seconds
 
 EARLY, LATE = "before.the.stop", "after.the.stop"
 MESSAGES = 100
+MIRRORED, PLAIN = "ha.led.by.the.lost", "only.on.the.lost"
+WIPE = 'rm -rf "${RABBITMQ_MNESIA_BASE:-/var/lib/rabbitmq/mnesia}"'
 
 
 @dataclass(frozen=True)
@@ -70,11 +72,6 @@ def the_first_stopped_is_forced_to_boot(stage: Stage) -> Forced:
     return Forced(seen[0], confirmed, knew, {queue: remaining(cluster, queue, a) for queue in (EARLY, LATE)})
 
 
-MIRRORED, PLAIN = "ha.led.by.the.lost", "only.on.the.lost"
-
-WIPE = 'rm -rf "${RABBITMQ_MNESIA_BASE:-/var/lib/rabbitmq/mnesia}"'
-
-
 @dataclass
 class Without:
     """The state of the survivors after they have forgotten the lost broker."""
@@ -104,10 +101,7 @@ def the_last_broker_that_was_up_is_lost_for_good(stage: Stage) -> LostForGood:
     queues = stage.mirrored(MIRRORED, home=lost), cluster.declare(PLAIN, home=lost)
     workload = stage.workload(*queues, quiet_clients=False)
     workload.prepare()
-    for queue in queues:
-        workload.publish_some(queue, MESSAGES, stream=queue)
-        cluster.await_messages(queue, MESSAGES)
-    confirmed = {queue: workload.progress()[queue][0] for queue in queues}
+    confirmed = fill_queues(cluster, workload, queues, MESSAGES)
     led_before, without = cluster.replicas(MIRRORED).leader, Without()
 
     write_down(a, b)

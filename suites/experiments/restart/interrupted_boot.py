@@ -10,6 +10,7 @@ from experiments.probes.logs import lines_since
 from experiments.probes.stored_state import await_written
 from experiments.restart.cold_starts import since_the_start
 from experiments.restart.start_alone import DISTRIBUTION, WAITING, listens_on, served_on
+from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import ToolFailed
@@ -40,7 +41,7 @@ class Interrupted:
 @experiment(seconds=55)
 def a_broker_is_killed_twice_while_it_boots(stage: Stage) -> Interrupted:
     keeper, victim, *_ = stage.cluster.nodes
-    workload = stage.workload(stage.replicated("ha.load", home=keeper), stage.quorum("quorum.load", home=keeper))
+    workload = load_led_by(stage, keeper)
     boot_stages = (_is_reachable, _is_reachable if stage.line.metadata_needs_majority else _loads_tables)
     served: list[Ports] = []
 

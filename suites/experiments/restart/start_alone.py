@@ -35,6 +35,8 @@ USUAL = 45.0
 MOST = seconds(90)
 
 LISTENING = re.compile(r"^\s*\d+:\s+([0-9A-F]+):([0-9A-F]{4})\s+\S+\s+0A\s", re.MULTILINE)
+ORDINARY = 20.0
+"""Seconds for a boot on two busy cores. Mnesia is queried only after that, because a query slows the boot."""
 
 
 @dataclass(frozen=True)
@@ -135,10 +137,6 @@ def _is_loopback(address: str) -> bool:
     """Test an address from /proc/net, whose words are in host byte order: 127.0.0.11 is 0B00007F."""
     is_v4 = len(address) == 8 or address.startswith("0" * 16 + "FFFF0000")
     return address.endswith("7F") if is_v4 else address == "0" * 24 + "01000000"
-
-
-ORDINARY = 20.0
-"""Seconds for a boot on two busy cores. Mnesia is queried only after that, because a query slows the boot."""
 
 
 @dataclass(frozen=True)

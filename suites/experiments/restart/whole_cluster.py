@@ -15,7 +15,9 @@ from dataclasses import dataclass
 
 from experiments.probes.logins import logged_in
 from experiments.probes.stored_state import await_written
+from experiments.restart.cold_starts import since_the_start
 from experiments.restart.start_alone import Alone, Lonely, started_alone, watched_alone
+from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError, ToolFailed
@@ -158,7 +160,7 @@ def through(
     """
     first = stage.cluster.nodes[0]
     parked = (stage.replicated("parked.ha", home=first), stage.cluster.declare("parked.plain", home=first))
-    workload = stage.workload(stage.replicated("ha.load", home=first), stage.quorum("quorum.load", home=first))
+    workload = load_led_by(stage, first)
     workload.prepare()
     for queue in parked:
         workload.publish_some(queue, PERSISTENT, stream=f"parked.{queue}")
@@ -172,9 +174,7 @@ def through(
     with workload.running():
         with stage.chaos.inject(fault):
             pass
-        healthy_after = clock.now() - max(
-            e.at + float(str(e.data.get("took", 0))) for e in stage.events if e.kind == "fault.healed"
-        )
+        healthy_after = since_the_start(stage)
         left = {queue: stage.cluster.settled_messages(queue, first) for queue in parked}
         for queue in parked:
             workload.consume(queue)

@@ -1,13 +1,19 @@
-"""Placement of a client on a given broker, although the balancer chooses where each connection goes."""
+"""Placement of queues and clients on a given broker."""
 
 from __future__ import annotations
 
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.workload import Workload
 
 MOST = 20
+
+
+def load_led_by(stage: Stage, home: Node, **options: float) -> Workload:
+    """Return the standard load: a replicated and a quorum queue, both led by ``home``."""
+    return stage.workload(stage.replicated("ha.load", home=home), stage.quorum("quorum.load", home=home), **options)
 
 
 def someone_on(

@@ -1,4 +1,4 @@
-"""A load on the user's own queues: live traffic, unacknowledged messages, a backlog, and the search for every message."""
+"""A load on the user's own queues: live traffic, unacknowledged messages and a backlog, all accounted for."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ class QueueLoad:
             self.workload.stop(role=self._name(target, "stalled"))
 
     def collect(self) -> tuple[History, tuple[Messages, ...]]:
-        """Read each queue and its dead-letter queues to the end. Return the live traffic's history, and all messages."""
+        """Drain each queue and its dead-letter queues. Return the live traffic's history, and all messages."""
         existing = {(one["vhost"], one["name"]) for one in self.stage.cluster.any_answering().api.queues()}
         for number, queue in enumerate(self.readable):
             if (queue.vhost, queue.name) in existing:

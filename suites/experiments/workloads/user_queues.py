@@ -10,16 +10,17 @@ from urllib.parse import quote
 
 from experiments.baseline.declared_resources import self_deleting_queues
 from experiments.probes.effective_policies import IN_FORCE, completed
+from experiments.probes.polling import poll_until
 from pytest_rmqha.checkers.notes import ASSUMPTION, Note
 from pytest_rmqha.cluster import Cluster
 from pytest_rmqha.config.rabbitmq.definitions import definitions_of
-from pytest_rmqha.errors import BudgetSpent, HarnessError
+from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.lease import LOAD_USER, Stage
 from pytest_rmqha.queues.assumed import EXPLANATION, assumed_definitions
 from pytest_rmqha.queues.plan import Inventory
 from pytest_rmqha.queues.queue import Queue, describe
 from pytest_rmqha.steady import OURS
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.waiting import seconds
 
 REPORTED_WITHIN = seconds(10)
 TIMEOUT = 30
@@ -70,17 +71,14 @@ def with_policies(cluster: Cluster, wanted: Callable[[Entry], bool]) -> Sequence
         node = cluster.any_answering()
         return completed(tuple(filter(wanted, node.api.queues())), node)
 
-    try:
-        return await_match(
-            ask,
-            lambda found: all(IN_FORCE in queue for queue in found),
-            what="the policies of each queue in the API",
-            within=REPORTED_WITHIN,
-            every=0.3,
-            ignore=(HarnessError,),
-        )
-    except BudgetSpent:
-        return ask()
+    return poll_until(
+        ask,
+        lambda found: all(IN_FORCE in queue for queue in found),
+        what="the policies of each queue in the API",
+        within=REPORTED_WITHIN,
+        every=0.3,
+        ignore=(HarnessError,),
+    )
 
 
 def read_inventory(stage: Stage, queues: Sequence[Queue]) -> Inventory:

@@ -88,7 +88,8 @@ def hands(play: Any, monkeypatch: pytest.MonkeyPatch) -> Hands:
     found, module = Hands(), play("baseline.balancer_failover")
     found.at = 110.0
     found.hold(monkeypatch, "waiting")
-    monkeypatch.setattr(module, "await_match", importlib.import_module("pytest_rmqha.waiting").await_match)
+    for waiter in (module, play("probes.polling")):
+        monkeypatch.setattr(waiter, "await_match", importlib.import_module("pytest_rmqha.waiting").await_match)
     monkeypatch.setattr(module, "clock", SimpleNamespace(now=found.now))
     return found
 

@@ -122,7 +122,8 @@ def test_a_line_may_lag_behind_but_not_for_ever(
     play: Any, monkeypatch: pytest.MonkeyPatch, late: float, missing: tuple[str, ...]
 ) -> None:
     hands = Hands()
-    monkeypatch.setattr(play, "await_match", functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep))
+    waits = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
+    monkeypatch.setattr("experiments.probes.polling.await_match", waits)
     monkeypatch.setattr(play, "lines_since", lambda *_: [line(1005.0)] if hands.at > 100 + late else [])
     balancer = SimpleNamespace(containers=None, service="lb1")
 

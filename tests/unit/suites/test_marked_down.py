@@ -31,6 +31,7 @@ def play(monkeypatch: pytest.MonkeyPatch) -> Any:
         module = importlib.import_module(f"experiments.{name}")
         patched = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
         monkeypatch.setattr(module, "await_match", patched)
+        monkeypatch.setattr("experiments.probes.polling.await_match", patched)
         monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now))
         return module
 

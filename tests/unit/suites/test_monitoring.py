@@ -36,6 +36,7 @@ def suite(monkeypatch: pytest.MonkeyPatch, hands: Hands) -> Callable[[str], Any]
         if name.startswith("experiments."):
             patched = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
             monkeypatch.setattr(module, "await_match", patched)
+            monkeypatch.setattr("experiments.probes.polling.await_match", patched)
             monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now), raising=False)
         return module
 

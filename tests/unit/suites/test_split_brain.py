@@ -28,7 +28,7 @@ def plays(monkeypatch: pytest.MonkeyPatch) -> Any:
     module = importlib.import_module("experiments.balancers.split_brain")
     hands = Hands()
     waits = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
-    monkeypatch.setattr(module, "await_match", waits)
+    monkeypatch.setattr("experiments.probes.polling.await_match", waits)
     monkeypatch.setattr(vips, "await_match", waits)
     monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now))
     monkeypatch.setattr(module, "gaps_under_load", lambda history, kind: history if kind == "publish" else ())

@@ -15,7 +15,7 @@ from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
 BACKLOG = 500
-STILL = 1.5
+QUIET_PERIOD = 1.5
 QUEUE = "ha.backlog"
 
 
@@ -44,16 +44,16 @@ def one_broker_has_a_memory_alarm(stage: Stage) -> Alarm:
     workload.publish_some(QUEUE, BACKLOG, stream="backlog")
 
     with workload.running():
-        on_each = _one_publisher_on_each(stage, workload)
+        on_each = _publish_on_each_broker(stage, workload)
         publishers = frozenset({*on_each, *(workload.stream_of(q) for q in workload.queues)})
         with stage.chaos.inject(memory_alarm(stage.cluster, short_of_memory)):
             raised = next(e.at for e in stage.events if e.kind == "fault.injected")
-            blocked = _await_told(stage, "blocked", publishers, raised)
+            blocked = _await_notified(stage, "blocked", publishers, raised)
             before = _await_no_more_confirms(workload)
             consumed = _consume_the_backlog(workload)
             confirmed = _confirmed(workload) - before
         cleared = next(e.at for e in stage.events if e.kind == "fault.healed")
-        unblocked = _await_told(stage, "unblocked", publishers, cleared)
+        unblocked = _await_notified(stage, "unblocked", publishers, cleared)
         workload.await_progress(within=seconds(15), streams=sorted(publishers), deliveries=False)
     return Alarm(
         workload.history,
@@ -69,7 +69,7 @@ def one_broker_has_a_memory_alarm(stage: Stage) -> Alarm:
     )
 
 
-def _one_publisher_on_each(stage: Stage, workload: Workload) -> dict[str, str]:
+def _publish_on_each_broker(stage: Stage, workload: Workload) -> dict[str, str]:
     """Connect a publisher directly to each broker, because one broker's alarm must block them all."""
     found = {}
     for node in stage.cluster.nodes:
@@ -80,7 +80,7 @@ def _one_publisher_on_each(stage: Stage, workload: Workload) -> dict[str, str]:
     return found
 
 
-def _await_told(stage: Stage, what: str, publishers: frozenset[str], since: float) -> dict[str, float]:
+def _await_notified(stage: Stage, what: str, publishers: frozenset[str], since: float) -> dict[str, float]:
     """Return when each publisher received ``connection.blocked`` or ``connection.unblocked``."""
 
     def ask() -> dict[str, float]:
@@ -112,8 +112,8 @@ def _await_no_more_confirms(workload: Workload) -> int:
 
     await_match(
         ask,
-        lambda quiet: quiet >= STILL,
-        what=f"{STILL:g} s without a new confirm",
+        lambda quiet: quiet >= QUIET_PERIOD,
+        what=f"{QUIET_PERIOD:g} s without a new confirm",
         within=seconds(15),
         error=InvariantNotUpheld,
     )

@@ -26,9 +26,9 @@ NOTIFY_LOG = "/var/log/keepalived/notify.log"
 NOTICE = re.compile(r"(?P<at>\S+Z) INSTANCE \S+ (?P<state>MASTER|BACKUP|FAULT|STOP) \d+")
 TRANSITION = re.compile(r"Server (?P<server>\S+/\S+) is (?P<state>UP|DOWN)\b")
 SESSION = re.compile(r"\S+:\d+ \[(?P<accepted>[^\]]+)\] \S+ amqp_brokers/\S+ \d+/\d+/(?P<lasted>\d+) ")
-ACCEPTED = "%d/%b/%Y:%H:%M:%S.%f"
+ACCEPT_DATE_FORMAT = "%d/%b/%Y:%H:%M:%S.%f"
 SLACK = 0.5  # between the log's wall clock and the harness's clock, which is anchored once
-ORDER = 0.5  # HAProxy's threads may log out of order on a busy host
+ORDER_TOLERANCE = 0.5  # HAProxy's threads may log out of order on a busy host
 WRITTEN_WITHIN = seconds(10)
 
 
@@ -41,7 +41,7 @@ class Notice:
     line: str
 
 
-def notices(balancer: Balancer, since: float) -> tuple[Notice, ...]:
+def read_notices(balancer: Balancer, since: float) -> tuple[Notice, ...]:
     """Return the lines of the notify log since ``since``, in file order."""
     begin, found = clock.utc(since), []
     for line in balancer.containers.must(balancer.service, "cat", NOTIFY_LOG).splitlines():
@@ -54,14 +54,14 @@ def notices(balancer: Balancer, since: float) -> tuple[Notice, ...]:
 
 def logged_transitions(balancer: Balancer, since: float) -> dict[str, tuple[str, ...]]:
     """Return the UP and DOWN transitions that HAProxy logged for each server, ignoring its console copies."""
-    return _in_order(
+    return _group_by_server(
         (match["server"], match["state"])
         for line in lines_since(balancer.containers, balancer.service, since)
         if (match := TRANSITION.match(line))
     )
 
 
-def seen_transitions(balancer: Balancer, events: tuple[Event, ...]) -> dict[str, tuple[str, ...]]:
+def observed_transitions(balancer: Balancer, events: tuple[Event, ...]) -> dict[str, tuple[str, ...]]:
     """Return each server's transitions on the timeline, starting from UP. Unanswered polls are ignored."""
     prefix, last, pairs = f"{balancer}/", dict[str, str](), []
     for event in events:
@@ -71,10 +71,10 @@ def seen_transitions(balancer: Balancer, events: tuple[Event, ...]) -> dict[str,
         if state in ("UP", "DOWN") and state != last.get(server, "UP"):
             last[server] = state
             pairs.append((server, state))
-    return _in_order(pairs)
+    return _group_by_server(pairs)
 
 
-def _in_order(pairs: Iterable[tuple[str, str]]) -> dict[str, tuple[str, ...]]:
+def _group_by_server(pairs: Iterable[tuple[str, str]]) -> dict[str, tuple[str, ...]]:
     found: dict[str, tuple[str, ...]] = {}
     for server, state in pairs:
         found[server] = (*found.get(server, ()), state)
@@ -82,7 +82,7 @@ def _in_order(pairs: Iterable[tuple[str, str]]) -> dict[str, tuple[str, ...]]:
 
 
 @dataclass(frozen=True)
-class Line:
+class LoggedSession:
     """A finished session that reached a broker. Times are monotonic seconds."""
 
     accepted: float
@@ -90,7 +90,7 @@ class Line:
 
 
 @dataclass(frozen=True)
-class Logged:
+class SessionLogCheck:
     """The result of comparing the clients' sessions with the HAProxy log."""
 
     made: int  # sessions that must be in the log
@@ -98,12 +98,12 @@ class Logged:
     disordered: tuple[str, ...]  # descriptions of those that were logged out of order
 
 
-def through(history: History, endpoint: str) -> tuple[Connect, ...]:
+def sessions_through(history: History, endpoint: str) -> tuple[Connect, ...]:
     """Return the successful connections to ``endpoint`` (``address:port``), oldest first."""
     return tuple(sorted((c for c in history.connects if c.ok and c.peer == endpoint), key=lambda c: c.at))
 
 
-def over_before(history: History, endpoint: str, until: float) -> tuple[Connect, ...]:
+def sessions_ended_before(history: History, endpoint: str, until: float) -> tuple[Connect, ...]:
     """Return the sessions that had ended by ``until``: the prober's, and those whose client reconnected.
 
     A session that is still open when HAProxy is killed is never logged.
@@ -112,36 +112,36 @@ def over_before(history: History, endpoint: str, until: float) -> tuple[Connect,
     last = {role: max(c.at for c in attempts if c.role == role) for role in {c.role for c in attempts}}
     return tuple(
         c
-        for c in through(history, endpoint)
+        for c in sessions_through(history, endpoint)
         if c.at + c.seconds < until - SLACK and (c.role == PROBER or c.at < last.get(c.role, 0.0))
     )
 
 
-def logged(balancer: Balancer, sessions: Sequence[Connect], since: float) -> Logged:
+def check_session_log(balancer: Balancer, sessions: Sequence[Connect], since: float) -> SessionLogCheck:
     """Compare ``sessions`` with the balancer's log, waiting for lines that are written late."""
 
-    def ask() -> Logged:
-        lines = parsed(lines_since(balancer.containers, balancer.service, since))
-        missing = (f"{c.role} at +{c.at - since:.1f} s" for c in unmatched(sessions, lines))
-        return Logged(len(sessions), tuple(missing), out_of_order(lines, since))
+    def ask() -> SessionLogCheck:
+        lines = parse_sessions(lines_since(balancer.containers, balancer.service, since))
+        missing = (f"{c.role} at +{c.at - since:.1f} s" for c in find_unmatched(sessions, lines))
+        return SessionLogCheck(len(sessions), tuple(missing), find_out_of_order(lines, since))
 
     return poll_until(
         ask, lambda seen: not seen.missing, what=f"every session in {balancer}'s log", within=WRITTEN_WITHIN, every=0.5
     )
 
 
-def parsed(lines: Sequence[str]) -> tuple[Line, ...]:
+def parse_sessions(lines: Sequence[str]) -> tuple[LoggedSession, ...]:
     """Return the sessions that reached a broker, from a log in ``option tcplog`` format."""
     zero = clock.utc(0).timestamp()
     found = []
     for match in filter(None, map(SESSION.match, lines)):
         with contextlib.suppress(ValueError):
-            accepted = datetime.strptime(match["accepted"], ACCEPTED).replace(tzinfo=UTC).timestamp() - zero
-            found.append(Line(accepted, accepted + int(match["lasted"]) / 1000))
+            accepted = datetime.strptime(match["accepted"], ACCEPT_DATE_FORMAT).replace(tzinfo=UTC).timestamp() - zero
+            found.append(LoggedSession(accepted, accepted + int(match["lasted"]) / 1000))
     return tuple(found)
 
 
-def unmatched(sessions: Sequence[Connect], lines: Sequence[Line]) -> tuple[Connect, ...]:
+def find_unmatched(sessions: Sequence[Connect], lines: Sequence[LoggedSession]) -> tuple[Connect, ...]:
     """Return the sessions that have no log line under a maximum matching.
 
     Each line, in time order, is assigned to the candidate session that ends first. This greedy choice is optimal.
@@ -160,7 +160,7 @@ def unmatched(sessions: Sequence[Connect], lines: Sequence[Line]) -> tuple[Conne
     return tuple(waiting[number] for number in sorted(left))
 
 
-def out_of_order(lines: Sequence[Line], since: float) -> tuple[str, ...]:
+def find_out_of_order(lines: Sequence[LoggedSession], since: float) -> tuple[str, ...]:
     """Describe the sessions that were logged after one that ended later.
 
     Sessions accepted before ``since`` are skipped: HAProxy's session time excludes an earlier freeze, so their end time
@@ -168,7 +168,7 @@ def out_of_order(lines: Sequence[Line], since: float) -> tuple[str, ...]:
     """
     found, latest = [], float("-inf")
     for line in (line for line in lines if line.accepted >= since):
-        if line.ended < latest - ORDER:
+        if line.ended < latest - ORDER_TOLERANCE:
             found.append(
                 f"a session that ended at +{line.ended - since:.1f} s is logged after one that ended at +{latest - since:.1f} s"
             )

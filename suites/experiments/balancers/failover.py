@@ -9,10 +9,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from experiments.balancers.split_brain import TwoHolders, two_balancers_hold_the_vip
-from experiments.partitions.isolated_backend import metadata_led_by_another_than
+from experiments.partitions.isolated_backend import move_metadata_leader_from
 from experiments.probes.polling import poll_until
-from experiments.workloads.placement import load_led_by, someone_on
-from experiments.workloads.short_heartbeats import load_with_quick_heartbeats
+from experiments.workloads.placement import load_led_by, place_publishers
+from experiments.workloads.short_heartbeats import short_heartbeat_load
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
@@ -33,8 +33,7 @@ from pytest_rmqha.workload.workload import Workload
 TAKEN_WITHIN = seconds(15)
 DOWN_WITHIN = seconds(15)
 MOVED_WITHIN = seconds(2)
-PATIENT = 60.0
-"""Seconds. Longer than the freeze, so a client that reconnects was disconnected by a balancer."""
+CONFIRM_TIMEOUT = 60.0  # seconds; longer than the freeze, so a client that reconnects was disconnected by a balancer
 BLACK_HOLE = 12.0  # seconds; longer than any outage that a balancer promise allows
 
 
@@ -51,7 +50,7 @@ class Failover:
 
 
 @dataclass(frozen=True)
-class Frozen:
+class FrozenBroker:
     """Observations of the balancers while a broker was frozen."""
 
     history: History
@@ -66,29 +65,29 @@ class Frozen:
 
 @experiment(seconds=14)
 def keepalived_is_stopped_on_the_holder(stage: Stage) -> Failover:
-    return _failover(stage, vip_faults.keepalived_stopped, load_with_quick_heartbeats(stage))
+    return _run_failover(stage, vip_faults.keepalived_stopped, short_heartbeat_load(stage))
 
 
 @experiment(seconds=8)
 def the_holders_host_is_killed(stage: Stage) -> Failover:
-    return _failover(stage, vip_faults.killed, _load(stage))
+    return _run_failover(stage, vip_faults.killed, _spread_load(stage))
 
 
 @experiment(seconds=6)
 def haproxy_is_killed_on_the_holder(stage: Stage) -> Failover:
-    return _failover(stage, vip_faults.haproxy_killed, _load(stage))
+    return _run_failover(stage, vip_faults.haproxy_killed, _spread_load(stage))
 
 
 @experiment(seconds=19)
 def the_balancers_no_longer_hear_each_other(stage: Stage) -> TwoHolders:
-    return two_balancers_hold_the_vip(stage, load_with_quick_heartbeats(stage), vip_faults.vrrp_dropped)
+    return two_balancers_hold_the_vip(stage, short_heartbeat_load(stage), vip_faults.vrrp_dropped)
 
 
 @experiment(seconds=10)
-def a_broker_is_frozen(stage: Stage) -> Frozen:
+def a_broker_is_frozen(stage: Stage) -> FrozenBroker:
     keeper, *_, victim = stage.cluster.nodes
     if stage.line.metadata_needs_majority:  # freezing the metadata leader affects more than its clients
-        victim = metadata_led_by_another_than(keeper, stage.cluster)
+        victim = move_metadata_leader_from(keeper, stage.cluster)
     workload = load_led_by(stage, keeper)
     amqp = {balancer: amqp_servers(balancer, victim) for balancer in stage.balancers}
     # A broker that a balancer does not list cannot be drained there, which does not prevent a verdict.
@@ -101,19 +100,19 @@ def a_broker_is_frozen(stage: Stage) -> Frozen:
 
     with workload.running():
         holder = stage.vip.holder().service
-        on_victim = someone_on(victim, "ha.load", workload, stage.cluster, patience=PATIENT)
-        with stage.chaos.inject(_frozen(stage, victim)):
+        on_victim = place_publishers(victim, "ha.load", workload, stage.cluster, patience=CONFIRM_TIMEOUT)
+        with stage.chaos.inject(_freeze_broker(stage, victim)):
             frozen_at = next(e.at for e in stage.events if e.kind == "fault.injected")
-            down = _when_down(amqp, frozen_at)
+            down = _await_down(amqp, frozen_at)
             elsewhere = {str(b): _states(b, b.servers_of(victim) - amqp[b]) for b in stage.balancers}
-            moved = _moved(stage, on_victim, frozen_at)
+            moved = _await_reconnected(stage, on_victim, frozen_at)
             downs = {e.subject for e in stage.events if e.kind == "backend" and e.data.get("state") == "DOWN"}
-    return Frozen(
+    return FrozenBroker(
         workload.history, str(victim), down, elsewhere, on_victim, moved, tuple(sorted(downs & others)), holder
     )
 
 
-def _frozen(stage: Stage, victim: Node) -> Fault:
+def _freeze_broker(stage: Stage, victim: Node) -> Fault:
     """Freeze a broker, and restart it if it resumes as a separate partition.
 
     With slow health checks it stays frozen until its peers consider it down. With Mnesia it then remains partitioned
@@ -150,7 +149,7 @@ def _states(balancer: Balancer, servers: frozenset[str]) -> frozenset[str]:
     return frozenset(states.get(server, "gone") for server in servers)
 
 
-def _when_down(servers: Mapping[Balancer, frozenset[str]], since: float) -> dict[str, float]:
+def _await_down(servers: Mapping[Balancer, frozenset[str]], since: float) -> dict[str, float]:
     down: dict[str, float] = {}
 
     def ask() -> dict[str, float]:
@@ -171,7 +170,7 @@ def _when_down(servers: Mapping[Balancer, frozenset[str]], since: float) -> dict
     return {str(balancer): down.get(str(balancer), math.inf) for balancer in servers}
 
 
-def _moved(stage: Stage, clients: tuple[str, ...], since: float) -> tuple[str, ...]:
+def _await_reconnected(stage: Stage, clients: tuple[str, ...], since: float) -> tuple[str, ...]:
     def ask() -> tuple[str, ...]:
         new = (e.subject for e in stage.events if e.kind == "client" and e.text == "connected" and e.at > since)
         return tuple(sorted(set(new) & set(clients)))
@@ -185,7 +184,7 @@ def _moved(stage: Stage, clients: tuple[str, ...], since: float) -> tuple[str, .
     )
 
 
-def _load(stage: Stage) -> Workload:
+def _spread_load(stage: Stage) -> Workload:
     first, second, *_ = stage.cluster.nodes
     return stage.workload(stage.replicated("ha.load", home=first), stage.quorum("quorum.load", home=second))
 
@@ -196,7 +195,7 @@ def takeover_time(stage: Stage, balancer: Balancer, since: float) -> float:
     return min((e.at for e in own if e.at > since), default=math.inf)
 
 
-def taken_over(stage: Stage, successor: Balancer) -> bool:
+def await_takeover(stage: Stage, successor: Balancer) -> bool:
     """Wait until ``successor`` alone holds the VIP. Return False on a timeout."""
     with stage.timeline.waiting("the VIP to be taken over"):
         try:
@@ -206,13 +205,13 @@ def taken_over(stage: Stage, successor: Balancer) -> bool:
     return True
 
 
-def _failover(stage: Stage, make_fault: Callable[[Balancer, Vip], Fault], workload: Workload) -> Failover:
+def _run_failover(stage: Stage, make_fault: Callable[[Balancer, Vip], Fault], workload: Workload) -> Failover:
     holder = stage.vip.holder()
     other = stage.vip.other(holder)
 
     with workload.running():
         with stage.chaos.inject(make_fault(holder, stage.vip)):
-            if taken_over(stage, other):
+            if await_takeover(stage, other):
                 workload.await_progress(within=seconds(15))
         workload.await_progress(within=seconds(15))
     return _summarise(stage, workload, holder, other)
@@ -241,18 +240,18 @@ class BlackHole:
 
 @experiment(seconds=15)
 def keepalived_alone_is_killed(stage: Stage) -> TwoHolders:
-    return two_balancers_hold_the_vip(stage, load_with_quick_heartbeats(stage), keepalived_killed)
+    return two_balancers_hold_the_vip(stage, short_heartbeat_load(stage), keepalived_killed)
 
 
 @experiment(seconds=18)
 def haproxy_freezes_on_the_holder(stage: Stage) -> Failover:
     holder = stage.vip.holder()
     other = stage.vip.other(holder)
-    workload = load_with_quick_heartbeats(stage)
+    workload = short_heartbeat_load(stage)
 
     with workload.running():
         with stage.chaos.inject(haproxy_frozen(holder, stage.vip)):
-            if taken_over(stage, other):
+            if await_takeover(stage, other):
                 workload.await_progress(within=seconds(15))
         workload.await_progress(within=seconds(15))
     return _summarise(stage, workload, holder, other)
@@ -261,18 +260,18 @@ def haproxy_freezes_on_the_holder(stage: Stage) -> Failover:
 @experiment(seconds=53)
 def haproxy_freezes_behind_a_check_of_the_process_table(stage: Stage) -> BlackHole:
     holder = stage.vip.holder()
-    workload = load_with_quick_heartbeats(stage)
+    workload = short_heartbeat_load(stage)
 
     with workload.running():
         with stage.chaos.inject(haproxy_frozen(holder, stage.vip)):
-            holders = _await_nobody_served(stage, workload)
+            holders = _await_no_confirms(stage, workload)
             process_exists = _is_in_the_process_table(holder)
         workload.await_progress(within=seconds(30))
     waits = [gap.seconds for gap in workload.history.gaps if gap.kind == "publish"]
     return BlackHole(workload.history, str(holder), holders, process_exists, max(waits, default=0.0))
 
 
-def _await_nobody_served(stage: Stage, workload: Workload) -> frozenset[str]:
+def _await_no_confirms(stage: Stage, workload: Workload) -> frozenset[str]:
     """Wait until no confirm has arrived for ``BLACK_HOLE`` seconds. Return the VIP holders seen meanwhile."""
     holders: set[str] = set()
     samples: list[tuple[float, int]] = []

@@ -14,18 +14,18 @@ from dataclasses import dataclass
 
 from experiments.balancers.balancer_logs import (
     NOTIFY_LOG,
-    Logged,
     Notice,
-    logged,
+    SessionLogCheck,
+    check_session_log,
     logged_transitions,
-    notices,
-    over_before,
-    seen_transitions,
-    through,
+    observed_transitions,
+    read_notices,
+    sessions_ended_before,
+    sessions_through,
 )
 from experiments.balancers.failover import takeover_time
-from experiments.probes.backup_servers import waiting_brokers
-from experiments.probes.logins import Login, logged_in
+from experiments.probes.backup_servers import backup_brokers
+from experiments.probes.logins import Login, probe_login
 from experiments.probes.polling import poll_until
 from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
@@ -43,8 +43,8 @@ from pytest_rmqha.workload.workload import Workload
 
 DEALT = 24
 FAIR = DEALT // 6  # half of a broker's fair share
-BEFORE, DEAD, BACK, MOVED, AFTER = "before", "a broker is dead", "the broker is back", "haproxy is dead", "after"
-TOLD_WITHIN = seconds(15)  # as long as V11 gives a balancer to mark a dead broker DOWN
+BEFORE, DEAD, BACK, MOVED, AFTER = "before", "a broker is dead", "the broker is back", "HAProxy is dead", "after"
+REPORTED_WITHIN = seconds(15)  # as long as V11 gives a balancer to mark a dead broker DOWN
 LONGEST_RAMP = 90.0
 _SLOWSTART = re.compile(r"\bslowstart\s+(\d+)(us|ms|s|m|h|d|)(?:\s|$)")
 Transitions = dict[str, dict[str, tuple[str, ...]]]
@@ -52,7 +52,7 @@ Pages = dict[str, dict[str, frozenset[str]]]
 
 
 @dataclass(frozen=True)
-class Look:
+class Snapshot:
     """The monitoring interfaces at one step. The last poll is kept, even if pages and brokers disagree."""
 
     login: Login  # through the VIP, timed from the fault or from the first attempt
@@ -61,7 +61,7 @@ class Look:
 
 
 @dataclass(frozen=True)
-class Seen:
+class MonitoringResult:
     """Observations of the monitoring interfaces across both faults."""
 
     history: History
@@ -70,20 +70,20 @@ class Seen:
     cluster_names: frozenset[str]
     struck_holder: str
     new_holder: str
-    looks: dict[str, Look]
+    looks: dict[str, Snapshot]
     shares: dict[str, dict[str, int]]  # step -> node name -> new connections that it received
     lasting: dict[str, int]  # node name -> connections from before the kill, counted after the restart
     notified: dict[str, tuple[Notice, ...]]
     taken_at: float  # when the new holder was first seen with the VIP, in monotonic seconds
     transitions_seen: Transitions
     transitions_logged: Transitions
-    sessions: dict[str, Logged]  # by balancer
+    sessions: dict[str, SessionLogCheck]  # by balancer
     ramp_is_longer: str = ""  # why the distribution after the restart was measured too early to judge
     waiting: str = ""
 
 
 @experiment(seconds=25)
-def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> Seen:
+def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> MonitoringResult:
     keeper, victim, *_ = stage.cluster.nodes
     workload = load_led_by(stage, keeper)
     holder = stage.vip.holder()
@@ -91,39 +91,41 @@ def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> Seen
     ramp = slowstart(
         line for b in stage.balancers for file in stage.stack.config_files[b.service] for line in file.lines
     )
-    waiting = ", ".join(map(str, waiting_brokers(stage)))
-    snapshots: dict[str, Look] = {}
+    waiting = ", ".join(map(str, backup_brokers(stage)))
+    snapshots: dict[str, Snapshot] = {}
     shares: dict[str, dict[str, int]] = {}
 
     with workload.running():
-        snapshots[BEFORE] = _look(stage, snapshots, stage.balancers, clock.now())
-        shares[BEFORE] = _deal(stage, workload, BEFORE)
+        snapshots[BEFORE] = _take_snapshot(stage, snapshots, stage.balancers, clock.now())
+        shares[BEFORE] = _open_connections(stage, workload, BEFORE)
         with stage.chaos.inject(node_faults.killed(stage.cluster, victim)):
-            snapshots[DEAD] = _look(stage, snapshots, stage.balancers, _last(stage, "fault.injected"))
+            snapshots[DEAD] = _take_snapshot(
+                stage, snapshots, stage.balancers, _last_event_time(stage, "fault.injected")
+            )
         await_match(
             lambda: [str(node) for node in stage.cluster.nodes if not _serves(node)],
             lambda closed: not closed,
             what="the AMQP and management ports of every broker to open",
             within=seconds(15),
         )
-        snapshots[BACK] = _look(stage, snapshots, stage.balancers, clock.now())
+        snapshots[BACK] = _take_snapshot(stage, snapshots, stage.balancers, clock.now())
         if 0 < ramp <= LONGEST_RAMP:
-            _await_the_end_of(stage, ramp)
-        shares[BACK] = _deal(stage, workload, BACK)
-        lasting = _count(stage, BEFORE)
+            _await_slowstart(stage, ramp)
+        shares[BACK] = _open_connections(stage, workload, BACK)
+        lasting = _count_connections(stage, BEFORE)
         undisturbed = clock.now()
         with stage.chaos.inject(haproxy_killed(holder, stage.vip)):
             injected = max((e for e in stage.events if e.kind == "fault.injected"), key=lambda e: e.at)
             injected_at, killed = injected.at, injected.at + float(str(injected.data["took"]))
-            snapshots[MOVED] = _look(stage, snapshots, (other,), injected_at)
+            snapshots[MOVED] = _take_snapshot(stage, snapshots, (other,), injected_at)
             stage.vip.await_holder(other, within=seconds(15))
             workload.await_progress(within=seconds(15))
-        snapshots[AFTER] = _look(stage, snapshots, stage.balancers, clock.now())
+        snapshots[AFTER] = _take_snapshot(stage, snapshots, stage.balancers, clock.now())
         workload.await_progress(within=seconds(15))
     taken = takeover_time(stage, other, injected_at)
     quiet = tuple(e for e in stage.events if e.at < undisturbed)
     history, endpoint = workload.history, f"{stage.vip.address}:{stage.services.front.port}"
-    return Seen(
+    return MonitoringResult(
         history,
         str(victim),
         victim.name,
@@ -133,13 +135,17 @@ def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> Seen
         snapshots,
         shares,
         lasting,
-        {str(b): _noticed(b, stage.started) for b in stage.balancers},
+        {str(b): _read_notify_log(b, stage.started) for b in stage.balancers},
         taken,
-        {str(b): seen_transitions(b, quiet) for b in stage.balancers},
+        {str(b): observed_transitions(b, quiet) for b in stage.balancers},
         {str(b): logged_transitions(b, stage.started) for b in stage.balancers},
         {
-            str(holder): logged(holder, over_before(history, endpoint, undisturbed), stage.started),
-            str(other): logged(other, [c for c in through(history, endpoint) if c.at > killed], stage.started),
+            str(holder): check_session_log(
+                holder, sessions_ended_before(history, endpoint, undisturbed), stage.started
+            ),
+            str(other): check_session_log(
+                other, [c for c in sessions_through(history, endpoint) if c.at > killed], stage.started
+            ),
         },
         f"slowstart takes {ramp:g} s, but the scenario waits at most {LONGEST_RAMP:g} s" if ramp > LONGEST_RAMP else "",
         waiting,
@@ -152,23 +158,23 @@ def slowstart(lines: Iterable[str]) -> float:
     return max((int(match[1]) * SECONDS[match[2]] for match in stated), default=0.0)
 
 
-def _await_the_end_of(stage: Stage, ramp: float) -> None:
+def _await_slowstart(stage: Stage, ramp: float) -> None:
     until, label = clock.now() + ramp, "the restarted broker to reach its full weight (slowstart)"
     with stage.timeline.waiting(label):
         await_match(clock.now, lambda at: at >= until, what=label, within=seconds(ramp + 5), every=0.5)
 
 
-def _look(stage: Stage, before: dict[str, Look], balancers: Sequence[Balancer], since: float) -> Look:
+def _take_snapshot(stage: Stage, before: dict[str, Snapshot], balancers: Sequence[Balancer], since: float) -> Snapshot:
     """Log in through the VIP, then wait until the statistics pages match the brokers. Timeouts do not raise.
 
     If the login failed before the first fault it is not retried, because that would delay the other scenarios.
     """
     if BEFORE in before and not before[BEFORE].login.worked:
-        return Look(before[BEFORE].login, *_pages(stage, balancers))
-    return Look(logged_in(stage, since), *_pages(stage, balancers))
+        return Snapshot(before[BEFORE].login, *_await_pages(stage, balancers))
+    return Snapshot(probe_login(stage, since), *_await_pages(stage, balancers))
 
 
-def _pages(stage: Stage, balancers: Sequence[Balancer]) -> tuple[Pages, dict[str, bool]]:
+def _await_pages(stage: Stage, balancers: Sequence[Balancer]) -> tuple[Pages, dict[str, bool]]:
     def ask() -> tuple[Pages, dict[str, bool]]:
         serving = {str(node): _serves(node) for node in stage.cluster.nodes}
         return {str(b): {str(node): b.sees(node) for node in stage.cluster.nodes} for b in balancers}, serving
@@ -177,7 +183,7 @@ def _pages(stage: Stage, balancers: Sequence[Balancer]) -> tuple[Pages, dict[str
         ask,
         lambda seen: all(page == told(seen[1]) for page in seen[0].values()),
         what="the statistics pages to show the state of each broker",
-        within=TOLD_WITHIN,
+        within=REPORTED_WITHIN,
     )
 
 
@@ -196,12 +202,12 @@ def _serves(node: Node) -> bool:
     return True
 
 
-def _deal(stage: Stage, workload: Workload, when: str) -> dict[str, int]:
+def _open_connections(stage: Stage, workload: Workload, when: str) -> dict[str, int]:
     """Open ``NEW_CONNECTIONS`` connections through the VIP in sequence. Return how many each node received."""
     for number in range(DEALT):
         workload.idle(f"{when}.{number}")
     return await_match(
-        lambda: _count(stage, when),
+        lambda: _count_connections(stage, when),
         lambda found: sum(found.values()) == DEALT,
         what=f"{DEALT} new connections in the API",
         within=seconds(20),
@@ -209,7 +215,7 @@ def _deal(stage: Stage, workload: Workload, when: str) -> dict[str, int]:
     )
 
 
-def _count(stage: Stage, when: str) -> dict[str, int]:
+def _count_connections(stage: Stage, when: str) -> dict[str, int]:
     """Return how many of the connections opened at step ``when`` each node has."""
     found = Counter({node.name: 0 for node in stage.cluster.nodes})
     found.update(node for name, node in stage.cluster.clients().items() if name.startswith(f"{when}."))
@@ -232,11 +238,11 @@ def unevenly(shares: dict[str, int], lasting: dict[str, int], back: str) -> str:
     return ""
 
 
-def _noticed(balancer: Balancer, since: float) -> tuple[Notice, ...]:
+def _read_notify_log(balancer: Balancer, since: float) -> tuple[Notice, ...]:
     """Return the notify log, or nothing if no script writes one: the other scenarios do not need it."""
     exists = balancer.containers.exec(balancer.service, "test", "-e", NOTIFY_LOG).code == 0
-    return notices(balancer, since) if exists else ()
+    return read_notices(balancer, since) if exists else ()
 
 
-def _last(stage: Stage, kind: str) -> float:
+def _last_event_time(stage: Stage, kind: str) -> float:
     return max(e.at for e in stage.events if e.kind == kind)

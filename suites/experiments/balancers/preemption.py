@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from experiments.workloads.short_heartbeats import load_with_quick_heartbeats
+from experiments.workloads.short_heartbeats import short_heartbeat_load
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.vip import interruptions, stretches
@@ -19,11 +19,11 @@ from pytest_rmqha.workload.history import History
 
 CONFIGURATION = "/etc/keepalived/keepalived.conf"
 PRIORITY = re.compile(r"^\s*priority\s+(\d+)", re.MULTILINE)
-SETTLED = 6.0  # seconds; preemption was measured at 3.4 s after BACKUP (3 × advert_int plus skew time)
+STABLE_FOR = 6.0  # seconds; preemption was measured at 3.4 s after BACKUP (3 × advert_int plus skew time)
 
 
 @dataclass(frozen=True)
-class Return:
+class MasterReturn:
     """Observations of the VIP while the master failed and returned."""
 
     history: History
@@ -37,20 +37,20 @@ class Return:
 
 
 @experiment(seconds=14)
-def the_failed_master_returns_and_waits_its_turn(stage: Stage) -> Return:
-    return _return(stage, takes_over=False)
+def the_failed_master_returns_and_waits_its_turn(stage: Stage) -> MasterReturn:
+    return _kill_and_restart_master(stage, takes_over=False)
 
 
 @experiment(seconds=60, variant_seconds={"preempt-delay": 73})
-def the_failed_master_returns_and_takes_over(stage: Stage) -> Return:
-    return _return(stage, takes_over=True)
+def the_failed_master_returns_and_takes_over(stage: Stage) -> MasterReturn:
+    return _kill_and_restart_master(stage, takes_over=True)
 
 
-def _return(stage: Stage, *, takes_over: bool) -> Return:
-    master = _of_higher_priority(stage)
+def _kill_and_restart_master(stage: Stage, *, takes_over: bool) -> MasterReturn:
+    master = _find_master(stage)
     other = stage.vip.other(master)
-    _let_it_hold_the_vip(stage, master)
-    workload = load_with_quick_heartbeats(stage)
+    _move_vip_to(stage, master)
+    workload = short_heartbeat_load(stage)
     began = clock.now()
 
     with workload.running():
@@ -66,7 +66,7 @@ def _return(stage: Stage, *, takes_over: bool) -> Return:
     window = (began, clock.now())
     events = tuple(stage.timeline.events)
     moves = interruptions(stretches(events, stage.vip.address, window))
-    return Return(
+    return MasterReturn(
         workload.history,
         str(master),
         str(stage.vip.holder()),
@@ -78,7 +78,7 @@ def _return(stage: Stage, *, takes_over: bool) -> Return:
     )
 
 
-def _of_higher_priority(stage: Stage) -> Balancer:
+def _find_master(stage: Stage) -> Balancer:
     found = {balancer: int(match[1]) for balancer, match in _priorities(stage) if match}
     if len(found) < 2 or len(set(found.values())) < 2:
         raise NoVerdict("the balancers do not have different priorities; set 'priority' in each keepalived.conf")
@@ -98,7 +98,7 @@ def _settings(balancer: Balancer) -> frozenset[str]:
     return frozenset(line for line in lines if line.startswith(("nopreempt", "preempt_delay")))
 
 
-def _let_it_hold_the_vip(stage: Stage, master: Balancer) -> None:
+def _move_vip_to(stage: Stage, master: Balancer) -> None:
     """Move the VIP to ``master`` by restarting the other keepalived. Under ``nopreempt`` either may hold it."""
     holder = stage.vip.holder()
     if holder != master:
@@ -119,8 +119,8 @@ def _await_settled(stage: Stage, holder: Balancer) -> None:
 
     await_match(
         ask,
-        lambda length: length >= SETTLED,
-        what=f"{holder} to be the only VIP holder for {SETTLED:g} s",
+        lambda length: length >= STABLE_FOR,
+        what=f"{holder} to be the only VIP holder for {STABLE_FOR:g} s",
         within=seconds(30),
         every=0.3,
         ignore=(ToolFailed,),

@@ -49,31 +49,31 @@ def two_balancers_hold_the_vip(
 
     with workload.running():
         with stage.chaos.inject(make_fault(holder, stage.vip)):
-            during = _holders(stage, 2, SPLIT_WITHIN)
-            _served(workload, seconds(15))
-        after = _holders(stage, 1, ONE_AGAIN_WITHIN)
-        _served(workload, SERVED_AGAIN_WITHIN)
-        neighbour = len(after) == 1 and _neighbour_is(stage, after[0])
-    began, healed = _healed(stage)
+            during = _await_holders(stage, 2, SPLIT_WITHIN)
+            _await_progress(workload, seconds(15))
+        after = _await_holders(stage, 1, ONE_AGAIN_WITHIN)
+        _await_progress(workload, SERVED_AGAIN_WITHIN)
+        neighbour = len(after) == 1 and _arp_cache_points_to(stage, after[0])
+    began, healed = _heal_interval(stage)
     return TwoHolders(
         workload.history,
         str(holder),
         frozenset(map(str, during)),
         frozenset(map(str, after)),
-        publishers_stood_still_after(workload.history, began),
+        longest_publish_stall(workload.history, began),
         neighbour,
         tuple(stage.timeline.events),
         (healed, clock.now()),
     )
 
 
-def publishers_stood_still_after(history: History, healed: float) -> float:
+def longest_publish_stall(history: History, healed: float) -> float:
     """Return the longest publisher stall after ``healed``. Consumers rely on heartbeats and have their own limit."""
     gaps = gaps_under_load(history, "publish")
     return max((gap.end - max(gap.start, healed) for gap in gaps if gap.end > healed), default=0.0)
 
 
-def _holders(stage: Stage, count: int, within: Budget) -> tuple[Balancer, ...]:
+def _await_holders(stage: Stage, count: int, within: Budget) -> tuple[Balancer, ...]:
     """Return the VIP holders as soon as there are ``count``, or the current ones on a timeout."""
     try:
         return stage.vip.await_holders(count, within=within)
@@ -81,19 +81,19 @@ def _holders(stage: Stage, count: int, within: Budget) -> tuple[Balancer, ...]:
         return stage.vip.holders()
 
 
-def _served(workload: Workload, within: Budget) -> None:
+def _await_progress(workload: Workload, within: Budget) -> None:
     """Wait for progress. A timeout is not an error, because the history records the outage."""
     with contextlib.suppress(InvariantNotUpheld, NoVerdict):
         workload.await_progress(within=within)
 
 
-def _healed(stage: Stage) -> tuple[float, float]:
+def _heal_interval(stage: Stage) -> tuple[float, float]:
     """Return when the last heal began and ended."""
     event = max((e for e in stage.events if e.kind == "fault.healed"), key=lambda e: e.at)
     return event.at, event.at + float(str(event.data.get("took", 0)))
 
 
-def _neighbour_is(stage: Stage, holder: Balancer) -> bool:
+def _arp_cache_points_to(stage: Stage, holder: Balancer) -> bool:
     """Return whether the load client's ARP cache maps the VIP to the holder's MAC address."""
     mac = holder.containers.must(holder.service, "cat", "/sys/class/net/eth0/address").strip()
 

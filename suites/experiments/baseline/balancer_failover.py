@@ -30,19 +30,20 @@ from pytest_rmqha.workload.history import PROBER, History
 from pytest_rmqha.workload.workload import Workload
 
 TAKEN_WITHIN = seconds(10)
-APART = 6.0
-"""Seconds. Connection failures less than 5 s apart would count as one outage."""
-SHORTEST, LONGEST = 12.0, 90.0
+BETWEEN_FAULTS = 6.0  # seconds; connection failures less than 5 s apart would count as one outage
+SHORTEST_WATCH, LONGEST_WATCH = 12.0, 90.0
 """Seconds: three 2 s advertisements, the skew time and a script's first results; and a scenario's longest wait."""
 SLACK = 5.0
 ADVERTISEMENTS = 4  # three missed advertisements, and the skew time, which is less than one more
-STATED = re.compile(r"(?<![\w-])(vrrp_startup_delay|preempt_delay|advert_int|interval|rise)\s+(\d+(?:\.\d+)?)(?![\w.])")
-USUAL = {"advert_int": 1.0, "interval": 1.0, "rise": 1.0}
+TIMER_SETTING = re.compile(
+    r"(?<![\w-])(vrrp_startup_delay|preempt_delay|advert_int|interval|rise)\s+(\d+(?:\.\d+)?)(?![\w.])"
+)
+TIMER_DEFAULTS = {"advert_int": 1.0, "interval": 1.0, "rise": 1.0}
 COMMENT = re.compile(r"(?:^|\s)[#!].*")
 
 
 @dataclass(frozen=True)
-class Turn:
+class Takeover:
     """One VIP takeover."""
 
     struck: str
@@ -55,21 +56,21 @@ class Turn:
 
 
 @dataclass(frozen=True)
-class Turns:
+class Takeovers:
     """All takeovers, and the effect of the first balancer's return."""
 
     history: History
-    turns: tuple[Turn, ...]
+    turns: tuple[Takeover, ...]
     interrupted_by_return: int  # changes of holder from the takeover until the end of the watch
     watched: float  # seconds that the VIP was watched after the return
     unseen: str  # why the changes were not counted; empty if they were
 
 
 @experiment(seconds=29)
-def each_balancer_has_its_turn(stage: Stage) -> Turns:
+def each_balancer_has_its_turn(stage: Stage) -> Takeovers:
     vip = stage.vip
-    watched = _due_within(stage)
-    _await_what_is_due(stage, watched)
+    watched = _preemption_window(stage)
+    _await_pending_preemption(stage, watched)
     queue = stage.quorum("quorum.turns", home=stage.cluster.nodes[0])
     workload = stage.workload(queue)
     workload.access = replace(workload.access, heartbeat=HEARTBEAT)
@@ -81,34 +82,36 @@ def each_balancer_has_its_turn(stage: Stage) -> Turns:
 
     first = vip.holder()
     successor = vip.other(first)
-    turns = [_turn(stage, workload, vip_faults.killed(first, vip), "host killed", first, successor)]
+    turns = [_run_takeover(stage, workload, vip_faults.killed(first, vip), "host killed", first, successor)]
     interrupted, unseen = _interrupted_by_return(stage, turns[0], watched)
     # With VIPs on both hosts, killing the successor moves the other addresses.
     if any(other.holder() == successor for other in stage.other_vips):
-        turns.append(_turn(stage, workload, vip_faults.killed(successor, vip), "host killed", successor, first))
-        _await_end_of(stage, clock.now(), APART)
+        turns.append(_run_takeover(stage, workload, vip_faults.killed(successor, vip), "host killed", successor, first))
+        _await_end_of(stage, clock.now(), BETWEEN_FAULTS)
     for _ in stage.balancers:  # each has its own check script
         holder = vip.holder()
         frozen = vip_faults.haproxy_frozen(holder, vip)
-        turns.append(_turn(stage, workload, frozen, "haproxy frozen", holder, vip.other(holder)))
+        turns.append(_run_takeover(stage, workload, frozen, "haproxy frozen", holder, vip.other(holder)))
 
-    return Turns(workload.collect(), tuple(turns), interrupted, watched, unseen)
+    return Takeovers(workload.collect(), tuple(turns), interrupted, watched, unseen)
 
 
-def _turn(stage: Stage, workload: Workload, fault: Fault, how: str, failed: Balancer, successor: Balancer) -> Turn:
+def _run_takeover(
+    stage: Stage, workload: Workload, fault: Fault, how: str, failed: Balancer, successor: Balancer
+) -> Takeover:
     # A check on HAProxy need not move a VIP that another program serves.
     moving = [other for other in stage.other_vips if how == "host killed" and other.held_by(failed)]
     with stage.chaos.inject(fault):
         began = max(e.at for e in stage.events if e.kind == "fault.injected")
         with stage.timeline.waiting("the VIP to be taken over"):
-            taken = _taken(stage.vip, successor, began)
-            others = {other.address: _taken(other, successor, began) for other in moving}
-        served = taken is not None and _served(stage, workload)
+            taken = _await_takeover(stage.vip, successor, began)
+            others = {other.address: _await_takeover(other, successor, began) for other in moving}
+        served = taken is not None and _is_served(stage, workload)
     slow_host = find_slow_balancer(stage.events, stage.vip.address, str(failed), str(successor))
-    return Turn(str(failed), how, str(successor), taken, served, others, slow_host)
+    return Takeover(str(failed), how, str(successor), taken, served, others, slow_host)
 
 
-def _taken(vip: Vip, successor: Balancer, since: float) -> float | None:
+def _await_takeover(vip: Vip, successor: Balancer, since: float) -> float | None:
     try:
         vip.await_holder(successor, within=TAKEN_WITHIN)
     except InvariantNotUpheld:
@@ -116,7 +119,7 @@ def _taken(vip: Vip, successor: Balancer, since: float) -> float | None:
     return clock.now() - since
 
 
-def _served(stage: Stage, workload: Workload) -> bool:
+def _is_served(stage: Stage, workload: Workload) -> bool:
     """Return whether clients make progress or, if AMQP is not behind the VIP, whether the management API answers."""
     if stage.services.amqp_at_vip is None:
         return _management_answers(stage)
@@ -134,9 +137,9 @@ def _management_answers(stage: Stage) -> bool:
     )
 
 
-def _await_what_is_due(stage: Stage, within: float) -> None:
+def _await_pending_preemption(stage: Stage, within: float) -> None:
     """Wait until a balancer that started recently can no longer preempt, which would distort the measurement."""
-    if within > LONGEST:
+    if within > LONGEST_WATCH:
         return
     services = {balancer.service for balancer in stage.balancers}
     events = stage.timeline.events
@@ -145,12 +148,12 @@ def _await_what_is_due(stage: Stage, within: float) -> None:
     _await_end_of(stage, max(returned + built), within)
 
 
-def _interrupted_by_return(stage: Stage, turn: Turn, watched: float) -> tuple[int, str]:
+def _interrupted_by_return(stage: Stage, turn: Takeover, watched: float) -> tuple[int, str]:
     """Return the number of holder changes since the takeover, and the reason if they could not be counted."""
     if turn.taken_after is None:
         return 0, "the VIP was not taken over, so the balancer's return could not interrupt clients"
-    if watched > LONGEST:
-        return 0, f"keepalived may preempt up to {watched:g} s after a restart; the watch ends at {LONGEST:g} s"
+    if watched > LONGEST_WATCH:
+        return 0, f"keepalived may preempt up to {watched:g} s after a restart; the watch ends at {LONGEST_WATCH:g} s"
     _await_end_of(stage, clock.now(), watched)
     address = stage.vip.address
     injected_at = max(e.at for e in stage.events if e.kind == "fault.injected")
@@ -171,18 +174,18 @@ def _await_end_of(stage: Stage, since: float, watched: float) -> None:
         raise NoVerdict("the wait for a possible preemption timed out") from None
 
 
-def _due_within(stage: Stage) -> float:
+def _preemption_window(stage: Stage) -> float:
     """Return the preemption window over all balancers' configurations, with includes and ``@host`` lines."""
     read_by = (read(stage.stack.config_files[balancer.service]) for balancer in stage.balancers)
-    return due_within(line.text for reading in read_by for line in reading.lines)
+    return preemption_window(line.text for reading in read_by for line in reading.lines)
 
 
-def due_within(lines: Iterable[str]) -> float:
+def preemption_window(lines: Iterable[str]) -> float:
     """Return the seconds after a restart within which preemption begins, using the longest value of each timer."""
-    timers = dict(USUAL)
+    timers = dict(TIMER_DEFAULTS)
     for line in lines:
-        for key, value in STATED.findall(COMMENT.sub("", line)):
+        for key, value in TIMER_SETTING.findall(COMMENT.sub("", line)):
             timers[key] = max(float(value), timers.get(key, 0.0))
     delays = timers.get("vrrp_startup_delay", 0.0) + timers.get("preempt_delay", 0.0)
     own = ADVERTISEMENTS * timers["advert_int"] + timers["interval"] * timers["rise"] + SLACK
-    return delays + max(own, SHORTEST)
+    return delays + max(own, SHORTEST_WATCH)

@@ -14,11 +14,10 @@ from pytest_rmqha.config.rabbitmq.definitions import definitions_of, line_of, re
 from pytest_rmqha.config.source.config_file import ConfigFile, Export
 from pytest_rmqha.queues.queue import LossyQueues
 
-Declared = tuple[ConfigFile, str, Mapping[str, Any]]
-"""File, section and entry."""
-OURS = ("rmqha-admin", "rmqha-load")
+Declared = tuple[ConfigFile, str, Mapping[str, Any]]  # file, section and entry
+HARNESS_USERS = ("rmqha-admin", "rmqha-load")
 DEFAULT_USER = "guest"
-NAMED: Mapping[str, tuple[str, ...]] = {
+COMPARED_KEYS: Mapping[str, tuple[str, ...]] = {
     "vhosts": ("name",),
     "users": ("name",),
     "permissions": ("user", "vhost"),
@@ -49,7 +48,7 @@ def looked_at(stack: Any, lossy: Sequence[LossyQueues] = ()) -> Whole:
     return Whole(
         len(expected),
         tuple(missing),
-        frozenset({p["user"] for p in export["permissions"]} - {*OURS, DEFAULT_USER}),
+        frozenset({p["user"] for p in export["permissions"]} - {*HARNESS_USERS, DEFAULT_USER}),
         {str(node): node.running_peers() for node in cluster.nodes},
         any(section == "users" and entry.get("name") != DEFAULT_USER for _, section, entry in expected),
     )
@@ -80,7 +79,9 @@ def expected_entries(files: Sequence[ConfigFile], lossy: Sequence[LossyQueues]) 
             optional.add((section, *key))
     for file, section, entry in entries:
         ends = ((section, "name"), ("exchanges", "source"), (f"{entry.get('destination_type')}s", "destination"))
-        if section in NAMED and not any((group, entry.get("vhost"), entry.get(key)) in optional for group, key in ends):
+        if section in COMPARED_KEYS and not any(
+            (group, entry.get("vhost"), entry.get(key)) in optional for group, key in ends
+        ):
             yield file, section, entry
 
 
@@ -92,7 +93,7 @@ def missing_on(node: Node, expected: Iterable[Declared]) -> Iterator[str]:
         return {json.dumps([one.get(key) for key in keys]) for one in export.get(section, ())}
 
     for file, section, entry in expected:
-        declared = {key: entry[key] for key in NAMED[section] if key in entry}
+        declared = {key: entry[key] for key in COMPARED_KEYS[section] if key in entry}
         if json.dumps([*declared.values()]) not in existing(section, tuple(declared)):
             what = ", ".join(f"{key} {value}" for key, value in declared.items())
-            yield f"{section}: {what} ({file.where(line_of(file, section, entry, NAMED[section][0]))})"
+            yield f"{section}: {what} ({file.where(line_of(file, section, entry, COMPARED_KEYS[section][0]))})"

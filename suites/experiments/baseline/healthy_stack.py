@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from experiments.probes.backup_servers import not_ready, waiting_brokers
+from experiments.probes.backup_servers import backup_brokers, describe_unready
 from experiments.probes.polling import poll_until
 from experiments.workloads.user_queues import is_judged, user_queues
 from pytest_rmqha.checkers.notes import Note, format_count
@@ -23,7 +23,7 @@ from pytest_rmqha.waiting import seconds
 
 CONNECTIONS = 12
 SERVED_WITHIN = seconds(10)
-USUAL_PAGES = ("/haproxy?stats", "/haproxy-stats", "/stats", "/")
+COMMON_STATS_PATHS = ("/haproxy?stats", "/haproxy-stats", "/stats", "/")
 GUEST_BY_AMQP = """
 import json, sys
 from rmqha_client.patience import opened
@@ -33,7 +33,7 @@ try:
 except Exception as error:
     print("out" if "10.30" in str(error) else "in" if "10.41" in str(error) else "unknown", error)
 """
-KNOCK = """
+PROBE_HTTP = """
 import base64, http.client, json, ssl, sys, urllib.error, urllib.request
 unverified = ssl.create_default_context()
 unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
@@ -61,7 +61,7 @@ for url, user in json.loads(sys.argv[1]):
 
 
 @dataclass(frozen=True)
-class Peace:
+class HealthyStack:
     """Observations of the stack before any fault."""
 
     queues: tuple[Queue, ...]
@@ -91,38 +91,38 @@ class Peace:
         for node, count in self.by_broker.items():
             share = round(100 * count / CONNECTIONS)
             if share > busiest_share and len(serving) > 1:
-                found.append(f"{node} received {share} % of the connections; the limit is {busiest_share} %")
+                found.append(f"{node} received {share} % of the connections, budget {busiest_share} %")
         return tuple(found)
 
 
 @experiment(seconds=6)
-def nobody_does_any_harm(stage: Stage) -> Peace:
+def nobody_does_any_harm(stage: Stage) -> HealthyStack:
     workload = stage.workload()
     workload.prepare()
-    served = _served(workload.wire, {f"fan.{number}": None for number in range(CONNECTIONS)})
-    direct = served > 0 or _served(workload.wire, {"direct": stage.cluster.nodes[0].address}) > 0
-    by_broker = _by_broker(stage, served)
+    served = _connect_idle_clients(workload.wire, {f"fan.{number}": None for number in range(CONNECTIONS)})
+    direct = served > 0 or _connect_idle_clients(workload.wire, {"direct": stage.cluster.nodes[0].address}) > 0
+    by_broker = _count_by_broker(stage, served)
     workload.stop(role="*", within=30)
-    unread = _listened(stage).unread
-    waiting = waiting_brokers(stage)
+    unread = _read_listeners(stage).unread
+    waiting = backup_brokers(stage)
     with user_queues(stage) as found:
         queues = tuple(queue for queue in found.queues if is_judged(stage, queue))
-    return Peace(
+    return HealthyStack(
         queues,
         tuple(node.name for node in stage.cluster.nodes),
         served,
         direct,
         by_broker,
-        *_doors(stage),
+        *_probe_endpoints(stage),
         unread,
         tuple(node.name for node in waiting),
-        not_ready(stage, waiting),
+        describe_unready(stage, waiting),
         found.notes,
         tuple(map(str, stage.vip.holders())),
     )
 
 
-def _served(wire: Any, roles: Mapping[str, str | None]) -> int:
+def _connect_idle_clients(wire: Any, roles: Mapping[str, str | None]) -> int:
     """Connect an idle client per role to its host (None: the VIP). Return how many connected in time."""
     for role, host in roles.items():
         wire.ask("idle", role=role, **({"host": host} if host else {}))
@@ -134,7 +134,7 @@ def _served(wire: Any, roles: Mapping[str, str | None]) -> int:
     return poll_until(connected, lambda n: n == len(roles), what="idle clients to connect", within=SERVED_WITHIN)
 
 
-def _by_broker(stage: Stage, served: int) -> Mapping[str, int]:
+def _count_by_broker(stage: Stage, served: int) -> Mapping[str, int]:
     """Return the connections per broker, waiting until the API lists all of them."""
 
     def ask() -> Counter[str]:
@@ -149,21 +149,21 @@ def _by_broker(stage: Stage, served: int) -> Mapping[str, int]:
     )
 
 
-def _listened(stage: Stage) -> Listens:
+def _read_listeners(stage: Stage) -> Listens:
     files = (file for member in stage.stack.config_files.values() for file in member)
     known = (variable for balancer in stage.stack.topology.balancers for variable in balancer.environment)
     return listens(files, dict(known))
 
 
-def _doors(stage: Stage) -> tuple[tuple[str, ...], int, str]:
+def _probe_endpoints(stage: Stage) -> tuple[tuple[str, ...], int, str]:
     containers, vip = stage.cluster.nodes[0].containers, stage.vip.address
-    requests = [*_pages(stage, vip)]
+    requests = [*_statistics_urls(stage, vip)]
     if (management := stage.services.management_at_vip) is not None:
         requests += [(f"{management.url(vip)}/api/whoami", "guest:guest"), (f"{management.url(vip)}/api/overview", "")]
     timeout = 20 + 2.0 * len(requests)  # enough even if every request times out
-    output = containers.must("rmqha-client", "python3", "-c", KNOCK, json.dumps(requests), within=timeout)
+    output = containers.must("rmqha-client", "python3", "-c", PROBE_HTTP, json.dumps(requests), within=timeout)
     answers = [json.loads(line) for line in output.splitlines()]
-    found = [_sentence(*answer) for answer in answers]
+    found = [_describe_open_endpoint(*answer) for answer in answers]
     endpoint = stage.services.front
     place = {"host": stage.stack.front, "port": endpoint.port, "tls": endpoint.tls}
     guest = containers.must("rmqha-client", "python3", "-c", GUEST_BY_AMQP, json.dumps(place)).partition(" ")[0].strip()
@@ -173,7 +173,7 @@ def _doors(stage: Stage) -> tuple[tuple[str, ...], int, str]:
     return tuple(dict.fromkeys(message for message in found if message)), answered, guest
 
 
-def _sentence(url: str, user: str, code: int, is_statistics: bool) -> str:
+def _describe_open_endpoint(url: str, user: str, code: int, is_statistics: bool) -> str:
     if code == 200 and is_statistics and not user:
         return f"the statistics page at {url} requires no login"
     if code == 200 and "/api/" in url:
@@ -181,11 +181,13 @@ def _sentence(url: str, user: str, code: int, is_statistics: bool) -> str:
     return ""
 
 
-def _pages(stage: Stage, vip: str) -> Iterable[tuple[str, str]]:
+def _statistics_urls(stage: Stage, vip: str) -> Iterable[tuple[str, str]]:
     """Return the URLs to probe: each non-AMQP HAProxy port, over HTTP and HTTPS, with configured and common paths."""
     files = [file for member in stage.stack.config_files.values() for file in member]
     known = [words_of(line) for file in haproxy_texts(files) for line in file.lines]
-    ports = _listened(stage).ports - {stage.services.front.port}
-    paths = dict.fromkeys((*(words[2] for words in known if words[:2] == ["stats", "uri"] and words[2:]), *USUAL_PAGES))
+    ports = _read_listeners(stage).ports - {stage.services.front.port}
+    paths = dict.fromkeys(
+        (*(words[2] for words in known if words[:2] == ["stats", "uri"] and words[2:]), *COMMON_STATS_PATHS)
+    )
     schemes = ("http", "https")  # the certificate is not verified
     return [(f"{scheme}://{vip}:{port}{path}", "") for port in sorted(ports) for scheme in schemes for path in paths]

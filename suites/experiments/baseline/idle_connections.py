@@ -16,11 +16,10 @@ from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.waiting import Budget, seconds
 
 VHOST, CLIENT = "rmqha.patience", "rmqha-client"
-ASKED, TOLD = "/run/rmqha/patience.json", "/run/rmqha/patience.jsonl"
+REQUEST_FILE, RESULT_FILE = "/run/rmqha/patience.json", "/run/rmqha/patience.jsonl"
 IDLE, SILENT = 3, 1  # one idle client per broker; few, because autoheal counts connections
-LONGER = 20.0
-"""Seconds that a silent client waits beyond its limit."""
-PROGRAM = f"python3 -m rmqha_client.patience {ASKED} {TOLD} </dev/null >/dev/null 2>&1 &"
+GRACE = 20.0  # seconds that a silent client waits beyond its limit
+PROGRAM = f"python3 -m rmqha_client.patience {REQUEST_FILE} {RESULT_FILE} </dev/null >/dev/null 2>&1 &"
 Check = Callable[[Sequence[Wait], Sequence[Spell], float, Budget], Verdict]
 
 
@@ -30,7 +29,7 @@ class Patience:
     def __init__(self, stack: Any, *, silent_for: Budget) -> None:
         """``silent_for`` is the time within which a silent client must be disconnected."""
         self._stack = stack
-        self._give_up = seconds(silent_for.stated + LONGER)
+        self._give_up = seconds(silent_for.stated + GRACE)
 
     def begin(self) -> None:
         api = self._stack.cluster.any_answering().api
@@ -49,7 +48,7 @@ class Patience:
             "silent": SILENT,
             "give_up": self._give_up.seconds,
         }
-        self._stack.engine.put(CLIENT, [FileToPut(ASKED, json.dumps(request).encode(), 0o600)])
+        self._stack.engine.put(CLIENT, [FileToPut(REQUEST_FILE, json.dumps(request).encode(), 0o600)])
         self._stack.engine.must(CLIENT, "sh", "-c", PROGRAM)
 
     def end(self) -> None:
@@ -62,7 +61,7 @@ class Patience:
         if self._stack.engine.exec(CLIENT, "pgrep", "-f", "rmqha_client.patience").code != 0:
             self.begin()
             raise HarnessError("the idle clients were no longer running and have been restarted")
-        output = self._stack.engine.exec(CLIENT, "cat", TOLD)
+        output = self._stack.engine.exec(CLIENT, "cat", RESULT_FILE)
         last = {line["name"]: Wait(**line) for line in map(json.loads, output.out.splitlines()) if line}
         return tuple(last.values())
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
-from experiments.probes.backup_servers import the_one_that_serves
+from experiments.probes.backup_servers import sole_active_broker
 from experiments.workloads.queue_load import Messages, QueueLoad
 from experiments.workloads.user_queues import load_access, read_inventory, restore_deleted, user_queues
 from pytest_rmqha import clock
@@ -60,7 +60,7 @@ class Round:
 
 
 @dataclass(frozen=True)
-class Killed:
+class LeaderKills:
     """Observations of all rounds."""
 
     plan: Plan
@@ -70,16 +70,16 @@ class Killed:
 
 
 @experiment(seconds=28)
-def the_home_of_queues_like_theirs_is_killed(stage: Stage) -> Killed:
+def the_home_of_queues_like_theirs_is_killed(stage: Stage) -> LeaderKills:
     with user_queues(stage) as found:
         plan = make_plan(read_inventory(stage, found.queues), stage.lossy_queues)
         pending: list[Kind] = [*plan.kinds]
         rounds: list[Round] = []
-        serving = the_one_that_serves(stage)  # backup servers take clients only if this broker is killed
+        serving = sole_active_broker(stage)  # backup servers take clients only if this broker is killed
         for _ in range(len(stage.cluster.nodes) + 1):
-            victim, targets = _choose(stage, pending, None if rounds else serving)
+            victim, targets = _choose_victim(stage, pending, None if rounds else serving)
             with load_access(stage, {queue for target in targets for queue in target.affected_queues}):
-                rounds.append(_kill(stage, victim, targets))
+                rounds.append(_run_round(stage, victim, targets))
             pending = [kind for kind in pending if not any(target in kind for target in targets)]
             if not pending or rounds[-1].leaderless or rounds[-1].behind:
                 break
@@ -89,10 +89,10 @@ def the_home_of_queues_like_theirs_is_killed(stage: Stage) -> Killed:
     skipped = (str(target.queue) for kind in (*pending, plan.excess) for target in kind)
     unread = (Note(NOT_TESTED, "the broker did not report its settings", (name,)) for name in found.unread)
     notes = (*found.notes, *unread, *plan.coverage([one.target for one in messages], moved))
-    return Killed(plan, tuple(rounds), (*found.unread, *skipped), notes)
+    return LeaderKills(plan, tuple(rounds), (*found.unread, *skipped), notes)
 
 
-def _choose(stage: Stage, kinds: Sequence[Kind], victim: Node | None) -> tuple[Node, list[Target]]:
+def _choose_victim(stage: Stage, kinds: Sequence[Kind], victim: Node | None) -> tuple[Node, list[Target]]:
     """Return the broker to kill, and a queue of each kind that it leads."""
     restore_deleted(stage)
     replicas = {queue: queue.replicas for queue in map(Queue.from_api, stage.cluster.any_answering().api.queues())}
@@ -121,14 +121,14 @@ def _choose(stage: Stage, kinds: Sequence[Kind], victim: Node | None) -> tuple[N
                 victim.evaluate(TAKE_LEADERSHIP.format(*names))
         return elsewhere
 
-    elsewhere = _last(move_leaders, lambda queues: not queues, seconds(20))
+    elsewhere = _poll(move_leaders, lambda queues: not queues, seconds(20))
     return victim, [target for target in targets if target.queue not in elsewhere]
 
 
-def _kill(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
+def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
     lasting = [target for target in targets if not target.is_short_lived]
     # Dead-lettering is at-most-once while the receiving queue elects a leader: loading it then would fail by chance.
-    live = [target for target in lasting if not target.forwards] or [_own_queue(stage, victim)]
+    live = [target for target in lasting if not target.forwards] or [_declare_test_queue(stage, victim)]
     load = QueueLoad(stage, [*dict.fromkeys((*targets, *live))])
     load.leave_backlog([target for target in targets if target.is_short_lived])
     load.start(live, victim)
@@ -144,7 +144,7 @@ def _kill(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
             load.workload.idle(f"crowd.{number}")
         served_again = all(one in available for one in live) and load.is_served(live, SERVED_WITHIN, deliveries=False)
         with stage.timeline.waiting("new clients to be served"):
-            crowd = _last(lambda: _connected(load.workload), lambda n: n == CROWD, CROWD_WITHIN)
+            crowd = _poll(lambda: _count_connected(load.workload), lambda n: n == CROWD, CROWD_WITHIN)
         if served_again:
             load.is_served(live, DELIVERED_WITHIN, deliveries=True)  # the history records how long it took
         load.stop()
@@ -152,7 +152,7 @@ def _kill(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
             load.leave_backlog([target for target in lasting if target in available])
         due = clock.now() + ABSENCE
     with stage.timeline.waiting("replicas to catch up"):
-        behind = _last(lambda: _behind(stage, before), lambda left: not left, SYNCED_WITHIN)
+        behind = _poll(lambda: _find_lagging(stage, before), lambda left: not left, SYNCED_WITHIN)
     with stage.timeline.waiting("the period without consumers"):
         await_match(clock.now, lambda now: now >= due, what="the consumers' return", within=seconds(ABSENCE + 10))
     history, messages = load.collect()
@@ -160,7 +160,7 @@ def _kill(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
     return Round(str(victim), history, of_user, {queue: led[queue] for queue in before}, behind, crowd, served_again)
 
 
-def _own_queue(stage: Stage, home: Node) -> Target:
+def _declare_test_queue(stage: Stage, home: Node) -> Target:
     """Declare a quorum queue, so that brokers and balancers are under load even if no user queue can be loaded."""
     name = stage.quorum(f"quorum.load.{len(stage.workloads)}", home=home)
     return make_plan(Inventory([Queue.from_api(home.api.queue(stage.cluster.vhost, name))])).targets[0]
@@ -185,11 +185,11 @@ def _await_leaders(stage: Stage, queues: Sequence[Queue], victim: Node) -> Mappi
         return led
 
     with stage.timeline.waiting("new queue leaders"):
-        _last(ask, lambda found: len(found) == len(queues), with_grace(LED_WITHIN), otherwise=led)
+        _poll(ask, lambda found: len(found) == len(queues), with_grace(LED_WITHIN), otherwise=led)
     return {queue: led.get(queue) for queue in queues}
 
 
-def _behind(stage: Stage, before: Mapping[Queue, Replicas]) -> dict[Queue, str]:
+def _find_lagging(stage: Stage, before: Mapping[Queue, Replicas]) -> dict[Queue, str]:
     found, via = {}, stage.cluster.any_answering()
     for queue, had in before.items():
         try:
@@ -204,12 +204,12 @@ def _behind(stage: Stage, before: Mapping[Queue, Replicas]) -> dict[Queue, str]:
     return found
 
 
-def _connected(workload: Workload) -> int:
+def _count_connected(workload: Workload) -> int:
     roles = workload.status()["roles"]
     return sum(bool(role["connected"]) for name, role in roles.items() if name.startswith("crowd."))
 
 
-def _last(ask: Callable[[], T], matches: Callable[[T], bool], within: Budget, otherwise: T | None = None) -> T:
+def _poll(ask: Callable[[], T], matches: Callable[[T], bool], within: Budget, otherwise: T | None = None) -> T:
     """Return the first matching answer or, on a timeout, the last one. The scenario judges it."""
     try:
         return await_match(

@@ -15,11 +15,11 @@ from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
 NAME = "ordinary"
-FOR_GOOD = 600.0
+CONFIRM_TIMEOUT = 600.0
 
 
 @dataclass(frozen=True)
-class Ordinary:
+class DefaultPublisherResult:
     """The effect of a fault on the default publisher."""
 
     outage: float  # longest time without a confirm since the fault, in seconds
@@ -28,7 +28,7 @@ class Ordinary:
 
 
 def begin(workload: Workload, queue: str) -> None:
-    workload.publish(queue, stream=NAME, rate=20, window=1, patience=FOR_GOOD)
+    workload.publish(queue, stream=NAME, rate=20, window=1, patience=CONFIRM_TIMEOUT)
     await_match(
         lambda: workload.progress().get(NAME, (0, 0))[0],
         lambda n: n > 0,
@@ -53,8 +53,8 @@ def end(workload: Workload) -> None:
     workload.stop(stream=NAME, within=1)
 
 
-def seen(stage: Stage, history: History, served_at_last: bool) -> Ordinary:
+def summarise(stage: Stage, history: History, served_at_last: bool) -> DefaultPublisherResult:
     injected_at = next(e.at for e in stage.events if e.kind == "fault.injected")
     gaps = [gap.end - max(gap.start, injected_at) for gap in history.gaps if gap.role == NAME and gap.end > injected_at]
     again = [c for c in history.connects if c.role == NAME and c.ok and c.at > injected_at]
-    return Ordinary(max(gaps, default=0.0), len(again), served_at_last)
+    return DefaultPublisherResult(max(gaps, default=0.0), len(again), served_at_last)

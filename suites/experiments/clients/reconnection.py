@@ -11,7 +11,7 @@ import math
 from dataclasses import dataclass
 
 from experiments.probes.polling import matches_in_time, poll_until
-from experiments.workloads.placement import someone_on
+from experiments.workloads.placement import place_publishers
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import NoVerdict, ToolFailed
@@ -26,13 +26,13 @@ from pytest_rmqha.workload.workload import Workload
 CLIENT = "rmqha-client"
 LIST, NAME = "brokers.rmqha", "broker.rmqha"
 BY_LIST, BY_NAME, BY_VIP = "by a list of brokers", "by a DNS name with a short TTL", "by the VIP"
-MOST_CONSUMERS = 12
+MAX_CONSUMERS = 12
 MONITOR = seconds(8)
 QUEUE = "ha.consumed"
 
 
 @dataclass(frozen=True)
-class WaysBack:
+class Reconnections:
     """Observations of reconnecting clients. Times are seconds after the kill, or infinity for never."""
 
     history: History
@@ -47,31 +47,31 @@ class WaysBack:
 
 
 @experiment(seconds=25)
-def the_clients_broker_is_killed(stage: Stage) -> WaysBack:
+def the_clients_broker_is_killed(stage: Stage) -> Reconnections:
     keeper, victim, third, *_ = stage.cluster.nodes
     cluster, containers = stage.cluster, keeper.containers
     elsewhere, consumed = stage.replicated("ha.load", home=keeper), stage.replicated(QUEUE, home=keeper)
     workload = stage.workload(elsewhere, consumed)
     try:
-        _resolve(containers, {LIST: (victim, keeper, third), NAME: (victim,)})
+        _write_hosts(containers, {LIST: (victim, keeper, third), NAME: (victim,)})
         with workload.running():
-            methods = _clients_by_each_way(workload, cluster, victim)
+            methods = _start_publishers(workload, cluster, victim)
             where = cluster.clients()
             on_victim = {method: where.get(stream) == victim.name for method, stream in methods.items()}
-            consumer, wanted = _consumer_on(victim, workload, cluster)
+            consumer, wanted = _place_consumer(victim, workload, cluster)
             before = _await_consumers(cluster, wanted)
             with stage.chaos.inject(killed(cluster, victim)):
                 killed_at = next(e.at for e in stage.events if e.kind == "fault.injected")
                 _await_down(stage, victim)
-                _resolve(containers, {LIST: (victim, keeper, third), NAME: (keeper,)})
+                _write_hosts(containers, {LIST: (victim, keeper, third), NAME: (keeper,)})
                 changed_at = clock.now()
                 back = _await_events(stage, "first_confirm", tuple(methods.values()), killed_at)
                 again = _await_events(stage, "first_delivery", (consumer,), killed_at)
             workload.await_progress(within=seconds(15))
             after = _await_consumers(cluster, wanted)
     finally:
-        _resolve(containers, {})
-    return WaysBack(
+        _write_hosts(containers, {})
+    return Reconnections(
         workload.history,
         {method: back[stream] - killed_at for method, stream in methods.items()},
         changed_at - killed_at,
@@ -84,20 +84,20 @@ def the_clients_broker_is_killed(stage: Stage) -> WaysBack:
     )
 
 
-def _resolve(containers: Containers, names: dict[str, tuple[Node, ...]]) -> None:
+def _write_hosts(containers: Containers, names: dict[str, tuple[Node, ...]]) -> None:
     """Replace the load client's ``.rmqha`` host entries. The file is a mount, so it is written in place."""
     lines = "".join(f"{node.address} {name}\\n" for name, nodes in names.items() for node in nodes)
     script = f"grep -v '\\.rmqha$' /etc/hosts >/tmp/hosts; printf '{lines}' >>/tmp/hosts; cat /tmp/hosts >/etc/hosts"
     containers.must(CLIENT, "sh", "-c", f"echo 'multi on' >/etc/host.conf; {script}")
 
 
-def _clients_by_each_way(workload: Workload, cluster: Cluster, victim: Node) -> dict[str, str]:
+def _start_publishers(workload: Workload, cluster: Cluster, victim: Node) -> dict[str, str]:
     """Return a publisher's stream per connection method. Their queue is led elsewhere, to time only reconnection."""
     for stream, host in (("by.list", LIST), ("by.name", NAME)):
         workload.publish("ha.load", stream=stream, host=host, rate=20, window=100)
     for stream in ("by.list", "by.name"):
         _await_connected(cluster, stream)
-    through_the_vip = someone_on(victim, "ha.load", workload, cluster)
+    through_the_vip = place_publishers(victim, "ha.load", workload, cluster)
     if not through_the_vip:
         raise NoVerdict(f"none of 20 connections through the VIP was routed to {victim}")
     return {BY_LIST: "by.list", BY_NAME: "by.name", BY_VIP: through_the_vip[0]}
@@ -114,20 +114,20 @@ def _await_connected(cluster: Cluster, client: str) -> str:
     )
 
 
-def _consumer_on(victim: Node, workload: Workload, cluster: Cluster) -> tuple[str, int]:
+def _place_consumer(victim: Node, workload: Workload, cluster: Cluster) -> tuple[str, int]:
     """Return a consumer on the victim, and the queue's number of consumers.
 
     They connect in batches of one per broker. Singly, in step with the prober, all could be routed to one broker.
     """
     brokers = len(cluster.nodes)
-    for first in range(0, MOST_CONSUMERS, brokers):
+    for first in range(0, MAX_CONSUMERS, brokers):
         roles = [f"c.again.{first + number}" for number in range(brokers)]
         for role in roles:
             workload.consume(QUEUE, role=role)
         for role in roles:
             if _await_connected(cluster, role) == victim.name:
                 return role, first + brokers + 1  # plus the workload's own consumer
-    raise NoVerdict(f"none of {MOST_CONSUMERS} consumers was routed to {victim}")
+    raise NoVerdict(f"none of {MAX_CONSUMERS} consumers was routed to {victim}")
 
 
 def _await_consumers(cluster: Cluster, wanted: int) -> int:

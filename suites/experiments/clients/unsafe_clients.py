@@ -26,7 +26,7 @@ from pytest_rmqha.workload.workload import Workload
 
 UNBOUND, UNDECLARED = "my-new-exchange", "my-new-queue"
 MESSAGE = {"properties": {}, "routing_key": "test", "payload": "hello, world", "payload_encoding": "string"}
-ONE = {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}
+GET_ONE = {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}
 CAREFUL, UNCONFIRMED, AUTO_ACKED, TRANSIENT = "careful", "unconfirmed", "auto-acked", "transient"
 PERSISTENT, BESIDE = "persistent, beside the transient ones", 50
 BACKLOG, BODY = 12_000, 4_000
@@ -35,24 +35,24 @@ SENT_INTO_THE_VOID = 200
 
 
 @dataclass(frozen=True)
-class Nowhere:
+class UnroutableResult:
     """The broker's responses to an unroutable message and to a read from an undeclared queue."""
 
     published: dict[str, object]
     got: str
 
 
-def publish_and_get(cluster: Cluster) -> Nowhere:
+def publish_and_get(cluster: Cluster) -> UnroutableResult:
     api, vhost = cluster.any_answering().api, cluster.vhost
     api.put_exchange(vhost, UNBOUND)
     published = api.ask("POST", f"exchanges/{vhost}/{UNBOUND}/publish", MESSAGE, timeout=15)
     try:
-        got = str(api.ask("POST", f"queues/{vhost}/{UNDECLARED}/get", ONE, timeout=15))
+        got = str(api.ask("POST", f"queues/{vhost}/{UNDECLARED}/get", GET_ONE, timeout=15))
     except KeyError as missing:
         got = f"NOT_FOUND: {' '.join(getattr(missing, '__notes__', ()))}"
     except ToolFailed as refused:
         got = str(refused)
-    return Nowhere(dict(published), got)
+    return UnroutableResult(dict(published), got)
 
 
 def is_not_found(answer: str) -> bool:
@@ -60,7 +60,7 @@ def is_not_found(answer: str) -> bool:
 
 
 @dataclass(frozen=True)
-class Habits:
+class UnsafeClients:
     """What each unsafe practice lost."""
 
     careful: History
@@ -73,15 +73,15 @@ class Habits:
     transient: Stream
     beside: Stream  # persistent messages in the same queue as the transient ones
     left: int  # messages remaining in all queues at the end
-    nowhere: Nowhere
+    nowhere: UnroutableResult
 
 
 @experiment(seconds=22)
-def unsafe_clients_share_a_broker_that_dies(stage: Stage) -> Habits:
+def unsafe_clients_share_a_broker_that_dies(stage: Stage) -> UnsafeClients:
     keeper, victim, *_ = stage.cluster.nodes
     unroutable = publish_and_get(stage.cluster)
-    workload = _prepared(stage, keeper, victim)
-    _begin(workload, victim)
+    workload = _prepare(stage, keeper, victim)
+    _start_clients(workload, victim)
     workload.consume(AUTO_ACKED, host=victim.address, ack=False)
     _await(workload, AUTO_ACKED, "delivered", 1)
 
@@ -97,7 +97,7 @@ def unsafe_clients_share_a_broker_that_dies(stage: Stage) -> Habits:
     history = workload.collect()
     streams = {stream.name: stream for stream in history.streams}
     unconfirmed = streams[UNCONFIRMED]
-    return Habits(
+    return UnsafeClients(
         dataclasses.replace(history, streams=(streams[CAREFUL],)),
         unconfirmed,
         sent,
@@ -112,7 +112,7 @@ def unsafe_clients_share_a_broker_that_dies(stage: Stage) -> Habits:
     )
 
 
-def _prepared(stage: Stage, keeper: Node, victim: Node) -> Workload:
+def _prepare(stage: Stage, keeper: Node, victim: Node) -> Workload:
     """Declare the queues and publish the transient messages, and a backlog too large to consume before the kill."""
     cluster = stage.cluster
     for queue in (CAREFUL, UNCONFIRMED, AUTO_ACKED):
@@ -126,7 +126,7 @@ def _prepared(stage: Stage, keeper: Node, victim: Node) -> Workload:
     return workload
 
 
-def _begin(workload: Workload, victim: Node) -> None:
+def _start_clients(workload: Workload, victim: Node) -> None:
     """Connect the safe client and the publisher without confirms to the victim."""
     at = victim.address
     workload.consume(CAREFUL, host=at)

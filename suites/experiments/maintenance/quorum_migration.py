@@ -24,11 +24,11 @@ from pytest_rmqha.workload.history import History
 OLD, NEW, SHOVEL = "orders.mirrored", "orders.quorum", "old-to-new"
 PLUGIN = "rabbitmq_shovel"
 BACKLOG, MESSAGES, RATE = "backlog", 2000, 150
-RUNS = f"lists:keymember({PLUGIN}, 1, application:which_applications())."
+IS_PLUGIN_RUNNING = f"lists:keymember({PLUGIN}, 1, application:which_applications())."
 ENABLED_PLUGINS = "element(2, application:get_env(rabbit, enabled_plugins_file))."
-OFF_AGAIN = f'[ ! -e "$1.kept" ] || {{ rabbitmq-plugins disable {PLUGIN}; mv "$1.kept" "$1"; }}'
+DISABLE_PLUGIN = f'[ ! -e "$1.kept" ] || {{ rabbitmq-plugins disable {PLUGIN}; mv "$1.kept" "$1"; }}'
 """Restores the plugins file, because ``rabbitmq-plugins`` rewrites it without its comments."""
-ALL_OF = "{ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<VHOST>>, queue, <<QUEUE>>)), proplists:get_value(messages, rabbit_amqqueue:info(Q, [messages]))."
+COUNT_MESSAGES = "{ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<VHOST>>, queue, <<QUEUE>>)), proplists:get_value(messages, rabbit_amqqueue:info(Q, [messages]))."
 """Counts ready and unacknowledged messages. The management API reports them several seconds late."""
 
 
@@ -54,7 +54,7 @@ def a_mirrored_queue_is_moved_to_a_quorum_queue(stage: Stage) -> Moved:
     workload = stage.workload(stage.quorum("quorum.load", home=other))
     before, holder = cluster.replicas(OLD), str(stage.vip.holder())
 
-    with workload.running(), _plugin(cluster) as switched_on:
+    with workload.running(), _shovel_plugin_enabled(cluster) as switched_on:
         workload.publish(OLD, rate=RATE)
         workload.consume(OLD)
         workload.await_progress(within=seconds(15), streams=[workload.stream_of(OLD)])
@@ -66,11 +66,11 @@ def a_mirrored_queue_is_moved_to_a_quorum_queue(stage: Stage) -> Moved:
         with _shovel(cluster):
             workload.await_progress(within=seconds(30), streams=[workload.stream_of(OLD)])
             workload.stop(stream=workload.stream_of(OLD))
-            left = _emptied(cluster, OLD)
+            left = _await_empty(cluster, OLD)
         workload.publish(NEW, rate=RATE)
         workload.await_progress(within=seconds(15), streams=[workload.stream_of(NEW)])
         after = cluster.replicas(NEW)
-        remains = _deleted(cluster)
+        remains = _delete_old_queue(cluster)
         workload.await_progress(
             within=seconds(15), streams=[workload.stream_of(NEW), *map(workload.stream_of, workload.queues)]
         )
@@ -80,29 +80,29 @@ def a_mirrored_queue_is_moved_to_a_quorum_queue(stage: Stage) -> Moved:
 
 
 @contextlib.contextmanager
-def _plugin(cluster: Cluster) -> Iterator[dict[str, bool]]:
+def _shovel_plugin_enabled(cluster: Cluster) -> Iterator[dict[str, bool]]:
     """Enable the shovel plugin within the block, one broker at a time, where it is disabled."""
     without = [node for node in cluster.nodes if not _runs_shovels(node)]
-    processes = {node: _process(node) for node in without}
+    processes = {node: _process_id(node) for node in without}
     try:
         for node in without:
             file = _enabled_plugins(node)
             node.containers.must(node.service, "cp", "-p", file, f"{file}.kept")
             node.containers.must(node.service, "rabbitmq-plugins", "enable", PLUGIN)
-        yield {str(node): _runs_shovels(node) and _process(node) == process for node, process in processes.items()}
+        yield {str(node): _runs_shovels(node) and _process_id(node) == process for node, process in processes.items()}
     finally:
-        cluster.at_once(_switch_off, without)
+        cluster.at_once(_disable_plugin, without)
 
 
-def _switch_off(node: Node) -> None:
-    node.containers.must(node.service, "sh", "-ec", OFF_AGAIN, "sh", _enabled_plugins(node))
+def _disable_plugin(node: Node) -> None:
+    node.containers.must(node.service, "sh", "-ec", DISABLE_PLUGIN, "sh", _enabled_plugins(node))
 
 
 def _runs_shovels(node: Node) -> bool:
-    return node.evaluate(RUNS).strip() == "true"
+    return node.evaluate(IS_PLUGIN_RUNNING).strip() == "true"
 
 
-def _process(node: Node) -> str:
+def _process_id(node: Node) -> str:
     return node.evaluate("os:getpid().").strip()
 
 
@@ -131,10 +131,10 @@ def _shovel(cluster: Cluster) -> Iterator[None]:
         cluster.any_answering().api.ask("DELETE", path, timeout=15)
 
 
-def _emptied(cluster: Cluster, queue: str) -> int:
+def _await_empty(cluster: Cluster, queue: str) -> int:
     """Wait until the queue has no ready or unacknowledged messages, and return its count."""
     return await_match(
-        lambda: messages_in(cluster, queue),
+        lambda: count_messages(cluster, queue),
         lambda count: count == 0,
         what=f"the shovel to empty {queue}",
         within=seconds(60),
@@ -143,7 +143,7 @@ def _emptied(cluster: Cluster, queue: str) -> int:
     )
 
 
-def _deleted(cluster: Cluster) -> tuple[str, ...]:
+def _delete_old_queue(cluster: Cluster) -> tuple[str, ...]:
     """Delete the empty old queue and its policy. Return what any broker still lists of them."""
     vhost = quote(cluster.vhost, safe="")
     queue, policy = f"queues/{vhost}/{OLD}", f"policies/{vhost}/for-{OLD}"
@@ -151,7 +151,9 @@ def _deleted(cluster: Cluster) -> tuple[str, ...]:
     api.ask("DELETE", f"{queue}?if-empty=true", timeout=15)
     api.ask("DELETE", policy, timeout=15)
     return await_match(
-        lambda: tuple(f"{path} on {node}" for node in cluster.nodes for path in (queue, policy) if _knows(node, path)),
+        lambda: tuple(
+            f"{path} on {node}" for node in cluster.nodes for path in (queue, policy) if _exists_on(node, path)
+        ),
         lambda remains: not remains,
         what=f"{OLD} and its policy to be deleted on every broker",
         within=seconds(10),
@@ -160,7 +162,7 @@ def _deleted(cluster: Cluster) -> tuple[str, ...]:
     )
 
 
-def _knows(node: Node, path: str) -> bool:
+def _exists_on(node: Node, path: str) -> bool:
     try:
         node.api.get(path)
     except KeyError:
@@ -168,9 +170,9 @@ def _knows(node: Node, path: str) -> bool:
     return True
 
 
-def messages_in(cluster: Cluster, queue: str) -> int:
+def count_messages(cluster: Cluster, queue: str) -> int:
     """Return the message count from the queue process itself (0.2 s). Raise ToolFailed if it reports none."""
-    expression = ALL_OF.replace("VHOST", _bytes(cluster.vhost)).replace("QUEUE", _bytes(queue))
+    expression = COUNT_MESSAGES.replace("VHOST", _bytes(cluster.vhost)).replace("QUEUE", _bytes(queue))
     output = cluster.any_answering().evaluate(expression).strip()
     if not output.isdecimal():
         raise ToolFailed(f"could not read the message count of {queue}: {output[:100]!r}")

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from experiments.probes.effective_policies import IN_FORCE
+from experiments.probes.effective_policies import EFFECTIVE_POLICY
 from experiments.workloads.user_queues import with_policies
 from pytest_rmqha import clock
 from pytest_rmqha.checkers.notes import format_list
@@ -58,9 +58,9 @@ def every_broker_is_upgraded_in_turn(stage: Stage) -> Upgraded:
             await_quorum_without(stage, node)
             with stage.chaos.inject(upgraded(cluster, node, stage.upgrade)):
                 workload.await_progress(within=seconds(30))
-            await_whole(stage)
+            await_healthy(stage)
         enable_feature_flags(home)
-        await_whole(stage)
+        await_healthy(stage)
         after = {str(node): node.version for node in cluster.nodes}
         parked = cluster.settled_messages(PARKED, home)
         workload.consume(PARKED)
@@ -74,11 +74,11 @@ def every_broker_is_upgraded_in_turn(stage: Stage) -> Upgraded:
 def refuse_mirrors(stage: Stage) -> None:
     """Raise InvariantNotUpheld if a user queue is mirrored: the upgrade would leave it with a single replica."""
     queues = with_policies(stage.cluster, lambda queue: not queue["vhost"].startswith(OURS))
-    if unknown := [queue["name"] for queue in queues if IN_FORCE not in queue]:
+    if unknown := [queue["name"] for queue in queues if EFFECTIVE_POLICY not in queue]:
         raise NoVerdict(
             f"cannot determine whether queues are mirrored: no broker reported the policies of {format_list(unknown)}"
         )
-    mirrored = [f"{q['name']} in {q['vhost']}" for q in queues if "ha-mode" in (q[IN_FORCE] or {})]
+    mirrored = [f"{q['name']} in {q['vhost']}" for q in queues if "ha-mode" in (q[EFFECTIVE_POLICY] or {})]
     if mirrored:
         raise InvariantNotUpheld(
             f"RabbitMQ {stage.upgrade_line.name} has no mirrored queues and would leave a single copy of "
@@ -105,7 +105,7 @@ def await_quorum_without(stage: Stage, node: Node) -> None:
         )
 
 
-def await_whole(stage: Stage) -> None:
+def await_healthy(stage: Stage) -> None:
     """Wait until every broker is a member, all replicas are synchronised and the balancers have all brokers UP."""
     what = "all brokers and queues to be healthy before the upgrade continues"
     with stage.timeline.waiting(what):

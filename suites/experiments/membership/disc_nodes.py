@@ -9,10 +9,10 @@ from __future__ import annotations
 import dataclasses
 from dataclasses import dataclass
 
-from experiments.membership.ram_nodes import DISC, RAM, of_type, types
-from experiments.node_failure.leader_killed import declare_everything, exported
-from experiments.probes.stored_state import await_written, remaining, write_down
-from experiments.restart.wrong_order import GivenUp, start_where_nobody_does, watched_until_it_gives_up
+from experiments.membership.ram_nodes import DISC, RAM, nodes_of_type, read_node_types
+from experiments.node_failure.leader_killed import declare_everything, exported_names
+from experiments.probes.stored_state import await_written, flush_metadata, remaining_messages
+from experiments.restart.wrong_order import FailedBoot, start_stopped_nodes, watch_failing_boot
 from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Node
@@ -28,13 +28,13 @@ from pytest_rmqha.workload.history import History
 Names = dict[str, frozenset[str]]
 EARLY, LATE = "before.its.death", "after.its.death"
 MESSAGES = 100
-ALONE = "failed_to_cluster_with"
+NO_PEER_ERROR = "failed_to_cluster_with"
 """The boot error of a RAM node without peers (``change_extra_db_nodes`` in rabbit_mnesia.erl, v3.10.8)."""
 RESET, CONVERT = ("reset",), ("change_cluster_node_type", RAM)
 
 
 @dataclass(frozen=True)
-class WithoutIt:
+class DiscNodeKilled:
     """Observations of declarations made while a disc node was down."""
 
     history: History
@@ -46,10 +46,10 @@ class WithoutIt:
 
 
 @experiment(seconds=35)
-def a_disc_node_is_killed(stage: Stage) -> WithoutIt:
+def a_disc_node_is_killed(stage: Stage) -> DiscNodeKilled:
     cluster = stage.cluster
-    victim, keeper = of_type(cluster, DISC)[0], of_type(cluster, RAM)[0]
-    node_types = types(cluster)
+    victim, keeper = nodes_of_type(cluster, DISC)[0], nodes_of_type(cluster, RAM)[0]
+    node_types = read_node_types(cluster)
     workload = load_led_by(stage, victim)
     declared: Names = {}
     refused = ""
@@ -62,30 +62,34 @@ def a_disc_node_is_killed(stage: Stage) -> WithoutIt:
                 declared = declare_everything(cluster, keeper, f"during.{stage.started:.0f}")
             except ToolFailed as error:
                 refused = str(error)
-    exports = {str(node): exported(node, cluster.vhost) for node in cluster.nodes}
-    return WithoutIt(workload.history, str(victim), node_types, declared, refused, exports)
+    exports = {str(node): exported_names(node, cluster.vhost) for node in cluster.nodes}
+    return DiscNodeKilled(workload.history, str(victim), node_types, declared, refused, exports)
 
 
 @dataclass(frozen=True)
-class Forgotten:
+class RestartAfterDiscLoss:
     """Persistent messages in two durable queues on a RAM node, one declared after a disc node was killed."""
 
     types: dict[str, str]
-    ram_alone: GivenUp  # the RAM node that was started first
+    ram_alone: FailedBoot  # the RAM node that was started first
     confirmed: dict[str, int]
     left: dict[str, int | None]  # None if the queue no longer exists
 
 
 @experiment(seconds=90)
-def everybody_goes_down_after_a_disc_node(stage: Stage) -> Forgotten:
+def everybody_goes_down_after_a_disc_node(stage: Stage) -> RestartAfterDiscLoss:
     cluster = stage.cluster
-    node_types, (first_disc, *discs), rams = types(cluster), of_type(cluster, DISC), of_type(cluster, RAM)
+    node_types, (first_disc, *discs), rams = (
+        read_node_types(cluster),
+        nodes_of_type(cluster, DISC),
+        nodes_of_type(cluster, RAM),
+    )
     home = rams[0]
     workload = stage.workload(cluster.declare(EARLY, home=home), quiet_clients=False)
     workload.prepare()
     workload.publish_some(EARLY, MESSAGES, stream=EARLY)
     cluster.await_messages(EARLY, MESSAGES)
-    seen: list[GivenUp] = []
+    seen: list[FailedBoot] = []
     needed = discs[-1] if discs else first_disc
 
     def start_a_ram_node_first() -> None:
@@ -93,12 +97,12 @@ def everybody_goes_down_after_a_disc_node(stage: Stage) -> Forgotten:
             if home.state() != "running":
                 started = clock.now()
                 start_in_order((home,))
-                seen.append(watched_until_it_gives_up(home, started, failed=ALONE, remedy=""))
+                seen.append(watch_failing_boot(home, started, failed=NO_PEER_ERROR, remedy=""))
         finally:
             start_in_order((needed, first_disc))
-            start_where_nobody_does((home, *rams), needed)
+            start_stopped_nodes((home, *rams), needed)
 
-    write_down(first_disc)
+    flush_metadata(first_disc)
     with stage.chaos.inject(killed(cluster, first_disc)):
         cluster.declare(LATE, home=home)
         workload.publish_some(LATE, MESSAGES, stream=LATE)
@@ -108,13 +112,13 @@ def everybody_goes_down_after_a_disc_node(stage: Stage) -> Forgotten:
         title = f"the remaining brokers stopped, and the RAM node {home} started first"
         with stage.chaos.inject(dataclasses.replace(others, title=title, heal=start_a_ram_node_first)):
             pass
-    return Forgotten(
-        node_types, seen[0], confirmed, {queue: remaining(cluster, queue, home) for queue in (EARLY, LATE)}
+    return RestartAfterDiscLoss(
+        node_types, seen[0], confirmed, {queue: remaining_messages(cluster, queue, home) for queue in (EARLY, LATE)}
     )
 
 
 @dataclass(frozen=True)
-class LastDisc:
+class LastDiscNode:
     """Observations of attempts to remove the last disc node, and of a join through a RAM node."""
 
     disc: str
@@ -126,22 +130,22 @@ class LastDisc:
 
 
 @experiment(seconds=60)
-def the_last_disc_node_is_asked_to_go_and_a_ram_node_joins_through_another(stage: Stage) -> LastDisc:
+def the_last_disc_node_is_asked_to_go_and_a_ram_node_joins_through_another(stage: Stage) -> LastDiscNode:
     cluster = stage.cluster
-    disc, (through, joins) = of_type(cluster, DISC)[0], of_type(cluster, RAM)[:2]
-    before = types(cluster)
+    disc, (through, joins) = nodes_of_type(cluster, DISC)[0], nodes_of_type(cluster, RAM)[:2]
+    before = read_node_types(cluster)
 
     with stage.chaos.inject(app_stopped(cluster, disc)):
-        answers = {" ".join(arguments): _asked(disc, *arguments) for arguments in (RESET, CONVERT)}
+        answers = {" ".join(arguments): _run_rabbitmqctl(disc, *arguments) for arguments in (RESET, CONVERT)}
     cluster.await_rejoined(disc, within=seconds(60))
     with stage.chaos.inject(left_by_reset(cluster, stage.links, joins, through=disc, node_type=RAM)):
         join_by_hand(stage.links, joins, through=through, node_type=RAM)
         cluster.await_rejoined(joins, within=seconds(60))
         grow_replicas(joins, disc)
-        after, members = types(cluster), {str(node): node.running_peers() for node in cluster.nodes}
-    return LastDisc(str(disc), answers, str(joins), str(through), (before, after), members)
+        after, members = read_node_types(cluster), {str(node): node.running_peers() for node in cluster.nodes}
+    return LastDiscNode(str(disc), answers, str(joins), str(through), (before, after), members)
 
 
-def _asked(node: Node, *arguments: str) -> tuple[int, str]:
+def _run_rabbitmqctl(node: Node, *arguments: str) -> tuple[int, str]:
     result = node.containers.exec(node.service, "rabbitmqctl", *arguments)
     return result.code, f"{result.out} {result.err}".strip()

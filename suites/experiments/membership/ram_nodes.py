@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from experiments.probes.stored_state import fill_queues, remaining
+from experiments.probes.stored_state import fill_queues, remaining_messages
 from experiments.workloads.placement import load_led_by
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import NoVerdict
@@ -22,15 +22,15 @@ ALONE, REPLICATED = "on.one.broker", "on.every.broker"
 MESSAGES = 100
 
 
-def types(cluster: Cluster) -> dict[str, str]:
+def read_node_types(cluster: Cluster) -> dict[str, str]:
     """Return the type of each broker, as reported by one of them."""
     view = cluster.any_answering().view()
     return {str(node): str(view[node.name].get("type", "")) for node in cluster.nodes}
 
 
-def of_type(cluster: Cluster, kind: str) -> tuple[Node, ...]:
+def nodes_of_type(cluster: Cluster, kind: str) -> tuple[Node, ...]:
     """Return the nodes of this type. Raise NoVerdict if there is none."""
-    node_types = types(cluster)
+    node_types = read_node_types(cluster)
     found = tuple(node for node in cluster.nodes if node_types[str(node)] == kind)
     if not found:
         raise NoVerdict(f"the scenario needs a {kind} node, but the cluster has none")
@@ -38,7 +38,7 @@ def of_type(cluster: Cluster, kind: str) -> tuple[Node, ...]:
 
 
 @dataclass(frozen=True)
-class RamHome:
+class RamNodeRestart:
     """Observations of a durable queue whose RAM node restarted."""
 
     history: History
@@ -50,9 +50,9 @@ class RamHome:
 
 
 @experiment(seconds=35)
-def the_ram_node_of_a_queue_restarts(stage: Stage) -> RamHome:
+def the_ram_node_of_a_queue_restarts(stage: Stage) -> RamNodeRestart:
     cluster = stage.cluster
-    rams = of_type(cluster, RAM)
+    rams = nodes_of_type(cluster, RAM)
     if len(rams) < 2:
         raise NoVerdict(f"{rams[0]} is the only RAM node; the scenario needs a second one to serve clients")
     home, front = rams[:2]
@@ -71,7 +71,7 @@ def the_ram_node_of_a_queue_restarts(stage: Stage) -> RamHome:
         left = cluster.settled_messages(queue, front)
         workload.consume(queue)
     workload.leave_out(lambda stream: stream == "transient")
-    return RamHome(workload.history, home.name, front.name, served_by, PERSISTENT + TRANSIENT, left)
+    return RamNodeRestart(workload.history, home.name, front.name, served_by, PERSISTENT + TRANSIENT, left)
 
 
 def _publishers(queues: tuple[str, ...]) -> frozenset[str]:
@@ -79,7 +79,7 @@ def _publishers(queues: tuple[str, ...]) -> frozenset[str]:
 
 
 @dataclass(frozen=True)
-class Changed:
+class TypeChange:
     """Node types before, during and after the change, and its effect on persistent messages."""
 
     history: History
@@ -92,10 +92,10 @@ class Changed:
 
 
 @experiment(seconds=60)
-def a_ram_node_becomes_a_disc_node_and_back(stage: Stage) -> Changed:
+def a_ram_node_becomes_a_disc_node_and_back(stage: Stage) -> TypeChange:
     cluster = stage.cluster
-    node, keeper = of_type(cluster, RAM)[0], of_type(cluster, DISC)[0]
-    before = types(cluster)
+    node, keeper = nodes_of_type(cluster, RAM)[0], nodes_of_type(cluster, DISC)[0]
+    before = read_node_types(cluster)
     parked = cluster.declare(ALONE, home=node), stage.replicated(REPLICATED, home=node)
     workload = load_led_by(stage, keeper)
     workload.prepare()
@@ -103,9 +103,9 @@ def a_ram_node_becomes_a_disc_node_and_back(stage: Stage) -> Changed:
 
     with workload.running():
         with stage.chaos.inject(type_changed(cluster, node, DISC, through=keeper)):
-            during = types(cluster)
-            left = {queue: remaining(cluster, queue, keeper) for queue in parked}
+            during = read_node_types(cluster)
+            left = {queue: remaining_messages(cluster, queue, keeper) for queue in parked}
             workload.await_progress(within=seconds(15))
         workload.consume(REPLICATED)
     workload.leave_out(lambda stream: stream == ALONE)
-    return Changed(workload.history, str(node), before, during, types(cluster), confirmed, left)
+    return TypeChange(workload.history, str(node), before, during, read_node_types(cluster), confirmed, left)

@@ -22,7 +22,7 @@ from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 
 TOO_OPEN, UNREADABLE = "accessible by owner only", "eacces"
-OWNERS_ALONE, OTHERS_TOO = "400", "644"
+OWNER_ONLY, WORLD_READABLE = "400", "644"
 MISDIRECTED = """
 cp /etc/hosts /tmp/hosts.kept
 { echo "$(getent hosts "$2" | cut -d' ' -f1) ${1#*@}"; cat /tmp/hosts.kept; } >/etc/hosts
@@ -32,15 +32,15 @@ cat /tmp/hosts.kept >/etc/hosts
 exit $code
 """
 """Queries a node whose host name resolves to another host. /etc/hosts is a mount, so it is written in place."""
-ANOTHER = "NOTTHECOOKIEOFTHISCLUSTER"
+WRONG_COOKIE = "NOTTHECOOKIEOFTHISCLUSTER"
 REFUSED = "Erlang distribution failed"
 """The actual diagnosis. Every CLI failure also lists possible causes, which always mention cookies."""
-OUT_OF_REACH = ("unable to connect to epmd", "unable to perform an operation", "noconnection")
+UNREACHABLE_ERRORS = ("unable to connect to epmd", "unable to perform an operation", "noconnection")
 """Errors of ``join_cluster`` for an unknown host. Newer versions check feature flags first and print only the last."""
 
 
 @dataclass(frozen=True)
-class Refused:
+class RefusedJoins:
     """The response to each mistake. Tuples hold the exit code and the output."""
 
     history: History
@@ -54,7 +54,7 @@ class Refused:
 
 
 @experiment(seconds=85)
-def a_broker_starts_with_a_cookie_file_that_others_may_read(stage: Stage) -> Refused:
+def a_broker_starts_with_a_cookie_file_that_others_may_read(stage: Stage) -> RefusedJoins:
     keeper, third, *_, victim = stage.cluster.nodes
     workload = load_led_by(stage, keeper)
 
@@ -64,16 +64,18 @@ def a_broker_starts_with_a_cookie_file_that_others_may_read(stage: Stage) -> Ref
             misspelt = victim.containers.exec(victim.service, "rabbitmqctl", "join_cluster", unknown_node)
             workload.await_progress(within=seconds(15))
         admitted = victim.containers.exec(victim.service, "rabbitmqctl", "--node", keeper.name, "status")
-        refused = keeper.containers.exec(keeper.service, "rabbitmqctl", "--erlang-cookie", ANOTHER, "status")
+        refused = keeper.containers.exec(keeper.service, "rabbitmqctl", "--erlang-cookie", WRONG_COOKIE, "status")
         misdirected = victim.containers.exec(victim.service, "sh", "-c", MISDIRECTED, "sh", keeper.name, third.hostname)
         began = clock.now()
-        with stage.chaos.inject(_readable_by_others(stage.cluster, victim)):
-            too_open = _reason(victim, began, TOO_OPEN)
+        with stage.chaos.inject(_expose_cookie_file(stage.cluster, victim)):
+            too_open = _await_cookie_error(victim, began, TOO_OPEN)
             began = clock.now()
-            _give(victim, "root", "000")  # the official entrypoint restores the owner at every start, but not the mode
-            unreadable = _reason(victim, began, UNREADABLE)
+            _set_cookie_permissions(
+                victim, "root", "000"
+            )  # the official entrypoint restores the owner at every start, but not the mode
+            unreadable = _await_cookie_error(victim, began, UNREADABLE)
             workload.await_progress(within=seconds(15))
-    return Refused(
+    return RefusedJoins(
         workload.history,
         too_open,
         unreadable,
@@ -87,10 +89,12 @@ def a_broker_starts_with_a_cookie_file_that_others_may_read(stage: Stage) -> Ref
 
 def reason_of(text: str) -> str:
     """Return the last line of a failed ``join_cluster`` that gives the reason, or ""."""
-    return next((line.strip() for line in reversed(text.splitlines()) if any(one in line for one in OUT_OF_REACH)), "")
+    return next(
+        (line.strip() for line in reversed(text.splitlines()) if any(one in line for one in UNREACHABLE_ERRORS)), ""
+    )
 
 
-def _reason(node: Node, since: float, why: str) -> str:
+def _await_cookie_error(node: Node, since: float, why: str) -> str:
     """Return the log line about the cookie file, or "" on a timeout. The broker is restarted 10 s after it exits."""
 
     def is_cookie_error(line: str) -> bool:
@@ -107,14 +111,14 @@ def _reason(node: Node, since: float, why: str) -> str:
         return ""
 
 
-def _give(node: Node, owner: str, mode: str) -> None:
+def _set_cookie_permissions(node: Node, owner: str, mode: str) -> None:
     """Set the cookie file's owner and mode. It is restricted first, so both owners never have access at once."""
     node.containers.must(
         node.service, "sh", "-ec", f"chmod 400 {COOKIE}; chown {owner} {COOKIE}; chmod {mode} {COOKIE}"
     )
 
 
-def _readable_by_others(cluster: Cluster, node: Node) -> Fault:
+def _expose_cookie_file(cluster: Cluster, node: Node) -> Fault:
     """Make the cookie file readable by other users and kill the broker, so that it cannot restart."""
 
     def state() -> list[str]:
@@ -123,11 +127,11 @@ def _readable_by_others(cluster: Cluster, node: Node) -> Fault:
     owner, _ = state()
 
     def inject() -> None:
-        _give(node, owner, OTHERS_TOO)
+        _set_cookie_permissions(node, owner, WORLD_READABLE)
         node.containers.must(node.service, "pkill", "-KILL", "-x", "beam.smp")
 
     def is_away() -> bool:
-        return state() == [owner, OTHERS_TOO] and not any(
+        return state() == [owner, WORLD_READABLE] and not any(
             node.name in peer.running_peers() for peer in cluster.others(node)
         )
 
@@ -138,7 +142,7 @@ def _readable_by_others(cluster: Cluster, node: Node) -> Fault:
     return Fault(
         title=f"the cookie file of {node} readable by others",
         inject=inject,
-        heal=lambda: _give(node, owner, OWNERS_ALONE),
+        heal=lambda: _set_cookie_permissions(node, owner, OWNER_ONLY),
         in_effect=is_away,
         is_gone=is_back,
         within=seconds(20),

@@ -6,8 +6,8 @@ import re
 from dataclasses import dataclass
 
 from experiments.probes.logs import lines_since
-from experiments.probes.stored_state import fill_queues, remaining
-from experiments.restart.start_alone import SAID_LONG_ENOUGH, listens_on, says_that_it_waits, served_on
+from experiments.probes.stored_state import fill_queues, remaining_messages
+from experiments.restart.start_alone import MIN_REPORTED_WAIT, client_ports, listening_ports, reports_waiting
 from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
@@ -20,7 +20,7 @@ from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 
 REFUSAL = "rejected. Invalid challenge reply"
-KEPT_OUT = 35.0
+EXCLUDED_FOR = 35.0
 """Seconds after its start for which a refused broker must not serve, unless it has reported for 5 s that it waits.
 
 A normal boot serves within 15 s. ``start_alone`` needs 70 s because dead peers are dialled repeatedly, for 7 s each
@@ -49,18 +49,18 @@ class Rejoined:
 
 
 @dataclass(frozen=True)
-class Refused:
+class WrongCookie:
     """Observations of a broker that restarted with the wrong cookie."""
 
     history: History
     stranger: str
     said: dict[str, str]  # peer -> the log line with which it refused the broker
     running: dict[str, Names]  # peer -> the running nodes that it listed
-    kept_out: KeptOut
+    kept_out: Exclusion
 
 
 @dataclass(frozen=True)
-class KeptOut:
+class Exclusion:
     """Evidence that a refused broker served no clients."""
 
     served: frozenset[int] = frozenset()  # client ports that it listened on at any poll
@@ -70,7 +70,7 @@ class KeptOut:
 
     @property
     def is_certain(self) -> bool:
-        return self.looks > 0 and ((self.waits_for or 0.0) >= SAID_LONG_ENOUGH or self.lasted >= KEPT_OUT)
+        return self.looks > 0 and ((self.waits_for or 0.0) >= MIN_REPORTED_WAIT or self.lasted >= EXCLUDED_FOR)
 
 
 @experiment(seconds=31)
@@ -78,7 +78,7 @@ def a_broker_leaves_by_reset_and_is_joined_again_by_hand(stage: Stage) -> Rejoin
     cluster = stage.cluster
     keeper, third, leaver = cluster.nodes
     workload = load_led_by(stage, keeper)
-    before, copies_before = _members(cluster.nodes), _copies(cluster, workload.queues)
+    before, copies_before = _members(cluster.nodes), _replica_nodes(cluster, workload.queues)
 
     with workload.running():
         with stage.chaos.inject(left_by_reset(cluster, stage.links, leaver, through=keeper)):
@@ -88,11 +88,11 @@ def a_broker_leaves_by_reset_and_is_joined_again_by_hand(stage: Stage) -> Rejoin
             copies_while_out = _await_copies(cluster, workload.queues, without=leaver)
             began = clock.now()
             join_by_hand(stage.links, leaver, through=keeper)
-            _await_together(cluster)
+            _await_clustered(cluster)
             grow_replicas(leaver, keeper)
-            _await_everywhere(cluster, workload.queues)
+            _await_fully_replicated(cluster, workload.queues)
             joined_after = clock.now() - began
-        after, copies_after = _members(cluster.nodes), _copies(cluster, workload.queues)
+        after, copies_after = _members(cluster.nodes), _replica_nodes(cluster, workload.queues)
     return Rejoined(
         workload.history,
         leaver.name,
@@ -109,7 +109,7 @@ def a_broker_leaves_by_reset_and_is_joined_again_by_hand(stage: Stage) -> Rejoin
 
 
 @experiment(seconds=35)
-def a_broker_comes_back_with_another_cookie(stage: Stage) -> Refused:
+def a_broker_comes_back_with_another_cookie(stage: Stage) -> WrongCookie:
     keeper, *others, outsider = stage.cluster.nodes
     workload = load_led_by(stage, keeper)
 
@@ -118,23 +118,23 @@ def a_broker_comes_back_with_another_cookie(stage: Stage) -> Refused:
         with stage.timeline.waiting("a peer to refuse the wrong cookie"):
             refusals = _await_refusals(outsider, (keeper, *others), injected.at)
         workload.await_progress(within=seconds(15))
-        exclusion = watched_outside(outsider, injected.at + float(str(injected.data["took"])), stage.line)
+        exclusion = watch_excluded(outsider, injected.at + float(str(injected.data["took"])), stage.line)
         running = {str(n): n.running_peers() for n in (keeper, *others)}
-    return Refused(workload.history, outsider.name, refusals, running, exclusion)
+    return WrongCookie(workload.history, outsider.name, refusals, running, exclusion)
 
 
-def watched_outside(node: Node, since: float, line: Line | None = None) -> KeptOut:
+def watch_excluded(node: Node, since: float, line: Line | None = None) -> Exclusion:
     """Watch a refused broker, started at ``since``, until it serves, has waited for 5 s, or 35 s have passed."""
-    seen = KeptOut()
+    seen = Exclusion()
     waiting_since: list[float] = []
 
-    def poll() -> KeptOut:
+    def poll() -> Exclusion:
         nonlocal seen
-        ports, at = listens_on(node), clock.now()
-        if not waiting_since and says_that_it_waits(node, since, line):
+        ports, at = listening_ports(node), clock.now()
+        if not waiting_since and reports_waiting(node, since, line):
             waiting_since.append(at)
         waits_for = at - waiting_since[0] if waiting_since else None
-        seen = KeptOut(seen.served | served_on(ports), seen.looks + 1, waits_for, at - since)
+        seen = Exclusion(seen.served | client_ports(ports), seen.looks + 1, waits_for, at - since)
         return seen
 
     try:
@@ -142,7 +142,7 @@ def watched_outside(node: Node, since: float, line: Line | None = None) -> KeptO
             poll,
             lambda state: state.is_certain or bool(state.served),
             what=f"{node} to stay out of the cluster",
-            within=seconds(KEPT_OUT + 20),
+            within=seconds(EXCLUDED_FOR + 20),
             every=0.5,
             ignore=(ToolFailed,),
         )
@@ -154,13 +154,13 @@ def _members(nodes: tuple[Node, ...]) -> dict[str, Names]:
     return {str(n): frozenset(n.view()) for n in nodes}
 
 
-def _copies(cluster: Cluster, queues: tuple[str, ...]) -> dict[str, Names]:
+def _replica_nodes(cluster: Cluster, queues: tuple[str, ...]) -> dict[str, Names]:
     return {queue: cluster.replicas(queue).members for queue in queues}
 
 
 def _await_copies(cluster: Cluster, queues: tuple[str, ...], *, without: Node) -> dict[str, Names]:
     return await_match(
-        lambda: _copies(cluster, queues),
+        lambda: _replica_nodes(cluster, queues),
         lambda found: not any(without.name in members for members in found.values()),
         what=f"the replicas on {without} to be removed after it left",
         within=seconds(15),
@@ -169,7 +169,7 @@ def _await_copies(cluster: Cluster, queues: tuple[str, ...], *, without: Node) -
     )
 
 
-def _await_together(cluster: Cluster) -> None:
+def _await_clustered(cluster: Cluster) -> None:
     all_nodes = frozenset(n.name for n in cluster.nodes)
     await_match(
         lambda: {str(n): n.running_peers() for n in cluster.nodes},
@@ -181,7 +181,7 @@ def _await_together(cluster: Cluster) -> None:
     )
 
 
-def _await_everywhere(cluster: Cluster, queues: tuple[str, ...]) -> None:
+def _await_fully_replicated(cluster: Cluster, queues: tuple[str, ...]) -> None:
     all_nodes = frozenset(n.name for n in cluster.nodes)
     await_match(
         lambda: {queue: cluster.replicas(queue) for queue in queues},
@@ -234,15 +234,15 @@ def a_broker_is_reset(stage: Stage) -> Reset:
     workload.prepare()
     confirmed = fill_queues(cluster, workload, queues, MESSAGES)
 
-    before = _queues_known_to(leaver)
+    before = _count_queues_on(leaver)
     with stage.chaos.inject(left_by_reset(cluster, stage.links, leaver, through=keeper)):
-        after = _queues_known_to(leaver) if stage.line.forms_alone_in_time else None
-        left = {queue: remaining(cluster, queue, keeper) for queue in queues}
-    left_after = {queue: remaining(cluster, queue, leaver) for queue in queues}
+        after = _count_queues_on(leaver) if stage.line.forms_alone_in_time else None
+        left = {queue: remaining_messages(cluster, queue, keeper) for queue in queues}
+    left_after = {queue: remaining_messages(cluster, queue, leaver) for queue in queues}
     return Reset(str(leaver), confirmed, (before, after), left, left_after)
 
 
-def _queues_known_to(node: Node) -> int:
+def _count_queues_on(node: Node) -> int:
     """Count the queues through ``rabbitmqctl eval``, because a reset broker has no API user."""
     output = node.evaluate("length(rabbit_amqqueue:list()).")
     if (number := re.search(r"\d+", output)) is None:

@@ -20,12 +20,12 @@ from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
 QUEUE = "ha.load"
-NEXT_DOOR = 200
+PARKED_MESSAGES = 200
 PARKED, DOOMED, CONSUMER = "other-vhost.parked", "other-vhost.doomed", "c.other-vhost"
 
 
 @dataclass(frozen=True)
-class Neighbours:
+class VhostIsolation:
     """Observations of one vhost during faults in another."""
 
     history: History
@@ -39,36 +39,36 @@ class Neighbours:
 
 
 @experiment(seconds=4)
-def the_vhost_next_door_is_struck(stage: Stage) -> Neighbours:
+def the_vhost_next_door_is_struck(stage: Stage) -> VhostIsolation:
     home = stage.cluster.nodes[0]
     api, other = home.api, f"{stage.cluster.vhost}.next"
     workload = stage.workload(stage.replicated(QUEUE, home=home), stage.quorum("quorum.load", home=home))
     workload.prepare()
     try:
-        _furnish(api, other)
+        _create_vhost(api, other)
         with workload.running():
-            with _inside(workload, other):
-                workload.publish_some(QUEUE, NEXT_DOOR, stream=PARKED)
+            with _using_vhost(workload, other):
+                workload.publish_some(QUEUE, PARKED_MESSAGES, stream=PARKED)
             workload.await_progress(within=seconds(10))
             strayed = workload.progress()[PARKED][1]
-            with stage.chaos.inject(_permissions_taken(api, other)), _inside(workload, other):
+            with stage.chaos.inject(_revoke_permissions(api, other)), _using_vhost(workload, other):
                 refused = _declare(workload)
-            with _inside(workload, other):
-                arrived = _consume_what_is_parked(workload)
+            with _using_vhost(workload, other):
+                arrived = _consume_parked(workload)
                 workload.publish(QUEUE, stream=DOOMED, rate=100, confirms=False)
                 _await_attempts(workload, DOOMED)
-            with stage.chaos.inject(_deleted(api, other)):
+            with stage.chaos.inject(_delete_vhost(api, other)):
                 cut_off = _await_cut_off(stage, DOOMED)
                 workload.await_progress(within=seconds(10))
-            attempted, disturbed = _attempted(workload, DOOMED), _disturbed(stage)
+            attempted, disturbed = _attempted(workload, DOOMED), _find_disconnected(stage)
     finally:
         api.delete_vhost(other)
     workload.leave_out(lambda stream: stream == DOOMED)
     history = _without_the_waits_of(workload.history, DOOMED)
-    return Neighbours(history, NEXT_DOOR, strayed, arrived, refused, attempted, cut_off, disturbed)
+    return VhostIsolation(history, PARKED_MESSAGES, strayed, arrived, refused, attempted, cut_off, disturbed)
 
 
-def _furnish(api: BrokerApi, vhost: str) -> None:
+def _create_vhost(api: BrokerApi, vhost: str) -> None:
     """Create the vhost, with permissions for the load user and a queue of the same name."""
     api.put_vhost(vhost)
     for user in ("rmqha-admin", LOAD_USER):
@@ -77,7 +77,7 @@ def _furnish(api: BrokerApi, vhost: str) -> None:
 
 
 @contextlib.contextmanager
-def _inside(workload: Workload, vhost: str) -> Iterator[None]:
+def _using_vhost(workload: Workload, vhost: str) -> Iterator[None]:
     """Direct new load client commands to ``vhost`` within the block. Running roles are not affected."""
     workload.open(vhost=vhost)
     try:
@@ -86,7 +86,7 @@ def _inside(workload: Workload, vhost: str) -> Iterator[None]:
         workload.open()
 
 
-def _permissions_taken(api: BrokerApi, vhost: str) -> Fault:
+def _revoke_permissions(api: BrokerApi, vhost: str) -> Fault:
     """Revoke the load user's permissions in the other vhost."""
 
     def is_allowed() -> bool:
@@ -102,7 +102,7 @@ def _permissions_taken(api: BrokerApi, vhost: str) -> Fault:
     )
 
 
-def _deleted(api: BrokerApi, vhost: str) -> Fault:
+def _delete_vhost(api: BrokerApi, vhost: str) -> Fault:
     """Delete the other vhost. The heal recreates it with an empty queue."""
 
     def exists() -> bool:
@@ -111,7 +111,7 @@ def _deleted(api: BrokerApi, vhost: str) -> Fault:
     return Fault(
         title=f"vhost {vhost} deleted",
         inject=lambda: api.delete_vhost(vhost),
-        heal=lambda: _furnish(api, vhost),
+        heal=lambda: _create_vhost(api, vhost),
         in_effect=lambda: not exists(),
         is_gone=exists,
         targets=(vhost,),
@@ -127,12 +127,12 @@ def _declare(workload: Workload) -> str:
     return "accepted"
 
 
-def _consume_what_is_parked(workload: Workload) -> int:
+def _consume_parked(workload: Workload) -> int:
     workload.consume(QUEUE, role=CONSUMER)
     arrived = await_match(
         lambda: workload.progress()[PARKED][1],
-        lambda n: n >= NEXT_DOOR,
-        what=f"the other vhost's consumer to receive its {NEXT_DOOR} messages",
+        lambda n: n >= PARKED_MESSAGES,
+        what=f"the other vhost's consumer to receive its {PARKED_MESSAGES} messages",
         within=seconds(15),
     )
     workload.stop(role=CONSUMER, within=30)
@@ -162,7 +162,7 @@ def _await_cut_off(stage: Stage, stream: str) -> bool:
     )
 
 
-def _disturbed(stage: Stage) -> tuple[str, ...]:
+def _find_disconnected(stage: Stage) -> tuple[str, ...]:
     """Return this vhost's clients that were disconnected since the first fault."""
     injected_at = min(e.at for e in stage.events if e.kind == "fault.injected")
     lost = {e.subject for e in stage.events if e.kind == "client" and e.text == "disconnected" and e.at > injected_at}

@@ -9,7 +9,7 @@ import dataclasses
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from experiments.probes.unreplicated_queues import answer_to
+from experiments.probes.unreplicated_queues import try_declare
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.experiment import experiment
@@ -26,7 +26,7 @@ PATTERN = r"^mirrored\."
 
 
 @dataclass(frozen=True)
-class Misnamed:
+class PolicyMismatch:
     """Two queues, of which only one matches the mirroring policy."""
 
     policies_in_vhost: frozenset[str]
@@ -36,14 +36,14 @@ class Misnamed:
     twin_led_by: str = ""  # the new leader of the matched queue
 
 
-def declare(stage: Stage, home: Node) -> Misnamed:
+def declare(stage: Stage, home: Node) -> PolicyMismatch:
     cluster = stage.cluster
     cluster.policy(MISMATCHED_POLICY, MISMATCHED_PATTERN, ha_mode="all", ha_sync_mode="automatic")
     for queue in (MISNAMED, NAMED):
         cluster.declare(queue, home=home)
     cluster.await_synced(NAMED, copies=len(cluster.nodes))
     api = cluster.any_answering().api
-    return Misnamed(
+    return PolicyMismatch(
         frozenset(str(p["name"]) for p in api.get(f"policies/{cluster.vhost}")),
         {q: _policy_of(home, cluster.vhost, q) for q in (MISNAMED, NAMED)},
         {q: cluster.replicas(q).members for q in (MISNAMED, NAMED)},
@@ -56,10 +56,10 @@ def _policy_of(node: Node, vhost: str, queue: str) -> str:
     return "".join(node.evaluate(f"{found}, rabbit_policy:name(Q).").split('"')[1:2])
 
 
-def seen_while_away(pair: Misnamed, stage: Stage, workload: Workload, home: Node) -> Misnamed:
+def probe_during_outage(pair: PolicyMismatch, stage: Stage, workload: Workload, home: Node) -> PolicyMismatch:
     """Add the new leader of the matched queue, and the response to a passive declaration of the other."""
     leader = stage.cluster.await_leader(NAMED, other_than=home, within=seconds(15))
-    return dataclasses.replace(pair, asked=answer_to(workload, MISNAMED, passive=True), twin_led_by=leader.name)
+    return dataclasses.replace(pair, asked=try_declare(workload, MISNAMED, passive=True), twin_led_by=leader.name)
 
 
 @dataclass(frozen=True)
@@ -72,7 +72,7 @@ class Step:
 
 
 @dataclass(frozen=True)
-class Seen:
+class PolicyChanges:
     """Replicas after each policy change."""
 
     history: History
@@ -88,20 +88,20 @@ class Seen:
 
 
 @experiment(seconds=16)
-def mirroring_policies_are_set_changed_and_removed(stage: Stage) -> Seen:
+def mirroring_policies_are_set_changed_and_removed(stage: Stage) -> PolicyChanges:
     home, second, third, *_ = stage.cluster.nodes
     cluster = stage.cluster
     cluster.declare(OLD, home=home)
     before = cluster.replicas(OLD)
     cluster.policy(POLICY, f"^{NEW}$", ha_mode="exactly", ha_params=2, ha_sync_mode="automatic")
     cluster.declare(NEW, home=home)
-    at_birth = _await_followed(stage, "policy of exactly 2 before the queue", NEW, lambda r: len(r.members) == 2)
+    at_birth = _await_policy_applied(stage, "policy of exactly 2 before the queue", NEW, lambda r: len(r.members) == 2)
 
     steps = (
         Step("all", {"ha_mode": "all"}, lambda r: len(r.members) == len(cluster.nodes)),
         Step("exactly 2", {"ha_mode": "exactly", "ha_params": 2}, lambda r: len(r.members) == 2),
-        _nodes("nodes with the leader", home.name, third.name),
-        _nodes("nodes without the leader", second.name, third.name),
+        _nodes_step("nodes with the leader", home.name, third.name),
+        _nodes_step("nodes without the leader", second.name, third.name),
         Step("removed", None, lambda r: r.members == {r.leader}),
     )
     workload = stage.workload(OLD, NEW)
@@ -110,24 +110,26 @@ def mirroring_policies_are_set_changed_and_removed(stage: Stage) -> Seen:
     progressed: list[str] = []
     with workload.running():
         for number, step in enumerate(steps):
-            _put(stage, step)
-            followed[step.title] = {q: _await_followed(stage, step.title, q, step.wanted) for q in workload.queues}
+            _apply_step(stage, step)
+            followed[step.title] = {
+                q: _await_policy_applied(stage, step.title, q, step.wanted) for q in workload.queues
+            }
             fresh = cluster.declare(f"{BORN}-{number}")
-            born[step.title] = _await_followed(stage, step.title, fresh, step.wanted)
+            born[step.title] = _await_policy_applied(stage, step.title, fresh, step.wanted)
             # Delete it before the next step: a policy that moves five leaders at once can stall one of the queues.
             cluster.any_answering().api.ask("DELETE", f"queues/{cluster.vhost}/{fresh}", timeout=15)
             workload.await_progress(within=seconds(15))
             progressed.append(step.title)
     names = (home.name, third.name, second.name)
     all_nodes = frozenset(node.name for node in cluster.nodes)
-    return Seen(workload.history, *names, before, at_birth, followed, born, tuple(progressed), all_nodes)
+    return PolicyChanges(workload.history, *names, before, at_birth, followed, born, tuple(progressed), all_nodes)
 
 
-def _nodes(title: str, *names: str) -> Step:
+def _nodes_step(title: str, *names: str) -> Step:
     return Step(title, {"ha_mode": "nodes", "ha_params": list(names)}, lambda r: r.members == set(names))
 
 
-def _put(stage: Stage, step: Step) -> None:
+def _apply_step(stage: Stage, step: Step) -> None:
     cluster = stage.cluster
     if step.definition is None:
         cluster.any_answering().api.ask("DELETE", f"policies/{cluster.vhost}/{POLICY}", timeout=15)
@@ -136,7 +138,7 @@ def _put(stage: Stage, step: Step) -> None:
     stage.timeline.add("note", f"policy: {step.title}")
 
 
-def _await_followed(stage: Stage, title: str, queue: str, wanted: Callable[[Replicas], bool]) -> Replicas:
+def _await_policy_applied(stage: Stage, title: str, queue: str, wanted: Callable[[Replicas], bool]) -> Replicas:
     with stage.timeline.waiting("the replicas to match the policy"):
         return await_match(
             lambda: stage.cluster.replicas(queue),

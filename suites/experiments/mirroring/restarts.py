@@ -33,7 +33,7 @@ ALWAYS = {"ha_promote_on_shutdown": "always", "ha_promote_on_failure": "always"}
 
 
 @dataclass(frozen=True)
-class Seen:
+class ManualSyncRestarts:
     """Message counts of the queues "synced" and "unsynced"."""
 
     confirmed: dict[str, int]
@@ -44,7 +44,7 @@ class Seen:
 
 
 @experiment(seconds=29)
-def two_restarts_with_and_without_a_sync_between(stage: Stage) -> Seen:
+def two_restarts_with_and_without_a_sync_between(stage: Stage) -> ManualSyncRestarts:
     _, first, second, *_ = stage.cluster.nodes  # spare the first node, as in experiments.partitions.cuts
     cluster = stage.cluster
     queues = ("unsynced", "synced") if stage.demonstrates else ("synced",)
@@ -64,13 +64,13 @@ def two_restarts_with_and_without_a_sync_between(stage: Stage) -> Seen:
     cluster.any_answering().api.queue_action(cluster.vhost, "synced", "sync")
     cluster.await_synced("synced", copies=2)
     with stage.chaos.inject(stopped(cluster, second)):
-        left = {queue: _left(stage, queue, second.name) for queue in workload.queues}
+        left = {queue: _count_after_failover(stage, queue, second.name) for queue in workload.queues}
 
     for queue in workload.queues:
         workload.consume(queue)
     history = workload.collect()
     streams = {s.queue: s for s in history.streams}
-    return Seen(
+    return ManualSyncRestarts(
         {q: s.confirmed.count() for q, s in streams.items()},
         left,
         streams.get("unsynced"),
@@ -79,7 +79,7 @@ def two_restarts_with_and_without_a_sync_between(stage: Stage) -> Seen:
     )
 
 
-def _left(stage: Stage, queue: str, stopped_node: str) -> int:
+def _count_after_failover(stage: Stage, queue: str, stopped_node: str) -> int:
     """Return the queue's message count once it has a new leader and fresh statistics."""
     cluster = stage.cluster
     cluster.await_leader(queue, other_than=cluster.node(stopped_node), within=seconds(15))
@@ -118,10 +118,10 @@ def two_restarts_of_a_queue_that_synchronises_by_itself(stage: Stage) -> Synchro
             without_first = cluster.replicas(QUEUE, led_by_second).in_sync
             workload.publish_some(QUEUE, MORE, stream="more")
             workload.await_progress(within=seconds(15))
-        synced_after = _await_synced_by_itself(stage, first, second)
+        synced_after = _await_automatic_sync(stage, first, second)
         with stage.chaos.inject(stopped(cluster, second)):
             led_by_first = cluster.await_leader(QUEUE, other_than=second, within=seconds(15))
-            kept = _delivered_by_what_is_left(workload)
+            kept = _consume_from_survivor(workload)
             workload.await_progress(within=seconds(15))
 
     history = workload.history
@@ -138,7 +138,7 @@ def two_restarts_of_a_queue_that_synchronises_by_itself(stage: Stage) -> Synchro
     )
 
 
-def _await_synced_by_itself(stage: Stage, *nodes: Node) -> float:
+def _await_automatic_sync(stage: Stage, *nodes: Node) -> float:
     """Return the seconds from the node's return until both replicas are synchronised."""
     wanted = frozenset(node.name for node in nodes)
     back_at = max(e.at for e in stage.events if e.kind == "fault.gone")
@@ -153,7 +153,7 @@ def _await_synced_by_itself(stage: Stage, *nodes: Node) -> float:
     return clock.now() - back_at
 
 
-def _delivered_by_what_is_left(workload: Workload) -> int:
+def _consume_from_survivor(workload: Workload) -> int:
     """Consume both streams and return the number of messages delivered. A shortfall is not an error here."""
     workload.consume(QUEUE)
 

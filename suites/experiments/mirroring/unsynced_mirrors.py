@@ -27,11 +27,11 @@ FILLED = 100
 ANY_LEADS, IN_SYNC_LEADS = "any.may.lead", "only.in.sync"
 DEFAULTS, ANY_LEADS_THEN, FAILURE_WINS = "defaults", "any.may.lead.then", "any.may.lead.then.but.not.after.a.failure"
 Policies = Mapping[str, Mapping[str, str]]
-OF_A_DEATH: Policies = {
+KILL_POLICIES: Policies = {
     ANY_LEADS: {"ha_promote_on_failure": "always"},
     IN_SYNC_LEADS: {"ha_promote_on_failure": "when-synced"},
 }
-OF_A_STOP: Policies = {
+STOP_POLICIES: Policies = {
     DEFAULTS: {},
     ANY_LEADS_THEN: {"ha_promote_on_shutdown": "always"},
     FAILURE_WINS: {"ha_promote_on_shutdown": "always", "ha_promote_on_failure": "when-synced"},
@@ -41,7 +41,7 @@ MANY, BODY, NARROWED, BATCH = 12_000, 500, 100, 2
 
 A leader sends 4,000 batches before it waits for its mirrors. That is 4 MB, or 40 s at this speed.
 """
-UNDER_WAY = re.compile(r"Synchronising: (mirrors \[|\d+ messages\s*$)")
+SYNC_IN_PROGRESS = re.compile(r"Synchronising: (mirrors \[|\d+ messages\s*$)")
 """The log names the mirrors at the start. A slow synchronisation then logs the number of messages sent."""
 LED_WITHIN = seconds(8)
 
@@ -59,20 +59,20 @@ class Unsynced:
 
 @experiment(seconds=45)
 def the_master_is_killed(stage: Stage) -> dict[str, Unsynced]:
-    return _struck(stage, OF_A_DEATH, killed)
+    return _fail_leader(stage, KILL_POLICIES, killed)
 
 
 @experiment(seconds=55)
 def the_master_is_stopped(stage: Stage) -> dict[str, Unsynced]:
-    return _struck(stage, OF_A_STOP, stopped)
+    return _fail_leader(stage, STOP_POLICIES, stopped)
 
 
 @experiment(seconds=75)
 def the_master_is_killed_while_it_synchronises(stage: Stage) -> dict[str, Unsynced]:
-    return _struck(stage, OF_A_DEATH, killed, is_synchronising=True)
+    return _fail_leader(stage, KILL_POLICIES, killed, is_synchronising=True)
 
 
-def _struck(
+def _fail_leader(
     stage: Stage, policies: Policies, fault: Callable[[Cluster, Node], Fault], *, is_synchronising: bool = False
 ) -> dict[str, Unsynced]:
     cluster, victim = stage.cluster, stage.cluster.nodes[1]
@@ -92,10 +92,10 @@ def _struck(
         if is_synchronising:
             links = stage.links.around(victim)
             faults.enter_context(stage.chaos.inject(narrowed(cluster, links, kilobytes_per_second=NARROWED)))
-            _synchronise(cluster, victim, policies)
+            _start_synchronisation(cluster, victim, policies)
         faults.enter_context(stage.chaos.inject(fault(cluster, victim)))
-        new_leaders = {queue: _heir(cluster, queue, victim) for queue in policies}
-        answers = {queue: _answer(cluster, queue, victim) for queue in policies}
+        new_leaders = {queue: _await_new_leader(cluster, queue, victim) for queue in policies}
+        answers = {queue: _probe_queue(cluster, queue, victim) for queue in policies}
     for queue in policies:  # a mirror under manual synchronisation may stay unsynchronised even if the queue is empty
         cluster.await_members(queue, *cluster.nodes)  # an earlier sync would skip the returning mirror
         cluster.any_answering().api.queue_action(cluster.vhost, queue, "sync")
@@ -109,7 +109,7 @@ def _struck(
     }
 
 
-def _answer(cluster: Cluster, queue: str, victim: Node) -> str:
+def _probe_queue(cluster: Cluster, queue: str, victim: Node) -> str:
     """Return a broker's response for the queue. The API call times out after 5 s; the load would wait for minutes."""
     try:
         cluster.any_answering(excluded=(victim,)).api.counts(cluster.vhost, queue)
@@ -118,7 +118,7 @@ def _answer(cluster: Cluster, queue: str, victim: Node) -> str:
     return ACCEPTED
 
 
-def _synchronise(cluster: Cluster, leader: Node, queues: Iterable[str]) -> None:
+def _start_synchronisation(cluster: Cluster, leader: Node, queues: Iterable[str]) -> None:
     """Start synchronising, and return once the log shows it in progress. A synchronising leader answers no queries."""
     began = clock.now()
     for queue in queues:
@@ -130,13 +130,13 @@ def _synchronise(cluster: Cluster, leader: Node, queues: Iterable[str]) -> None:
 
     await_match(
         last_lines,
-        lambda last: all(UNDER_WAY.search(line) for line in last.values()),
+        lambda last: all(SYNC_IN_PROGRESS.search(line) for line in last.values()),
         what="every queue to start synchronising",
         within=seconds(10),
     )
 
 
-def _heir(cluster: Cluster, queue: str, victim: Node) -> str | None:
+def _await_new_leader(cluster: Cluster, queue: str, victim: Node) -> str | None:
     try:
         return cluster.await_leader(queue, other_than=victim, within=LED_WITHIN).name
     except InvariantNotUpheld:

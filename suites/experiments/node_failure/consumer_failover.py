@@ -59,7 +59,7 @@ def _delivered(workload: Workload) -> int:
 
 
 @dataclass(frozen=True)
-class Told:
+class CancelNotifications:
     """Observations of consumers with and without ``x-cancel-on-ha-failover``."""
 
     history: History
@@ -68,7 +68,7 @@ class Told:
 
 
 @experiment(seconds=40)
-def the_master_of_two_consumers_is_killed(stage: Stage) -> Told:
+def the_master_of_two_consumers_is_killed(stage: Stage) -> CancelNotifications:
     keeper, victim, _ = stage.cluster.nodes
     queue = stage.replicated("ha.load", home=victim)
     workload = stage.workload(queue)
@@ -82,7 +82,7 @@ def the_master_of_two_consumers_is_killed(stage: Stage) -> Told:
             stage.cluster.await_leader(queue, other_than=victim, within=seconds(15))
             workload.await_progress(within=seconds(15))
     events = [e for e in stage.events if e.kind == "client" and e.at > injected_at]
-    return Told(
+    return CancelNotifications(
         workload.history,
         {role: sum(e.subject == role and e.text == "cancelled" for e in events) for role in (ASKS, DOES_NOT)},
         any(e.subject == ASKS and e.text == "first_delivery" for e in events),

@@ -21,7 +21,7 @@ MESSAGES = 3000
 
 
 @dataclass(frozen=True)
-class Passage:
+class Throughput:
     """The time to publish and consume ``MESSAGES`` directly through one node, as fast as confirms allow."""
 
     queue: str
@@ -48,7 +48,7 @@ class Passage:
 
 
 @dataclass(frozen=True)
-class Seen:
+class FollowerKilled:
     """Replicas of each loaded queue before the kill, while the follower was down, and after its return."""
 
     history: History
@@ -56,11 +56,11 @@ class Seen:
     before: Mapping[str, Replicas]
     during: Mapping[str, Replicas]
     after: Mapping[str, Replicas]
-    passages: tuple[Passage, ...]
+    passages: tuple[Throughput, ...]
 
 
 @experiment(seconds=20)
-def a_followers_node_is_killed(stage: Stage) -> Seen:
+def a_followers_node_is_killed(stage: Stage) -> FollowerKilled:
     home, other, *_, victim = stage.cluster.nodes
     cluster = stage.cluster
     queues = (stage.replicated("ha.load", home=home), stage.quorum("quorum.load", home=home))
@@ -69,16 +69,16 @@ def a_followers_node_is_killed(stage: Stage) -> Seen:
         measured.append(stage.mirrored("rate.mirrored", home=home))
     workload = stage.workload(*queues)
     workload.prepare()
-    measurements = [_pass(stage, workload, queue, node) for queue in measured for node in (home, other)]
+    measurements = [_measure_throughput(stage, workload, queue, node) for queue in measured for node in (home, other)]
     before = {queue: cluster.replicas(queue) for queue in queues}
 
     with workload.running():
         with stage.chaos.inject(killed(cluster, victim)):
-            during = {queue: _await_missed(stage, queue, victim) for queue in queues}
+            during = {queue: _await_replica_offline(stage, queue, victim) for queue in queues}
             workload.await_progress(within=seconds(15))
         after = {queue: cluster.await_synced(queue, copies=len(cluster.nodes)) for queue in queues}
     history = workload.history
-    return Seen(
+    return FollowerKilled(
         history,
         victim.name,
         before,
@@ -88,7 +88,7 @@ def a_followers_node_is_killed(stage: Stage) -> Seen:
     )
 
 
-def _pass(stage: Stage, workload: Workload, queue: str, node: Node) -> Passage:
+def _measure_throughput(stage: Stage, workload: Workload, queue: str, node: Node) -> Throughput:
     stream, role = f"{queue}.{node}", f"c.{queue}.{node}"
     leader = stage.cluster.replicas(queue).leader
     workload.consume(queue, role=role, host=node.address)
@@ -113,10 +113,10 @@ def _pass(stage: Stage, workload: Workload, queue: str, node: Node) -> Passage:
         )
     took = clock.now() - began
     workload.stop(role=role, within=30)
-    return Passage(queue, leader, node.name, node.address, (stream, role), confirmed, delivered, took)
+    return Throughput(queue, leader, node.name, node.address, (stream, role), confirmed, delivered, took)
 
 
-def _await_missed(stage: Stage, queue: str, victim: Node) -> Replicas:
+def _await_replica_offline(stage: Stage, queue: str, victim: Node) -> Replicas:
     """Return the queue's replicas once the victim no longer counts as synchronised or online."""
     return await_match(
         lambda: stage.cluster.replicas(queue),
@@ -128,5 +128,5 @@ def _await_missed(stage: Stage, queue: str, victim: Node) -> Replicas:
     )
 
 
-def _peers(history: History, measurement: Passage) -> frozenset[str]:
+def _peers(history: History, measurement: Throughput) -> frozenset[str]:
     return frozenset(c.peer.rsplit(":", 1)[0] for c in history.connects if c.ok and c.role in measurement.roles)

@@ -13,21 +13,21 @@ from pytest_rmqha.workload.history import History
 
 
 @dataclass(frozen=True)
-class Seen:
+class HomeStopped:
     history: History
     unmirrored: unmirrored.Unmirrored
 
 
 @experiment(seconds=18)
-def the_home_of_queues_without_copies_is_stopped(stage: Stage) -> Seen:
+def the_home_of_queues_without_copies_is_stopped(stage: Stage) -> HomeStopped:
     keeper, *_, home = stage.cluster.nodes
     workload = stage.workload(stage.quorum("quorum.load", home=keeper))
     workload.prepare()
     parked = unmirrored.park(stage, workload, home)
     with workload.running():
         with stage.chaos.inject(stopped(stage.cluster, home)):
-            away = unmirrored.look_while_away(stage, workload, home)
+            away = unmirrored.probe_during_outage(stage, workload, home)
             workload.await_progress(within=seconds(15))
-        after = unmirrored.look_afterwards(stage, workload)
-    plain = unmirrored.what_became_of_it(workload, home, parked, away, after)
-    return Seen(workload.history, plain)
+        after = unmirrored.probe_after_outage(stage, workload)
+    plain = unmirrored.summarise(workload, home, parked, away, after)
+    return HomeStopped(workload.history, plain)

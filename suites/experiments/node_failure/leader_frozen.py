@@ -17,7 +17,7 @@ EARLIEST = 0.75  # a silent peer is detected after 0.75 to 1.25 times the tick t
 
 
 @dataclass(frozen=True)
-class Seen:
+class LeaderFrozen:
     """Observations of a short freeze. Leaders are node names by queue."""
 
     history: History
@@ -32,7 +32,7 @@ class Seen:
 
 
 @experiment(seconds=6)
-def the_leaders_node_is_frozen_for_half_the_tick_time(stage: Stage) -> Seen:
+def the_leaders_node_is_frozen_for_half_the_tick_time(stage: Stage) -> LeaderFrozen:
     _, victim, *_ = stage.cluster.nodes
     queues = (stage.replicated("ha.load", home=victim), stage.quorum("quorum.load", home=victim))
     workload = stage.workload(*queues)
@@ -41,7 +41,7 @@ def the_leaders_node_is_frozen_for_half_the_tick_time(stage: Stage) -> Seen:
 
     with workload.running():
         with stage.chaos.inject(frozen(stage.cluster, victim)), stage.timeline.waiting("half the tick time to pass"):
-            resume_at = _struck(stage) + tick_time / 2
+            resume_at = _injected_at(stage) + tick_time / 2
             await_match(
                 clock.now,
                 lambda at: at >= resume_at,
@@ -53,7 +53,7 @@ def the_leaders_node_is_frozen_for_half_the_tick_time(stage: Stage) -> Seen:
         after = {queue: stage.cluster.replicas(queue).leader for queue in queues}
         partitions = _partitions(stage.cluster)
 
-    frozen_at, resumed_at = _struck(stage), _thawed(stage)
+    frozen_at, resumed_at = _injected_at(stage), _resumed_at(stage)
     history = workload.history
     stalls = {
         queue: max(
@@ -78,14 +78,16 @@ def the_leaders_node_is_frozen_for_half_the_tick_time(stage: Stage) -> Seen:
             }
         )
     )
-    return Seen(history, tick_time, victim.name, resumed_at - frozen_at, stalls, before, after, partitions, down)
+    return LeaderFrozen(
+        history, tick_time, victim.name, resumed_at - frozen_at, stalls, before, after, partitions, down
+    )
 
 
-def _struck(stage: Stage) -> float:
+def _injected_at(stage: Stage) -> float:
     return next(e.at for e in stage.events if e.kind == "fault.injected")
 
 
-def _thawed(stage: Stage) -> float:
+def _resumed_at(stage: Stage) -> float:
     return next(e.at + float(str(e.data["took"])) for e in stage.events if e.kind == "fault.healed")
 
 

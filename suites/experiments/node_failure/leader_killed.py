@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from experiments.clients import default_publisher as ordinary
-from experiments.clients.default_publisher import Ordinary
+from experiments.clients.default_publisher import DefaultPublisherResult
 from experiments.probes import unreplicated_queues
 from experiments.probes.polling import poll_until
-from experiments.workloads.placement import someone_on
+from experiments.workloads.placement import place_publishers
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
@@ -32,7 +32,7 @@ DOWN_WITHIN = seconds(15)
 
 
 @dataclass(frozen=True)
-class Seen:
+class LeaderKilled:
     """Observations of the kill. Nodes are given by node name, and times in seconds after the kill."""
 
     history: History
@@ -58,16 +58,16 @@ class Seen:
     exports_after: dict[str, dict[str, frozenset[str]]]
     unknown_after_kill: int
     fate: Any
-    ordinary: Ordinary
+    ordinary: DefaultPublisherResult
 
 
 @experiment(seconds=34)
-def the_leaders_node_is_killed(stage: Stage) -> Seen:
+def the_leaders_node_is_killed(stage: Stage) -> LeaderKilled:
     keeper, victim, *_ = stage.cluster.nodes
     cluster = stage.cluster
     ha, quorum = stage.replicated("ha.load", home=victim), stage.quorum("quorum.load", home=victim)
     elsewhere, flooded = stage.replicated("ha.elsewhere", home=keeper), stage.replicated("ha.flooded", home=keeper)
-    two = _two_replicas_with_its_mirror_on(victim, keeper, stage) if stage.line.has_mirrors else ""
+    two = _declare_with_mirror_on(victim, keeper, stage) if stage.line.has_mirrors else ""
     plain = cluster.declare("plain.durable", home=victim)
     workload = stage.workload(ha, quorum, elsewhere)
     servers = _servers_of(stage, victim)
@@ -79,7 +79,7 @@ def the_leaders_node_is_killed(stage: Stage) -> Seen:
         workload.publish_some(two, PLAIN_PERSISTENT, stream="two")
 
     with workload.running():
-        clients = someone_on(victim, elsewhere, workload, cluster)
+        clients = place_publishers(victim, elsewhere, workload, cluster)
         ordinary.begin(workload, quorum)
         placed = dict(cluster.clients(excluded=(victim,)))
         _flood(workload, flooded, victim)
@@ -88,20 +88,20 @@ def the_leaders_node_is_killed(stage: Stage) -> Seen:
             elected = cluster.await_leader(quorum, other_than=victim, within=seconds(15))
             workload.await_progress(within=seconds(15))
             reconnected = _await_reconnected(stage, clients)
-            _, redeclared = unreplicated_queues.answers_for(stage, workload, plain, victim)
+            _, redeclared = unreplicated_queues.try_declarations(stage, workload, plain, victim)
             elsewhere_after = cluster.leader_of(elsewhere).name
-            during = _new_mirror(cluster, two, keeper, victim) if two else None
-            down = when_marked_down(stage, servers)
+            during = _await_new_mirror(cluster, two, keeper, victim) if two else None
+            down = await_marked_down(stage, servers)
             declared = declare_everything(cluster, keeper, f"during.{stage.started:.0f}")
         served_at_last = ordinary.is_served(workload)
         ordinary.end(workload)
-        unknown = _unknown(workload, "flood")
+        unknown = _count_unanswered(workload, "flood")
         workload.republish("flood", host=workload.access.host)
         counts = _counts(cluster, plain)
         for queue in filter(None, (plain, flooded, two)):
             workload.consume(queue)
     history = workload.history
-    return Seen(
+    return LeaderKilled(
         history.without_waits_of(ordinary.NAME),
         victim.name,
         in_sync,
@@ -118,18 +118,18 @@ def the_leaders_node_is_killed(stage: Stage) -> Seen:
         during.members if during else frozenset(),
         during.in_sync if during else frozenset(),
         down,
-        others_up(stage, servers),
+        only_victim_was_down(stage, servers),
         sum(node != victim.name for node in placed.values()),
-        _broken_elsewhere(stage, placed, victim),
+        _find_disconnected_elsewhere(stage, placed, victim),
         declared,
-        {str(n): exported(n, cluster.vhost) for n in cluster.nodes},
+        {str(n): exported_names(n, cluster.vhost) for n in cluster.nodes},
         unknown,
         next(s for s in history.streams if s.name == "flood"),
-        ordinary.seen(stage, history, served_at_last),
+        ordinary.summarise(stage, history, served_at_last),
     )
 
 
-def _new_mirror(cluster: Cluster, queue: str, home: Node, victim: Node) -> Replicas:
+def _await_new_mirror(cluster: Cluster, queue: str, home: Node, victim: Node) -> Replicas:
     return await_match(
         lambda: cluster.replicas(queue),
         lambda r: bool(r.members - {home.name, victim.name}) and victim.name not in r.members | r.in_sync,
@@ -140,7 +140,7 @@ def _new_mirror(cluster: Cluster, queue: str, home: Node, victim: Node) -> Repli
     )
 
 
-def _two_replicas_with_its_mirror_on(victim: Node, home: Node, stage: Stage) -> str:
+def _declare_with_mirror_on(victim: Node, home: Node, stage: Stage) -> str:
     """Declare ``exactly 2`` queues until RabbitMQ places a mirror on the victim, and return that queue."""
     attempts = 12 * (len(stage.cluster.nodes) - 2)
     for number in range(attempts):
@@ -161,7 +161,7 @@ def _flood(workload: Workload, queue: str, node: Node) -> None:
     )
 
 
-def _unknown(workload: Workload, stream: str) -> int:
+def _count_unanswered(workload: Workload, stream: str) -> int:
     counters = workload.status()["streams"][stream]
     return int(counters["attempted"]) - int(counters["confirmed"]) - int(counters["nacked"]) - int(counters["returned"])
 
@@ -183,7 +183,7 @@ def _await_reconnected(stage: Stage, clients: tuple[str, ...]) -> tuple[str, ...
     )
 
 
-def _broken_elsewhere(stage: Stage, placed: Mapping[str, str], victim: Node) -> tuple[str, ...]:
+def _find_disconnected_elsewhere(stage: Stage, placed: Mapping[str, str], victim: Node) -> tuple[str, ...]:
     """Return the clients of other nodes that were disconnected while the victim was down, except by own timeouts."""
     injected_at = next(e.at for e in stage.events if e.kind == "fault.injected")
     healed = next(e.at for e in stage.events if e.kind == "fault.healed")
@@ -193,7 +193,7 @@ def _broken_elsewhere(stage: Stage, placed: Mapping[str, str], victim: Node) -> 
     return tuple(sorted(name for name in cut if placed.get(name) not in (None, victim.name)))
 
 
-def when_marked_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> dict[str, float]:
+def await_marked_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> dict[str, float]:
     """Return the seconds from the kill until each balancer had all its ``servers`` DOWN, or infinity on a timeout."""
     injected_at = next(e.at for e in stage.events if e.kind == "fault.injected")
 
@@ -221,7 +221,7 @@ def _servers_of(stage: Stage, victim: Node) -> dict[str, frozenset[str]]:
     return found
 
 
-def others_up(stage: Stage, servers: Mapping[str, frozenset[str]]) -> bool:
+def only_victim_was_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> bool:
     """Return whether only the victim's servers were marked DOWN."""
     own = {f"{balancer}/{server}" for balancer, names in servers.items() for server in names}
     downs = (e for e in stage.events if e.kind == "backend" and e.data.get("state") == "DOWN")
@@ -245,7 +245,7 @@ def declare_everything(cluster: Cluster, via: Node, user: str) -> dict[str, froz
     }
 
 
-def exported(node: Node, vhost: str) -> dict[str, frozenset[str]]:
+def exported_names(node: Node, vhost: str) -> dict[str, frozenset[str]]:
     """Return the names in the node's definitions export, by kind: all users, and the resources of ``vhost``."""
     export = node.api.definitions()
     found = {

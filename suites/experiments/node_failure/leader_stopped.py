@@ -20,7 +20,7 @@ from pytest_rmqha.workload.history import History
 
 
 @dataclass(frozen=True)
-class Seen:
+class LeaderStopped:
     history: History
     victim: str
     mirrors_in_sync_before: frozenset[str]
@@ -29,17 +29,17 @@ class Seen:
 
 
 @experiment(seconds=18)
-def the_leaders_node_is_stopped(stage: Stage) -> Seen:
-    return _strike(stage, stopped)
+def the_leaders_node_is_stopped(stage: Stage) -> LeaderStopped:
+    return _fail_leader(stage, stopped)
 
 
 @experiment(seconds=19)
-def the_leaders_host_is_gone(stage: Stage) -> Seen:
+def the_leaders_host_is_gone(stage: Stage) -> LeaderStopped:
     """Kill the host, so that peers, balancers and clients time out instead of being refused."""
-    return _strike(stage, host_killed)
+    return _fail_leader(stage, host_killed)
 
 
-def _strike(stage: Stage, fault: Callable[[Cluster, Node], Fault]) -> Seen:
+def _fail_leader(stage: Stage, fault: Callable[[Cluster, Node], Fault]) -> LeaderStopped:
     *_, victim = stage.cluster.nodes
     ha, quorum = stage.replicated("ha.load", home=victim), stage.quorum("quorum.load", home=victim)
     in_sync = stage.cluster.replicas(ha).in_sync - {victim.name}
@@ -49,7 +49,7 @@ def _strike(stage: Stage, fault: Callable[[Cluster, Node], Fault]) -> Seen:
         promoted = stage.cluster.await_leader(ha, other_than=victim, within=seconds(15))
         elected = stage.cluster.await_leader(quorum, other_than=victim, within=seconds(15))
         workload.await_progress(within=seconds(15))
-    return Seen(workload.history, victim.name, in_sync, promoted.name, elected.name)
+    return LeaderStopped(workload.history, victim.name, in_sync, promoted.name, elected.name)
 
 
 @dataclass(frozen=True)
@@ -83,19 +83,19 @@ def the_leaders_app_is_stopped(stage: Stage) -> AppStopped:
         with stage.chaos.inject(app_stopped(cluster, victim)):
             promoted = cluster.await_leader(ha, other_than=victim, within=seconds(15))
             elected = cluster.await_leader(quorum, other_than=victim, within=seconds(15))
-            redelivered = unacknowledged_batch.redelivered_to_its_holder(stage, workload, batch)
-            away = unmirrored.look_while_away(stage, workload, victim)
-            container, runs = victim.state(), _runs_inside(victim)
+            redelivered = unacknowledged_batch.count_redelivered(stage, workload, batch)
+            away = unmirrored.probe_during_outage(stage, workload, victim)
+            container, runs = victim.state(), _query_is_running(victim)
             workload.await_progress(within=seconds(15))
-        unacknowledged_batch.let_go(workload, batch)
-        after = unmirrored.look_afterwards(stage, workload)
+        unacknowledged_batch.release_batch(workload, batch)
+        after = unmirrored.probe_after_outage(stage, workload)
 
-    plain = unmirrored.what_became_of_it(workload, victim, parked, away, after)
+    plain = unmirrored.summarise(workload, victim, parked, away, after)
     return AppStopped(
         workload.history, victim.name, container, runs, in_sync, promoted.name, elected.name, redelivered, plain
     )
 
 
-def _runs_inside(node: Node) -> str:
+def _query_is_running(node: Node) -> str:
     """Return "true" or "false". Raise ToolFailed if the Erlang node is unreachable."""
     return node.evaluate("rabbit:is_running().").strip()

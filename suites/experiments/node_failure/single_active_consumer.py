@@ -16,7 +16,7 @@ QUEUE, STREAM, MESSAGES = "quorum.in-line", "in-line", 20
 
 
 @dataclass(frozen=True)
-class TakenOver:
+class ConsumerTakeover:
     """The takeover by the waiting consumer."""
 
     delivered_before: int
@@ -25,7 +25,7 @@ class TakenOver:
     timeout: float  # the delay that the configuration allows
 
 
-def line_up(stage: Stage, workload: Workload, lost: Node, keeper: Node) -> int:
+def start_consumers(stage: Stage, workload: Workload, lost: Node, keeper: Node) -> int:
     """Start the active consumer on ``lost`` and a waiting one on the leader. Return the first one's deliveries."""
     stage.cluster.declare(QUEUE, home=keeper, x_queue_type="quorum", x_single_active_consumer=True)
     stage.cluster.await_synced(QUEUE, copies=min(len(stage.cluster.nodes), QUORUM_MEMBERS))
@@ -41,7 +41,7 @@ def line_up(stage: Stage, workload: Workload, lost: Node, keeper: Node) -> int:
     )
 
 
-def await_taken_over(workload: Workload, before: int, lost_at: float, timeout: float) -> TakenOver:
+def await_takeover(workload: Workload, before: int, lost_at: float, timeout: float) -> ConsumerTakeover:
     workload.publish_some(QUEUE, MESSAGES, stream=STREAM)
     delivered = await_match(
         lambda: workload.progress()[STREAM][1],
@@ -50,7 +50,7 @@ def await_taken_over(workload: Workload, before: int, lost_at: float, timeout: f
         within=seconds(20 + timeout),
         error=InvariantNotUpheld,
     )
-    return TakenOver(before, delivered, clock.now() - lost_at, timeout)
+    return ConsumerTakeover(before, delivered, clock.now() - lost_at, timeout)
 
 
 def _await_connected(workload: Workload, role: str) -> None:

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from experiments.mirroring import policies as misnamed
 from experiments.node_failure import single_active_consumer as next_in_line
 from experiments.probes import unreplicated_queues as unmirrored
-from experiments.probes.unreplicated_queues import send
+from experiments.probes.unreplicated_queues import publish_unconfirmed
 from experiments.workloads import unacknowledged_batch
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
@@ -27,7 +27,7 @@ from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.workload import Workload
 
 HALVED, PURGED = "ha.halved", "ha.purged"
-HALF, WHOLE, AFTER = 100, 200, 20
+HALF, TO_PURGE, AFTER = 100, 200, 20
 GONE_FOR_GOOD = ("halved.acked", "purged.before")
 ONE = ("ha.one", "quorum.one")
 BATCHES = ("ha.batch", "quorum.batch")
@@ -48,11 +48,11 @@ def settle(stage: Stage, workload: Workload, home: Node) -> int:
     cluster = stage.cluster
     for queue in (HALVED, PURGED):
         stage.replicated(queue, home=home)
-    send(workload, HALVED, HALF, stream="halved.acked")
-    send(workload, PURGED, WHOLE, stream="purged.before")
+    publish_unconfirmed(workload, HALVED, HALF, stream="halved.acked")
+    publish_unconfirmed(workload, PURGED, TO_PURGE, stream="purged.before")
     cluster.await_messages(HALVED, HALF)
     workload.publish_some(HALVED, HALF, stream="halved.kept")
-    cluster.await_messages(PURGED, WHOLE)
+    cluster.await_messages(PURGED, TO_PURGE)
 
     acked = workload.get(HALVED, limit=HALF)
     cluster.any_answering().api.ask("DELETE", f"queues/{cluster.vhost}/{PURGED}/contents", timeout=15)
@@ -61,7 +61,7 @@ def settle(stage: Stage, workload: Workload, home: Node) -> int:
     return acked
 
 
-def look_while_away(workload: Workload) -> tuple[int, int]:
+def consume_during_outage(workload: Workload) -> tuple[int, int]:
     """Return how many of the remaining half, and of the messages sent after the purge, the new leaders deliver."""
     for queue in (HALVED, PURGED):
         workload.consume(queue)
@@ -80,7 +80,7 @@ def look_while_away(workload: Workload) -> tuple[int, int]:
     )
 
 
-def what_became_of_it(workload: Workload, acked: int, while_away: tuple[int, int]) -> Settled:
+def summarise_settled(workload: Workload, acked: int, while_away: tuple[int, int]) -> Settled:
     """Summarise the finished load, and remove the acknowledged and purged streams from its history."""
     came_back = {s.name: s.delivered.count() for s in workload.history.streams if s.name in GONE_FOR_GOOD}
     workload.leave_out(lambda stream: stream in GONE_FOR_GOOD)
@@ -88,7 +88,7 @@ def what_became_of_it(workload: Workload, acked: int, while_away: tuple[int, int
 
 
 @dataclass(frozen=True)
-class Seen:
+class UnsettledMessages:
     """Observations of messages in each state across the kill."""
 
     history: History
@@ -99,14 +99,14 @@ class Seen:
     delivery_counts: dict[int, int]  # x-delivery-count -> messages of the quorum queue's batch
     batches: dict[str, Stream]
     unmirrored: unmirrored.Unmirrored
-    misnamed: misnamed.Misnamed | None  # None if the release series has no mirroring
+    misnamed: misnamed.PolicyMismatch | None  # None if the release series has no mirroring
     settled: Settled
     leaders: dict[str, str]
-    next_in_line: next_in_line.TakenOver
+    next_in_line: next_in_line.ConsumerTakeover
 
 
 @experiment(seconds=28)
-def the_leaders_node_is_killed_under_unsettled_messages(stage: Stage) -> Seen:
+def the_leaders_node_is_killed_under_unsettled_messages(stage: Stage) -> UnsettledMessages:
     keeper, victim, *_ = stage.cluster.nodes
     cluster = stage.cluster
     ha, quorum = stage.replicated("ha.load", home=victim), stage.quorum("quorum.load", home=victim)
@@ -121,33 +121,33 @@ def the_leaders_node_is_killed_under_unsettled_messages(stage: Stage) -> Seen:
     acked = settle(stage, workload, victim)
     unacknowledged_batch.hold_a_batch(workload, "ha.batch", keeper)
     unacknowledged_batch.hold_a_batch(workload, "quorum.batch", victim, reconnect=False)
-    delivered_before = next_in_line.line_up(stage, workload, victim, keeper)
+    delivered_before = next_in_line.start_consumers(stage, workload, victim, keeper)
     timeout = keeper.gives_up_consumers_after()
 
     dead_at: list[float] = []
     with workload.running():
-        with stage.chaos.inject(_killed_right_after_a_confirm(cluster, victim, workload, dead_at)):
+        with stage.chaos.inject(_kill_after_confirm(cluster, victim, workload, dead_at)):
             leaders = {
                 q: cluster.await_leader(q, other_than=victim, within=seconds(15)).name
                 for q in (ha, quorum, *ONE, *BATCHES)
             }
-            one = _what_survivors_deliver(workload)
-            taken_over = next_in_line.await_taken_over(workload, delivered_before, dead_at[0], timeout)
+            one = _consume_single_messages(workload)
+            taken_over = next_in_line.await_takeover(workload, delivered_before, dead_at[0], timeout)
             counts = unacknowledged_batch.delivery_counts(cluster, "quorum.batch", keeper, timeout)
-            kept = look_while_away(workload)
-            redelivered = unacknowledged_batch.redelivered_to_its_holder(stage, workload, "ha.batch")
-            away = unmirrored.look_while_away(stage, workload, victim)
+            kept = consume_during_outage(workload)
+            redelivered = unacknowledged_batch.count_redelivered(stage, workload, "ha.batch")
+            away = unmirrored.probe_during_outage(stage, workload, victim)
             if pair is not None:
-                pair = misnamed.seen_while_away(pair, stage, workload, victim)
+                pair = misnamed.probe_during_outage(pair, stage, workload, victim)
             workload.await_progress(within=seconds(15))
         for queue in BATCHES:
-            unacknowledged_batch.let_go(workload, queue)
-        after = unmirrored.look_afterwards(stage, workload)
+            unacknowledged_batch.release_batch(workload, queue)
+        after = unmirrored.probe_after_outage(stage, workload)
 
-    plain = unmirrored.what_became_of_it(workload, victim, parked, away, after)
-    settled = what_became_of_it(workload, acked, kept)
+    plain = unmirrored.summarise(workload, victim, parked, away, after)
+    settled = summarise_settled(workload, acked, kept)
     history = workload.history.without_waits_of("in-line.first", "in-line.next")
-    return Seen(
+    return UnsettledMessages(
         history,
         victim.name,
         dead_at[0] - _last_single_confirm(stage),
@@ -163,7 +163,7 @@ def the_leaders_node_is_killed_under_unsettled_messages(stage: Stage) -> Seen:
     )
 
 
-def _killed_right_after_a_confirm(cluster: Cluster, victim: Node, workload: Workload, dead_at: list[float]) -> Fault:
+def _kill_after_confirm(cluster: Cluster, victim: Node, workload: Workload, dead_at: list[float]) -> Fault:
     """Publish one message to each of two queues, and kill the node as soon as both are confirmed."""
 
     def inject() -> None:
@@ -184,7 +184,7 @@ def _killed_right_after_a_confirm(cluster: Cluster, victim: Node, workload: Work
     return dataclasses.replace(fault, title=f"{fault.title} right after a confirm", inject=inject)
 
 
-def _what_survivors_deliver(workload: Workload) -> dict[str, int]:
+def _consume_single_messages(workload: Workload) -> dict[str, int]:
     for queue in ONE:
         workload.consume(queue)
     return await_match(

@@ -22,14 +22,13 @@ from pytest_rmqha.waiting import Budget, await_match, seconds, with_grace
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
-NOTICED_AT_ONCE = seconds(30)
-"""The time allowed for a pause after a clean cut, which needs no timeout to be detected."""
+PAUSED_WITHIN = seconds(30)  # the time allowed for a pause after a clean cut, which needs no timeout to be detected
 MARGIN = 20.0
 """Seconds allowed for a broker to close its listeners after the latest possible detection of a silent peer."""
-LOOKED_ON = seconds(3)
+WATCH_AFTER_PAUSE = seconds(3)
 """Long enough to detect a third broker pausing: each checks once a second whether it is in a minority."""
 
-HELD = seconds(8)
+WATCH_WITHOUT_PAUSE = seconds(8)
 """Used if no broker should pause. A health check on the metadata store drains one of the pair after 6 s."""
 
 
@@ -82,18 +81,18 @@ def a_broker_is_cut_off_silently(stage: Stage) -> Isolation:
     """
     keeper, victim, *others = stage.cluster.nodes
     tick_time = stage.cluster.tick_time()
-    workload = load_led_by(stage, keeper, patience=patience(tick_time))
+    workload = load_led_by(stage, keeper, patience=confirm_timeout(tick_time))
     pinned_queue = stage.replicated("ha.pinned", home=victim)
 
     with workload.running():
         pin_a_publisher(workload, "pinned", pinned_queue, victim)
         with stage.chaos.inject(isolated(stage.cluster, stage.links, victim, silently=True)):
-            before = pinned_so_far(workload)
-            paused_after = await_pause(stage, victim, until_noticed(tick_time))
-            attempted, confirmed = (now - then for now, then in zip(pinned_so_far(workload), before, strict=True))
+            before = pinned_counts(workload)
+            paused_after = await_pause(stage, victim, detection_budget(tick_time))
+            attempted, confirmed = (now - then for now, then in zip(pinned_counts(workload), before, strict=True))
             if math.isfinite(paused_after):
                 _await_drained(stage, victim)
-            workload.await_progress(within=until_served(tick_time))
+            workload.await_progress(within=recovery_budget(tick_time))
             answered = all(n.answers() for n in (keeper, *others))
         workload.stop(stream="pinned", within=22)
         workload.consume(pinned_queue, role="c.pinned")
@@ -119,37 +118,40 @@ def _cut_a_pair(stage: Stage, workload: Workload) -> PartialPartition:
 
     with workload.running():
         with stage.chaos.inject(pair_cut(stage.cluster, stage.links, a, b)):
-            paused = all_that_pause(stage, HELD) if keeps_serving else _all_of_a_pair(stage)
+            paused = watch_paused(stage, WATCH_WITHOUT_PAUSE) if keeps_serving else _await_pair_paused(stage)
         healed = max(e.at for e in stage.events if e.kind == "fault.healed")
         workload.await_progress(within=seconds(30))
     served = served_again_after(workload.history, healed)
     return PartialPartition(workload.history, strategy, (str(a), str(b)), paused, served)
 
 
-def _all_of_a_pair(stage: Stage) -> frozenset[str]:
+def _await_pair_paused(stage: Stage) -> frozenset[str]:
     """Return the paused brokers, after waiting up to 15 s for two to pause and then watching for a third."""
     with contextlib.suppress(BudgetSpent):
         await_match(
-            lambda: refusing(stage), lambda nodes: len(nodes) >= 2, what="two brokers to pause", within=seconds(15)
+            lambda: paused_brokers(stage),
+            lambda nodes: len(nodes) >= 2,
+            what="two brokers to pause",
+            within=seconds(15),
         )
-    return all_that_pause(stage, LOOKED_ON)
+    return watch_paused(stage, WATCH_AFTER_PAUSE)
 
 
-def all_that_pause(stage: Stage, within: Budget) -> frozenset[str]:
+def watch_paused(stage: Stage, within: Budget) -> frozenset[str]:
     """Return every broker that refuses clients at any poll during ``within``."""
     paused: set[str] = set()
     until = clock.now() + within.seconds
 
     def poll() -> float:
         began = clock.now()
-        paused.update(refusing(stage))
+        paused.update(paused_brokers(stage))
         return began
 
     await_match(poll, lambda at: at >= until, what="the effects of the partition", within=seconds(within.seconds + 30))
     return frozenset(paused)
 
 
-def refusing(stage: Stage) -> frozenset[str]:
+def paused_brokers(stage: Stage) -> frozenset[str]:
     """Return the brokers whose AMQP port is closed, as under ``pause_minority``. A slow broker's port stays open."""
     return frozenset(str(node) for node in stage.cluster.nodes if not _listens(node))
 
@@ -163,22 +165,22 @@ def served_again_after(history: History, healed: float) -> float:
     return max((gap.end - max(gap.start, healed) for gap in gaps if gap.end > healed), default=0.0)
 
 
-def until_noticed(tick_time: float) -> Budget:
+def detection_budget(tick_time: float) -> Budget:
     """Return how long to hold a silent cut: the configuration's detection time plus a margin."""
     return seconds(LATEST * tick_time + MARGIN)
 
 
-def until_served(tick_time: float) -> Budget:
+def recovery_budget(tick_time: float) -> Budget:
     """Return how long to wait for progress. The last broker detects a cut up to half a tick time after the first."""
     return seconds(tick_time / 2 + 25)
 
 
-def patience(tick_time: float) -> float:
+def confirm_timeout(tick_time: float) -> float:
     """Return a confirm timeout, in seconds, that outlasts the detection of a silent peer."""
     return LATEST * tick_time + 2
 
 
-def await_pause(stage: Stage, node: Node, within: Budget = NOTICED_AT_ONCE) -> float:
+def await_pause(stage: Stage, node: Node, within: Budget = PAUSED_WITHIN) -> float:
     """Return the seconds from the cut until the node closed its listeners, or infinity if it kept serving."""
     cut_at = next(e.at for e in stage.events if e.kind == "fault.injected")
     with stage.timeline.waiting(f"{node} to pause"):
@@ -226,7 +228,7 @@ def pin_a_publisher(workload: Workload, stream: str, queue: str, node: Node) -> 
     )
 
 
-def pinned_so_far(workload: Workload) -> tuple[int, int]:
+def pinned_counts(workload: Workload) -> tuple[int, int]:
     """Return the pinned publisher's attempted and confirmed message counts."""
     counters = workload.status()["streams"]["pinned"]
     return int(counters["attempted"]), int(counters["confirmed"])

@@ -8,7 +8,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from experiments.partitions.cuts import all_that_pause, refusing, served_again_after, until_noticed
+from experiments.partitions.cuts import detection_budget, paused_brokers, served_again_after, watch_paused
 from experiments.probes.logs import lines_since
 from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
@@ -22,10 +22,10 @@ from pytest_rmqha.waiting import Budget, await_match, seconds
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
-LOOKED_ON = seconds(6)
+WATCH_AFTER_PAUSE = seconds(6)
 """After the first pause, the other broker of the pair follows within 5 s. A third must not."""
 LATENCY = 200
-ENOUGH = 400  # 2.7 s at the load's rate
+BASELINE_CONFIRMS = 400  # 2.7 s at the load's rate
 LONGER_THAN_ANY_TICK = 1.5  # a silent peer is detected after 0.75 to 1.25 times the tick time
 TERM = (
     'lists:max([T || Member <- rabbit_quorum_queue:status(<<"{vhost}">>, <<"{queue}">>), '
@@ -39,13 +39,13 @@ def a_brokers_connections_to_its_peers_end(stage: Stage) -> History:
     workload = stage.workload(stage.replicated("ha.load", home=victim), stage.quorum("quorum.load", home=keeper))
 
     with workload.running():
-        with stage.chaos.inject(_blink(stage)):
+        with stage.chaos.inject(_drop_peer_connections(stage)):
             pass
         workload.await_progress(within=seconds(30))
     return workload.history
 
 
-def _blink(stage: Stage) -> Fault:
+def _drop_peer_connections(stage: Stage) -> Fault:
     """Close all connections between a broker and its peers, and allow new ones at once.
 
     The fault is too short to probe, so the peers' logs confirm it. The cluster must recover by itself.
@@ -70,7 +70,7 @@ def _blink(stage: Stage) -> Fault:
 
 
 @dataclass(frozen=True)
-class OneWay:
+class OneWayCut:
     """Observations of a link that drops traffic in one direction."""
 
     history: History
@@ -84,10 +84,10 @@ class OneWay:
 
 
 @experiment(seconds=25)
-def what_one_broker_says_to_another_is_swallowed(stage: Stage) -> OneWay:
+def what_one_broker_says_to_another_is_swallowed(stage: Stage) -> OneWayCut:
     sender, receiver, third, *_ = stage.cluster.nodes
     workload = load_led_by(stage, third)
-    in_time = until_noticed(stage.cluster.tick_time())
+    in_time = detection_budget(stage.cluster.tick_time())
 
     with workload.running():
         with stage.chaos.inject(one_way_cut(stage.cluster, stage.links, sender, receiver)):
@@ -96,26 +96,26 @@ def what_one_broker_says_to_another_is_swallowed(stage: Stage) -> OneWay:
                 str(link): tuple(toxic for proxy in link.proxies for toxic in link.server.toxics(proxy))
                 for link in stage.links.between(sender, receiver)
             }
-            noticed_after = _await_noticed(stage, cut_at, in_time)
-            paused = all_that_pause(stage, LOOKED_ON) if math.isfinite(noticed_after) else frozenset()
+            noticed_after = _await_any_pause(stage, cut_at, in_time)
+            paused = watch_paused(stage, WATCH_AFTER_PAUSE) if math.isfinite(noticed_after) else frozenset()
         healed = max(e.at for e in stage.events if e.kind == "fault.healed")
         workload.await_progress(within=seconds(30))
     served = served_again_after(workload.history, healed)
     names = (str(sender), str(receiver), str(third))
-    return OneWay(workload.history, *names, toxics, noticed_after, paused, served)
+    return OneWayCut(workload.history, *names, toxics, noticed_after, paused, served)
 
 
-def _await_noticed(stage: Stage, cut_at: float, within: Budget) -> float:
+def _await_any_pause(stage: Stage, cut_at: float, within: Budget) -> float:
     """Return the seconds from the cut until a broker refuses clients, or infinity."""
     try:
-        await_match(lambda: refusing(stage), bool, what="a broker to pause", within=within)
+        await_match(lambda: paused_brokers(stage), bool, what="a broker to pause", within=within)
     except BudgetSpent:
         return math.inf
     return clock.now() - cut_at
 
 
 @dataclass(frozen=True)
-class Slow:
+class SlowLinks:
     """Observations under added latency. Leaders are node names by queue."""
 
     history: History
@@ -132,24 +132,24 @@ class Slow:
 
 
 @experiment(seconds=23)
-def every_link_gets_200_ms_of_latency(stage: Stage) -> Slow:
+def every_link_gets_200_ms_of_latency(stage: Stage) -> SlowLinks:
     home, *_ = stage.cluster.nodes
     queues = (stage.replicated("ha.load", home=home), stage.quorum("quorum.load", home=home))
     workload = stage.workload(*queues)
     before = {queue: stage.cluster.replicas(queue).leader for queue in queues}
-    term, tick_time = _term(stage, home, "quorum.load"), home.tick_time()
+    term, tick_time = _read_raft_term(stage, home, "quorum.load"), home.tick_time()
     longer = tick_time * LONGER_THAN_ANY_TICK
     problems: list[str] = []
     answers = {"answered": 0, "unanswered": 0}
 
     with workload.running():
-        _await_confirms(workload, ENOUGH)
+        _await_confirms(workload, BASELINE_CONFIRMS)
         fast_until = clock.now()
         with stage.chaos.inject(slowed(stage.cluster, stage.links.all, milliseconds=LATENCY)):
             slow_from = clock.now()
             with stage.timeline.waiting("the latency to outlast the tick time"):
                 await_match(
-                    lambda: _look(stage, answers, problems),
+                    lambda: _poll_views(stage, answers, problems),
                     lambda at: at >= slow_from + longer,
                     what="the latency to outlast the tick time",
                     within=seconds(longer + 30),
@@ -158,9 +158,9 @@ def every_link_gets_200_ms_of_latency(stage: Stage) -> Slow:
             workload.await_progress(within=seconds(15))
             slow_until = clock.now()
         after = {queue: stage.cluster.replicas(queue).leader for queue in queues}
-        elections = _term(stage, home, "quorum.load") - term
+        elections = _read_raft_term(stage, home, "quorum.load") - term
     history = workload.history
-    return Slow(
+    return SlowLinks(
         history,
         tick_time,
         slow_until - slow_from,
@@ -186,7 +186,7 @@ def _await_confirms(workload: Workload, count: int) -> None:
     )
 
 
-def _look(stage: Stage, answers: dict[str, int], problems: list[str]) -> float:
+def _poll_views(stage: Stage, answers: dict[str, int], problems: list[str]) -> float:
     """Poll each broker's view of the cluster, add anything abnormal to ``problems``, and return the time."""
     for node in stage.cluster.nodes:
         try:
@@ -202,7 +202,7 @@ def _look(stage: Stage, answers: dict[str, int], problems: list[str]) -> float:
     return clock.now()
 
 
-def _term(stage: Stage, node: Node, queue: str) -> int:
+def _read_raft_term(stage: Stage, node: Node, queue: str) -> int:
     """Return the highest Raft term among the queue's members. Each election increases it."""
     ask = TERM.format(vhost=stage.cluster.vhost, queue=queue)
     return await_match(

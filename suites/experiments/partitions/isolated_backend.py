@@ -11,9 +11,9 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from experiments.partitions.cuts import pin_a_publisher, pinned_so_far
+from experiments.partitions.cuts import pin_a_publisher, pinned_counts
 from experiments.probes.polling import poll_until
-from experiments.workloads.placement import someone_on
+from experiments.workloads.placement import place_publishers
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Cluster, Node
@@ -25,16 +25,16 @@ from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Counters
 
 LEADER = "ra_leaderboard:lookup_leader(rabbitmq_metadata)."
-HANDED_OVER = "ra:transfer_leadership({rabbitmq_metadata, node()}, {rabbitmq_metadata, '%s'})."
+TRANSFER_LEADERSHIP = "ra:transfer_leadership({rabbitmq_metadata, node()}, {rabbitmq_metadata, '%s'})."
 DRAINED_WITHIN = seconds(25)
 NEWCOMERS = 12
 """Opened in sequence, so round robin routes four to each of three brokers, or at least two to each of five."""
-PATIENT = 120.0
+CONFIRM_TIMEOUT = 120.0
 """Seconds. Longer than the experiment, because a typical client waits for a confirm indefinitely."""
 
 
 @dataclass(frozen=True)
-class Isolated:
+class IsolatedBackend:
     """Observations of clients and balancers while a broker was isolated."""
 
     history: History
@@ -52,46 +52,46 @@ class Isolated:
         return self.history.without_waits_of("pinned", "c.pinned")
 
 
-def the_metadata_leader_is_silently_cut_off(stage: Stage) -> Isolated:
+def the_metadata_leader_is_silently_cut_off(stage: Stage) -> IsolatedBackend:
     return _cut_off(stage, lambda leader, _follower: leader, silently=True)
 
 
-def a_metadata_follower_is_cleanly_cut_off(stage: Stage) -> Isolated:
+def a_metadata_follower_is_cleanly_cut_off(stage: Stage) -> IsolatedBackend:
     return _cut_off(stage, lambda _leader, follower: follower, silently=False)
 
 
-def the_metadata_leader_is_cleanly_cut_off(stage: Stage) -> Isolated:
+def the_metadata_leader_is_cleanly_cut_off(stage: Stage) -> IsolatedBackend:
     return _cut_off(stage, lambda leader, _follower: leader, silently=False)
 
 
-def a_metadata_follower_is_silently_cut_off(stage: Stage) -> Isolated:
+def a_metadata_follower_is_silently_cut_off(stage: Stage) -> IsolatedBackend:
     return _cut_off(stage, lambda _leader, follower: follower, silently=True)
 
 
-def _cut_off(stage: Stage, choose: Callable[[Node, Node], Node], *, silently: bool) -> Isolated:
+def _cut_off(stage: Stage, choose: Callable[[Node, Node], Node], *, silently: bool) -> IsolatedBackend:
     cluster = stage.cluster
-    leader = metadata_led_by_another_than(cluster.nodes[0], cluster)
+    leader = move_metadata_leader_from(cluster.nodes[0], cluster)
     keeper, follower, *_ = cluster.others(leader)
     victim = choose(leader, follower)
-    workload = stage.workload(stage.quorum("quorum.load", home=keeper), patience=PATIENT)
+    workload = stage.workload(stage.quorum("quorum.load", home=keeper), patience=CONFIRM_TIMEOUT)
     pinned_queue = stage.quorum("quorum.pinned", home=victim)
 
     with workload.running():
         pin_a_publisher(workload, "pinned", pinned_queue, victim)
-        held = someone_on(victim, "quorum.load", workload, cluster, patience=PATIENT)
-        before = pinned_so_far(workload)  # a silent cut is confirmed only seconds after it begins
+        held = place_publishers(victim, "quorum.load", workload, cluster, patience=CONFIRM_TIMEOUT)
+        before = pinned_counts(workload)  # a silent cut is confirmed only seconds after it begins
         with stage.chaos.inject(isolated(cluster, stage.links, victim, silently=silently)):
             cut = next(e.at for e in stage.events if e.kind == "fault.injected")
             drained_after = _await_drained(stage, victim, cut)
             newcomers = [f"new.{number}" for number in range(NEWCOMERS)]
             for name in newcomers:
-                workload.publish("quorum.load", stream=name, limit=1, rate=0, window=1, patience=PATIENT)
-            waiting = _without_a_confirm(newcomers, workload.progress)
+                workload.publish("quorum.load", stream=name, limit=1, rate=0, window=1, patience=CONFIRM_TIMEOUT)
+            waiting = _find_unconfirmed(newcomers, workload.progress)
             others = _others_down(stage, victim, cut)
-            attempted, confirmed = (now - then for now, then in zip(pinned_so_far(workload), before, strict=True))
+            attempted, confirmed = (now - then for now, then in zip(pinned_counts(workload), before, strict=True))
         workload.stop(stream="pinned", within=22)
         workload.consume(pinned_queue, role="c.pinned")
-    return Isolated(
+    return IsolatedBackend(
         workload.history, str(victim), victim == leader, drained_after, waiting, held, others, attempted, confirmed
     )
 
@@ -105,7 +105,7 @@ def metadata_leader(cluster: Cluster) -> Node:
     return cluster.node(found[1])
 
 
-def metadata_led_by_another_than(spared: Node, cluster: Cluster) -> Node:
+def move_metadata_leader_from(spared: Node, cluster: Cluster) -> Node:
     """Try to move the metadata leadership away from ``spared``, and return the leader.
 
     G1's idle clients need one broker without a fault for 90 s, and earlier kills tend to make that one the leader. If
@@ -115,7 +115,7 @@ def metadata_led_by_another_than(spared: Node, cluster: Cluster) -> Node:
     if leader == spared:
         successor = cluster.others(spared)[-1]
         with contextlib.suppress(BudgetSpent, ToolFailed):
-            leader.evaluate(HANDED_OVER % successor.name)
+            leader.evaluate(TRANSFER_LEADERSHIP % successor.name)
             await_match(
                 lambda: metadata_leader(cluster),
                 lambda now: now == successor,
@@ -145,7 +145,7 @@ def _is_down(balancer: Balancer, servers: frozenset[str]) -> bool:
     return bool(servers) and all(states.get(server, "").startswith("DOWN") for server in servers)
 
 
-def _without_a_confirm(streams: list[str], progress: Callable[[], Counters]) -> tuple[str, ...]:
+def _find_unconfirmed(streams: list[str], progress: Callable[[], Counters]) -> tuple[str, ...]:
     def ask() -> tuple[str, ...]:
         known = progress()
         return tuple(name for name in streams if not known.get(name, (0, 0))[0])

@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
-from experiments.partitions.cuts import await_pause, patience, pin_a_publisher, until_noticed, until_served
+from experiments.partitions.cuts import await_pause, confirm_timeout, detection_budget, pin_a_publisher, recovery_budget
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.experiment import experiment
@@ -45,7 +45,7 @@ def new_channels_are_opened_on_a_leader_that_is_cut_off_and_does_not_know(stage:
         FRESH_QUORUM: stage.quorum("quorum.fresh", home=victim),
     }
     tick_time = stage.cluster.tick_time()
-    workload = stage.workload(stage.mirrored("ha.load", home=keeper), patience=patience(tick_time))
+    workload = stage.workload(stage.mirrored("ha.load", home=keeper), patience=confirm_timeout(tick_time))
 
     with workload.running():
         pin_a_publisher(workload, KNOWN, queues[KNOWN], victim)
@@ -53,11 +53,11 @@ def new_channels_are_opened_on_a_leader_that_is_cut_off_and_does_not_know(stage:
             cut_at = next(e.at for e in stage.events if e.kind == "fault.injected")
             confirmed = workload.progress()[KNOWN][0]
             for stream in (FRESH, FRESH_QUORUM):
-                _connect(workload, stream, queues[stream], victim)
+                _start_publisher(workload, stream, queues[stream], victim)
             opened_after = clock.now() - cut_at
-            paused_after = await_pause(stage, victim, until_noticed(tick_time))
+            paused_after = await_pause(stage, victim, detection_budget(tick_time))
             if math.isfinite(paused_after):
-                workload.await_progress(within=until_served(tick_time))
+                workload.await_progress(within=recovery_budget(tick_time))
         for stream in queues:
             workload.stop(stream=stream, within=5)
         for stream, queue in queues.items():
@@ -66,7 +66,7 @@ def new_channels_are_opened_on_a_leader_that_is_cut_off_and_does_not_know(stage:
     return Channels(streams[KNOWN], streams[FRESH], streams[FRESH_QUORUM], confirmed, opened_after, paused_after)
 
 
-def _connect(workload: Workload, stream: str, queue: str, node: Node) -> None:
+def _start_publisher(workload: Workload, stream: str, queue: str, node: Node) -> None:
     workload.publish(queue, stream=stream, host=node.address, rate=50, window=5000, reconnect=False)
     await_match(
         lambda: workload.status()["streams"].get(stream, {}).get("attempted", 0),

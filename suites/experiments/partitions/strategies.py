@@ -10,7 +10,7 @@ from __future__ import annotations
 import dataclasses
 from dataclasses import dataclass
 
-from experiments.partitions.cuts import pin_a_publisher, pinned_so_far, refusing
+from experiments.partitions.cuts import paused_brokers, pin_a_publisher, pinned_counts
 from experiments.probes.polling import poll_until
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import ToolFailed
@@ -22,9 +22,9 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import Stream
 
-TOLD_WITHIN = seconds(30)
+REPORTED_WITHIN = seconds(30)
 MORE = 200
-WITH_THE_WINNER = 20
+WINNER_CLIENTS = 20
 
 
 @dataclass(frozen=True)
@@ -44,16 +44,16 @@ def both_sides_go_on(stage: Stage) -> Split:
 
     def heal_and_restart_one_side() -> None:
         cut.heal()
-        partitions.update(_await_told(cluster))
+        partitions.update(_await_partition_reported(cluster))
         cut_off.stop_app()
         cut_off.start_app()
 
     fault = dataclasses.replace(cut, title=f"{cut}, then restarted", heal=heal_and_restart_one_side)
-    sides = both_sides_confirm(stage, fault, loser=cut_off, winner=keeper)
+    sides = confirm_on_both_sides(stage, fault, loser=cut_off, winner=keeper)
     return Split(sides, partitions)
 
 
-def _await_told(cluster: Cluster) -> dict[str, frozenset[str]]:
+def _await_partition_reported(cluster: Cluster) -> dict[str, frozenset[str]]:
     def partitions() -> dict[str, frozenset[str]]:
         views = {str(node): node.view().get(node.name, {}) for node in cluster.nodes}
         return {node: frozenset(map(str, view.get("partitions") or ())) for node, view in views.items()}
@@ -62,7 +62,7 @@ def _await_told(cluster: Cluster) -> dict[str, frozenset[str]]:
         partitions,
         lambda split: all(split.values()),
         what="every broker to report the partition",
-        within=TOLD_WITHIN,
+        within=REPORTED_WITHIN,
         every=0.5,
         ignore=(ToolFailed,),
     )
@@ -81,42 +81,42 @@ class Healed:
 def the_broker_cut_off_loses(stage: Stage) -> Healed:
     keeper, cut_off, _ = stage.cluster.nodes
     fault = isolated(stage.cluster, stage.links, cut_off)
-    return both_sides_confirm(stage, fault, loser=cut_off, winner=keeper)
+    return confirm_on_both_sides(stage, fault, loser=cut_off, winner=keeper)
 
 
 @experiment(seconds=90)
 def the_broker_cut_off_wins(stage: Stage) -> Healed:
     keeper, cut_off, _ = stage.cluster.nodes
     fault = isolated(stage.cluster, stage.links, cut_off)
-    return both_sides_confirm(stage, fault, loser=keeper, winner=cut_off)
+    return confirm_on_both_sides(stage, fault, loser=keeper, winner=cut_off)
 
 
-def both_sides_confirm(stage: Stage, cut: Fault, *, loser: Node, winner: Node) -> Healed:
+def confirm_on_both_sides(stage: Stage, cut: Fault, *, loser: Node, winner: Node) -> Healed:
     """Keep publishing to a queue on ``loser`` after the side of ``winner`` has promoted its own leader."""
     queue, load = stage.replicated("ha.pinned", home=loser), stage.replicated("ha.load", home=winner)
     workload = stage.workload(load)
 
     with workload.running():
-        for number in range(WITH_THE_WINNER):
+        for number in range(WINNER_CLIENTS):
             workload.publish(load, stream=f"with.the.winner.{number}", host=winner.address, rate=5, window=100)
         pin_a_publisher(workload, "pinned", queue, loser)
         with stage.chaos.inject(cut):
-            new_leader = _leader_beside(loser, queue, winner, stage.cluster)
-            before = pinned_so_far(workload)[1]
+            new_leader = _await_leader_on_side(loser, queue, winner, stage.cluster)
+            before = pinned_counts(workload)[1]
             await_match(
-                lambda: pinned_so_far(workload)[1],
+                lambda: pinned_counts(workload)[1],
                 lambda confirmed: confirmed >= before + MORE,
                 what=f"{MORE} confirms from the losing side",
                 within=seconds(15),
             )
-            confirmed = pinned_so_far(workload)[1] - before
+            confirmed = pinned_counts(workload)[1] - before
         workload.stop(stream="pinned", within=22)
         workload.consume(queue, role="c.pinned")
     pinned = next(stream for stream in workload.history.streams if stream.name == "pinned")
     return Healed(new_leader, confirmed, pinned)
 
 
-def _leader_beside(loser: Node, queue: str, side: Node, cluster: Cluster) -> str:
+def _await_leader_on_side(loser: Node, queue: str, side: Node, cluster: Cluster) -> str:
     """Wait until ``side`` reports a leader other than ``loser``, and return it."""
     return await_match(
         lambda: str(side.api.queue(cluster.vhost, queue)["node"]),
@@ -143,7 +143,7 @@ def the_only_listed_broker_is_killed(stage: Stage) -> Paused:
 
     with stage.chaos.inject(killed(cluster, listed)):
         paused = poll_until(
-            lambda: refusing(stage),
+            lambda: paused_brokers(stage),
             lambda nodes: len(nodes) == len(cluster.nodes),
             what="every broker to pause",
             within=seconds(20),

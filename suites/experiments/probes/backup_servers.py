@@ -11,13 +11,13 @@ from pytest_rmqha.config.source.config_file import haproxy_texts
 from pytest_rmqha.lease import Stage
 
 
-def waiting_brokers(stage: Stage) -> tuple[Node, ...]:
+def backup_brokers(stage: Stage) -> tuple[Node, ...]:
     """Return the brokers whose AMQP servers are all backups on the VIP holder."""
     holders = stage.vip.holders()
-    return tuple(node for node in stage.cluster.nodes if holders and all(_waits(stage, b, node) for b in holders))
+    return tuple(node for node in stage.cluster.nodes if holders and all(_is_backup(stage, b, node) for b in holders))
 
 
-def not_ready(stage: Stage, standby: Sequence[Node]) -> tuple[str, ...]:
+def describe_unready(stage: Stage, standby: Sequence[Node]) -> tuple[str, ...]:
     """Describe each backup broker that a balancer could not route clients to."""
     return tuple(
         f"{balancer} reports {node} as {', '.join(sorted(seen)) or 'missing'}"
@@ -27,14 +27,14 @@ def not_ready(stage: Stage, standby: Sequence[Node]) -> tuple[str, ...]:
     )
 
 
-def the_one_that_serves(stage: Stage) -> Node | None:
+def sole_active_broker(stage: Stage) -> Node | None:
     """Return the only active broker if all others are backups, or None."""
-    standby = waiting_brokers(stage)
+    standby = backup_brokers(stage)
     serving = [node for node in stage.cluster.nodes if node not in standby]
     return serving[0] if standby and len(serving) == 1 else None
 
 
-def _waits(stage: Stage, balancer: Balancer, node: Node) -> bool:
+def _is_backup(stage: Stage, balancer: Balancer, node: Node) -> bool:
     files = stage.stack.config_files[balancer.service]
     backups = {server for text in haproxy_texts(files) for server in waiting_servers(text)}
     servers = balancer.servers_of(node, node.services.amqp.port)

@@ -10,7 +10,7 @@ from typing import Any
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import ToolFailed
 
-IN_FORCE = "effective_policy_definition"
+EFFECTIVE_POLICY = "effective_policy_definition"
 POLICIES = (
     "base64:encode(iolist_to_binary(rabbit_json:encode([[V, N, "
     "case rabbit_policy:name(Q) of P when is_binary(P) -> P; _ -> null end, "
@@ -21,14 +21,16 @@ POLICIES = (
 Queues = Sequence[Mapping[str, Any]]
 
 
-def completed(queues: Queues, node: Node) -> Queues:
+def fill_in_policies(queues: Queues, node: Node) -> Queues:
     """Return the API's queues, with missing quorum queue policies read from the broker if it answers."""
-    lacking = {(q["vhost"], q["name"]) for q in queues if IN_FORCE not in q and "online" in q}
+    lacking = {(q["vhost"], q["name"]) for q in queues if EFFECTIVE_POLICY not in q and "online" in q}
     if not lacking:
         return queues
     try:
         rows = json.loads(base64.b64decode(node.evaluate(POLICIES).strip().strip('<">'), validate=True))
     except (ToolFailed, ValueError):
         return queues
-    reported = {(v, name): {"policy": policy, IN_FORCE: keys} for v, name, policy, keys in rows if (v, name) in lacking}
+    reported = {
+        (v, name): {"policy": policy, EFFECTIVE_POLICY: keys} for v, name, policy, keys in rows if (v, name) in lacking
+    }
     return tuple({**q, **reported.get((q["vhost"], q["name"]), {})} for q in queues)

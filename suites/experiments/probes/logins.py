@@ -14,7 +14,7 @@ from pytest_rmqha.topology import Way
 from pytest_rmqha.waiting import await_match, seconds
 
 IN_A_ROW = 4  # the first login, and one more per broker
-LOOKED_FOR = seconds(20)  # longer than any limit on the first login
+LOGIN_WITHIN = seconds(20)  # longer than any limit on the first login
 PAGE_WITHIN = seconds(5)
 
 
@@ -32,7 +32,7 @@ class Login:
         return math.isfinite(self.after)
 
 
-def logged_in(stage: Stage, since: float) -> Login:
+def probe_login(stage: Stage, since: float) -> Login:
     """Log in through the VIP, on a new connection each time, until ``IN_A_ROW`` succeed or time runs out.
 
     A failure is returned, not raised, because a stack need not expose its management API on the VIP.
@@ -54,21 +54,22 @@ def logged_in(stage: Stage, since: float) -> Login:
             ask,
             lambda length: length >= IN_A_ROW,
             what=f"{IN_A_ROW} logins in a row at the management API through the VIP",
-            within=LOOKED_FOR,
+            within=LOGIN_WITHIN,
             every=0.1,
         )
     except BudgetSpent:
         return Login(
-            math.inf, why=failed[0] if failed else f"only {len(streak)} of {IN_A_ROW} logins completed in {LOOKED_FOR}"
+            math.inf,
+            why=failed[0] if failed else f"only {len(streak)} of {IN_A_ROW} logins completed in {LOGIN_WITHIN}",
         )
-    return Login(streak[0][0], frozenset(name for _, name in streak), _page(stage))
+    return Login(streak[0][0], frozenset(name for _, name in streak), _await_page(stage))
 
 
-def _page(stage: Stage) -> bool:
+def _await_page(stage: Stage) -> bool:
     endpoint = stage.services.management_at_vip
     try:
         return await_match(
-            lambda: endpoint is not None and is_the_managements(stage.vip.address, endpoint),
+            lambda: endpoint is not None and is_management_page(stage.vip.address, endpoint),
             bool,
             what="the management UI through the VIP",
             within=PAGE_WITHIN,
@@ -78,7 +79,7 @@ def _page(stage: Stage) -> bool:
         return False
 
 
-def is_the_managements(address: str, endpoint: Way) -> bool:
+def is_management_page(address: str, endpoint: Way) -> bool:
     """Return whether / serves the management UI, which needs no login (3.8 to 4.3). Raise OSError if unreachable."""
     if endpoint.tls:
         connection = http.client.HTTPSConnection(address, endpoint.port, timeout=3, context=unverified())

@@ -8,7 +8,7 @@ from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.workload import Workload
 
-NAMED = 'grep -qaF "$1" "$2"/*/names.dets'
+FIND_RA_NAME = 'grep -qaF "$1" "$2"/*/names.dets'
 
 
 def fill_queues(cluster: Cluster, workload: Workload, queues: Sequence[str], count: int) -> dict[str, int]:
@@ -19,13 +19,13 @@ def fill_queues(cluster: Cluster, workload: Workload, queues: Sequence[str], cou
     return {queue: workload.progress()[queue][0] for queue in queues}
 
 
-def remaining(cluster: Cluster, queue: str, via: Node) -> int | None:
+def remaining_messages(cluster: Cluster, queue: str, via: Node) -> int | None:
     """Return the queue's message count, or None if it does not exist. An unresponsive queue is waited for."""
     known = {str(one["name"]) for one in via.api.queues(cluster.vhost)}
     return cluster.settled_messages(queue, via) if queue in known else None
 
 
-def write_down(*nodes: Node) -> None:
+def flush_metadata(*nodes: Node) -> None:
     """Flush Mnesia's log to disk (0.2 s per node), so that a SIGKILL does not lose recent declarations.
 
     Mnesia buffers its log for up to 2 s. Khepri writes before it answers.
@@ -42,10 +42,10 @@ def await_written(cluster: Cluster, queue: str) -> None:
     name = f"{cluster.vhost}_{queue}"
 
     def await_on(node: Node) -> None:
-        write_down(node)
+        flush_metadata(node)
         folder = "".join(node.evaluate("application:get_env(ra, data_dir).").split('"')[1:2])
         await_match(
-            lambda: node.containers.exec(node.service, "sh", "-c", NAMED, "sh", name, folder).code,
+            lambda: node.containers.exec(node.service, "sh", "-c", FIND_RA_NAME, "sh", name, folder).code,
             lambda code: code == 0,
             what=f"the name of {queue} in {folder} of {node}",
             within=seconds(15),

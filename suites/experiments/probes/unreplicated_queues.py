@@ -22,11 +22,11 @@ PERSISTENT, TRANSIENT, ANEW = 100, 40, 20
 VANISHING = ("durable.transient", "fleeting.persistent", "fleeting.transient")
 STREAMS = ("durable.persistent", *VANISHING, "fleeting.anew")
 ACCEPTED = "accepted"
-A_BROKERS_REFUSAL = re.compile(r"\(4\d\d[,)]")
-OUT_OF_REACH = re.compile(r"NOT_FOUND.*(down or inaccessible|process is stopped by supervisor)", re.DOTALL)
+BROKER_REFUSAL = re.compile(r"\(4\d\d[,)]")
+UNAVAILABLE = re.compile(r"NOT_FOUND.*(down or inaccessible|process is stopped by supervisor)", re.DOTALL)
 SILENCE = re.compile(r"gives no answer|ReadTimeout")
 """From 3.11 on, a query for a queue whose node is down gets no timely answer (docs/known-behaviour.md)."""
-WAITED = 5.0
+API_TIMEOUT = 5.0
 
 
 @dataclass(frozen=True)
@@ -38,7 +38,7 @@ class Parked:
 
 
 @dataclass(frozen=True)
-class WhileAway:
+class DuringOutage:
     """The broker's responses while the hosting node was down."""
 
     asked: str  # to a passive declaration
@@ -48,7 +48,7 @@ class WhileAway:
 
 
 @dataclass(frozen=True)
-class Afterwards:
+class AfterOutage:
     """The durable queue after its node has returned."""
 
     counts: dict[str, int | None]  # node -> the message count that it reports
@@ -61,8 +61,8 @@ class Unmirrored:
 
     home: str
     parked: Parked
-    away: WhileAway
-    after: Afterwards
+    away: DuringOutage
+    after: AfterOutage
     delivered: dict[str, int]  # by stream, as counted by the load client
 
 
@@ -73,27 +73,27 @@ def park(stage: Stage, workload: Workload, home: Node) -> Parked:
     for queue in queues:
         cluster.declare(queue, home=home, durable=queue == DURABLE)
     workload.publish_some(DURABLE, PERSISTENT, stream="durable.persistent")
-    send(workload, DURABLE, TRANSIENT, stream="durable.transient", persistent=False)
+    publish_unconfirmed(workload, DURABLE, TRANSIENT, stream="durable.transient", persistent=False)
     if FLEETING in queues:
-        send(workload, FLEETING, PERSISTENT, stream="fleeting.persistent")
-        send(workload, FLEETING, TRANSIENT, stream="fleeting.transient", persistent=False)
+        publish_unconfirmed(workload, FLEETING, PERSISTENT, stream="fleeting.persistent")
+        publish_unconfirmed(workload, FLEETING, TRANSIENT, stream="fleeting.transient", persistent=False)
     for queue in queues:
         cluster.await_messages(queue, PERSISTENT + TRANSIENT)
     copies = {queue: cluster.replicas(queue).members for queue in queues}
     return Parked(copies, dict.fromkeys(queues, PERSISTENT + TRANSIENT))
 
 
-def send(workload: Workload, queue: str, count: int, *, stream: str, persistent: bool = True) -> None:
+def publish_unconfirmed(workload: Workload, queue: str, count: int, *, stream: str, persistent: bool = True) -> None:
     """Start publishing messages that the scenario expects to lose. Do not wait for them to arrive."""
     workload.publish(queue, stream=stream, limit=count, rate=0, window=500, persistent=persistent, confirms=False)
 
 
-def look_while_away(stage: Stage, workload: Workload, home: Node) -> WhileAway:
+def probe_during_outage(stage: Stage, workload: Workload, home: Node) -> DuringOutage:
     """Redeclare the durable queue. Wait for the non-durable one to disappear, then redeclare and use it."""
     cluster = stage.cluster
-    passive_response, redeclared = answers_for(stage, workload, DURABLE, home)
+    passive_response, redeclared = try_declarations(stage, workload, DURABLE, home)
     if not stage.line.allows_transient_queues:
-        return WhileAway(passive_response, redeclared)
+        return DuringOutage(passive_response, redeclared)
     await_match(
         lambda: _exists(stage, FLEETING, home),
         lambda exists: not exists,
@@ -102,30 +102,30 @@ def look_while_away(stage: Stage, workload: Workload, home: Node) -> WhileAway:
         ignore=(ToolFailed,),
         error=InvariantNotUpheld,
     )
-    again = answer_to(workload, FLEETING, durable=False)
+    again = try_declare(workload, FLEETING, durable=False)
     new_home = cluster.replicas(FLEETING, cluster.any_answering(excluded=(home,))).leader
     workload.publish_some(FLEETING, ANEW, stream="fleeting.anew")
     workload.consume(FLEETING)
-    return WhileAway(passive_response, redeclared, again, new_home)
+    return DuringOutage(passive_response, redeclared, again, new_home)
 
 
-def answers_for(stage: Stage, workload: Workload, queue: str, home: Node) -> tuple[str, str]:
+def try_declarations(stage: Stage, workload: Workload, queue: str, home: Node) -> tuple[str, str]:
     """Return the responses to a passive and an active declaration of a queue whose node is down.
 
     If the release series may not answer, use the API, which times out. The load client would block.
     """
     if stage.line.answers_for_dead_homes:
-        return answer_to(workload, queue, passive=True), answer_to(workload, queue)
+        return try_declare(workload, queue, passive=True), try_declare(workload, queue)
     api, vhost = stage.cluster.any_answering(excluded=(home,)).api, stage.cluster.vhost
     # From 4.0 on, a redeclaration must repeat every original argument, including the leader locator.
     body = {"durable": True, "auto_delete": False, "arguments": {stage.line.home_argument: "client-local"}}
     with ThreadPoolExecutor(1) as pool:  # each request may take 5 s to time out
-        passive_response = pool.submit(_said_to, lambda: api.counts(vhost, queue))
-        redeclared = _said_to(lambda: api.ask("PUT", f"queues/{vhost}/{queue}", body, timeout=WAITED))
+        passive_response = pool.submit(_capture_response, lambda: api.counts(vhost, queue))
+        redeclared = _capture_response(lambda: api.ask("PUT", f"queues/{vhost}/{queue}", body, timeout=API_TIMEOUT))
         return passive_response.result(), redeclared
 
 
-def _said_to(ask: Callable[[], object]) -> str:
+def _capture_response(ask: Callable[[], object]) -> str:
     try:
         ask()
     except ToolFailed as error:
@@ -136,10 +136,10 @@ def _said_to(ask: Callable[[], object]) -> str:
 
 
 def is_out_of_reach(answer: str, *, may_be_silent: bool) -> bool:
-    return bool(OUT_OF_REACH.search(answer) or (may_be_silent and SILENCE.search(answer)))
+    return bool(UNAVAILABLE.search(answer) or (may_be_silent and SILENCE.search(answer)))
 
 
-def answer_to(workload: Workload, queue: str, *, durable: bool = True, passive: bool = False) -> str:
+def try_declare(workload: Workload, queue: str, *, durable: bool = True, passive: bool = False) -> str:
     """Return the response to a declaration through the VIP: "accepted" or the refusal. Retry lost connections."""
 
     def ask() -> str:
@@ -152,22 +152,22 @@ def answer_to(workload: Workload, queue: str, *, durable: bool = True, passive: 
 
     return await_match(
         ask,
-        lambda response: response == ACCEPTED or A_BROKERS_REFUSAL.search(response) is not None,
+        lambda response: response == ACCEPTED or BROKER_REFUSAL.search(response) is not None,
         what=f"a broker's answer to the declaration of {queue}",
         within=seconds(20),
     )
 
 
-def look_afterwards(stage: Stage, workload: Workload) -> Afterwards:
+def probe_after_outage(stage: Stage, workload: Workload) -> AfterOutage:
     """Read the durable queue's message count from each node, then consume it."""
     cluster = stage.cluster
     counts: dict[str, int | None] = {str(node): cluster.settled_messages(DURABLE, node) for node in cluster.nodes}
     copies = cluster.replicas(DURABLE).members
     workload.consume(DURABLE)
-    return Afterwards(counts, copies)
+    return AfterOutage(counts, copies)
 
 
-def what_became_of_it(workload: Workload, home: Node, parked: Parked, away: WhileAway, after: Afterwards) -> Unmirrored:
+def summarise(workload: Workload, home: Node, parked: Parked, away: DuringOutage, after: AfterOutage) -> Unmirrored:
     """Summarise the finished load, and remove the streams that were expected to be lost from its history."""
     delivered = {s.name: s.delivered.count() for s in workload.history.streams if s.name in STREAMS}
     workload.leave_out(lambda stream: stream in VANISHING)

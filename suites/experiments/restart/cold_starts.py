@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from experiments.probes.stored_state import await_written
 from experiments.restart.durability import Objects, declare_both_kinds, objects_of
-from experiments.restart.start_alone import Lonely, watched_alone
+from experiments.restart.start_alone import PeerWait, watch_waiting
 from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
@@ -25,7 +25,7 @@ from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 
 PERSISTENT, TRANSIENT = 100, 40
-NO_PROMISE = ("transient.durable", "persistent.fleeting")
+MAY_BE_LOST = ("transient.durable", "persistent.fleeting")
 
 
 @dataclass(frozen=True)
@@ -47,7 +47,7 @@ class OneAlone:
     """Observations of a broker that was started before its peers after a power failure."""
 
     history: History
-    lonely: Lonely
+    lonely: PeerWait
     whole_after: float
 
 
@@ -70,13 +70,13 @@ def everything_stops_and_starts_at_once(stage: Stage) -> ColdStart:
     with workload.running():
         with stage.chaos.inject(stopped_at_once(cluster)):
             pass
-        healthy_after = since_the_start(stage)
-        states = states_of_queues(cluster)
+        healthy_after = seconds_since_heal(stage)
+        states = await_queue_states(cluster)
         after = _objects_by_node(cluster)
         for queue in ("durable.queue", parked):
             workload.consume(queue)
     arrived = {s.name: (s.confirmed.count(), s.delivered.count()) for s in workload.history.streams}
-    workload.leave_out(lambda stream: stream in NO_PROMISE)
+    workload.leave_out(lambda stream: stream in MAY_BE_LOST)
     durable = frozenset({*workload.queues, "durable.queue", parked})
     return ColdStart(workload.history, healthy_after, durable, states, arrived, before, after, allows_non_durable)
 
@@ -88,15 +88,15 @@ def everything_is_killed_and_one_starts_alone(stage: Stage) -> OneAlone:
 
     with workload.running():
         await_written(stage.cluster, "quorum.load")
-        with stage.chaos.inject(_killed_with_one_first(stage.cluster, first)):
+        with stage.chaos.inject(_kill_all_starting_with(stage.cluster, first)):
             started = clock.now()
             start_in_order((first,))
-            wait = watched_alone(first, started, stage.line)
-        healthy_after = since_the_start(stage)
+            wait = watch_waiting(first, started, stage.line)
+        healthy_after = seconds_since_heal(stage)
     return OneAlone(workload.history, wait, healthy_after)
 
 
-def _killed_with_one_first(cluster: Cluster, first: Node) -> Fault:
+def _kill_all_starting_with(cluster: Cluster, first: Node) -> Fault:
     """Kill every broker. One is killed before the others, so it cannot start without them."""
 
     def inject() -> None:
@@ -110,7 +110,7 @@ def _objects_by_node(cluster: Cluster) -> dict[str, Objects]:
     return {str(node): objects_of(node, cluster.vhost) for node in cluster.nodes}
 
 
-def states_of_queues(cluster: Cluster) -> dict[str, str]:
+def await_queue_states(cluster: Cluster) -> dict[str, str]:
     """Return the state of each queue once all are running, or after 30 s. The result is empty if no broker answered.
 
     A queue that answers a client counts as running even if the API lags. A leaderless quorum queue reports no state and
@@ -122,7 +122,7 @@ def states_of_queues(cluster: Cluster) -> dict[str, str]:
         nonlocal states
         api = cluster.any_answering().api
         reported = {str(q["name"]): str(q.get("state") or "") for q in api.queues(cluster.vhost)}
-        states = {name: state or _answers(api, cluster.vhost, name) for name, state in reported.items()}
+        states = {name: state or _probe_state(api, cluster.vhost, name) for name, state in reported.items()}
         return states
 
     with contextlib.suppress(BudgetSpent):
@@ -136,7 +136,7 @@ def states_of_queues(cluster: Cluster) -> dict[str, str]:
     return states
 
 
-def _answers(api: BrokerApi, vhost: str, queue: str) -> str:
+def _probe_state(api: BrokerApi, vhost: str, queue: str) -> str:
     """Return "running" if the queue answers, and "" otherwise."""
     try:
         api.counts(vhost, queue)
@@ -145,6 +145,6 @@ def _answers(api: BrokerApi, vhost: str, queue: str) -> str:
     return "running"
 
 
-def since_the_start(stage: Stage) -> float:
+def seconds_since_heal(stage: Stage) -> float:
     healed = [e for e in stage.events if e.kind == "fault.healed"]
     return clock.now() - max(e.at + float(str(e.data.get("took", 0))) for e in healed)

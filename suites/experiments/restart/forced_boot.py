@@ -10,8 +10,8 @@ from __future__ import annotations
 import dataclasses
 from dataclasses import dataclass, field
 
-from experiments.probes.stored_state import fill_queues, remaining, write_down
-from experiments.restart.start_alone import Alone, started_alone
+from experiments.probes.stored_state import fill_queues, flush_metadata, remaining_messages
+from experiments.restart.start_alone import SoloStart, watch_solo_start
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
@@ -30,24 +30,24 @@ WIPE = 'rm -rf "${RABBITMQ_MNESIA_BASE:-/var/lib/rabbitmq/mnesia}"'
 
 
 @dataclass(frozen=True)
-class Forced:
+class ForcedBoot:
     """Persistent messages by queue before and after a forced boot."""
 
-    alone: Alone
+    alone: SoloStart
     confirmed: dict[str, int]
     knew_before: frozenset[str]  # the other brokers that had the late queue before they stopped
     left: dict[str, int | None]  # None if the queue no longer exists
 
 
 @experiment(seconds=75)
-def the_first_stopped_is_forced_to_boot(stage: Stage) -> Forced:
+def the_first_stopped_is_forced_to_boot(stage: Stage) -> ForcedBoot:
     a, b, c = stage.cluster.nodes
     cluster = stage.cluster
     workload = stage.workload(cluster.declare(EARLY, home=a), quiet_clients=False)
     workload.prepare()
     workload.publish_some(EARLY, MESSAGES, stream=EARLY)
     cluster.await_messages(EARLY, MESSAGES)
-    seen: list[Alone] = []
+    seen: list[SoloStart] = []
 
     def force_the_first() -> None:
         try:
@@ -55,7 +55,7 @@ def the_first_stopped_is_forced_to_boot(stage: Stage) -> Forced:
                 a.offline("rabbitmqctl", "force_boot")
                 started = clock.now()
                 start_in_order((a,))
-                seen.append(started_alone(a, started))
+                seen.append(watch_solo_start(a, started))
         finally:
             start_in_order((c, b, a))
 
@@ -63,56 +63,58 @@ def the_first_stopped_is_forced_to_boot(stage: Stage) -> Forced:
         cluster.declare(LATE, home=c)
         workload.publish_some(LATE, MESSAGES, stream=LATE)
         cluster.await_messages(LATE, MESSAGES)
-        knew = frozenset(str(node) for node in (b, c) if remaining(cluster, LATE, node) is not None)
+        knew = frozenset(str(node) for node in (b, c) if remaining_messages(cluster, LATE, node) is not None)
         confirmed = {queue: workload.progress()[queue][0] for queue in (EARLY, LATE)}
         others = stopped_whole(cluster, stop=(b, c), start=(b, c))
         title = f"{b} and {c} stopped as well, {a} forced to boot before they start"
         with stage.chaos.inject(dataclasses.replace(others, title=title, heal=force_the_first)):
             pass
-    return Forced(seen[0], confirmed, knew, {queue: remaining(cluster, queue, a) for queue in (EARLY, LATE)})
+    return ForcedBoot(
+        seen[0], confirmed, knew, {queue: remaining_messages(cluster, queue, a) for queue in (EARLY, LATE)}
+    )
 
 
 @dataclass
-class Without:
+class SurvivorState:
     """The state of the survivors after they have forgotten the lost broker."""
 
-    alone: Alone = field(default_factory=Alone)
+    alone: SoloStart = field(default_factory=SoloStart)
     members: dict[str, frozenset[str]] = field(default_factory=dict)
     led_by: str | None = None  # the mirrored queue's new leader
     left: dict[str, int | None] = field(default_factory=dict)  # None if the queue no longer exists
 
 
 @dataclass(frozen=True)
-class LostForGood:
+class LostDisk:
     """Observations of the recovery from a lost disk."""
 
     lost: str
     survivors: frozenset[str]
     confirmed: dict[str, int]
     led_before: str | None
-    without: Without
+    without: SurvivorState
     left_after: dict[str, int | None]  # messages by queue after a new broker has replaced the lost one
 
 
 @experiment(seconds=90)
-def the_last_broker_that_was_up_is_lost_for_good(stage: Stage) -> LostForGood:
+def the_last_broker_that_was_up_is_lost_for_good(stage: Stage) -> LostDisk:
     cluster = stage.cluster
     a, b, lost = cluster.nodes
     queues = stage.mirrored(MIRRORED, home=lost), cluster.declare(PLAIN, home=lost)
     workload = stage.workload(*queues, quiet_clients=False)
     workload.prepare()
     confirmed = fill_queues(cluster, workload, queues, MESSAGES)
-    led_before, without = cluster.replicas(MIRRORED).leader, Without()
+    led_before, without = cluster.replicas(MIRRORED).leader, SurvivorState()
 
-    write_down(a, b)
-    with stage.chaos.inject(_lost(cluster, (a, b), lost, without)):
+    flush_metadata(a, b)
+    with stage.chaos.inject(_lose_last_broker(cluster, (a, b), lost, without)):
         pass
     cluster.await_synced(MIRRORED, copies=3)
-    left = {queue: remaining(cluster, queue, a) for queue in queues}
-    return LostForGood(lost.name, frozenset({a.name, b.name}), confirmed, led_before, without, left)
+    left = {queue: remaining_messages(cluster, queue, a) for queue in queues}
+    return LostDisk(lost.name, frozenset({a.name, b.name}), confirmed, led_before, without, left)
 
 
-def _lost(cluster: Cluster, survivors: tuple[Node, Node], lost: Node, seen: Without) -> Fault:
+def _lose_last_broker(cluster: Cluster, survivors: tuple[Node, Node], lost: Node, seen: SurvivorState) -> Fault:
     """Kill the brokers in turn and wipe the last one's disk.
 
     The heal follows the operator's procedure, and records the survivors' state in ``seen``.
@@ -121,7 +123,7 @@ def _lost(cluster: Cluster, survivors: tuple[Node, Node], lost: Node, seen: With
 
     def inject() -> None:
         a.kill()
-        _await_missed(a, by=(b, lost))
+        _await_seen_down(a, by=(b, lost))
         b.kill()
         lost.kill()
         lost.offline("sh", "-c", WIPE)
@@ -131,11 +133,11 @@ def _lost(cluster: Cluster, survivors: tuple[Node, Node], lost: Node, seen: With
             b.offline("rabbitmqctl", "forget_cluster_node", "--offline", lost.name)
             started = clock.now()
             start_in_order((b,))
-            seen.alone = started_alone(b, started)
+            seen.alone = watch_solo_start(b, started)
         if lost.state() != "running":
             start_in_order((a,))
-            seen.members = _await_together(survivors)
-            seen.left = {queue: remaining(cluster, queue, b) for queue in (MIRRORED, PLAIN)}
+            seen.members = _await_clustered(survivors)
+            seen.left = {queue: remaining_messages(cluster, queue, b) for queue in (MIRRORED, PLAIN)}
             seen.led_by = cluster.replicas(MIRRORED, b).leader
             b.containers.must(b.service, "rabbitmq-queues", "shrink", lost.name)
             start_in_order((lost,))
@@ -146,7 +148,7 @@ def _lost(cluster: Cluster, survivors: tuple[Node, Node], lost: Node, seen: With
     return dataclasses.replace(killed_whole(cluster), title=title, inject=inject, heal=heal)
 
 
-def _await_missed(node: Node, by: tuple[Node, ...]) -> None:
+def _await_seen_down(node: Node, by: tuple[Node, ...]) -> None:
     await_match(
         lambda: [one.running_peers() for one in by],
         lambda views: not any(node.name in view for view in views),
@@ -156,7 +158,7 @@ def _await_missed(node: Node, by: tuple[Node, ...]) -> None:
     )
 
 
-def _await_together(survivors: tuple[Node, Node]) -> dict[str, frozenset[str]]:
+def _await_clustered(survivors: tuple[Node, Node]) -> dict[str, frozenset[str]]:
     """Return each survivor's list of members once both see each other running."""
     names = frozenset(node.name for node in survivors)
     await_match(

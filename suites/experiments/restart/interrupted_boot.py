@@ -8,8 +8,8 @@ from dataclasses import dataclass
 
 from experiments.probes.logs import lines_since
 from experiments.probes.stored_state import await_written
-from experiments.restart.cold_starts import since_the_start
-from experiments.restart.start_alone import DISTRIBUTION, WAITING, listens_on, served_on
+from experiments.restart.cold_starts import seconds_since_heal
+from experiments.restart.start_alone import DISTRIBUTION, WAITING, client_ports, listening_ports
 from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
@@ -22,14 +22,14 @@ from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 
 Ports = frozenset[int]
-Moment = Callable[[Node, float], bool]
+BootStage = Callable[[Node, float], bool]
 """Returns whether a broker that was started at the given time has reached a stage of its boot."""
-AGAIN = 3
+MAX_ATTEMPTS = 3
 """A boot is repeated if polling missed the stage. The last stage lasts only 0.7 s."""
 
 
 @dataclass(frozen=True)
-class Interrupted:
+class InterruptedBoot:
     """Observations of interrupted boots."""
 
     history: History
@@ -39,7 +39,7 @@ class Interrupted:
 
 
 @experiment(seconds=55)
-def a_broker_is_killed_twice_while_it_boots(stage: Stage) -> Interrupted:
+def a_broker_is_killed_twice_while_it_boots(stage: Stage) -> InterruptedBoot:
     keeper, victim, *_ = stage.cluster.nodes
     workload = load_led_by(stage, keeper)
     boot_stages = (_is_reachable, _is_reachable if stage.line.metadata_needs_majority else _loads_tables)
@@ -47,27 +47,27 @@ def a_broker_is_killed_twice_while_it_boots(stage: Stage) -> Interrupted:
 
     with workload.running():
         await_written(stage.cluster, "quorum.load")
-        with stage.chaos.inject(_killed_while_it_boots(stage.cluster, victim, boot_stages, served)):
+        with stage.chaos.inject(_interrupt_boot(stage.cluster, victim, boot_stages, served)):
             workload.await_progress(within=seconds(15))
-        healthy_after = since_the_start(stage)
-    return Interrupted(workload.history, str(victim), tuple(served), healthy_after)
+        healthy_after = seconds_since_heal(stage)
+    return InterruptedBoot(workload.history, str(victim), tuple(served), healthy_after)
 
 
-def _killed_while_it_boots(cluster: Cluster, node: Node, boot_stages: Sequence[Moment], served: list[Ports]) -> Fault:
+def _interrupt_boot(cluster: Cluster, node: Node, boot_stages: Sequence[BootStage], served: list[Ports]) -> Fault:
     """Kill a broker, then start it and kill it again at each of the given stages of its boot."""
 
     def inject() -> None:
         node.kill()
-        served.extend(_killed_in_the_middle(node, has_reached) for has_reached in boot_stages)
+        served.extend(_start_and_kill(node, has_reached) for has_reached in boot_stages)
 
     title = f"{node} killed, and {len(boot_stages)} times again while it boots"
     return dataclasses.replace(killed(cluster, node), title=title, inject=inject)
 
 
-def _killed_in_the_middle(node: Node, has_reached: Moment) -> Ports:
+def _start_and_kill(node: Node, has_reached: BootStage) -> Ports:
     """Start the broker and kill it at a boot stage. Return its open client ports: none unless every kill was late."""
     served: Ports = frozenset()
-    for _ in range(AGAIN):
+    for _ in range(MAX_ATTEMPTS):
         started = clock.now()
         node.start()
         served = _await_boot(node, started, has_reached)
@@ -77,12 +77,12 @@ def _killed_in_the_middle(node: Node, has_reached: Moment) -> Ports:
     return served
 
 
-def _await_boot(node: Node, since: float, has_reached: Moment) -> Ports:
+def _await_boot(node: Node, since: float, has_reached: BootStage) -> Ports:
     """Wait for a boot stage. Return the open client ports, which are empty unless the stage was missed."""
 
     def poll() -> tuple[bool, Ports]:
-        ports = listens_on(node)
-        return DISTRIBUTION in ports and has_reached(node, since), served_on(ports)
+        ports = listening_ports(node)
+        return DISTRIBUTION in ports and has_reached(node, since), client_ports(ports)
 
     _, served = await_match(
         poll,

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from experiments.probes.stored_state import await_written
-from experiments.restart.cold_starts import states_of_queues
+from experiments.restart.cold_starts import await_queue_states
 from experiments.restart.durability import Objects, declare_both_kinds, objects_of
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.expectations.line import Line, line_for
@@ -19,7 +19,7 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.workload.history import History
 
 PERSISTENT, TRANSIENT = 100, 40
-NO_PROMISE = ("transient.durable", "persistent.fleeting")
+MAY_BE_LOST = ("transient.durable", "persistent.fleeting")
 
 
 @dataclass(frozen=True)
@@ -36,24 +36,24 @@ class Seen:
 
 
 def the_only_broker_is_stopped(stage: Stage) -> Seen:
-    return _through(stage, stopped)
+    return _run_restart(stage, stopped)
 
 
 def the_only_broker_is_killed(stage: Stage) -> Seen:
-    return _through(stage, killed)
+    return _run_restart(stage, killed)
 
 
 def the_only_brokers_application_is_stopped(stage: Stage) -> Seen:
-    return _through(stage, app_stopped)
+    return _run_restart(stage, app_stopped)
 
 
 def the_only_broker_is_restarted(stage: Stage) -> Seen:
-    return _through(stage, restarted)
+    return _run_restart(stage, restarted)
 
 
-def _through(stage: Stage, make_fault: Callable[[Cluster, Node], Fault]) -> Seen:
+def _run_restart(stage: Stage, make_fault: Callable[[Cluster, Node], Fault]) -> Seen:
     only, vhost = stage.cluster.nodes[0], stage.cluster.vhost
-    allows_non_durable = takes_a_fleeting_queue(only)
+    allows_non_durable = allows_non_durable_queues(only)
     workload = stage.workload(stage.cluster.declare("loaded"))
     declare_both_kinds(stage.cluster, fleeting_queue=allows_non_durable)
     parked = stage.quorum("quorum.parked")
@@ -71,17 +71,17 @@ def _through(stage: Stage, make_fault: Callable[[Cluster, Node], Fault]) -> Seen
     with workload.running():
         with stage.chaos.inject(make_fault(stage.cluster, only)):
             pass
-        states = states_of_queues(stage.cluster)
+        states = await_queue_states(stage.cluster)
         after = objects_of(only, vhost)
         for queue in ("durable.queue", parked):
             workload.consume(queue)
     arrived = {s.name: (s.confirmed.count(), s.delivered.count()) for s in workload.history.streams}
-    workload.leave_out(lambda stream: stream in NO_PROMISE)
+    workload.leave_out(lambda stream: stream in MAY_BE_LOST)
     durable = frozenset({*workload.queues, "durable.queue", parked})
     return Seen(workload.history, arrived, before, after, allows_non_durable, durable, states)
 
 
-def takes_a_fleeting_queue(node: Node) -> bool:
+def allows_non_durable_queues(node: Node) -> bool:
     """Return False from 4.3.0 on, which denies ``transient_nonexcl_queues`` by default (see its release notes)."""
     version = str(node.api.get("overview")["rabbitmq_version"])
     return Line(line_for(version) or version).allows_transient_queues

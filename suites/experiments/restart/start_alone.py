@@ -28,34 +28,33 @@ WAITING = "Waiting for Mnesia tables"
 ELECTION = "[element(2, Member) || Member <- ets:lookup(ra_state, rabbitmq_metadata)]."
 """Khepri logs nothing for minutes, but its member keeps requesting votes (``pre_vote``, ``candidate``)."""
 EPMD, DISTRIBUTION = 4369, 25672
-BY_CHANCE = 32768
-"""The start of the kernel's default ``ip_local_port_range``."""
-SAID_LONG_ENOUGH, LONG_ENOUGH = 5.0, 70.0
-USUAL = 45.0
-MOST = seconds(90)
+FIRST_EPHEMERAL_PORT = 32768  # the start of the kernel's default ip_local_port_range
+MIN_REPORTED_WAIT, MIN_SILENT_WAIT = 5.0, 70.0
+USUAL_WATCH = 45.0
+MAX_WATCH = seconds(90)
 
 LISTENING = re.compile(r"^\s*\d+:\s+([0-9A-F]+):([0-9A-F]{4})\s+\S+\s+0A\s", re.MULTILINE)
-ORDINARY = 20.0
+NORMAL_BOOT = 20.0
 """Seconds for a boot on two busy cores. Mnesia is queried only after that, because a query slows the boot."""
 
 
 @dataclass(frozen=True)
-class Lonely:
+class PeerWait:
     """Evidence that a broker waited for its peers."""
 
-    said: bool  # whether it reported that it was waiting
+    reported: bool  # whether it reported that it was waiting
     served: frozenset[int]  # client ports that it listened on at any poll
     silent_for: float  # seconds for which only its distribution port had been listening
     lasted: float  # seconds since its start
-    said_for: float = 0.0  # seconds since the first poll that saw the report
+    reported_for: float = 0.0  # seconds since the first poll that saw the report
 
     @property
     def waited(self) -> bool:
-        return not self.served and (self.said_for >= SAID_LONG_ENOUGH or self.silent_for >= LONG_ENOUGH)
+        return not self.served and (self.reported_for >= MIN_REPORTED_WAIT or self.silent_for >= MIN_SILENT_WAIT)
 
     def __str__(self) -> str:
         parts = [
-            f"started alone for {self.lasted:.0f} s: it {'reported' if self.said else 'did not report'} waiting for its peers",
+            f"started alone for {self.lasted:.0f} s: it {'reported' if self.reported else 'did not report'} waiting for its peers",
             f"only its distribution port listened for the last {self.silent_for:.0f} s",
         ]
         if self.served:
@@ -63,32 +62,32 @@ class Lonely:
         return ", ".join(parts)
 
 
-def withheld(budget: Budget, *wait: Lonely) -> Budget:
+def withheld(budget: Budget, *wait: PeerWait) -> Budget:
     """Return ``budget`` plus the watch time beyond 45 s, during which the experiment itself kept the peers down."""
-    return dataclasses.replace(budget, stated=budget.stated + max(0.0, sum(one.lasted for one in wait) - USUAL))
+    return dataclasses.replace(budget, stated=budget.stated + max(0.0, sum(one.lasted for one in wait) - USUAL_WATCH))
 
 
-def watched_alone(node: Node, since: float, line: Line | None = None) -> Lonely:
+def watch_waiting(node: Node, since: float, line: Line | None = None) -> PeerWait:
     """Watch a broker, started at ``since`` (monotonic seconds), until it waits, serves, or 90 s have passed.
 
     Failed polls are ignored. If the distribution port closes, the broker has restarted and the count is reset.
     """
-    seen = Lonely(said=False, served=frozenset(), silent_for=0.0, lasted=0.0)
+    seen = PeerWait(reported=False, served=frozenset(), silent_for=0.0, lasted=0.0)
     silent_since: list[float] = []
     reported_since: list[float] = []
 
-    def poll() -> Lonely:
+    def poll() -> PeerWait:
         nonlocal seen
-        ports, at = listens_on(node), clock.now()
+        ports, at = listening_ports(node), clock.now()
         if DISTRIBUTION not in ports:
             silent_since.clear()
         elif not silent_since:
             silent_since.append(at)
-        if not reported_since and says_that_it_waits(node, since, line):
+        if not reported_since and reports_waiting(node, since, line):
             reported_since.append(at)
         silent_for = at - silent_since[0] if silent_since else 0.0
         reported_for = at - reported_since[0] if reported_since else 0.0
-        seen = Lonely(bool(reported_since), seen.served | served_on(ports), silent_for, at - since, reported_for)
+        seen = PeerWait(bool(reported_since), seen.served | client_ports(ports), silent_for, at - since, reported_for)
         return seen
 
     try:
@@ -96,7 +95,7 @@ def watched_alone(node: Node, since: float, line: Line | None = None) -> Lonely:
             poll,
             lambda wait: wait.waited or bool(wait.served),
             what=f"{node} to wait for its peers",
-            within=MOST,
+            within=MAX_WATCH,
             every=0.5,
             ignore=(ToolFailed,),
         )
@@ -104,7 +103,7 @@ def watched_alone(node: Node, since: float, line: Line | None = None) -> Lonely:
         return seen
 
 
-def says_that_it_waits(node: Node, since: float, line: Line | None = None) -> bool:
+def reports_waiting(node: Node, since: float, line: Line | None = None) -> bool:
     """Return whether the broker has logged that it waits for Mnesia tables or, with Khepri, is requesting votes."""
     if line is None or not line.metadata_needs_majority:
         return any(WAITING in line for line in lines_since(node.containers, node.service, since))
@@ -114,15 +113,17 @@ def says_that_it_waits(node: Node, since: float, line: Line | None = None) -> bo
         return False
 
 
-def served_on(ports: frozenset[int]) -> frozenset[int]:
+def client_ports(ports: frozenset[int]) -> frozenset[int]:
     """Return the ports other than epmd and distribution, counting ephemeral ones only once distribution is up.
 
     Early in its boot a broker briefly listens on an ephemeral port, to check whether its node name is in use.
     """
-    return frozenset(port for port in ports - {EPMD, DISTRIBUTION} if port < BY_CHANCE or DISTRIBUTION in ports)
+    return frozenset(
+        port for port in ports - {EPMD, DISTRIBUTION} if port < FIRST_EPHEMERAL_PORT or DISTRIBUTION in ports
+    )
 
 
-def listens_on(node: Node) -> frozenset[int]:
+def listening_ports(node: Node) -> frozenset[int]:
     """Return the node's listening TCP ports from /proc, except those on loopback addresses.
 
     Raise ToolFailed if the table's header is missing, because the output must then have been lost.
@@ -140,7 +141,7 @@ def _is_loopback(address: str) -> bool:
 
 
 @dataclass(frozen=True)
-class Alone:
+class SoloStart:
     """The start of a broker that should not need its peers."""
 
     after: float | None = None  # seconds from its start until it ran; None if it did not
@@ -159,24 +160,24 @@ class Alone:
         return "the broker that was stopped last did not come up without the others"
 
 
-def started_alone(node: Node, since: float) -> Alone:
+def watch_solo_start(node: Node, since: float) -> SoloStart:
     """Watch a broker, started at ``since``, until it runs, names the peers that it needs, or 90 s have passed."""
 
-    def poll() -> Alone:
+    def poll() -> SoloStart:
         with contextlib.suppress(ToolFailed):
             if node.name in node.running_peers():
-                return Alone(after=clock.now() - since)
-        if clock.now() - since < ORDINARY:
-            return Alone()
-        return Alone(in_doubt_with=asked_how_a_transaction_ended(node.evaluate))
+                return SoloStart(after=clock.now() - since)
+        if clock.now() - since < NORMAL_BOOT:
+            return SoloStart()
+        return SoloStart(in_doubt_with=asked_how_a_transaction_ended(node.evaluate))
 
     try:
         return await_match(
             poll,
             lambda seen: seen.as_documented,
             what=f"{node} to start without its peers",
-            within=MOST,
+            within=MAX_WATCH,
             ignore=(ToolFailed,),
         )
     except BudgetSpent:
-        return Alone()
+        return SoloStart()

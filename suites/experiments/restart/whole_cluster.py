@@ -13,10 +13,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
-from experiments.probes.logins import logged_in
+from experiments.probes.logins import probe_login
 from experiments.probes.stored_state import await_written
-from experiments.restart.cold_starts import since_the_start
-from experiments.restart.start_alone import Alone, Lonely, started_alone, watched_alone
+from experiments.restart.cold_starts import seconds_since_heal
+from experiments.restart.start_alone import PeerWait, SoloStart, watch_solo_start, watch_waiting
 from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
@@ -30,7 +30,7 @@ from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
 PERSISTENT, TRANSIENT = 100, 40
-A_BINARY = re.compile(r'<<(?:"([A-Za-z0-9+/=]*)")?>>')
+ERLANG_BINARY = re.compile(r'<<(?:"([A-Za-z0-9+/=]*)")?>>')
 
 
 @dataclass(frozen=True)
@@ -41,8 +41,8 @@ class Seen:
     left: dict[str, int]  # messages by parked queue after the restart
     owed: dict[str, int]  # messages that each must have
     whole_after: float  # seconds from the last start until the cluster was healthy
-    alone: Alone | None = None  # the broker that was stopped last; None if metadata needs a majority
-    lonely: Lonely | None = None
+    alone: SoloStart | None = None  # the broker that was stopped last; None if metadata needs a majority
+    lonely: PeerWait | None = None
     transient_before: int = 0
     names: tuple[str, ...] = ()  # the cluster name set at run time, then each node's, then the VIP's ("" if no login)
     configured_names: frozenset[str] = frozenset()  # from the configuration; RabbitMQ reapplies them at boot
@@ -55,8 +55,8 @@ def the_last_stopped_starts_first(stage: Stage) -> Seen:
     """Restart in the documented order. If metadata needs a majority, start the others without waiting for the first."""
     cluster = stage.cluster
     backwards = cluster.nodes[::-1]
-    alone: list[Alone] = []
-    together = _stopped_together(cluster)
+    alone: list[SoloStart] = []
+    together = _count_stopped_last(cluster)
 
     def start_the_last_then_the_others() -> None:
         started = clock.now()
@@ -65,7 +65,7 @@ def the_last_stopped_starts_first(stage: Stage) -> Seen:
             start_in_order(backwards[together:])
             return
         try:
-            alone.append(started_alone(backwards[0], started))
+            alone.append(watch_solo_start(backwards[0], started))
         finally:
             start_in_order(backwards[together:])
 
@@ -74,12 +74,12 @@ def the_last_stopped_starts_first(stage: Stage) -> Seen:
     with ThreadPoolExecutor(max_workers=len(cluster.nodes)) as pool:
         configured = frozenset(filter(None, pool.map(configured_name, cluster.nodes)))
     name = f"renamed-{stage.started:.0f}"
-    with _renamed(cluster, name):
-        workload, expected, left, healthy_after = through(stage, fault)
+    with _cluster_renamed(cluster, name):
+        workload, expected, left, healthy_after = restart_under_load(stage, fault)
 
         reported = [str(node.api.get("cluster-name")["name"]) for node in cluster.nodes]
         is_behind = stage.services.management_at_vip is not None
-        names = (*reported, *(sorted(logged_in(stage, clock.now()).names or {""}) if is_behind else ()))
+        names = (*reported, *(sorted(probe_login(stage, clock.now()).names or {""}) if is_behind else ()))
     return Seen(
         workload.history,
         left,
@@ -93,7 +93,7 @@ def the_last_stopped_starts_first(stage: Stage) -> Seen:
     )
 
 
-def _stopped_together(cluster: Cluster) -> int:
+def _count_stopped_last(cluster: Cluster) -> int:
     """Return how many brokers stop last when all are stopped in turn.
 
     Of five under ``pause_minority``, the last two pause at the same moment and may wait for each other, so they must be
@@ -104,7 +104,7 @@ def _stopped_together(cluster: Cluster) -> int:
 
 
 @contextmanager
-def _renamed(cluster: Cluster, name: str) -> Iterator[None]:
+def _cluster_renamed(cluster: Cluster, name: str) -> Iterator[None]:
     """Rename the cluster within the block. A failure to restore the name does not mask the experiment's own error."""
     original = cluster.any_answering().api.get("cluster-name")["name"]
 
@@ -124,14 +124,14 @@ def _renamed(cluster: Cluster, name: str) -> Iterator[None]:
 @experiment(seconds=44)
 def the_first_stopped_starts_and_the_last_one_joins_in_time(stage: Stage) -> Seen:
     first, *others = stage.cluster.nodes
-    waits: list[Lonely] = []
+    waits: list[PeerWait] = []
     stop_all = stopped_whole(stage.cluster, stop=stage.cluster.nodes, start=stage.cluster.nodes)
 
     def start_the_first_alone() -> None:
         started = clock.now()
         start_in_order((first,))
         try:
-            waits.append(watched_alone(first, started, stage.line))
+            waits.append(watch_waiting(first, started, stage.line))
         finally:
             start_in_order(others[::-1])
 
@@ -139,19 +139,19 @@ def the_first_stopped_starts_and_the_last_one_joins_in_time(stage: Stage) -> See
     then = f"{', '.join(numbers[:1:-1])} and 2"
     title = f"cluster stopped in the order {', '.join(numbers)}; node 1 started alone, then {then}"
     fault = dataclasses.replace(stop_all, title=title, heal=start_the_first_alone)
-    workload, expected, left, healthy_after = through(stage, fault)
+    workload, expected, left, healthy_after = restart_under_load(stage, fault)
     return Seen(workload.history, left, expected, healthy_after, lonely=waits[0])
 
 
 @experiment(seconds=21)
 def everything_is_killed_at_once(stage: Stage) -> Seen:
-    workload, expected, left, healthy_after = through(
+    workload, expected, left, healthy_after = restart_under_load(
         stage, killed_whole(stage.cluster), transient=TRANSIENT, sudden=True
     )
     return Seen(workload.history, left, expected, healthy_after, transient_before=TRANSIENT)
 
 
-def through(
+def restart_under_load(
     stage: Stage, fault: Fault, transient: int = 0, *, sudden: bool = False
 ) -> tuple[Workload, dict[str, int], dict[str, int], float]:
     """Apply the fault under load. Return the workload, the expected and actual message counts, and the recovery time.
@@ -174,7 +174,7 @@ def through(
     with workload.running():
         with stage.chaos.inject(fault):
             pass
-        healthy_after = since_the_start(stage)
+        healthy_after = seconds_since_heal(stage)
         left = {queue: stage.cluster.settled_messages(queue, first) for queue in parked}
         for queue in parked:
             workload.consume(queue)
@@ -188,6 +188,6 @@ def configured_name(node: Node) -> str:
     """Return the ``cluster_name`` in the node's running configuration, or ""."""
     name = 'rabbit_data_coercion:to_binary(application:get_env(rabbit, cluster_name, ""))'
     output = node.evaluate(f"base64:encode({name}).")
-    if (found := A_BINARY.search(output)) is None:
+    if (found := ERLANG_BINARY.search(output)) is None:
         raise ToolFailed(f"could not read the configured cluster_name of {node}: {output.strip()[:100]!r}")
     return base64.b64decode(found[1] or "").decode(errors="replace")

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from experiments.probes.logs import lines_since
-from experiments.restart.start_alone import WAITING, Lonely, listens_on, served_on, watched_alone
-from experiments.restart.whole_cluster import through
+from experiments.restart.start_alone import WAITING, PeerWait, client_ports, listening_ports, watch_waiting
+from experiments.restart.whole_cluster import restart_under_load
 from pytest_rmqha import clock
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.cluster import Node
@@ -24,15 +24,14 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 
-TRIES = 2
-"""The retry limit that compose/variants/short-wait configures."""
+TRIES = 2  # the retry limit that compose/variants/short-wait configures
 FAILED, REMEDY = "Timeout contacting cluster nodes", "rabbitmqctl force_boot"
 """The cause and the remedy that a failed boot logs (rabbit_prelaunch_errors.erl, v3.10.8)."""
-MOST = seconds(90)
+MAX_WATCH = seconds(90)
 
 
 @dataclass(frozen=True)
-class GivenUp:
+class FailedBoot:
     """Observations of a broker that was started alone until its boot failed."""
 
     tries: int = 0  # how often it logged that it was waiting
@@ -48,21 +47,21 @@ class GivenUp:
 
 
 @dataclass(frozen=True)
-class OneGaveUp:
+class WrongOrderRestart:
     """The failed boot, and the actual and expected messages in each parked queue after the restart."""
 
     history: History
-    gave_up: GivenUp
+    gave_up: FailedBoot
     left: dict[str, int]
     owed: dict[str, int]
 
 
 @dataclass(frozen=True)
-class OneByOne:
+class SequentialRestart:
     """Observations of brokers that were started one at a time, in the order in which they stopped."""
 
     history: History
-    waits: tuple[Lonely, ...]  # for each broker but the last
+    waits: tuple[PeerWait, ...]  # for each broker but the last
     served_together: frozenset[int]  # the first broker's client ports once the second had started
     left: dict[str, int]
     owed: dict[str, int]
@@ -70,30 +69,30 @@ class OneByOne:
 
 
 @experiment(seconds=120)
-def the_first_stopped_starts_alone_and_gives_up(stage: Stage) -> OneGaveUp:
+def the_first_stopped_starts_alone_and_gives_up(stage: Stage) -> WrongOrderRestart:
     a, b, c = stage.cluster.nodes
-    seen: list[GivenUp] = []
+    seen: list[FailedBoot] = []
     stop_all = stopped_whole(stage.cluster, stop=(a, b, c), start=(a, c, b))
 
     def start_the_first_until_it_gives_up() -> None:
         started = clock.now()
         start_in_order((a,))
         try:
-            seen.append(watched_until_it_gives_up(a, started))
+            seen.append(watch_failing_boot(a, started))
         finally:
             start_in_order((c, b))
-            start_where_nobody_does((a,), c)
+            start_stopped_nodes((a,), c)
 
     title = "cluster stopped in the order 1, 2, 3; node 1 started alone until its boot fails, then 3 and 2"
     fault = dataclasses.replace(stop_all, title=title, heal=start_the_first_until_it_gives_up)
-    workload, expected, left, _ = through(stage, fault)
-    return OneGaveUp(workload.history, seen[0], left, expected)
+    workload, expected, left, _ = restart_under_load(stage, fault)
+    return WrongOrderRestart(workload.history, seen[0], left, expected)
 
 
 @experiment(seconds=145)
-def each_start_is_waited_for_in_the_order_of_the_stop(stage: Stage) -> OneByOne:
+def each_start_is_waited_for_in_the_order_of_the_stop(stage: Stage) -> SequentialRestart:
     a, b, c = stage.cluster.nodes
-    waits: list[Lonely] = []
+    waits: list[PeerWait] = []
     together: list[frozenset[int]] = []
     stop_all = stopped_whole(stage.cluster, stop=(a, b, c), start=(a, b, c))
 
@@ -102,43 +101,47 @@ def each_start_is_waited_for_in_the_order_of_the_stop(stage: Stage) -> OneByOne:
             for node in (a, b):
                 started = clock.now()
                 start_in_order((node,))
-                waits.append(watched_alone(node, started, stage.line))
-            together.append(served_on(listens_on(a)))
+                waits.append(watch_waiting(node, started, stage.line))
+            together.append(client_ports(listening_ports(a)))
         finally:
             start_in_order((a, b, c))
 
     title = "cluster stopped in the order 1, 2, 3 and started one node at a time in the same order"
-    workload, expected, left, healthy_after = through(
+    workload, expected, left, healthy_after = restart_under_load(
         stage, dataclasses.replace(stop_all, title=title, heal=start_one_by_one)
     )
-    return OneByOne(workload.history, tuple(waits), together[0], left, expected, healthy_after)
+    return SequentialRestart(workload.history, tuple(waits), together[0], left, expected, healthy_after)
 
 
-def watched_until_it_gives_up(node: Node, since: float, *, failed: str = FAILED, remedy: str = REMEDY) -> GivenUp:
+def watch_failing_boot(node: Node, since: float, *, failed: str = FAILED, remedy: str = REMEDY) -> FailedBoot:
     """Watch a broker, started at ``since``, until it logs ``failed`` and ``remedy``, serves, or 90 s have passed."""
-    seen = GivenUp()
+    seen = FailedBoot()
 
-    def poll() -> GivenUp:
+    def poll() -> FailedBoot:
         nonlocal seen
         served = seen.served
         with contextlib.suppress(ToolFailed):  # the container may exit with the broker
-            served |= served_on(listens_on(node))
+            served |= client_ports(listening_ports(node))
         before, why, after = "\n".join(lines_since(node.containers, node.service, since)).partition(failed)
-        seen = GivenUp(before.count(WAITING), bool(why) and remedy in after, served, clock.now() - since)
+        seen = FailedBoot(before.count(WAITING), bool(why) and remedy in after, served, clock.now() - since)
         return seen
 
     try:
         return await_match(
-            poll, lambda now: now.said or bool(now.served), what=f"the boot of {node} to fail", within=MOST, every=0.5
+            poll,
+            lambda now: now.said or bool(now.served),
+            what=f"the boot of {node} to fail",
+            within=MAX_WATCH,
+            every=0.5,
         )
     except BudgetSpent:
         return seen
 
 
-def start_where_nobody_does(nodes: Sequence[Node], needed: Node) -> None:
+def start_stopped_nodes(nodes: Sequence[Node], needed: Node) -> None:
     """Start the stopped nodes once ``needed`` answers. Nothing else may restart a node whose boot has failed."""
     if all(node.state() == "running" for node in nodes):
         return
     with contextlib.suppress(BudgetSpent):
-        await_match(needed.answers, bool, what=f"{needed} to answer", within=MOST)
+        await_match(needed.answers, bool, what=f"{needed} to answer", within=MAX_WATCH)
     start_in_order(nodes)

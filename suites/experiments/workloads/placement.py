@@ -8,7 +8,7 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.workload import Workload
 
-MOST = 20
+MAX_CONNECTIONS = 20
 
 
 def load_led_by(stage: Stage, home: Node, **options: float) -> Workload:
@@ -16,7 +16,7 @@ def load_led_by(stage: Stage, home: Node, **options: float) -> Workload:
     return stage.workload(stage.replicated("ha.load", home=home), stage.quorum("quorum.load", home=home), **options)
 
 
-def someone_on(
+def place_publishers(
     node: Node, queue: str, workload: Workload, cluster: Cluster, *, patience: float | None = None
 ) -> tuple[str, ...]:
     """Open publishers through the VIP until some are routed to ``node``. Return those, or () if none is.
@@ -25,7 +25,7 @@ def someone_on(
     late, so they are opened in batches of one per broker.
     """
     batch = len(cluster.nodes)
-    for first in range(0, MOST, batch):
+    for first in range(0, MAX_CONNECTIONS, batch):
         streams = [f"elsewhere.{number}" for number in range(first, first + batch)]
         for stream in streams:
             workload.publish(queue, stream=stream, rate=20, window=100, patience=patience)

@@ -14,7 +14,7 @@ from pytest_rmqha.workload.workload import Workload
 HEARTBEAT = 4
 
 
-def load_with_quick_heartbeats(stage: Stage) -> Workload:
+def short_heartbeat_load(stage: Stage) -> Workload:
     """Return a load on a replicated and a quorum queue that are led by different brokers."""
     first, second, *_ = stage.cluster.nodes
     workload = stage.workload(stage.replicated("ha.load", home=first), stage.quorum("quorum.load", home=second))

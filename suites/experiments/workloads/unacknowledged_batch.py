@@ -27,14 +27,14 @@ def hold_a_batch(workload: Workload, queue: str, on: Node, *, reconnect: bool = 
     )
 
 
-def redelivered_to_its_holder(stage: Stage, workload: Workload, queue: str) -> int:
+def count_redelivered(stage: Stage, workload: Workload, queue: str) -> int:
     """Return the number of redeliveries to the holder. A promoted mirror redelivers all; a quorum queue need not."""
-    return await_redelivered(workload, queue) if stage.line.has_mirrors else _again(workload, queue)
+    return await_redelivered(workload, queue) if stage.line.has_mirrors else _count_repeated(workload, queue)
 
 
 def await_redelivered(workload: Workload, queue: str) -> int:
     return await_match(
-        lambda: _again(workload, queue),
+        lambda: _count_repeated(workload, queue),
         lambda repeated: repeated >= BATCH,
         what=f"the batch of {queue} to be redelivered",
         within=seconds(20),
@@ -42,7 +42,7 @@ def await_redelivered(workload: Workload, queue: str) -> int:
     )
 
 
-def _again(workload: Workload, queue: str) -> int:
+def _count_repeated(workload: Workload, queue: str) -> int:
     return _stream(workload, f"batch.{queue}").repeated.count()
 
 
@@ -69,7 +69,7 @@ def delivery_counts(cluster: Cluster, queue: str, via: Node, timeout: float) -> 
     return dict(Counter(_delivery_count(message) for message in found))
 
 
-def let_go(workload: Workload, queue: str) -> None:
+def release_batch(workload: Workload, queue: str) -> None:
     """Stop the holder and consume what it held."""
     workload.stop(role=f"holder.{queue}", within=30)
     workload.consume(queue)

@@ -9,7 +9,7 @@ from typing import Any
 from urllib.parse import quote
 
 from experiments.baseline.declared_resources import self_deleting_queues
-from experiments.probes.effective_policies import IN_FORCE, completed
+from experiments.probes.effective_policies import EFFECTIVE_POLICY, fill_in_policies
 from experiments.probes.polling import poll_until
 from pytest_rmqha.checkers.notes import ASSUMPTION, Note
 from pytest_rmqha.cluster import Cluster
@@ -45,7 +45,7 @@ def user_queues(stage: Stage) -> Iterator[UserQueues]:
     try:
         if assumed := _declare_assumed(stage, [*map(Queue.from_api, entries)]):
             entries = with_policies(stage.cluster, _is_users)
-        read = {(entry["vhost"], entry["name"]) for entry in entries if IN_FORCE in entry}
+        read = {(entry["vhost"], entry["name"]) for entry in entries if EFFECTIVE_POLICY in entry}
         expected = temporary | {(entry["vhost"], entry["name"]) for entry in entries if entry.get("durable")}
         unread = (key for key in sorted(expected - read) if not any(one.matches(*key) for one in stage.lossy_queues))
         names = tuple(describe("queue", one["vhost"], one["name"]) for one in assumed.get("queues", ()))
@@ -69,11 +69,11 @@ def with_policies(cluster: Cluster, wanted: Callable[[Entry], bool]) -> Sequence
 
     def ask() -> Sequence[Entry]:
         node = cluster.any_answering()
-        return completed(tuple(filter(wanted, node.api.queues())), node)
+        return fill_in_policies(tuple(filter(wanted, node.api.queues())), node)
 
     return poll_until(
         ask,
-        lambda found: all(IN_FORCE in queue for queue in found),
+        lambda found: all(EFFECTIVE_POLICY in queue for queue in found),
         what="the policies of each queue in the API",
         within=REPORTED_WITHIN,
         every=0.3,

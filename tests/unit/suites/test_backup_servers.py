@@ -1,4 +1,4 @@
-"""One active broker and others behind ``backup``: who waits, who is ready, and what of the spread is then asked."""
+"""Active/passive setups: which brokers are backups, whether they are ready, and the expected distribution."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ A, B, C = "rabbit@host1", "rabbit@host2", "rabbit@host3"
 
 
 @pytest.fixture
-def play(monkeypatch: pytest.MonkeyPatch) -> Any:
+def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
     return lambda name: importlib.import_module(f"experiments.{name}")
 
@@ -44,44 +44,46 @@ def stage(*backups: int, other: tuple[int, ...] | None = None) -> Any:
     ],
 )
 def test_who_waits_is_what_the_holder_of_the_vip_says(
-    play: Any, backups: tuple[int, ...], other: tuple[int, ...] | None, waiting: list[str], serving: str | None
+    experiment: Any, backups: tuple[int, ...], other: tuple[int, ...] | None, waiting: list[str], serving: str | None
 ) -> None:
     seen = stage(*backups, other=other)
 
-    assert [str(node) for node in play("probes.backup_servers").waiting_brokers(seen)] == waiting
-    assert play("probes.backup_servers").the_one_that_serves(seen) == next(
+    assert [str(node) for node in experiment("probes.backup_servers").backup_brokers(seen)] == waiting
+    assert experiment("probes.backup_servers").sole_active_broker(seen) == next(
         (node for node in seen.cluster.nodes if str(node) == serving), None
     )
 
 
-def test_one_that_waits_has_to_be_up_on_both_balancers(play: Any) -> None:
+def test_one_that_waits_has_to_be_up_on_both_balancers(experiment: Any) -> None:
     seen = stage(2, 3)
-    waiting = play("probes.backup_servers").waiting_brokers(seen)
-    assert play("probes.backup_servers").not_ready(seen, waiting) == ()
+    waiting = experiment("probes.backup_servers").backup_brokers(seen)
+    assert experiment("probes.backup_servers").describe_unready(seen, waiting) == ()
 
     seen.world.pages["lb2"].servers["amqp/rmq3"] = "DOWN"
-    assert play("probes.backup_servers").not_ready(seen, waiting) == ("lb2 has rmq3 DOWN",)
+    assert experiment("probes.backup_servers").describe_unready(seen, waiting) == ("lb2 reports rmq3 as DOWN",)
 
 
 @pytest.mark.parametrize(
     ("waiting", "by_broker", "unfair"),
     [
         ((), {A: 4, B: 4, C: 4}, []),
-        ((), {A: 12}, [f"{B} got none", f"{C} got none", f"{A} got 100 %"]),
-        ((), {A: 6, B: 6}, [f"{C} got none"]),
-        ((), {A: 9, B: 2, C: 1}, [f"{A} got 75 %"]),
+        ((), {A: 12}, [f"{B} received no connections", f"{C} received no connections", f"{A} received 100 %"]),
+        ((), {A: 6, B: 6}, [f"{C} received no connections"]),
+        ((), {A: 9, B: 2, C: 1}, [f"{A} received 75 %"]),
         ((B, C), {A: 12}, []),
         ((B, C), {A: 6, B: 6}, [f"{B} is a backup"]),
-        ((B, C), {B: 12}, [f"{A} got none", f"{B} is a backup"]),
+        ((B, C), {B: 12}, [f"{A} received no connections", f"{B} is a backup"]),
         ((C,), {A: 6, B: 6}, []),
-        ((C,), {A: 12}, [f"{B} got none", f"{A} got 100 %"]),
+        ((C,), {A: 12}, [f"{B} received no connections", f"{A} received 100 %"]),
     ],
 )
 def test_connections_are_spread_over_those_that_serve(
-    play: Any, waiting: tuple[str, ...], by_broker: dict[str, int], unfair: list[str]
+    experiment: Any, waiting: tuple[str, ...], by_broker: dict[str, int], unfair: list[str]
 ) -> None:
-    peace = play("baseline.healthy_stack").Peace((), (A, B, C), 12, True, by_broker, (), 1, "out", (), waiting)
+    peace = experiment("baseline.healthy_stack").HealthyStack(
+        (), (A, B, C), 12, True, by_broker, (), 1, "out", (), waiting
+    )
 
-    told = peace.not_spread(67)
-    assert len(told) == len(unfair)
-    assert all(one.startswith(begins) for one, begins in zip(told, unfair, strict=True)), told
+    reported = peace.not_spread(67)
+    assert len(reported) == len(unfair)
+    assert all(one.startswith(begins) for one, begins in zip(reported, unfair, strict=True)), reported

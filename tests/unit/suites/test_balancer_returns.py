@@ -1,4 +1,4 @@
-"""G8's look at a balancer's return: how long it has to be by keepalived's files, and what it counts."""
+"""G8: how long a restarted balancer is watched for preemption, and which interruptions are counted."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ VIP = "192.0.2.100"
 
 
 @pytest.fixture
-def play(monkeypatch: pytest.MonkeyPatch) -> Any:
+def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
     return lambda name: importlib.import_module(f"experiments.{name}")
 
@@ -45,11 +45,11 @@ def play(monkeypatch: pytest.MonkeyPatch) -> Any:
         (["garp_master_refresh 60", "no_preempt_delay 50", "preempt_delays 50"], 12),
     ],
 )
-def test_a_return_is_due_within_the_delays_that_the_files_state(play: Any, lines: list[str], due: float) -> None:
-    assert play("baseline.balancer_failover").due_within(lines) == pytest.approx(due)
+def test_a_return_is_due_within_the_delays_that_the_files_state(experiment: Any, lines: list[str], due: float) -> None:
+    assert experiment("baseline.balancer_failover").preemption_window(lines) == pytest.approx(due)
 
 
-def stage_of(play: Any, folder: Path, timeline: Timeline) -> Any:
+def stage_of(experiment: Any, folder: Path, timeline: Timeline) -> Any:
     files = {name: list(layered([folder], name, "balancer").values()) for name in ("lb1", "lb2")}
     balancers = [SimpleNamespace(service=name) for name in files]
     return SimpleNamespace(
@@ -63,10 +63,10 @@ def stage_of(play: Any, folder: Path, timeline: Timeline) -> Any:
 
 
 @pytest.mark.parametrize(("change", "due"), [(None, 12), ("K08b", 22), ("K06", 47), ("K27", 12)])
-def test_the_files_of_every_balancer_count(play: Any, change: str | None, due: float, tmp_path: Path) -> None:
+def test_the_files_of_every_balancer_count(experiment: Any, change: str | None, due: float, tmp_path: Path) -> None:
     folder = BY_ID[change].write(tmp_path / "config") if change else REFERENCE
 
-    assert play("baseline.balancer_failover")._due_within(stage_of(play, folder, Timeline())) == due
+    assert experiment("baseline.balancer_failover")._preemption_window(stage_of(experiment, folder, Timeline())) == due
 
 
 @pytest.fixture
@@ -83,34 +83,36 @@ def timeline() -> Timeline:
 
 
 @pytest.fixture
-def hands(play: Any, monkeypatch: pytest.MonkeyPatch) -> Hands:
-    """The play's clock, at the moment of the return."""
-    found, module = Hands(), play("baseline.balancer_failover")
+def hands(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> Hands:
+    """The experiment's clock, at the moment of the return."""
+    found, module = Hands(), experiment("baseline.balancer_failover")
     found.at = 110.0
     found.hold(monkeypatch, "waiting")
-    for waiter in (module, play("probes.polling")):
+    for waiter in (module, experiment("probes.polling")):
         monkeypatch.setattr(waiter, "await_match", importlib.import_module("pytest_rmqha.waiting").await_match)
     monkeypatch.setattr(module, "clock", SimpleNamespace(now=found.now))
     return found
 
 
 @pytest.mark.parametrize("name", ["rabbit", ""])
-def test_clients_of_a_vip_that_leads_to_the_management_alone_ask_for_it(play: Any, hands: Hands, name: str) -> None:
+def test_clients_of_a_vip_that_leads_to_the_management_alone_ask_for_it(
+    experiment: Any, hands: Hands, name: str
+) -> None:
     stage = SimpleNamespace(services=Services(amqp_at_vip=None), name_through_the_vip=lambda: name)
 
-    assert play("baseline.balancer_failover")._served(stage, None) is bool(name)
+    assert experiment("baseline.balancer_failover")._is_served(stage, None) is bool(name)
 
 
 Counted = Callable[..., tuple[int, str]]
 
 
 @pytest.fixture
-def counted(play: Any, hands: Hands, timeline: Timeline) -> Counted:
+def counted(experiment: Any, hands: Hands, timeline: Timeline) -> Counted:
     def count(watched: float = 22.0, taken_after: float | None = 3.5) -> tuple[int, str]:
         turn = SimpleNamespace(struck="lb1", heir="lb2", taken_after=taken_after)
-        stage = stage_of(play, REFERENCE, timeline)
+        stage = stage_of(experiment, REFERENCE, timeline)
         stage.timeline = SimpleNamespace(events=timeline.events, waiting=Timeline().waiting)
-        found: tuple[int, str] = play("baseline.balancer_failover")._interrupted_by_return(stage, turn, watched)
+        found: tuple[int, str] = experiment("baseline.balancer_failover")._interrupted_by_return(stage, turn, watched)
         return found
 
     return count
@@ -135,13 +137,13 @@ def test_a_return_that_nobody_saw_is_not_counted_as_quiet(counted: Counted, time
     count, unseen = counted()
 
     assert count == 0
-    assert unseen.startswith(f"who held {VIP} after the return was not seen: ['lb1 for 0.5 s")
+    assert unseen.startswith(f"the holder of {VIP} after the restart is unknown: lb1 for 0.5 s")
 
 
 def test_a_return_that_is_due_too_late_is_not_watched(counted: Counted, hands: Hands) -> None:
     count, unseen = counted(watched=312.0)
 
-    assert (count, unseen) == (0, "by keepalived's files a return may take 312 s to be felt: at most 90 s are watched")
+    assert (count, unseen) == (0, "keepalived may preempt up to 312 s after a restart; the watch ends at 90 s")
     assert hands.at == 110.0
 
 
@@ -154,22 +156,22 @@ def test_without_a_take_over_there_is_no_return_to_judge(counted: Counted) -> No
     [(("lb1",), 12.0, 122.0), (("rmq1",), 12.0, 111.0), (("rmq1",), 200.0, 111.0), (("rmq1",), 55.0, 115.0)],
 )
 def test_a_balancer_that_came_back_just_now_settles_first(
-    play: Any, hands: Hands, targets: tuple[str, ...], within: float, begins: float
+    experiment: Any, hands: Hands, targets: tuple[str, ...], within: float, begins: float
 ) -> None:
     events = Timeline()
     events.add("wait.begin", "bring-up: create containers", at=60.0)
     events.add("fault.gone", "an earlier one", at=110.0, targets=targets)
     hands.at = 111.0
-    stage = stage_of(play, REFERENCE, events)
+    stage = stage_of(experiment, REFERENCE, events)
 
-    play("baseline.balancer_failover")._await_what_is_due(stage, within)
+    experiment("baseline.balancer_failover")._await_pending_preemption(stage, within)
 
     assert hands.at == pytest.approx(begins)
 
 
 @pytest.mark.parametrize(("how", "moves"), [("host killed", True), ("haproxy frozen", False)])
 def test_what_a_dead_host_held_besides_has_to_move_too(
-    play: Any, monkeypatch: pytest.MonkeyPatch, how: str, moves: bool
+    experiment: Any, monkeypatch: pytest.MonkeyPatch, how: str, moves: bool
 ) -> None:
     """An address of its own that another program serves, and one that the other balancer had anyway."""
 
@@ -179,8 +181,8 @@ def test_what_a_dead_host_held_besides_has_to_move_too(
     def vip(address: str, holder: str, await_holder: Any = lambda _heir, **_: None) -> Any:
         return SimpleNamespace(address=address, held_by=lambda b: b == holder, await_holder=await_holder)
 
-    module = play("baseline.balancer_failover")
-    monkeypatch.setattr(module, "_served", lambda *_: True)
+    module = experiment("baseline.balancer_failover")
+    monkeypatch.setattr(module, "_is_served", lambda *_: True)
     events = (SimpleNamespace(kind="fault.injected", at=100.0),)
     stage = SimpleNamespace(
         vip=vip(VIP, "lb1"),
@@ -190,7 +192,7 @@ def test_what_a_dead_host_held_besides_has_to_move_too(
         events=events,
     )
 
-    turn = module._turn(stage, None, None, how, "lb1", "lb2")
+    turn = module._run_takeover(stage, None, None, how, "lb1", "lb2")
 
     assert turn.taken_after is not None
     assert turn.others == ({"192.0.2.101": None} if moves else {})

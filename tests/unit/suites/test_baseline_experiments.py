@@ -1,4 +1,4 @@
-"""The parts of the promises that need no stack: whose queues are theirs, what is missing, which door is open."""
+"""The baseline checks that need no stack: user queues, missing resources and open endpoints."""
 
 from __future__ import annotations
 
@@ -20,23 +20,23 @@ A, B, C = "rabbit@host1", "rabbit@host2", "rabbit@host3"
 
 
 @pytest.fixture
-def play(monkeypatch: pytest.MonkeyPatch) -> Any:
+def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
     return lambda name: importlib.import_module(f"experiments.{name}")
 
 
-def test_a_queue_is_read_once_the_broker_has_told_its_policies(play: Any) -> None:
+def test_a_queue_is_read_once_the_broker_has_told_its_policies(experiment: Any) -> None:
     fresh = {"vhost": "orders", "name": "ha.q", "durable": True, "node": A}
     nobodys = {"vhost": "rmqha.x", "name": "q", "durable": True, "node": A}
-    told = {**fresh, "policy": "ha", "effective_policy_definition": {"ha-mode": "all"}}
-    answers = [[fresh, nobodys], [told, nobodys], [told, nobodys]]
+    reported = {**fresh, "policy": "ha", "effective_policy_definition": {"ha-mode": "all"}}
+    answers = [[fresh, nobodys], [reported, nobodys], [reported, nobodys]]
     api = SimpleNamespace(queues=lambda: answers.pop(0))
 
     cluster = SimpleNamespace(any_answering=lambda: SimpleNamespace(api=api))
 
-    (queue,) = play("workloads.user_queues").with_policies(cluster, lambda queue: queue["vhost"] == "orders")
+    (queue,) = experiment("workloads.user_queues").with_policies(cluster, lambda queue: queue["vhost"] == "orders")
 
-    assert queue == told
+    assert queue == reported
     assert len(answers) == 1, "only theirs are waited for"
 
 
@@ -51,12 +51,12 @@ def test_a_queue_is_read_once_the_broker_has_told_its_policies(play: Any) -> Non
     ],
 )
 def test_the_spread_is_looked_at_when_a_returned_server_has_its_whole_weight(
-    play: Any, text: str, seconds: float
+    experiment: Any, text: str, seconds: float
 ) -> None:
-    assert play("balancers.monitoring").slowstart(["frontend amqp", text]) == seconds
+    assert experiment("balancers.monitoring").slowstart(["frontend amqp", text]) == seconds
 
 
-def test_what_is_declared_and_not_there_is_named(play: Any) -> None:
+def test_what_is_declared_and_not_there_is_named(experiment: Any) -> None:
     world = World()
     world.apis[0].put_vhost("orders")
     world.has_queue("ha.orders", vhost="orders", durable=True)
@@ -71,8 +71,8 @@ def test_what_is_declared_and_not_there_is_named(play: Any) -> None:
     file = ConfigFile("definitions.json", Path("/mine/definitions.json"), "", text.encode(), 0o644)
 
     missing = list(
-        play("baseline.declared_resources").missing_on(
-            world.nodes[0], play("baseline.declared_resources").expected_entries([file], ())
+        experiment("baseline.declared_resources").missing_on(
+            world.nodes[0], experiment("baseline.declared_resources").expected_entries([file], ())
         )
     )
 
@@ -82,31 +82,33 @@ def test_what_is_declared_and_not_there_is_named(play: Any) -> None:
     ]
 
 
-def test_queues_that_delete_themselves_and_their_bindings_need_not_exist(play: Any) -> None:
+def test_queues_that_delete_themselves_and_their_bindings_need_not_exist(experiment: Any) -> None:
     queues = queue("kept"), queue("a", auto_delete=True), queue("b", expires=600_000), queue("c"), queue("metrics")
     body = export(*queues, policy("p", "^c$", expires=1), bind("x", "kept"), bind("x", "b"))
     file = ConfigFile("d.json", Path("d.json"), "", json.dumps(body).encode(), 0o644)
 
-    expected = play("baseline.declared_resources").expected_entries([file], [LossyQueues("^metrics", "by design")])
+    expected = experiment("baseline.declared_resources").expected_entries(
+        [file], [LossyQueues("^metrics", "by design")]
+    )
 
     assert [entry.get("name") or entry["destination"] for _, _, entry in expected] == ["shop", "kept", "kept", "p"]
 
 
 @pytest.mark.parametrize(
-    ("url", "user", "code", "statistics", "said"),
+    ("url", "user", "code", "statistics", "output"),
     [
-        ("http://v:8888/haproxy-stats", "", 200, True, "open to all"),
+        ("http://v:8888/haproxy-stats", "", 200, True, "requires no login"),
         ("http://v:8888/haproxy-stats", "", 401, False, ""),
-        ("http://v:15672/api/whoami", "guest:guest", 200, False, "guest logs in"),
+        ("http://v:15672/api/whoami", "guest:guest", 200, False, "guest can log in"),
         ("http://v:15672/api/whoami", "guest:guest", 401, False, ""),
-        ("http://v:15672/api/overview", "", 200, False, "open to all"),
+        ("http://v:15672/api/overview", "", 200, False, "requires no login"),
         ("http://v:15672/", "", 200, False, ""),
         ("http://v:8080/", "", 200, False, ""),
     ],
 )
 def test_a_door_is_open_when_it_lets_a_stranger_in(
-    play: Any, url: str, user: str, code: int, statistics: bool, said: str
+    experiment: Any, url: str, user: str, code: int, statistics: bool, output: str
 ) -> None:
-    sentence = play("baseline.healthy_stack")._sentence(url, user, code, statistics)
+    sentence = experiment("baseline.healthy_stack")._describe_open_endpoint(url, user, code, statistics)
 
-    assert said in sentence if said else sentence == ""
+    assert output in sentence if output else sentence == ""

@@ -1,4 +1,4 @@
-"""What queues tell of themselves after a cold start: one without a state is not taken for running."""
+"""Queue states after a cold start. A queue without a state does not count as running."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ def hands() -> Hands:
 
 
 @pytest.fixture
-def play(monkeypatch: pytest.MonkeyPatch, hands: Hands) -> Any:
+def experiment(monkeypatch: pytest.MonkeyPatch, hands: Hands) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
-    play = importlib.import_module("experiments.restart.cold_starts")
-    monkeypatch.setattr(play, "await_match", functools.partial(await_match, clock=hands.now, sleep=hands.sleep))
-    return play
+    experiment = importlib.import_module("experiments.restart.cold_starts")
+    monkeypatch.setattr(experiment, "await_match", functools.partial(await_match, clock=hands.now, sleep=hands.sleep))
+    return experiment
 
 
 @pytest.fixture
@@ -33,32 +33,32 @@ def world() -> World:
     return world
 
 
-def test_a_queue_that_tells_no_state_is_waited_for(play: Any, hands: Hands, world: World) -> None:
+def test_a_queue_that_tells_no_state_is_waited_for(experiment: Any, hands: Hands, world: World) -> None:
     quorum = world.has_queue("quorum", leader="rabbit@host1", members=["rabbit@host1"], mute=True)
     hands.then = lambda: quorum.update(state="running") if hands.at > 110 else None
 
-    assert play.states_of_queues(world.cluster) == {"classic": "running", "quorum": "running"}
+    assert experiment.await_queue_states(world.cluster) == {"classic": "running", "quorum": "running"}
     assert 110 < hands.at < 112
 
 
-@pytest.mark.parametrize(("told", "state"), [({}, ""), ({"state": None}, ""), ({"state": "down"}, "down")])
+@pytest.mark.parametrize(("reported", "state"), [({}, ""), ({"state": None}, ""), ({"state": "down"}, "down")])
 def test_one_that_does_not_run_after_30_s_is_told(
-    play: Any, hands: Hands, world: World, told: dict[str, Any], state: str
+    experiment: Any, hands: Hands, world: World, reported: dict[str, Any], state: str
 ) -> None:
-    world.has_queue("quorum", leader="rabbit@host1", members=["rabbit@host1"], mute=True, **told)
+    world.has_queue("quorum", leader="rabbit@host1", members=["rabbit@host1"], mute=True, **reported)
 
-    assert play.states_of_queues(world.cluster) == {"classic": "running", "quorum": state}
+    assert experiment.await_queue_states(world.cluster) == {"classic": "running", "quorum": state}
     assert hands.at == pytest.approx(130, abs=0.3)
 
 
-def test_a_queue_that_answers_runs_though_the_statistics_are_late(play: Any, hands: Hands, world: World) -> None:
+def test_a_queue_that_answers_runs_though_the_statistics_are_late(experiment: Any, hands: Hands, world: World) -> None:
     world.has_queue("late", node="rabbit@host1")
 
-    assert play.states_of_queues(world.cluster) == {"classic": "running", "late": "running"}
+    assert experiment.await_queue_states(world.cluster) == {"classic": "running", "late": "running"}
     assert hands.at == pytest.approx(100, abs=0.3)
 
 
-def test_nothing_is_told_where_nobody_answers(play: Any, world: World) -> None:
+def test_nothing_is_told_where_nobody_answers(experiment: Any, world: World) -> None:
     for api in world.apis:
         api.mute = True
-    assert play.states_of_queues(world.cluster) == {}
+    assert experiment.await_queue_states(world.cluster) == {}

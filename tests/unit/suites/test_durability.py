@@ -1,4 +1,4 @@
-"""What a restart keeps: the objects that are declared beside a load, and the single mode's table of them."""
+"""The resources that survive a restart, and how the single-node scenario judges them."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def test_objects_are_named_and_bindings_by_their_ends(suite: Any) -> None:
 @pytest.mark.parametrize(("version", "takes"), [("3.8.9", True), ("3.10.8", True), ("4.0.5", True), ("4.3.6", False)])
 def test_fleeting_queues_are_refused_from_4_3_on(suite: Any, version: str, takes: bool) -> None:
     assert (
-        suite("experiments.restart.single_node").takes_a_fleeting_queue(
+        suite("experiments.restart.single_node").allows_non_durable_queues(
             Told({"overview": {"rabbitmq_version": version}})
         )
         is takes
@@ -137,7 +137,7 @@ def test_a_message_too_few_or_too_many_is_broken(suite: Any, stream: str, counts
 @pytest.mark.parametrize("state", ["", "down", None])
 def test_a_queue_that_does_not_run_tells_no_state_or_is_missing_is_broken(suite: Any, state: str | None) -> None:
     states = {"durable.queue": "running", "loaded": "running", "quorum.parked": state}
-    seen = seen_of(suite, states={name: told for name, told in states.items() if told is not None})
+    seen = seen_of(suite, states={name: reported for name, reported in states.items() if reported is not None})
 
     assert outcomes(suite, seen) == [HELD, HELD, BROKEN]
     assert "not running quorum.parked" in suite("test_4_single_mode").what_it_keeps(seen)[-1].reason
@@ -157,12 +157,12 @@ def test_what_was_not_there_before_is_no_verdict(suite: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    ("said", "name"),
+    ("output", "name"),
     [('<<"cHJvZA==">>\n', "prod"), ("<<>>\n", ""), ('<<"">>\n', ""), ('<<"YsO8cm8=">>\n', "büro")],
 )
-def test_the_configured_cluster_name_is_the_running_configurations(suite: Any, said: str, name: str) -> None:
+def test_the_configured_cluster_name_is_the_running_configurations(suite: Any, output: str, name: str) -> None:
     world = World()
-    world.containers.says = lambda _service, _command: Answer(out=said)
+    world.containers.says = lambda _service, _command: Answer(out=output)
 
     assert suite("experiments.restart.whole_cluster").configured_name(world.nodes[0]) == name
 
@@ -171,7 +171,7 @@ def test_an_answer_without_a_name_is_a_failed_tool(suite: Any) -> None:
     world = World()
     world.containers.says = lambda _service, _command: Answer(out="")
 
-    with pytest.raises(ToolFailed, match="rmq1 does not tell its configured cluster_name"):
+    with pytest.raises(ToolFailed, match="could not read the configured cluster_name of rmq1"):
         suite("experiments.restart.whole_cluster").configured_name(world.nodes[0])
 
 
@@ -194,14 +194,14 @@ NAMES = ("renamed-1", "renamed-1", "renamed-1", "renamed-1", "renamed-1")
 def test_one_name_is_the_one_that_was_set_or_the_configurations(
     suite: Any, names: tuple[str, ...], configured: frozenset[str], is_held: bool
 ) -> None:
-    def told(names: tuple[str, ...], at_the_vip: bool) -> Any:
+    def reported(names: tuple[str, ...], at_the_vip: bool) -> Any:
         seen = SimpleNamespace(names=names, configured_names=configured, management_at_the_vip=at_the_vip, brokers=3)
         return suite("test_5_membership").one_cluster_name(seen)
 
-    verdict = told(names, True)
+    verdict = reported(names, True)
 
     assert (verdict.outcome is Outcome.HELD) == is_held
     if is_held:
-        assert told(names[:-1], False).outcome is Outcome.HELD
-        assert told(names, False).outcome is not Outcome.HELD
+        assert reported(names[:-1], False).outcome is Outcome.HELD
+        assert reported(names, False).outcome is not Outcome.HELD
     assert ("from the configuration" in verdict.reason) == bool(configured)

@@ -1,4 +1,4 @@
-"""A policy that the API does not tell yet is asked of the broker, and never guessed."""
+"""A policy that the API does not report yet is read from the broker, never guessed."""
 
 import base64
 import importlib
@@ -15,7 +15,7 @@ SAID = f'<<"{base64.b64encode(json.dumps(ROWS).encode()).decode()}">>\n'
 
 
 @pytest.mark.parametrize(
-    ("queue", "said", "added"),
+    ("queue", "output", "added"),
     [
         (FRESH, SAID, {"policy": "short", "effective_policy_definition": {"message-ttl": 5}}),
         (FRESH, "{error,undef}", {}),
@@ -25,8 +25,8 @@ SAID = f'<<"{base64.b64encode(json.dumps(ROWS).encode()).decode()}">>\n'
     ],
     ids=["fresh", "no answer", "not known there", "told already", "its replicas lag, too"],
 )
-def test_only_a_lagging_policy_is_added(monkeypatch, queue, said, added):
+def test_only_a_lagging_policy_is_added(monkeypatch, queue, output, added):
     monkeypatch.syspath_prepend(str(SUITES))
-    completed = importlib.import_module("experiments.probes.effective_policies").completed
+    completed = importlib.import_module("experiments.probes.effective_policies").fill_in_policies
 
-    assert list(completed([queue], SimpleNamespace(evaluate=lambda _: said))) == [{**queue, **added}]
+    assert list(completed([queue], SimpleNamespace(evaluate=lambda _: output))) == [{**queue, **added}]

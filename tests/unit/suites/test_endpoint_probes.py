@@ -1,4 +1,4 @@
-"""The script that knocks at doors, run as it stands: one path without an answer must hide no open page behind another."""
+"""The HTTP probe script. A path that does not answer must not hide an open page on another path."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def port() -> Iterator[int]:
 
 def test_a_path_without_an_answer_hides_no_open_page(port: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(str(SUITES))
-    script = importlib.import_module("experiments.baseline.healthy_stack").KNOCK
+    script = importlib.import_module("experiments.baseline.healthy_stack").PROBE_HTTP
     doors = [
         [f"{scheme}://127.0.0.1:{at}{path}", ""]
         for at in (port, 1)
@@ -49,11 +49,11 @@ def test_a_path_without_an_answer_hides_no_open_page(port: int, monkeypatch: pyt
         for path in ("/", "/stats")
     ]
 
-    said = subprocess.run(
+    output = subprocess.run(
         [sys.executable, "-c", script, json.dumps(doors)], capture_output=True, text=True, timeout=GIVE_UP, check=True
     )
 
-    answers = {url: (code, is_page) for url, _, code, is_page in map(json.loads, said.stdout.splitlines())}
+    answers = {url: (code, is_page) for url, _, code, is_page in map(json.loads, output.stdout.splitlines())}
     assert answers[f"http://127.0.0.1:{port}/stats"] == (200, True)
     assert answers[f"http://127.0.0.1:{port}/"] == (0, False)
     assert "https://127.0.0.1:1/stats" not in answers, "nobody listens there: once is enough"

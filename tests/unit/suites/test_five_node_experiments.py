@@ -1,4 +1,4 @@
-"""Plays of one isolated broker and of the whole cluster: on three brokers as ever, on five with everybody in them."""
+"""Isolation and cluster restart experiments on three and five brokers."""
 
 from __future__ import annotations
 
@@ -74,28 +74,28 @@ def stage_of(world: World, line: str = "3.10") -> Any:
 def test_everybody_on_the_other_side_has_to_answer(
     suite: Any, monkeypatch: pytest.MonkeyPatch, size: int, name: str, title: str
 ) -> None:
-    plays, world = suite("experiments.partitions.cuts"), World(size=size)
+    experiments, world = suite("experiments.partitions.cuts"), World(size=size)
     world.containers.says = lambda _service, _command: Answer(out="60")
-    for stubbed, answer in (("await_pause", 3.0), ("pin_a_publisher", None), ("pinned_so_far", (0, 0))):
-        monkeypatch.setattr(plays, stubbed, lambda *_, answer=answer: answer)
+    for stubbed, answer in (("await_pause", 3.0), ("pin_a_publisher", None), ("pinned_counts", (0, 0))):
+        monkeypatch.setattr(experiments, stubbed, lambda *_, answer=answer: answer)
     stage = stage_of(world)
 
-    assert getattr(plays, name)(stage).others_answered
+    assert getattr(experiments, name)(stage).others_answered
     assert stage.struck == [title.format(size=size)]
     another = world.apis[size - 2] if "cleanly" in name else world.apis[-1]
     another.mute = True
-    assert not getattr(plays, name)(stage).others_answered
+    assert not getattr(experiments, name)(stage).others_answered
 
 
 @pytest.mark.parametrize("size", [3, 5])
 def test_a_partial_partition_is_one_of_two_brokers(suite: Any, monkeypatch: pytest.MonkeyPatch, size: int) -> None:
-    plays, world = suite("experiments.partitions.cuts"), World(size=size)
+    experiments, world = suite("experiments.partitions.cuts"), World(size=size)
     world.containers.says = lambda _service, _command: Answer(out="pause_minority")
-    monkeypatch.setattr(plays, "_all_of_a_pair", lambda _stage: frozenset({"rmq2", "rmq3"}))
-    monkeypatch.setattr(plays, "served_again_after", lambda *_: 0.0)
+    monkeypatch.setattr(experiments, "_await_pair_paused", lambda _stage: frozenset({"rmq2", "rmq3"}))
+    monkeypatch.setattr(experiments, "served_again_after", lambda *_: 0.0)
     stage = stage_of(world)
 
-    assert plays.the_link_of_a_pair_is_cut(stage).cut == ("rmq2", "rmq3")
+    assert experiments.the_link_of_a_pair_is_cut(stage).cut == ("rmq2", "rmq3")
     assert stage.struck == ["link rmq2–rmq3 cleanly cut"]
 
 
@@ -106,18 +106,18 @@ def test_a_partial_partition_is_one_of_two_brokers(suite: Any, monkeypatch: pyte
 def test_of_any_cluster_one_broker_is_left_in_rotation(
     suite: Any, monkeypatch: pytest.MonkeyPatch, size: int, name: str, victim: int
 ) -> None:
-    plays, world = suite("experiments.partitions.isolated_backend"), World(size=size)
+    experiments, world = suite("experiments.partitions.isolated_backend"), World(size=size)
     world.containers.says = lambda _service, _command: Answer(out="{rabbitmq_metadata,rabbit@host2}")
     for stubbed, answer in (
         ("pin_a_publisher", None),
-        ("pinned_so_far", (0, 0)),
-        ("someone_on", ("p",)),
-        ("_without_a_confirm", ()),
+        ("pinned_counts", (0, 0)),
+        ("place_publishers", ("p",)),
+        ("_find_unconfirmed", ()),
     ):
-        monkeypatch.setattr(plays, stubbed, lambda *_, answer=answer, **__: answer)
+        monkeypatch.setattr(experiments, stubbed, lambda *_, answer=answer, **__: answer)
     stage = stage_of(world, "4.3")
 
-    assert getattr(plays, name)(stage).victim == f"rmq{victim}"
+    assert getattr(experiments, name)(stage).victim == f"rmq{victim}"
     assert len(stage.struck) == 1
 
 
@@ -126,8 +126,8 @@ def test_of_any_cluster_one_broker_is_left_in_rotation(
 
 @pytest.fixture
 def cold(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tuple[list[str], str]]:
-    """Runs a play of the whole cluster: what was done to its brokers, in order, and the fault's title."""
-    plays = suite("experiments.restart.whole_cluster")
+    """Run a cluster restart. Return what was done to the brokers, in order, and the fault's title."""
+    experiments = suite("experiments.restart.whole_cluster")
 
     def run(name: str, world: World, line: str) -> tuple[list[str], str]:
         done, titles = world.containers.done, []
@@ -138,11 +138,11 @@ def cold(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tuple[lis
             fault.heal()
             return MagicMock(), {}, {}, 1.0
 
-        monkeypatch.setattr(plays, "through", through)
-        monkeypatch.setattr(plays, "configured_name", lambda _node: "")
-        for watched in ("started_alone", "watched_alone"):
-            monkeypatch.setattr(plays, watched, lambda node, *_: done.append(f"watch {node}"))
-        getattr(plays, name)(stage_of(world, line))
+        monkeypatch.setattr(experiments, "restart_under_load", through)
+        monkeypatch.setattr(experiments, "configured_name", lambda _node: "")
+        for watched in ("watch_solo_start", "watch_waiting"):
+            monkeypatch.setattr(experiments, watched, lambda node, *_: done.append(f"watch {node}"))
+        getattr(experiments, name)(stage_of(world, line))
         return [what.replace(" rmq", " ") for what in done], titles[0]
 
     return run
@@ -188,7 +188,7 @@ def test_the_first_stopped_waits_alone_and_the_last_one_comes_next(cold: Any, si
     done, title = cold("the_first_stopped_starts_and_the_last_one_joins_in_time", World(size=size), "3.10")
 
     assert done == [*STOPPED[:size], "start 1", "watch 1", *(f"start {n}" for n in range(size, 1, -1))]
-    assert title == f"whole cluster stopped in the order {'12345'[:size]}, first 1 started alone, then {then}"
+    assert title == f"cluster stopped in the order {', '.join('12345'[:size])}; node 1 started alone, then {then}"
 
 
 def test_each_of_five_brokers_and_the_vip_say_one_name(suite: Any) -> None:
@@ -234,8 +234,8 @@ def test_a_mirror_is_looked_for_longer_where_it_can_be_in_more_places(
     pair = frozenset({home.name, elsewhere.name})
     monkeypatch.setattr(Cluster, "replicas", lambda *_: Replicas(home.name, pair, pair, "running", 0))
 
-    with pytest.raises(NoVerdict, match=f"its mirror on rmq2 in {tries} tries"):
-        suite("experiments.node_failure.leader_killed")._two_replicas_with_its_mirror_on(victim, home, stage)
+    with pytest.raises(NoVerdict, match=f"none of {tries} queues .* its mirror placed on rmq2"):
+        suite("experiments.node_failure.leader_killed")._declare_with_mirror_on(victim, home, stage)
     assert len(declared) == tries
 
 
@@ -243,10 +243,10 @@ def test_a_mirror_is_looked_for_longer_where_it_can_be_in_more_places(
 def test_consumers_line_up_at_a_quorum_queue_with_its_usual_three_members(
     suite: Any, monkeypatch: pytest.MonkeyPatch, size: int
 ) -> None:
-    plays, waited = suite("experiments.node_failure.single_active_consumer"), []
+    experiments, waited = suite("experiments.node_failure.single_active_consumer"), []
     monkeypatch.setattr(Cluster, "await_synced", lambda _self, queue, copies: waited.append((queue, copies)))
-    monkeypatch.setattr(plays, "await_match", lambda *_, **__: 20)
+    monkeypatch.setattr(experiments, "await_match", lambda *_, **__: 20)
     world = World(size=size)
 
-    assert plays.line_up(stage_of(world), MagicMock(), world.nodes[1], world.nodes[0]) == 20
-    assert waited == [(plays.QUEUE, 3)]
+    assert experiments.start_consumers(stage_of(world), MagicMock(), world.nodes[1], world.nodes[0]) == 20
+    assert waited == [(experiments.QUEUE, 3)]

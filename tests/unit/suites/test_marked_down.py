@@ -1,4 +1,4 @@
-"""When a broker counts as marked DOWN: every server of it that counts, on every balancer, or never."""
+"""A broker counts as DOWN only when all its relevant servers are DOWN on every balancer."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ AMQP, WEB = "192.0.2.3:5672", "192.0.2.3:15672"
 
 
 @pytest.fixture
-def play(monkeypatch: pytest.MonkeyPatch) -> Any:
-    """A module of plays whose waits pass on a clock of their own."""
+def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
+    """Return an importer of experiment modules whose waits use a fake clock."""
     monkeypatch.syspath_prepend(str(SUITES))
     hands = Hands()
 
@@ -44,29 +44,29 @@ def balancers(world: World, amqp: str, web: str) -> list[Any]:
     return [replace(b, page=PageWithAddresses(servers)) for b in world.balancers]
 
 
-def test_a_frozen_broker_counts_as_down_by_its_amqp_servers_alone(play: Any) -> None:
-    world, plays = World(), play("balancers.failover")
+def test_a_frozen_broker_counts_as_down_by_its_amqp_servers_alone(experiment: Any) -> None:
+    world, experiments = World(), experiment("balancers.failover")
     both = balancers(world, "DOWN", "UP")
-    servers = {b: plays.amqp_servers(b, world.nodes[2]) for b in both}
+    servers = {b: experiments.amqp_servers(b, world.nodes[2]) for b in both}
 
     assert set(servers.values()) == {frozenset({"rabbit/n3"})}
-    assert plays._when_down(servers, since=98.0) == {"lb1": 2.0, "lb2": 2.0}
+    assert experiments._await_down(servers, since=98.0) == {"lb1": 2.0, "lb2": 2.0}
 
 
-def test_management_that_is_down_does_not_stand_for_amqp_that_stays_up(play: Any) -> None:
-    world, plays = World(), play("balancers.failover")
+def test_management_that_is_down_does_not_stand_for_amqp_that_stays_up(experiment: Any) -> None:
+    world, experiments = World(), experiment("balancers.failover")
     both = balancers(world, "UP", "DOWN")
 
-    seen = plays._when_down({b: plays.amqp_servers(b, world.nodes[2]) for b in both}, since=98.0)
+    seen = experiments._await_down({b: experiments.amqp_servers(b, world.nodes[2]) for b in both}, since=98.0)
 
     assert seen == {"lb1": math.inf, "lb2": math.inf}
 
 
-def test_a_broker_that_no_server_leads_to_is_no_verdict(play: Any) -> None:
+def test_a_broker_that_no_server_leads_to_is_no_verdict(experiment: Any) -> None:
     world = World()
 
-    with pytest.raises(NoVerdict, match=r"no server of lb1 is at 192\.0\.2\.1"):
-        play("balancers.failover").amqp_servers(balancers(world, "UP", "UP")[0], world.nodes[0])
+    with pytest.raises(NoVerdict, match=r"lb1 has no server at 192\.0\.2\.1"):
+        experiment("balancers.failover").amqp_servers(balancers(world, "UP", "UP")[0], world.nodes[0])
 
 
 def down(at: float, server: str) -> Event:
@@ -82,17 +82,21 @@ def down(at: float, server: str) -> Event:
         ([down(102, "lb2/rabbit/n3"), down(103, "lb2/web/n3")], math.inf),
     ],
 )
-def test_a_killed_broker_is_down_when_the_last_of_its_servers_is(play: Any, downs: list[Event], after: float) -> None:
+def test_a_killed_broker_is_down_when_the_last_of_its_servers_is(
+    experiment: Any, downs: list[Event], after: float
+) -> None:
     stage = SimpleNamespace(events=(Event(100, "fault.injected", "killed", "", {}), *downs))
 
-    seen = play("node_failure.leader_killed").when_marked_down(stage, {"lb1": frozenset({"rabbit/n3", "web/n3"})})
+    seen = experiment("node_failure.leader_killed").await_marked_down(
+        stage, {"lb1": frozenset({"rabbit/n3", "web/n3"})}
+    )
 
     assert seen == {"lb1": after}
 
 
-def test_only_the_victims_own_servers_may_be_down(play: Any) -> None:
+def test_only_the_victims_own_servers_may_be_down(experiment: Any) -> None:
     own = {"lb1": frozenset({"rabbit/n3"})}
-    plays = play("node_failure.leader_killed")
+    experiments = experiment("node_failure.leader_killed")
 
-    assert plays.others_up(SimpleNamespace(events=(down(1, "lb1/rabbit/n3"),)), own)
-    assert not plays.others_up(SimpleNamespace(events=(down(1, "lb1/rabbit/n1"),)), own)
+    assert experiments.only_victim_was_down(SimpleNamespace(events=(down(1, "lb1/rabbit/n3"),)), own)
+    assert not experiments.only_victim_was_down(SimpleNamespace(events=(down(1, "lb1/rabbit/n1"),)), own)

@@ -1,4 +1,4 @@
-"""What is seen of logins, pages and logs, and which id judges it: a play that sees something slow does not raise."""
+"""Observations of logins, statistics pages and logs. A slow response is recorded, not raised."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def suite(monkeypatch: pytest.MonkeyPatch, hands: Hands) -> Callable[[str], Any]
         module = importlib.import_module(name)
         if name.startswith("experiments."):
             patched = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
-            monkeypatch.setattr(module, "await_match", patched)
+            monkeypatch.setattr(module, "await_match", patched, raising=False)
             monkeypatch.setattr("experiments.probes.polling.await_match", patched)
             monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now), raising=False)
         return module
@@ -81,9 +81,9 @@ def test_one_login_among_failed_ones_is_luck(
     suite: Any, hands: Hands, monkeypatch: pytest.MonkeyPatch, answers: Any, after: float
 ) -> None:
     logins = suite("experiments.probes.logins")
-    monkeypatch.setattr(logins, "is_the_managements", lambda *_: True)
+    monkeypatch.setattr(logins, "is_management_page", lambda *_: True)
 
-    login = logins.logged_in(stage_where(hands, answers), since=hands.at)
+    login = logins.probe_login(stage_where(hands, answers), since=hands.at)
 
     assert login.after == pytest.approx(after, abs=0.1)
     assert login.worked == login.page == (after < math.inf)
@@ -94,12 +94,12 @@ def test_one_login_among_failed_ones_is_luck(
 def test_a_page_that_nobody_serves_is_a_value(suite: Any, hands: Hands, monkeypatch: pytest.MonkeyPatch) -> None:
     logins = suite("experiments.probes.logins")
 
-    def nobody(*_: Any) -> bool:
+    def refuse(*_: Any) -> bool:
         raise OSError("refused")
 
-    monkeypatch.setattr(logins, "is_the_managements", nobody)
+    monkeypatch.setattr(logins, "is_management_page", refuse)
 
-    login = logins.logged_in(stage_where(hands, served), since=hands.at)
+    login = logins.probe_login(stage_where(hands, served), since=hands.at)
 
     assert login.worked and not login.page
 
@@ -136,7 +136,7 @@ def serving() -> Iterator[Callable[[bytes], int]]:
     ],
 )
 def test_the_page_is_the_managements(suite: Any, serving: Any, answer: bytes, is_it: bool) -> None:
-    assert suite("experiments.probes.logins").is_the_managements("127.0.0.1", Way(serving(answer))) is is_it
+    assert suite("experiments.probes.logins").is_management_page("127.0.0.1", Way(serving(answer))) is is_it
 
 
 # V19 judges logins
@@ -170,7 +170,7 @@ def test_each_thing_that_is_missing_is_broken(suite: Any, changes: dict[str, Any
 
 
 def test_sessions_that_are_missing_or_out_of_order_are_two_things(suite: Any) -> None:
-    logged = suite("experiments.balancers.balancer_logs").Logged
+    logged = suite("experiments.balancers.balancer_logs").SessionLogCheck
     judged = suite("test_7_onlookers").each_session_is_logged
 
     def held(**sessions: Any) -> list[bool]:
@@ -189,7 +189,7 @@ def test_a_page_that_is_late_is_told_and_not_raised(suite: Any, hands: Hands, mo
     monkeypatch.setattr(views, "_serves", lambda node: node.service != "rmq2")
     began = hands.at
 
-    pages, serving = views._pages(SimpleNamespace(cluster=world.cluster), world.balancers)
+    pages, serving = views._await_pages(SimpleNamespace(cluster=world.cluster), world.balancers)
 
     assert serving == {"rmq1": True, "rmq2": False, "rmq3": True}
     assert pages["lb1"]["rmq2"] == {"UP"}
@@ -247,7 +247,7 @@ def test_a_zombie_is_waited_for_as_long_as_its_heartbeats_may_take(
     hands.then = passes
     stage = SimpleNamespace(cluster=world.cluster)
 
-    seen = left_behind._settled(stage, ("ha.load", "quorum.load"), 1)
+    seen = left_behind._await_stable_count(stage, ("ha.load", "quorum.load"), 1)
     assert seen == count
     assert hands.at - began == pytest.approx(took, abs=0.6)
 
@@ -262,7 +262,7 @@ def test_a_count_that_is_right_for_a_moment_is_not_the_end_of_a_zombie(suite: An
 
     hands.then = passes
 
-    assert left_behind._settled(SimpleNamespace(cluster=world.cluster), ("ha.load", "quorum.load"), 1) == 1
+    assert left_behind._await_stable_count(SimpleNamespace(cluster=world.cluster), ("ha.load", "quorum.load"), 1) == 1
     assert hands.at - began == pytest.approx(19, abs=0.6)
 
 
@@ -276,5 +276,5 @@ def test_a_configuration_without_a_notify_script_has_no_notices(suite: Any) -> N
 
     world.containers.says = says
 
-    assert views._noticed(world.balancers[0], 0.0) == ()
+    assert views._read_notify_log(world.balancers[0], 0.0) == ()
     assert asked == [("test", "-e", "/var/log/keepalived/notify.log")]

@@ -1,4 +1,4 @@
-"""A one-way cut: who pauses at any moment until it is mended, and that nobody pausing is a value, not an error."""
+"""One-way cuts: every pause before the heal is recorded, and the absence of a pause is not an error."""
 
 from __future__ import annotations
 
@@ -20,19 +20,19 @@ class Cut:
 
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         patch.syspath_prepend(str(SUITES))
-        self.play: Any = importlib.import_module("experiments.partitions.degraded_links")
+        self.experiment: Any = importlib.import_module("experiments.partitions.degraded_links")
         self.hands = Hands()
         self.refuses: dict[str, tuple[float, float]] = {}
         self.partitions: Any = importlib.import_module("experiments.partitions.cuts")
         waits = functools.partial(await_match, clock=self.hands.now, sleep=self.hands.sleep)
-        for play in (self.play, self.partitions):
-            patch.setattr(play, "await_match", waits)
-            patch.setattr(play, "clock", SimpleNamespace(now=self.hands.now))
+        for experiment in (self.experiment, self.partitions):
+            patch.setattr(experiment, "await_match", waits)
+            patch.setattr(experiment, "clock", SimpleNamespace(now=self.hands.now))
         patch.setattr(self.partitions, "_listens", self.takes_clients)
         self.stage = SimpleNamespace(cluster=World().cluster)
 
-    def all_that_pause(self) -> frozenset[str]:
-        found: frozenset[str] = self.partitions.all_that_pause(self.stage, self.play.LOOKED_ON)
+    def watch_paused(self) -> frozenset[str]:
+        found: frozenset[str] = self.partitions.watch_paused(self.stage, self.experiment.WATCH_AFTER_PAUSE)
         return found
 
     def takes_clients(self, node: object) -> bool:
@@ -46,26 +46,26 @@ def cut(monkeypatch: pytest.MonkeyPatch) -> Cut:
 
 
 def test_a_cut_that_nobody_notices_is_noticed_never(cut: Cut) -> None:
-    assert cut.play._await_noticed(cut.stage, 100.0, seconds(30)) == math.inf
+    assert cut.experiment._await_any_pause(cut.stage, 100.0, seconds(30)) == math.inf
 
 
 def test_it_is_noticed_when_the_first_one_pauses(cut: Cut) -> None:
     cut.refuses = {"rmq1": (8, 99), "rmq2": (10, 99)}
-    assert cut.play._await_noticed(cut.stage, 100.0, seconds(30)) == pytest.approx(8, abs=0.3)
+    assert cut.experiment._await_any_pause(cut.stage, 100.0, seconds(30)) == pytest.approx(8, abs=0.3)
 
 
 def test_the_default_tick_time_is_waited_for(cut: Cut) -> None:
     cut.refuses = {"rmq1": (74, 999)}
-    within = cut.partitions.until_noticed(60)
-    assert cut.play._await_noticed(cut.stage, 100.0, within) == pytest.approx(74, abs=0.3)
+    within = cut.partitions.detection_budget(60)
+    assert cut.experiment._await_any_pause(cut.stage, 100.0, within) == pytest.approx(74, abs=0.3)
 
 
 def test_a_third_that_pauses_for_a_moment_is_seen(cut: Cut) -> None:
     cut.refuses = {"rmq1": (0, 99), "rmq2": (1, 99), "rmq3": (4, 4.5)}
-    assert cut.all_that_pause() == {"rmq1", "rmq2", "rmq3"}
+    assert cut.watch_paused() == {"rmq1", "rmq2", "rmq3"}
 
 
 def test_the_pair_alone_is_watched_to_the_end(cut: Cut) -> None:
     cut.refuses = {"rmq1": (0, 99), "rmq2": (5, 99)}
-    assert cut.all_that_pause() == {"rmq1", "rmq2"}
-    assert cut.hands.at - 100 == pytest.approx(cut.play.LOOKED_ON.seconds, abs=0.3)
+    assert cut.watch_paused() == {"rmq1", "rmq2"}
+    assert cut.hands.at - 100 == pytest.approx(cut.experiment.WATCH_AFTER_PAUSE.seconds, abs=0.3)

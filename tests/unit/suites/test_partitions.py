@@ -1,4 +1,4 @@
-"""What the plays of partitions make of a history: who was served again when, and whose wait is nobody's."""
+"""Recovery times and outages that the partition experiments derive from a history."""
 
 from __future__ import annotations
 
@@ -54,7 +54,9 @@ def test_the_pinned_publisher_and_its_consumer_are_no_clients_of_the_vip(partiti
 def test_a_silent_cut_is_held_for_as_long_as_the_brokers_need_to_notice_it(
     partitions: Any, tick_time: float, held: float, patience: float
 ) -> None:
-    assert partitions.until_noticed(tick_time).seconds == held
-    assert partitions.patience(tick_time) == patience, "nobody gives up before that"
+    assert partitions.detection_budget(tick_time).seconds == held
+    assert partitions.confirm_timeout(tick_time) == patience, "nobody gives up before that"
     earliest, latest = 0.75 * tick_time, 1.25 * tick_time
-    assert earliest + partitions.until_served(tick_time).seconds >= latest + 25, "the brokers do not notice it together"
+    assert earliest + partitions.recovery_budget(tick_time).seconds >= latest + 25, (
+        "the brokers do not notice it together"
+    )

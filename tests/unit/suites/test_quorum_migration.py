@@ -1,4 +1,4 @@
-"""A move from a mirrored queue to a quorum queue: each way in which it can go wrong is red, and one that moved nothing is no verdict."""
+"""Migration to a quorum queue: each kind of error fails, and a migration that moved nothing is undecided."""
 
 from __future__ import annotations
 
@@ -31,13 +31,15 @@ def module(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
 
 def history(module: Callable[[str], Any], *, delivered: int = 2000) -> History:
     """The three streams; ``delivered``: how many of the backlog's messages came out of the new queue."""
-    play = module("experiments.maintenance.quorum_migration")
+    experiment = module("experiments.maintenance.quorum_migration")
 
     def stream(name: str, confirmed: int, arrived: int) -> Stream:
-        return Stream(name, play.OLD, confirmed, confirmed=Bitmap.first(confirmed), delivered=Bitmap.first(arrived))
+        return Stream(
+            name, experiment.OLD, confirmed, confirmed=Bitmap.first(confirmed), delivered=Bitmap.first(arrived)
+        )
 
-    own = (stream(f"p.{play.OLD}", 300, 300), stream(f"p.{play.NEW}", 100, 100))
-    return History((stream(play.BACKLOG, 2000, delivered), *own), window=(0.0, 10.0))
+    own = (stream(f"p.{experiment.OLD}", 300, 300), stream(f"p.{experiment.NEW}", 100, 100))
+    return History((stream(experiment.BACKLOG, 2000, delivered), *own), window=(0.0, 10.0))
 
 
 def moved(module: Callable[[str], Any], **changed: Any) -> Any:
@@ -88,7 +90,7 @@ def test_the_queue_itself_is_asked_how_many_messages_it_has(module: Any) -> None
         return Answer(out=next(answers))
 
     world.containers.says = says
-    count = module("experiments.maintenance.quorum_migration").messages_in
+    count = module("experiments.maintenance.quorum_migration").count_messages
 
     assert count(world.cluster, "ab") == 12
     assert "queue, <<97,98>>" in asked[0]
@@ -107,9 +109,9 @@ class Plugins:
 
     def says(self, service: str, command: tuple[str, ...]) -> Answer:
         if command[:2] == ("rabbitmqctl", "eval"):
-            told = {"os:getpid": '"17"', "get_env": '"/etc/rabbitmq/enabled_plugins"'}
+            reported = {"os:getpid": '"17"', "get_env": '"/etc/rabbitmq/enabled_plugins"'}
             runs = str(service in self.running).lower()
-            return Answer(out=next((said for word, said in told.items() if word in command[-1]), runs) + "\n")
+            return Answer(out=next((output for word, output in reported.items() if word in command[-1]), runs) + "\n")
         if command[0] == "rabbitmq-plugins":
             self.running.add(service)
         elif "rabbitmq-plugins disable" in command[2]:
@@ -125,12 +127,12 @@ def test_the_plug_in_is_switched_on_where_it_is_off_and_off_again_there(module: 
     plugins = Plugins(world, "rmq2")
     file = "/etc/rabbitmq/enabled_plugins"
 
-    with module("experiments.maintenance.quorum_migration")._plugin(world.cluster) as switched_on:
+    with module("experiments.maintenance.quorum_migration")._shovel_plugin_enabled(world.cluster) as switched_on:
         assert switched_on == {"rmq1": True, "rmq3": True}
         assert plugins.asked == [
-            f"{node}: {said}"
+            f"{node}: {output}"
             for node in ("rmq1", "rmq3")
-            for said in (f"cp {file}.kept", "rabbitmq-plugins rabbitmq_shovel")
+            for output in (f"cp {file}.kept", "rabbitmq-plugins rabbitmq_shovel")
         ]
     assert plugins.running == {"rmq2"}
     assert sorted(plugins.asked[4:]) == [f"rmq1: sh {file}", f"rmq3: sh {file}"]
@@ -146,7 +148,7 @@ def test_a_plug_in_that_can_not_be_switched_on_leaves_no_broker_with_it(module: 
 
     with (
         pytest.raises(ToolFailed, match="no"),
-        module("experiments.maintenance.quorum_migration")._plugin(world.cluster),
+        module("experiments.maintenance.quorum_migration")._shovel_plugin_enabled(world.cluster),
     ):
         pass
     assert not plugins.running
@@ -168,7 +170,7 @@ def test_the_old_queue_is_deleted_only_if_it_is_empty_and_its_policy_with_it(mod
     node = SimpleNamespace(api=SimpleNamespace(ask=ask, get=get))
     cluster = SimpleNamespace(vhost="my/shop", nodes=(node,), any_answering=lambda: node)
 
-    assert module("experiments.maintenance.quorum_migration")._deleted(cluster) == ()
+    assert module("experiments.maintenance.quorum_migration")._delete_old_queue(cluster) == ()
     assert asked == [
         "DELETE queues/my%2Fshop/orders.mirrored?if-empty=true",
         "DELETE policies/my%2Fshop/for-orders.mirrored",

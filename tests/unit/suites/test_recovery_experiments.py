@@ -1,4 +1,4 @@
-"""Boots that fail or are broken off: when a broker counts as having given up, and when as being in the middle of its boot."""
+"""Detection of failed and interrupted boots."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ FAILED = ("9999 Timeout contacting cluster nodes: [rabbit@host2].", '9999 "rabbi
 
 
 @pytest.fixture
-def play(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
-    """A play's module by its name; its waits pass on a clock of their own."""
+def experiment(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
+    """Return an importer of experiment modules whose waits use a fake clock."""
     hands = Hands()
     monkeypatch.syspath_prepend(str(SUITES))
 
@@ -42,59 +42,57 @@ def world() -> World:
     return world
 
 
-def test_a_broker_that_waited_and_says_why_its_boot_failed_has_given_up(play: Any, world: World) -> None:
+def test_a_broker_that_waited_and_says_why_its_boot_failed_has_given_up(experiment: Any, world: World) -> None:
     world.containers.lines["rmq1"] = [WAITS, WAITS, *FAILED, WAITS]
 
-    seen = play("restart.wrong_order").watched_until_it_gives_up(world.nodes[0], 100.0)
+    seen = experiment("restart.wrong_order").watch_failing_boot(world.nodes[0], 100.0)
 
     assert (seen.tries, seen.said, seen.served) == (2, True, frozenset())
-    assert "waited 2 times, said why its boot failed, and served on nothing" in str(seen)
+    assert "waited 2 times, logged why its boot failed, and accepted clients on no port" in str(seen)
 
 
-def test_a_broker_that_goes_on_waiting_has_not_given_up(play: Any, world: World) -> None:
+def test_a_broker_that_goes_on_waiting_has_not_given_up(experiment: Any, world: World) -> None:
     world.containers.lines["rmq1"] = [WAITS]
 
-    seen = play("restart.wrong_order").watched_until_it_gives_up(world.nodes[0], 100.0)
+    seen = experiment("restart.wrong_order").watch_failing_boot(world.nodes[0], 100.0)
 
     assert (seen.tries, seen.said) == (1, False)
     assert seen.lasted == pytest.approx(90, abs=1)
 
 
-def test_a_broker_whose_container_ended_with_it_is_judged_by_its_log(play: Any, world: World) -> None:
+def test_a_broker_whose_container_ended_with_it_is_judged_by_its_log(experiment: Any, world: World) -> None:
     world.containers.states["rmq1"] = "exited"
     world.containers.lines["rmq1"] = [WAITS, *FAILED]
 
-    assert play("restart.wrong_order").watched_until_it_gives_up(world.nodes[0], 100.0).said
+    assert experiment("restart.wrong_order").watch_failing_boot(world.nodes[0], 100.0).said
 
 
-def test_a_boot_is_broken_off_as_soon_as_it_has_come_so_far(play: Any, world: World) -> None:
+def test_a_boot_is_broken_off_as_soon_as_it_has_come_so_far(experiment: Any, world: World) -> None:
     served: list[frozenset[int]] = []
-    module = play("restart.interrupted_boot")
+    module = experiment("restart.interrupted_boot")
     world.containers.lines["rmq1"] = [WAITS]
 
-    fault = module._killed_while_it_boots(
-        world.cluster, world.nodes[0], (module._is_reachable, module._loads_tables), served
-    )
+    fault = module._interrupt_boot(world.cluster, world.nodes[0], (module._is_reachable, module._loads_tables), served)
     fault.inject()
 
     assert served == [frozenset(), frozenset()]
     assert world.containers.done == ["kill rmq1", "start rmq1", "kill rmq1", "start rmq1", "kill rmq1"]
 
 
-def test_a_boot_that_was_too_fast_is_broken_off_at_the_next_try(play: Any, world: World) -> None:
+def test_a_boot_that_was_too_fast_is_broken_off_at_the_next_try(experiment: Any, world: World) -> None:
     """It serves before its log is read for the first time, and waits for its tables the second time."""
-    module = play("restart.interrupted_boot")
+    module = experiment("restart.interrupted_boot")
     world.containers.says = lambda _service, _command: open_to_all(
         {*CLUSTER, 5672} if world.containers.done.count("start rmq1") == 1 else CLUSTER
     )
 
-    assert module._killed_in_the_middle(world.nodes[0], module._is_reachable) == frozenset()
+    assert module._start_and_kill(world.nodes[0], module._is_reachable) == frozenset()
     assert world.containers.done == ["start rmq1", "kill rmq1"] * 2
 
 
-def test_a_broker_that_booted_faster_than_anybody_looked_is_told_by_its_ports(play: Any, world: World) -> None:
+def test_a_broker_that_booted_faster_than_anybody_looked_is_told_by_its_ports(experiment: Any, world: World) -> None:
     world.containers.says = lambda _service, _command: open_to_all({*CLUSTER, 5672})
-    module = play("restart.interrupted_boot")
+    module = experiment("restart.interrupted_boot")
 
     assert module._await_boot(world.nodes[0], 100.0, module._loads_tables) == {5672}
 

@@ -1,4 +1,4 @@
-"""What an operator reads who misspells a host in ``join_cluster``: the line with the reason, out of all that is said."""
+"""Extraction of the reason from the output of a failed ``join_cluster``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A broker that its peers refuse: how long it is watched, and when it is certain that it stays outside."""
+"""How long a broker with the wrong cookie is watched before it counts as excluded."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ class Watched:
             self.play, "await_match", functools.partial(await_match, clock=self.hands.now, sleep=self.hands.sleep)
         )
         patch.setattr(self.play, "clock", SimpleNamespace(now=self.hands.now))
-        patch.setattr(self.play, "listens_on", lambda _node: self.listens())
-        patch.setattr(self.play, "says_that_it_waits", lambda *_: self.since_start() >= self.waits)
+        patch.setattr(self.play, "listening_ports", lambda _node: self.listens())
+        patch.setattr(self.play, "reports_waiting", lambda *_: self.since_start() >= self.waits)
 
     def since_start(self) -> float:
         return self.hands.at - 100
@@ -43,7 +43,7 @@ class Watched:
         return ports
 
     def __call__(self) -> Any:
-        return self.play.watched_outside(World().nodes[2], 100.0)
+        return self.play.watch_excluded(World().nodes[2], 100.0)
 
 
 @pytest.fixture
@@ -67,7 +67,7 @@ def test_one_that_says_so_and_goes_on_is_seen(watched: Watched) -> None:
 def test_a_silent_one_is_watched_for_35_s(watched: Watched) -> None:
     seen = watched()
     assert (seen.served, seen.waits_for, seen.is_certain) == (frozenset(), None, True)
-    assert seen.lasted == watched.play.KEPT_OUT
+    assert seen.lasted == watched.play.EXCLUDED_FOR
 
 
 @pytest.mark.parametrize("at", [0, 20, 34])

@@ -1,4 +1,4 @@
-"""The same question on every line: what is loaded, what a broker may answer, and how an ordinary publisher fares."""
+"""Differences between release series in queue types, broker responses and the default publisher."""
 
 from __future__ import annotations
 
@@ -68,15 +68,15 @@ def test_only_a_refusal_by_name_or_an_allowed_silence_is_out_of_reach(
 
 
 @pytest.mark.parametrize(
-    ("said", "strategy"),
+    ("output", "strategy"),
     [("pause_minority\n", "pause_minority"), ("{pause_if_all_down,[rabbit@a],ignore}\n", "pause_if_all_down")],
 )
-def test_the_partition_strategy_is_read_as_erlang_writes_it(said: str, strategy: str) -> None:
-    assert partition_strategy(lambda _: said) == strategy
+def test_the_partition_strategy_is_read_as_erlang_writes_it(output: str, strategy: str) -> None:
+    assert partition_strategy(lambda _: output) == strategy
 
 
 def test_an_ordinary_publishers_outage_counts_from_the_fault_and_is_no_part_of_the_careful_load(suite: Any) -> None:
-    play = suite("experiments.clients.default_publisher")
+    experiment = suite("experiments.clients.default_publisher")
     history = History(
         streams=(),
         gaps=(
@@ -92,9 +92,9 @@ def test_an_ordinary_publishers_outage_counts_from_the_fault_and_is_no_part_of_t
     )
     stage = SimpleNamespace(events=[SimpleNamespace(kind="fault.injected", at=100.0)])
 
-    seen = play.seen(stage, history, served_at_last=True)
+    seen = experiment.summarise(stage, history, served_at_last=True)
 
     assert (seen.outage, seen.connected_again, seen.served_at_last) == (4.0, 1, True)
-    careful = history.without_waits_of(play.NAME)
+    careful = history.without_waits_of(experiment.NAME)
     assert [gap.role for gap in careful.gaps] == ["p.load"]
     assert careful.connects == ()

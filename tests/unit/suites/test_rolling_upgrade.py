@@ -1,4 +1,4 @@
-"""The rolling upgrade: what it does to which broker in which order, and that each way to go wrong is red."""
+"""The order of steps in a rolling upgrade, and the failure that each kind of error causes."""
 
 from __future__ import annotations
 
@@ -114,35 +114,37 @@ def test_a_broker_on_whom_a_majority_hangs_is_not_stopped(module: Any) -> None:
     world.containers.says = lambda _service, command: Answer(70, err="q1") if "await" in command[-1] else Answer()
     stage = stage_of(world, "4.2", "4.3")
 
-    with pytest.raises(InvariantNotUpheld, match="rmq2 can't be stopped without taking a queue's majority: q1"):
+    with pytest.raises(InvariantNotUpheld, match="stopping rmq2 would leave a queue without a majority: q1"):
         module("experiments.maintenance.rolling_upgrade").await_quorum_without(stage, world.nodes[1])
 
     world.containers.says = lambda *_: Answer(127)
     module("experiments.maintenance.rolling_upgrade").await_quorum_without(stage, world.nodes[1])
-    assert "has no rabbitmq-upgrade" in world.timeline.events[-1].text
+    assert "rabbitmq-upgrade is not on the image's PATH" in world.timeline.events[-1].text
 
 
 def test_nobody_goes_on_while_a_queue_is_behind(module: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    world, hands, play = World(), Hands(stride=25), module("experiments.maintenance.rolling_upgrade")
+    world, hands, experiment = World(), Hands(stride=25), module("experiments.maintenance.rolling_upgrade")
     names = world.names
     queue = world.has_queue("q", type="quorum", leader=names[0], members=names, online=names[:2], state="running")
     hands.hold(monkeypatch, "steady")
-    monkeypatch.setattr(play, "await_match", importlib.import_module("pytest_rmqha.steady").await_match)
+    monkeypatch.setattr(experiment, "await_match", importlib.import_module("pytest_rmqha.steady").await_match)
     stage = stage_of(world, "4.2", "4.3")
 
     with pytest.raises(InvariantNotUpheld, match="is not synchronised on rabbit@host3"):
-        play.await_whole(stage)
+        experiment.await_healthy(stage)
 
     queue["online"] = names
     world.apis[0].exported = {"users": [{"name": "told otherwise by this version"}]}
-    play.await_whole(stage)
+    experiment.await_healthy(stage)
 
 
 def upgraded(module: Any, *, confirmed: int = 500, **changed: Any) -> Any:
-    play = module("experiments.maintenance.rolling_upgrade")
-    stream = Stream(play.PARKED, play.PARKED, 500, confirmed=Bitmap.first(confirmed), delivered=Bitmap.first(confirmed))
+    experiment = module("experiments.maintenance.rolling_upgrade")
+    stream = Stream(
+        experiment.PARKED, experiment.PARKED, 500, confirmed=Bitmap.first(confirmed), delivered=Bitmap.first(confirmed)
+    )
     versions = {"rmq1": ("4.1.3", "4.2.5"), "rmq2": ("4.1.3", "4.2.5")}
-    seen = play.Upgraded(History((stream,), window=(0.0, 10.0)), versions, "4.2", 500, ("lb1", "lb1"), 0)
+    seen = experiment.Upgraded(History((stream,), window=(0.0, 10.0)), versions, "4.2", 500, ("lb1", "lb1"), 0)
     return dataclasses.replace(seen, **changed)
 
 
@@ -184,7 +186,7 @@ def test_an_upgrade_takes_no_queue_of_unknown_policies_for_one_without_mirrors(
 ) -> None:
     monkeypatch.setattr(module("experiments.workloads.user_queues"), "REPORTED_WITHIN", seconds(0))
 
-    with pytest.raises(NoVerdict, match=r"no broker tells the policies of ha\.q"):
+    with pytest.raises(NoVerdict, match=r"no broker reported the policies of ha\.q"):
         module("experiments.maintenance.rolling_upgrade").refuse_mirrors(
             SimpleNamespace(cluster=told_by(lambda: [{"vhost": "orders", "name": "ha.q"}]))
         )

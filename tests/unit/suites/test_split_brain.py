@@ -1,4 +1,4 @@
-"""A split of the VIP: what is measured of the recovery, where it comes and where it does not."""
+"""Measurement of the recovery from a VRRP split brain."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ HEALED = 130.0
 
 
 @pytest.fixture
-def plays(monkeypatch: pytest.MonkeyPatch) -> Any:
+def experiments(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
     module = importlib.import_module("experiments.balancers.split_brain")
     hands = Hands()
@@ -69,25 +69,25 @@ class Split:
             raise InvariantNotUpheld("nobody is served")
 
 
-def seen(plays: Any, split: Split) -> Any:
-    return plays.two_balancers_hold_the_vip(split, split, lambda *_: None)
+def seen(experiments: Any, split: Split) -> Any:
+    return experiments.two_balancers_hold_the_vip(split, split, lambda *_: None)
 
 
-def test_a_recovery_is_measured_from_the_end_of_the_heal(plays: Any) -> None:
-    found = seen(plays, Split(["lb1"], LINK))
+def test_a_recovery_is_measured_from_the_end_of_the_heal(experiments: Any) -> None:
+    found = seen(experiments, Split(["lb1"], LINK))
 
     assert (found.before, found.during, found.after) == ("lb1", {"lb1", "lb2"}, {"lb1"})
     assert found.neighbour_is_holder and found.recovery[0] == HEALED + 2
     assert found.served_again_after == pytest.approx(49)  # a gap that begins behind the heal counts, too
 
 
-def test_clients_that_keep_the_wrong_balancer_are_seen_and_no_error(plays: Any) -> None:
-    found = seen(plays, Split(["lb1"], "02:00:00:00:00:02", served=False))
+def test_clients_that_keep_the_wrong_balancer_are_seen_and_no_error(experiments: Any) -> None:
+    found = seen(experiments, Split(["lb1"], "02:00:00:00:00:02", served=False))
 
     assert not found.neighbour_is_holder and found.after == {"lb1"}
 
 
-def test_two_holders_that_stay_two_are_seen_and_no_error(plays: Any) -> None:
-    found = seen(plays, Split(["lb1", "lb2"], LINK))
+def test_two_holders_that_stay_two_are_seen_and_no_error(experiments: Any) -> None:
+    found = seen(experiments, Split(["lb1", "lb2"], LINK))
 
     assert found.after == {"lb1", "lb2"} and not found.neighbour_is_holder

@@ -1,4 +1,4 @@
-"""V18: what counts as spread must be true of every way to deal that spreads, and of none that does not."""
+"""V18: every balancing algorithm that distributes connections passes, and no other does."""
 
 from __future__ import annotations
 
@@ -77,10 +77,10 @@ def test_every_way_that_spreads_is_a_spread(views: Any, deal: Deal, elsewhere: t
 @pytest.mark.parametrize(
     ("deal", "why"),
     [
-        (source, "b, c got none of the new ones"),
-        (without_the_one_that_is_back, "b got none of the new ones"),
-        (without_another, "c got none of the new ones"),
-        (slowly_to_the_one_that_is_back, "b is back and got 2 of the new ones, at least 4 are needed"),
+        (source, "b, c received none of the new connections"),
+        (without_the_one_that_is_back, "b received none of the new connections"),
+        (without_another, "c received none of the new connections"),
+        (slowly_to_the_one_that_is_back, "the restarted node b received 2 of the new connections; the minimum is 4"),
     ],
 )
 def test_a_broker_that_is_left_out_is_named(views: Any, deal: Deal, why: str) -> None:

@@ -1,4 +1,4 @@
-"""A broker that was started without its peers: what it listens on, and when that counts as waiting."""
+"""The listening ports of a broker started without its peers, and when it counts as waiting."""
 
 from __future__ import annotations
 
@@ -27,16 +27,16 @@ def open_to_all(ports: set[int]) -> Answer:
 
 
 @pytest.fixture
-def play(monkeypatch: pytest.MonkeyPatch) -> Any:
+def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
     return importlib.import_module("experiments.restart.start_alone")
 
 
 @pytest.fixture
-def hands(play: Any, monkeypatch: pytest.MonkeyPatch) -> Hands:
+def hands(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> Hands:
     hands = Hands()
-    monkeypatch.setattr(play, "await_match", functools.partial(await_match, clock=hands.now, sleep=hands.sleep))
-    monkeypatch.setattr(play.clock, "now", hands.now)
+    monkeypatch.setattr(experiment, "await_match", functools.partial(await_match, clock=hands.now, sleep=hands.sleep))
+    monkeypatch.setattr(experiment.clock, "now", hands.now)
     return hands
 
 
@@ -51,7 +51,7 @@ def says(world: World, hands: Hands, *steps: tuple[float, set[int]]) -> None:
     world.apis[0].mute = True
 
 
-def test_what_others_can_reach_is_listened_on_and_a_loopback_is_not(play: Any) -> None:
+def test_what_others_can_reach_is_listened_on_and_a_loopback_is_not(experiment: Any) -> None:
     world = World()
     world.containers.says = lambda _service, _command: Answer(
         code=1,
@@ -67,108 +67,108 @@ def test_what_others_can_reach_is_listened_on_and_a_loopback_is_not(play: Any) -
         err="cat: /proc/net/tcp6: No such file or directory",
     )
 
-    assert play.listens_on(world.nodes[0]) == {25672, 15672, 4369, 5672}
+    assert experiment.listening_ports(world.nodes[0]) == {25672, 15672, 4369, 5672}
 
 
-def test_an_answer_that_was_lost_on_the_way_is_none(play: Any) -> None:
+def test_an_answer_that_was_lost_on_the_way_is_none(experiment: Any) -> None:
     world = World()
     world.containers.says = lambda _service, _command: Answer()
 
-    with pytest.raises(ToolFailed, match="rmq1 does not tell what it listens on"):
-        play.listens_on(world.nodes[0])
+    with pytest.raises(ToolFailed, match="could not read the listening ports of rmq1"):
+        experiment.listening_ports(world.nodes[0])
 
 
-def test_a_broker_that_says_so_for_5_s_waits(play: Any, hands: Hands) -> None:
+def test_a_broker_that_says_so_for_5_s_waits(experiment: Any, hands: Hands) -> None:
     world = World()
     says(world, hands, (3, CLUSTER))
     hands.then = lambda: (
         hands.at >= 140 and world.containers.lines.update(rmq1=["9999 Waiting for Mnesia tables for 30000 ms"])
     )
 
-    seen = play.watched_alone(world.nodes[0], 100.0)
+    seen = experiment.watch_waiting(world.nodes[0], 100.0)
 
     assert seen.waited
     assert seen.lasted == pytest.approx(45, abs=1)
-    assert "it said that it waits" in str(seen)
+    assert "it reported waiting" in str(seen)
 
 
-def test_a_broker_that_says_so_as_every_boot_does_and_goes_on_does_not_wait(play: Any, hands: Hands) -> None:
+def test_a_broker_that_says_so_as_every_boot_does_and_goes_on_does_not_wait(experiment: Any, hands: Hands) -> None:
     world = World()
     says(world, hands, (3, CLUSTER), (41.5, {*CLUSTER, 15672}))
     hands.then = lambda: (
         hands.at >= 140 and world.containers.lines.update(rmq1=["9999 Waiting for Mnesia tables for 30000 ms"])
     )
 
-    seen = play.watched_alone(world.nodes[0], 100.0)
+    seen = experiment.watch_waiting(world.nodes[0], 100.0)
 
     assert (seen.waited, seen.served) == (False, {15672})
 
 
-def test_a_silent_log_is_made_up_for_by_a_long_look_at_the_ports(play: Any, hands: Hands) -> None:
+def test_a_silent_log_is_made_up_for_by_a_long_look_at_the_ports(experiment: Any, hands: Hands) -> None:
     world = World()
     says(world, hands, (3, CLUSTER))
 
-    seen = play.watched_alone(world.nodes[0], 100.0)
+    seen = experiment.watch_waiting(world.nodes[0], 100.0)
 
     assert seen.waited
-    assert not seen.said
+    assert not seen.reported
     assert seen.lasted == pytest.approx(73, abs=1)
-    assert play.withheld(seconds(120), seen).seconds == pytest.approx(148, abs=1)
+    assert experiment.withheld(seconds(120), seen).seconds == pytest.approx(148, abs=1)
 
 
-def test_a_broker_that_goes_on_alone_is_seen_serving(play: Any, hands: Hands) -> None:
+def test_a_broker_that_goes_on_alone_is_seen_serving(experiment: Any, hands: Hands) -> None:
     world = World()
     says(world, hands, (3, CLUSTER), (52, {*CLUSTER, 5672}))
 
-    seen = play.watched_alone(world.nodes[0], 100.0)
+    seen = experiment.watch_waiting(world.nodes[0], 100.0)
 
     assert not seen.waited
     assert seen.served == {5672}
     assert seen.lasted == pytest.approx(52, abs=1)
-    assert "it served on 5672" in str(seen)
+    assert "it accepted clients on 5672" in str(seen)
 
 
-def test_the_port_of_the_look_for_its_own_name_early_in_a_boot_serves_nobody(play: Any, hands: Hands) -> None:
+def test_the_port_of_the_look_for_its_own_name_early_in_a_boot_serves_nobody(experiment: Any, hands: Hands) -> None:
     world = World()
     says(world, hands, (1, {4369, 36539}), (3, CLUSTER))
 
-    seen = play.watched_alone(world.nodes[0], 100.0)
+    seen = experiment.watch_waiting(world.nodes[0], 100.0)
 
     assert seen.waited
     assert not seen.served
 
 
-def test_a_service_counts_whatever_else_listens(play: Any) -> None:
-    assert play.served_on(frozenset({4369, 5672, 36539})) == {5672}
-    assert play.served_on(frozenset({*CLUSTER, 5672, 36539})) == {5672, 36539}
+def test_a_service_counts_whatever_else_listens(experiment: Any) -> None:
+    assert experiment.client_ports(frozenset({4369, 5672, 36539})) == {5672}
+    assert experiment.client_ports(frozenset({*CLUSTER, 5672, 36539})) == {5672, 36539}
 
 
-def test_a_broker_that_says_that_it_waits_and_serves_does_not_wait(play: Any, hands: Hands) -> None:
+def test_a_broker_that_says_that_it_waits_and_serves_does_not_wait(experiment: Any, hands: Hands) -> None:
     world = World()
     says(world, hands, (0, {*CLUSTER, 15672}))
     world.containers.lines["rmq1"] = ["9999 Waiting for Mnesia tables for 30000 ms"]
 
-    assert not play.watched_alone(world.nodes[0], 100.0).waited
+    assert not experiment.watch_waiting(world.nodes[0], 100.0).waited
 
 
-def test_a_broker_that_ends_and_boots_again_and_again_does_not_wait(play: Any, hands: Hands) -> None:
+def test_a_broker_that_ends_and_boots_again_and_again_does_not_wait(experiment: Any, hands: Hands) -> None:
     world = World()
     says(world, hands, *((at, CLUSTER if at % 40 else {4369}) for at in range(0, 200, 20)))
 
-    seen = play.watched_alone(world.nodes[0], 100.0)
+    seen = experiment.watch_waiting(world.nodes[0], 100.0)
 
     assert not seen.waited
     assert seen.lasted == pytest.approx(90, abs=1)
 
 
-def test_a_broker_that_does_not_run_does_not_wait(play: Any, hands: Hands) -> None:
+def test_a_broker_that_does_not_run_does_not_wait(experiment: Any, hands: Hands) -> None:
     world = World()
     world.containers.states["rmq1"] = "exited"
 
-    assert not play.watched_alone(world.nodes[0], 100.0).waited
+    assert not experiment.watch_waiting(world.nodes[0], 100.0).waited
 
 
-def test_the_usual_wait_leaves_the_budget_alone(play: Any) -> None:
-    lonely = play.Lonely(said=True, served=frozenset(), silent_for=37.0, lasted=41.0)
+def test_the_usual_wait_leaves_the_budget_alone(experiment: Any) -> None:
+    wait = experiment.PeerWait(reported=True, served=frozenset(), silent_for=37.0, lasted=41.0)
 
-    assert play.withheld(seconds(120), lonely).seconds == 120
+    assert experiment.withheld(seconds(120), wait).seconds == 120

@@ -1,4 +1,4 @@
-"""What the management answers to who publishes without a binding, or gets from a queue that nobody declared."""
+"""Management API responses to an unroutable message and to a read from an undeclared queue."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ def test_each_answer_is_told(answer: Any, refused: bool, monkeypatch: pytest.Mon
     api = SimpleNamespace(ask=ask, put_exchange=lambda _vhost, name: made.append(name))
     cluster = SimpleNamespace(vhost="s", any_answering=lambda: SimpleNamespace(api=api))
     monkeypatch.syspath_prepend(str(SUITES))
-    play = importlib.import_module("experiments.clients.unsafe_clients")
+    experiment = importlib.import_module("experiments.clients.unsafe_clients")
 
-    seen = play.publish_and_get(cluster)
+    seen = experiment.publish_and_get(cluster)
 
     assert made == ["my-new-exchange"]
     assert seen.published == {"routed": False}
-    assert play.is_not_found(seen.got) is refused
+    assert experiment.is_not_found(seen.got) is refused

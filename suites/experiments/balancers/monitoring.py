@@ -96,19 +96,17 @@ def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> Moni
     shares: dict[str, dict[str, int]] = {}
 
     with workload.running():
-        snapshots[BEFORE] = _take_snapshot(stage, snapshots, stage.balancers, clock.now())
+        snapshots[BEFORE] = _snapshot(stage, snapshots, stage.balancers, clock.now())
         shares[BEFORE] = _open_connections(stage, workload, BEFORE)
         with stage.chaos.inject(node_faults.killed(stage.cluster, victim)):
-            snapshots[DEAD] = _take_snapshot(
-                stage, snapshots, stage.balancers, _last_event_time(stage, "fault.injected")
-            )
+            snapshots[DEAD] = _snapshot(stage, snapshots, stage.balancers, _injected_at(stage))
         await_match(
             lambda: [str(node) for node in stage.cluster.nodes if not _serves(node)],
             lambda closed: not closed,
             what="the AMQP and management ports of every broker to open",
             within=seconds(15),
         )
-        snapshots[BACK] = _take_snapshot(stage, snapshots, stage.balancers, clock.now())
+        snapshots[BACK] = _snapshot(stage, snapshots, stage.balancers, clock.now())
         if 0 < ramp <= LONGEST_RAMP:
             _await_slowstart(stage, ramp)
         shares[BACK] = _open_connections(stage, workload, BACK)
@@ -117,14 +115,14 @@ def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> Moni
         with stage.chaos.inject(haproxy_killed(holder, stage.vip)):
             injected = max((e for e in stage.events if e.kind == "fault.injected"), key=lambda e: e.at)
             injected_at, killed = injected.at, injected.at + float(str(injected.data["took"]))
-            snapshots[MOVED] = _take_snapshot(stage, snapshots, (other,), injected_at)
+            snapshots[MOVED] = _snapshot(stage, snapshots, (other,), injected_at)
             stage.vip.await_holder(other, within=seconds(15))
             workload.await_progress(within=seconds(15))
-        snapshots[AFTER] = _take_snapshot(stage, snapshots, stage.balancers, clock.now())
+        snapshots[AFTER] = _snapshot(stage, snapshots, stage.balancers, clock.now())
         workload.await_progress(within=seconds(15))
     taken = takeover_time(stage, other, injected_at)
     quiet = tuple(e for e in stage.events if e.at < undisturbed)
-    history, endpoint = workload.history, f"{stage.vip.address}:{stage.services.front.port}"
+    history, address = workload.history, f"{stage.vip.address}:{stage.services.front.port}"
     return MonitoringResult(
         history,
         str(victim),
@@ -140,11 +138,9 @@ def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> Moni
         {str(b): observed_transitions(b, quiet) for b in stage.balancers},
         {str(b): logged_transitions(b, stage.started) for b in stage.balancers},
         {
-            str(holder): check_session_log(
-                holder, sessions_ended_before(history, endpoint, undisturbed), stage.started
-            ),
+            str(holder): check_session_log(holder, sessions_ended_before(history, address, undisturbed), stage.started),
             str(other): check_session_log(
-                other, [c for c in sessions_through(history, endpoint) if c.at > killed], stage.started
+                other, [c for c in sessions_through(history, address) if c.at > killed], stage.started
             ),
         },
         f"slowstart takes {ramp:g} s, but the scenario waits at most {LONGEST_RAMP:g} s" if ramp > LONGEST_RAMP else "",
@@ -164,7 +160,7 @@ def _await_slowstart(stage: Stage, ramp: float) -> None:
         await_match(clock.now, lambda at: at >= until, what=label, within=seconds(ramp + 5), every=0.5)
 
 
-def _take_snapshot(stage: Stage, before: dict[str, Snapshot], balancers: Sequence[Balancer], since: float) -> Snapshot:
+def _snapshot(stage: Stage, before: dict[str, Snapshot], balancers: Sequence[Balancer], since: float) -> Snapshot:
     """Log in through the VIP, then wait until the statistics pages match the brokers. Timeouts do not raise.
 
     If the login failed before the first fault it is not retried, because that would delay the other scenarios.
@@ -244,5 +240,5 @@ def _read_notify_log(balancer: Balancer, since: float) -> tuple[Notice, ...]:
     return read_notices(balancer, since) if exists else ()
 
 
-def _last_event_time(stage: Stage, kind: str) -> float:
-    return max(e.at for e in stage.events if e.kind == kind)
+def _injected_at(stage: Stage) -> float:
+    return max(e.at for e in stage.events if e.kind == "fault.injected")

@@ -35,9 +35,7 @@ SHORTEST_WATCH, LONGEST_WATCH = 12.0, 90.0
 """Seconds: three 2 s advertisements, the skew time and a script's first results; and a scenario's longest wait."""
 SLACK = 5.0
 ADVERTISEMENTS = 4  # three missed advertisements, and the skew time, which is less than one more
-TIMER_SETTING = re.compile(
-    r"(?<![\w-])(vrrp_startup_delay|preempt_delay|advert_int|interval|rise)\s+(\d+(?:\.\d+)?)(?![\w.])"
-)
+TIMER = re.compile(r"(?<![\w-])(vrrp_startup_delay|preempt_delay|advert_int|interval|rise)\s+(\d+(?:\.\d+)?)(?![\w.])")
 TIMER_DEFAULTS = {"advert_int": 1.0, "interval": 1.0, "rise": 1.0}
 COMMENT = re.compile(r"(?:^|\s)[#!].*")
 
@@ -184,7 +182,7 @@ def preemption_window(lines: Iterable[str]) -> float:
     """Return the seconds after a restart within which preemption begins, using the longest value of each timer."""
     timers = dict(TIMER_DEFAULTS)
     for line in lines:
-        for key, value in TIMER_SETTING.findall(COMMENT.sub("", line)):
+        for key, value in TIMER.findall(COMMENT.sub("", line)):
             timers[key] = max(float(value), timers.get(key, 0.0))
     delays = timers.get("vrrp_startup_delay", 0.0) + timers.get("preempt_delay", 0.0)
     own = ADVERTISEMENTS * timers["advert_int"] + timers["interval"] * timers["rise"] + SLACK

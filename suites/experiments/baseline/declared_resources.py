@@ -17,7 +17,7 @@ from pytest_rmqha.queues.queue import LossyQueues
 Declared = tuple[ConfigFile, str, Mapping[str, Any]]  # file, section and entry
 HARNESS_USERS = ("rmqha-admin", "rmqha-load")
 DEFAULT_USER = "guest"
-COMPARED_KEYS: Mapping[str, tuple[str, ...]] = {
+KEYS: Mapping[str, tuple[str, ...]] = {
     "vhosts": ("name",),
     "users": ("name",),
     "permissions": ("user", "vhost"),
@@ -79,9 +79,7 @@ def expected_entries(files: Sequence[ConfigFile], lossy: Sequence[LossyQueues]) 
             optional.add((section, *key))
     for file, section, entry in entries:
         ends = ((section, "name"), ("exchanges", "source"), (f"{entry.get('destination_type')}s", "destination"))
-        if section in COMPARED_KEYS and not any(
-            (group, entry.get("vhost"), entry.get(key)) in optional for group, key in ends
-        ):
+        if section in KEYS and not any((end, entry.get("vhost"), entry.get(key)) in optional for end, key in ends):
             yield file, section, entry
 
 
@@ -93,7 +91,7 @@ def missing_on(node: Node, expected: Iterable[Declared]) -> Iterator[str]:
         return {json.dumps([one.get(key) for key in keys]) for one in export.get(section, ())}
 
     for file, section, entry in expected:
-        declared = {key: entry[key] for key in COMPARED_KEYS[section] if key in entry}
+        declared = {key: entry[key] for key in KEYS[section] if key in entry}
         if json.dumps([*declared.values()]) not in existing(section, tuple(declared)):
             what = ", ".join(f"{key} {value}" for key, value in declared.items())
-            yield f"{section}: {what} ({file.where(line_of(file, section, entry, COMPARED_KEYS[section][0]))})"
+            yield f"{section}: {what} ({file.where(line_of(file, section, entry, KEYS[section][0]))})"

@@ -23,7 +23,7 @@ from pytest_rmqha.waiting import seconds
 
 CONNECTIONS = 12
 SERVED_WITHIN = seconds(10)
-COMMON_STATS_PATHS = ("/haproxy?stats", "/haproxy-stats", "/stats", "/")
+STATS_PATHS = ("/haproxy?stats", "/haproxy-stats", "/stats", "/")
 GUEST_BY_AMQP = """
 import json, sys
 from rmqha_client.patience import opened
@@ -186,8 +186,6 @@ def _statistics_urls(stage: Stage, vip: str) -> Iterable[tuple[str, str]]:
     files = [file for member in stage.stack.config_files.values() for file in member]
     known = [words_of(line) for file in haproxy_texts(files) for line in file.lines]
     ports = _read_listeners(stage).ports - {stage.services.front.port}
-    paths = dict.fromkeys(
-        (*(words[2] for words in known if words[:2] == ["stats", "uri"] and words[2:]), *COMMON_STATS_PATHS)
-    )
+    paths = dict.fromkeys((*(words[2] for words in known if words[:2] == ["stats", "uri"] and words[2:]), *STATS_PATHS))
     schemes = ("http", "https")  # the certificate is not verified
     return [(f"{scheme}://{vip}:{port}{path}", "") for port in sorted(ports) for scheme in schemes for path in paths]

@@ -102,9 +102,8 @@ def _choose_victim(stage: Stage, kinds: Sequence[Kind], victim: Node | None) -> 
         for kind in kinds:
             hosted = [one for one in kind if one.queue in replicas and node.name in replicas[one.queue].members]
             usable = [one for one in hosted if one.queue.type == "quorum" or replicas[one.queue].leader == node.name]
-            chosen += sorted(usable, key=lambda one: (not one.route.exchange, replicas[one.queue].leader != node.name))[
-                :1
-            ]
+            usable.sort(key=lambda one: (not one.route.exchange, replicas[one.queue].leader != node.name))
+            chosen += usable[:1]
         return chosen
 
     victim = victim or max(reversed(stage.cluster.nodes), key=lambda node: len(candidates(node)))

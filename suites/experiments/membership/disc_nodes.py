@@ -79,11 +79,8 @@ class RestartAfterDiscLoss:
 @experiment(seconds=90)
 def everybody_goes_down_after_a_disc_node(stage: Stage) -> RestartAfterDiscLoss:
     cluster = stage.cluster
-    node_types, (first_disc, *discs), rams = (
-        read_node_types(cluster),
-        nodes_of_type(cluster, DISC),
-        nodes_of_type(cluster, RAM),
-    )
+    node_types = read_node_types(cluster)
+    (first_disc, *discs), rams = nodes_of_type(cluster, DISC), nodes_of_type(cluster, RAM)
     home = rams[0]
     workload = stage.workload(cluster.declare(EARLY, home=home), quiet_clients=False)
     workload.prepare()
@@ -112,9 +109,8 @@ def everybody_goes_down_after_a_disc_node(stage: Stage) -> RestartAfterDiscLoss:
         title = f"the remaining brokers stopped, and the RAM node {home} started first"
         with stage.chaos.inject(dataclasses.replace(others, title=title, heal=start_a_ram_node_first)):
             pass
-    return RestartAfterDiscLoss(
-        node_types, seen[0], confirmed, {queue: remaining_messages(cluster, queue, home) for queue in (EARLY, LATE)}
-    )
+    left = {queue: remaining_messages(cluster, queue, home) for queue in (EARLY, LATE)}
+    return RestartAfterDiscLoss(node_types, seen[0], confirmed, left)
 
 
 @dataclass(frozen=True)

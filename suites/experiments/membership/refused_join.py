@@ -35,7 +35,7 @@ exit $code
 WRONG_COOKIE = "NOTTHECOOKIEOFTHISCLUSTER"
 REFUSED = "Erlang distribution failed"
 """The actual diagnosis. Every CLI failure also lists possible causes, which always mention cookies."""
-UNREACHABLE_ERRORS = ("unable to connect to epmd", "unable to perform an operation", "noconnection")
+UNREACHABLE = ("unable to connect to epmd", "unable to perform an operation", "noconnection")
 """Errors of ``join_cluster`` for an unknown host. Newer versions check feature flags first and print only the last."""
 
 
@@ -70,9 +70,8 @@ def a_broker_starts_with_a_cookie_file_that_others_may_read(stage: Stage) -> Ref
         with stage.chaos.inject(_expose_cookie_file(stage.cluster, victim)):
             too_open = _await_cookie_error(victim, began, TOO_OPEN)
             began = clock.now()
-            _set_cookie_permissions(
-                victim, "root", "000"
-            )  # the official entrypoint restores the owner at every start, but not the mode
+            # The official entrypoint restores the owner at every start, but not the mode.
+            _set_cookie_permissions(victim, "root", "000")
             unreadable = _await_cookie_error(victim, began, UNREADABLE)
             workload.await_progress(within=seconds(15))
     return RefusedJoins(
@@ -89,9 +88,7 @@ def a_broker_starts_with_a_cookie_file_that_others_may_read(stage: Stage) -> Ref
 
 def reason_of(text: str) -> str:
     """Return the last line of a failed ``join_cluster`` that gives the reason, or ""."""
-    return next(
-        (line.strip() for line in reversed(text.splitlines()) if any(one in line for one in UNREACHABLE_ERRORS)), ""
-    )
+    return next((line.strip() for line in reversed(text.splitlines()) if any(one in line for one in UNREACHABLE)), "")
 
 
 def _await_cookie_error(node: Node, since: float, why: str) -> str:

@@ -95,7 +95,7 @@ def mirroring_policies_are_set_changed_and_removed(stage: Stage) -> PolicyChange
     before = cluster.replicas(OLD)
     cluster.policy(POLICY, f"^{NEW}$", ha_mode="exactly", ha_params=2, ha_sync_mode="automatic")
     cluster.declare(NEW, home=home)
-    at_birth = _await_policy_applied(stage, "policy of exactly 2 before the queue", NEW, lambda r: len(r.members) == 2)
+    at_birth = _await_replicas(stage, "policy of exactly 2 before the queue", NEW, lambda r: len(r.members) == 2)
 
     steps = (
         Step("all", {"ha_mode": "all"}, lambda r: len(r.members) == len(cluster.nodes)),
@@ -111,11 +111,9 @@ def mirroring_policies_are_set_changed_and_removed(stage: Stage) -> PolicyChange
     with workload.running():
         for number, step in enumerate(steps):
             _apply_step(stage, step)
-            followed[step.title] = {
-                q: _await_policy_applied(stage, step.title, q, step.wanted) for q in workload.queues
-            }
+            followed[step.title] = {q: _await_replicas(stage, step.title, q, step.wanted) for q in workload.queues}
             fresh = cluster.declare(f"{BORN}-{number}")
-            born[step.title] = _await_policy_applied(stage, step.title, fresh, step.wanted)
+            born[step.title] = _await_replicas(stage, step.title, fresh, step.wanted)
             # Delete it before the next step: a policy that moves five leaders at once can stall one of the queues.
             cluster.any_answering().api.ask("DELETE", f"queues/{cluster.vhost}/{fresh}", timeout=15)
             workload.await_progress(within=seconds(15))
@@ -138,7 +136,7 @@ def _apply_step(stage: Stage, step: Step) -> None:
     stage.timeline.add("note", f"policy: {step.title}")
 
 
-def _await_policy_applied(stage: Stage, title: str, queue: str, wanted: Callable[[Replicas], bool]) -> Replicas:
+def _await_replicas(stage: Stage, title: str, queue: str, wanted: Callable[[Replicas], bool]) -> Replicas:
     with stage.timeline.waiting("the replicas to match the policy"):
         return await_match(
             lambda: stage.cluster.replicas(queue),

@@ -55,32 +55,12 @@ def the_leaders_node_is_frozen_for_half_the_tick_time(stage: Stage) -> LeaderFro
 
     frozen_at, resumed_at = _injected_at(stage), _resumed_at(stage)
     history = workload.history
-    stalls = {
-        queue: max(
-            (
-                gap.seconds
-                for gap in history.gaps
-                if gap.kind == "publish"
-                and gap.role == workload.stream_of(queue)
-                and gap.start < resumed_at
-                and gap.end > frozen_at
-            ),
-            default=0.0,
-        )
-        for queue in queues
-    }
-    down = tuple(
-        sorted(
-            {
-                e.subject
-                for e in stage.events
-                if e.kind == "backend" and e.at > frozen_at and e.data.get("state") == "DOWN"
-            }
-        )
-    )
-    return LeaderFrozen(
-        history, tick_time, victim.name, resumed_at - frozen_at, stalls, before, after, partitions, down
-    )
+    gaps = [gap for gap in history.gaps if gap.kind == "publish" and gap.start < resumed_at and gap.end > frozen_at]
+    stalls = {q: max((gap.seconds for gap in gaps if gap.role == workload.stream_of(q)), default=0.0) for q in queues}
+    changes = (e for e in stage.events if e.kind == "backend" and e.at > frozen_at)
+    down = tuple(sorted({e.subject for e in changes if e.data.get("state") == "DOWN"}))
+    frozen_for = resumed_at - frozen_at
+    return LeaderFrozen(history, tick_time, victim.name, frozen_for, stalls, before, after, partitions, down)
 
 
 def _injected_at(stage: Stage) -> float:

@@ -215,9 +215,7 @@ def await_marked_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> di
 def _servers_of(stage: Stage, victim: Node) -> dict[str, frozenset[str]]:
     found = {str(balancer): balancer.servers_of(victim) for balancer in stage.balancers}
     if without := [balancer for balancer, servers in found.items() if not servers]:
-        raise NoVerdict(
-            f"no server at {victim.address} is configured on {' and '.join(without)}, so its health check cannot be observed"
-        )
+        raise NoVerdict(f"no server at {victim.address} is configured on {' and '.join(without)}")
     return found
 
 

@@ -69,9 +69,8 @@ def the_first_stopped_is_forced_to_boot(stage: Stage) -> ForcedBoot:
         title = f"{b} and {c} stopped as well, {a} forced to boot before they start"
         with stage.chaos.inject(dataclasses.replace(others, title=title, heal=force_the_first)):
             pass
-    return ForcedBoot(
-        seen[0], confirmed, knew, {queue: remaining_messages(cluster, queue, a) for queue in (EARLY, LATE)}
-    )
+    left = {queue: remaining_messages(cluster, queue, a) for queue in (EARLY, LATE)}
+    return ForcedBoot(seen[0], confirmed, knew, left)
 
 
 @dataclass

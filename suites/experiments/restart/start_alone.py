@@ -28,7 +28,7 @@ WAITING = "Waiting for Mnesia tables"
 ELECTION = "[element(2, Member) || Member <- ets:lookup(ra_state, rabbitmq_metadata)]."
 """Khepri logs nothing for minutes, but its member keeps requesting votes (``pre_vote``, ``candidate``)."""
 EPMD, DISTRIBUTION = 4369, 25672
-FIRST_EPHEMERAL_PORT = 32768  # the start of the kernel's default ip_local_port_range
+EPHEMERAL = 32768  # the start of the kernel's default ip_local_port_range
 MIN_REPORTED_WAIT, MIN_SILENT_WAIT = 5.0, 70.0
 USUAL_WATCH = 45.0
 MAX_WATCH = seconds(90)
@@ -53,8 +53,9 @@ class PeerWait:
         return not self.served and (self.reported_for >= MIN_REPORTED_WAIT or self.silent_for >= MIN_SILENT_WAIT)
 
     def __str__(self) -> str:
+        verb = "reported" if self.reported else "did not report"
         parts = [
-            f"started alone for {self.lasted:.0f} s: it {'reported' if self.reported else 'did not report'} waiting for its peers",
+            f"started alone for {self.lasted:.0f} s: it {verb} waiting for its peers",
             f"only its distribution port listened for the last {self.silent_for:.0f} s",
         ]
         if self.served:
@@ -118,9 +119,7 @@ def client_ports(ports: frozenset[int]) -> frozenset[int]:
 
     Early in its boot a broker briefly listens on an ephemeral port, to check whether its node name is in use.
     """
-    return frozenset(
-        port for port in ports - {EPMD, DISTRIBUTION} if port < FIRST_EPHEMERAL_PORT or DISTRIBUTION in ports
-    )
+    return frozenset(port for port in ports - {EPMD, DISTRIBUTION} if port < EPHEMERAL or DISTRIBUTION in ports)
 
 
 def listening_ports(node: Node) -> frozenset[int]:

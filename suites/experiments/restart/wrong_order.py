@@ -107,9 +107,8 @@ def each_start_is_waited_for_in_the_order_of_the_stop(stage: Stage) -> Sequentia
             start_in_order((a, b, c))
 
     title = "cluster stopped in the order 1, 2, 3 and started one node at a time in the same order"
-    workload, expected, left, healthy_after = restart_under_load(
-        stage, dataclasses.replace(stop_all, title=title, heal=start_one_by_one)
-    )
+    fault = dataclasses.replace(stop_all, title=title, heal=start_one_by_one)
+    workload, expected, left, healthy_after = restart_under_load(stage, fault)
     return SequentialRestart(workload.history, tuple(waits), together[0], left, expected, healthy_after)
 
 

@@ -29,10 +29,8 @@ def hold_a_batch(workload: Workload, queue: str, on: Node, *, reconnect: bool = 
 
 def count_redelivered(stage: Stage, workload: Workload, queue: str) -> int:
     """Return the number of redeliveries to the holder. A promoted mirror redelivers all; a quorum queue need not."""
-    return await_redelivered(workload, queue) if stage.line.has_mirrors else _count_repeated(workload, queue)
-
-
-def await_redelivered(workload: Workload, queue: str) -> int:
+    if not stage.line.has_mirrors:
+        return _count_repeated(workload, queue)
     return await_match(
         lambda: _count_repeated(workload, queue),
         lambda repeated: repeated >= BATCH,
@@ -43,7 +41,8 @@ def await_redelivered(workload: Workload, queue: str) -> int:
 
 
 def _count_repeated(workload: Workload, queue: str) -> int:
-    return _stream(workload, f"batch.{queue}").repeated.count()
+    stream = next(Stream.of(s) for s in workload.ledger()["streams"] if s["name"] == f"batch.{queue}")
+    return stream.repeated.count()
 
 
 def delivery_counts(cluster: Cluster, queue: str, via: Node, timeout: float) -> dict[int, int]:
@@ -79,8 +78,3 @@ def _delivery_count(message: dict[str, object]) -> int:
     properties = message.get("properties")
     headers = properties.get("headers", {}) if isinstance(properties, dict) else {}
     return int(headers.get("x-acquired-count", headers.get("x-delivery-count", 0)))  # renamed in 4.3
-
-
-def _stream(workload: Workload, name: str) -> Stream:
-    dump = workload.ledger()
-    return next(Stream.of(s) for s in dump["streams"] if s["name"] == name)

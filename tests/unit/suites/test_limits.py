@@ -1,4 +1,4 @@
-"""A measure and its budget: what a red line says, and that a green one names no suspects."""
+"""Limits on metrics: the message of a failed check, and that a passed one names no suspect lines."""
 
 from __future__ import annotations
 

@@ -143,7 +143,7 @@ def test_the_page_is_the_managements(suite: Any, serving: Any, answer: bytes, is
 
 
 def outcomes(suite: Any, **logins: Any) -> list[bool]:
-    judged = suite("test_7_onlookers").the_management_follows_the_vip(logins, frozenset({"prod"}), "")
+    judged = suite("test_7_onlookers").the_management_follows_the_vip(logins, frozenset({"prod"}), None)
     return [verdict.outcome is Outcome.HELD for verdict in judged]
 
 

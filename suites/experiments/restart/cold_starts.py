@@ -88,7 +88,7 @@ def everything_is_killed_and_one_starts_alone(stage: Stage) -> OneAlone:
 
     with workload.running():
         await_written(stage.cluster, "quorum.load")
-        with stage.chaos.inject(_kill_all_starting_with(stage.cluster, first)):
+        with stage.chaos.inject(_cut_power(stage.cluster, first)):
             started = clock.now()
             start_in_order((first,))
             wait = watch_waiting(first, started, stage.line)
@@ -96,7 +96,7 @@ def everything_is_killed_and_one_starts_alone(stage: Stage) -> OneAlone:
     return OneAlone(workload.history, wait, healthy_after)
 
 
-def _kill_all_starting_with(cluster: Cluster, first: Node) -> Fault:
+def _cut_power(cluster: Cluster, first: Node) -> Fault:
     """Kill every broker. One is killed before the others, so it cannot start without them."""
 
     def inject() -> None:

@@ -166,6 +166,6 @@ def test_what_a_crt_list_names_and_nobody_brings_is_lacking_with_its_line() -> N
     listed = ConfigFile("list", Path("list"), "/list", b"# ours\na.pem mq.org\nb.pem\n@store/c\n/other/mq\n", 0o644)
     brought = ConfigFile("b.pem", Path("b.pem"), "/tls/b.pem", b"", 0o644)
 
-    found = [(one.said.place, one.place) for one in lacking([cfg, listed, brought])]
+    found = [(one.finding.place, one.place) for one in lacking([cfg, listed, brought])]
 
     assert found == [("list:2", "/tls/a.pem"), ("list:5", "/other/mq")]

@@ -130,7 +130,7 @@ class Puller:
             client.close()  # the engine cancels a pull when its client disconnects
 
     def _watch_progress(self, events: Iterator[dict[str, Any]]) -> Iterator[dict[str, Any]]:
-        """Yield the events, and raise NotPulled if progress stalls. Waits and retries do not count as progress."""
+        """Yield the events, and raise PullFailed if progress stalls. Waits and retries do not count as progress."""
         last: dict[str, object] = {}
         progressed_at = time.monotonic()
         for event in events:

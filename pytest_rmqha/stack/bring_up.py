@@ -12,9 +12,9 @@ from pytest_rmqha.adapters.archives import FileToPut
 from pytest_rmqha.adapters.haproxy import OWN_FILE, own_page
 from pytest_rmqha.adapters.route import refuse_unreachable
 from pytest_rmqha.config.keepalived.parser import read
-from pytest_rmqha.config.loading.origin import CONF, is_own, named
+from pytest_rmqha.config.loading.origin import CONF, is_own
 from pytest_rmqha.config.rabbitmq.definitions import definitions_of
-from pytest_rmqha.config.source.config_file import ConfigFile, further_files
+from pytest_rmqha.config.source.config_file import ConfigFile, further_files, named
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp, ToolFailed, UserInputError
 from pytest_rmqha.expectations.line import KHEPRI, KHEPRI_FLAG, LINES, MNESIA, Line, stretches
 from pytest_rmqha.expectations.problems import Measure, blaming

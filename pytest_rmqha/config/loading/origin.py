@@ -11,8 +11,7 @@ from pytest_rmqha.config.haproxy.parser import SECONDS as SECONDS
 from pytest_rmqha.config.loading.member_files import layered
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.rabbitmq.broker_settings import is_settings_file, settings_of
-from pytest_rmqha.config.source.config_file import TARGETS, ConfigFile, Export, read_file
-from pytest_rmqha.config.source.config_file import named as named
+from pytest_rmqha.config.source.config_file import TARGETS, ConfigFile, Export, named, read_file
 from pytest_rmqha.topology import Topology
 
 Files = Sequence[ConfigFile]

@@ -14,7 +14,7 @@ from tests.mutation.edits import OwnCopy
 from tests.mutation.mutant import Mutant
 
 THE_LINE, ITS_FILE, ELSEWHERE, NOTHING = "the line to blame", "another line of its file", "another file", "no line"
-_WORD = re.compile(r"[\w-]{4,}")
+_WORD = re.compile(r"[\w-]{4,}|\b[A-Z]{3}\b")
 
 
 @dataclass(frozen=True)

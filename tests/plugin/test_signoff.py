@@ -63,7 +63,9 @@ def test_a_document_that_can_not_be_made_takes_no_verdict_away(session: Session,
     result = session(SCENARIOS.format(one="holds()"), "-p", "odd")
 
     assert result.ret == pytest.ExitCode.OK
-    result.stdout.fnmatch_lines(["rmqha: no sign-off document: KeyError*try rmqha report verdict*", "*: passed (N1)"])
+    result.stdout.fnmatch_lines(
+        ["rmqha: no sign-off document: *is invalid at left_out.0*try rmqha report verdict*", "*: passed (N1)"]
+    )
 
 
 def test_a_scenario_of_somebodys_own_has_its_title(session: Session, pytester: pytest.Pytester) -> None:

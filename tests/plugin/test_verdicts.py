@@ -134,7 +134,7 @@ def test_the_summary_adds_up_what_was_measured(session: Session, pytester: pytes
             "demonstrations: worst outage not measured; messages: 500 lost, 0 duplicated, 0 unknown",
             "again: pytest *--rmq-seed=5*",
             f"reports: {pytester.path}/reports/*",
-            "SAFE: every promise was kept. No confirmed message was lost; the longest outage was 4.2 s, when *",
+            "SAFE: every promise was kept. No confirmed message was lost; the longest outage was 4.2 s, with *",
         ]
     )
     junit = (pytester.path / "junit.xml").read_text()

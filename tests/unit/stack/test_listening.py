@@ -64,7 +64,11 @@ def test_one_broker_that_nobody_reaches_is_named_with_its_line(monkeypatch: pyte
 
 
 @pytest.mark.parametrize(
-    ("port", "named"), [(5673, "; see b/rabbitmq.conf:2: listeners.tcp.default = 5673 (decides"), (5672, "")]
+    ("port", "named"),
+    [
+        (5673, "; see b/rabbitmq.conf:2: listeners.tcp.default = 5673 (the other brokers listen on a different port)"),
+        (5672, ""),
+    ],
 )
 def test_a_port_where_the_others_listen_too_is_not_to_blame(
     port: int, named: str, monkeypatch: pytest.MonkeyPatch
@@ -160,4 +164,7 @@ def test_one_broker_that_a_variable_puts_out_of_reach_is_red_with_its_line(
     with pytest.raises(StackNotUp) as told:
         listening.await_listeners(stack)
 
-    assert str(told.value).startswith(f"broker b is running but unreachable on 5672; see {named} (decides")
+    reason = (
+        "the other brokers listen on a different port" if "PORT" in named else "the broker does not listen on its own"
+    )
+    assert str(told.value).startswith(f"broker b is running but unreachable on 5672; see {named} ({reason}")

@@ -81,7 +81,7 @@ def test_a_measured_run_does_not_move_the_cuts(session: Session, pytester: pytes
 def test_more_shards_than_plays_are_refused(session: Session) -> None:
     result = session(SCENARIOS, "--rmq-shard=1/4")
     assert result.ret == pytest.ExitCode.USAGE_ERROR
-    result.stderr.fnmatch_lines(["ERROR: --rmq-shard: got 1/4; expected at most 3 shards*take fewer shards*"])
+    result.stderr.fnmatch_lines(["ERROR: --rmq-shard: got 1/4; expected at most 3 shards*use fewer shards*"])
 
 
 def test_what_is_no_shard_is_refused(session: Session) -> None:

@@ -34,7 +34,7 @@ def test_each_play_once_with_its_fault_ids_and_minutes(session: Session, pyteste
     result.stdout.fnmatch_lines(
         [
             "  1 N1 K1  promise; 0.7 min (default)  the_node_is_killed",
-            "    fault: killed: SIGKILL*Gone when every node sees it running again*",
+            "    fault: killed: Kill the broker with SIGKILL. Its host stays up and refuses connections.",
             "    N1   a synchronised replica takes over from a killed queue leader",
             "         on 4.3, quorum: elected (*",
             "    K1   *",

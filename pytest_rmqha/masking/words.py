@@ -64,6 +64,13 @@ _PATTERNS: tuple[tuple[tuple[str, ...], re.Pattern[str]], ...] = tuple(
 _HINTS = tuple(dict.fromkeys(hint for hints, _ in _PATTERNS for hint in hints))
 _IS_NAME = re.compile(_NAME + "|pass|secret|token|cookie", re.IGNORECASE)
 _IS_PATH = re.compile(r"[_-](?:file|dir|path|location)$", re.IGNORECASE)  # names whose value locates a secret
+_CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff\ufffe\uffff]")
+"""Control characters, bidirectional overrides and code points that HTML forbids."""
+
+
+def sanitise(line: str) -> str:
+    """Return the line as it can be shown on a page or a terminal: without secrets or control characters."""
+    return veiled(_CONTROL.sub("\ufffd", line))
 
 
 def veiled(line: str) -> str:

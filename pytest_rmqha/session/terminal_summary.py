@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from pytest_rmqha import catalogue
 from pytest_rmqha.checkers.notes import summarise_notes
-from pytest_rmqha.report.html.markup import plain
+from pytest_rmqha.masking.words import sanitise
 from pytest_rmqha.report.terminal.final_line import last_sentence
 from pytest_rmqha.results.experiments import Experiment, group_experiments, ids_of, is_demonstration, place
 from pytest_rmqha.results.experiments import chapter as chapter_of
@@ -190,6 +190,6 @@ def details(
     lines += (
         ["kept, as --rmq-keep says; how to get in:", *(f"  {text}" for text in kept)] if isinstance(kept, list) else []
     )
-    lines += map(plain, summarise_notes(note for record in records for note in record.notes))
+    lines += map(sanitise, summarise_notes(note for record in records for note in record.notes))
     lines += [line] if (line := conditions_line(records)) else []
     return [*lines, f"again: {run.rerun}", f"reports: {run.folder}"]

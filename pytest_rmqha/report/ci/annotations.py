@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.catalogue import PROMISE, place
 from pytest_rmqha.location import Location
-from pytest_rmqha.report.html.markup import plain
+from pytest_rmqha.masking.words import sanitise
 from pytest_rmqha.results.model import FAILED, SUCCESSFUL, Error, Manifest
 
 ERROR, WARNING = "error", "warning"
@@ -81,7 +81,7 @@ def build_annotations(manifest: Manifest, checkout: Checkout) -> list[Annotation
     for one in manifest.refused_locations:
         file = checkout.find(one.file)
         text = _quote(one) if file or not one.file else str(one)
-        found.setdefault((ERROR, file, one.line or 1), []).append(_Entry(-1, (), plain(text)))
+        found.setdefault((ERROR, file, one.line or 1), []).append(_Entry(-1, (), sanitise(text)))
     for record in manifest.scenarios:
         if record.outcome in SUCCESSFUL:
             continue
@@ -95,7 +95,7 @@ def build_annotations(manifest: Manifest, checkout: Checkout) -> list[Annotation
             for rank, file, line, quote in suspects or [(0, "", 0, "; ".join(map(str, problem.locations)))]:
                 text = f"{problem.summary}. Look at: {quote}" if quote else problem.summary
                 found.setdefault((level, file, line), []).append(
-                    _Entry(rank, record.ids, plain(" ".join(text.split())))
+                    _Entry(rank, record.ids, sanitise(" ".join(text.split())))
                 )
     ordered = sorted(found.items(), key=lambda item: (item[0][0], min(entry.rank for entry in item[1])))
     return [

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.checkers.notes import summarise_notes
+from pytest_rmqha.masking.words import sanitise
 from pytest_rmqha.report.html.cover import SIGNS
-from pytest_rmqha.report.html.markup import plain
 from pytest_rmqha.results.document import Document
 from pytest_rmqha.results.model import PASSED, ScenarioRecord
 
@@ -38,12 +38,12 @@ def summary(doc: Document, verdict: Sequence[str]) -> str:
 
 def text(words: str) -> str:
     """Return the text on one line, with Markdown syntax escaped."""
-    return _SPECIAL.sub(r"\\\1", plain(" ".join(words.split())))
+    return _SPECIAL.sub(r"\\\1", sanitise(" ".join(words.split())))
 
 
 def code(words: str) -> str:
     """Return the text as a code span, with a fence longer than any that it contains."""
-    content = plain(" ".join(words.split()))
+    content = sanitise(" ".join(words.split()))
     fence = "`" * (1 + max((len(run) for run in re.findall("`+", content)), default=0))
     return f"{fence} {content} {fence}" if "`" in content else f"`{content}`"
 
@@ -75,7 +75,7 @@ def _describe(record: ScenarioRecord) -> tuple[str, str]:
 def _changed(doc: Document) -> Iterator[str]:
     """Yield a collapsed diff for each file that differs from the deployed configuration."""
     for change in doc.manifest.config_changes or ():
-        lines = [plain(line) for line in change.lines]
+        lines = [sanitise(line) for line in change.lines]
         shown = [
             *lines[:MAX_DIFF_LINES],
             *([f"and {len(lines) - MAX_DIFF_LINES} more lines"] if len(lines) > MAX_DIFF_LINES else []),

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from html import escape
 
-from pytest_rmqha.masking.words import veiled
+from pytest_rmqha.masking.words import sanitise
 
-_CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff\ufffe\uffff]")
-"""What HTML does not allow, and what turns the direction of the text that follows."""
 VOID = frozenset({"meta", "br", "hr"})
 
 
@@ -26,12 +23,7 @@ def text(words: str) -> Html:
     """Somebody's words as text. A password is known by the word before it, as in a configuration file."""
     if isinstance(words, Html):
         return words
-    return Html(escape("\n".join(map(plain, words.split("\n")))))
-
-
-def plain(line: str) -> str:
-    """One line of somebody's words, for a page or a terminal: no password, and nothing that would steer either."""
-    return veiled(_CONTROL.sub("\ufffd", line))
+    return Html(escape("\n".join(map(sanitise, words.split("\n")))))
 
 
 def address(path: str) -> str:

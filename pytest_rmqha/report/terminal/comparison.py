@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from pytest_rmqha.catalogue import DEMONSTRATION
 from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.report.html.markup import plain
+from pytest_rmqha.masking.words import sanitise
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.results.compare.comparison import AnswerChange, Comparison, RunFolder
 from pytest_rmqha.results.compare.matrix import Column, Matrix
@@ -37,7 +37,7 @@ def format_comparison(found: Comparison) -> list[str]:
     )
     said = [f"before: {_run(found.before)}", f"now:    {_run(found.now)}"]
     for head, rows in sections:
-        if known := [shortened(plain(row), LONGEST) for row in rows]:
+        if known := [shortened(sanitise(row), LONGEST) for row in rows]:
             said += ["", f"{head}:", *(f"  {row}" for row in known)]
     if len(said) == 2:
         said += ["", "nothing has changed beyond noise"]
@@ -48,7 +48,7 @@ def format_comparison(found: Comparison) -> list[str]:
 
 def _run(run: RunFolder) -> str:
     made_of = (f"{name} {run.manifest.setting(name)}" for name in ("topology", "version", "profile"))
-    return plain(f"{run.name}, {', '.join(made_of)}: {run.standing.state}")
+    return sanitise(f"{run.name}, {', '.join(made_of)}: {run.standing.state}")
 
 
 def _verdict(found: Comparison) -> str:
@@ -123,7 +123,7 @@ def format_matrix(matrix: Matrix) -> list[str]:
     ]
     said = [shortened(line, LONGEST_REASON) for column in columns for line in _reasons(column, matrix)]
     nowhere = [f"  {reason}: {' '.join(ids)}" for reason, ids in matrix.nowhere.items()]
-    return [plain(line) for line in (*table, "", *said, *(["asked of no line:", *nowhere] if nowhere else []))]
+    return [sanitise(line) for line in (*table, "", *said, *(["asked of no line:", *nowhere] if nowhere else []))]
 
 
 def _title(matrix: Matrix, name: str) -> str:

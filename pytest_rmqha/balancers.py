@@ -15,7 +15,7 @@ UNRESOLVED = "MAINT (resolution)"
 DISABLED_STATES = ("MAINT", "DRAIN")
 """These states come from ``disabled`` and ``weight 0`` in haproxy.cfg; the harness never sets them."""
 DISCARD_PORT = 9
-SENT = 'cat /proc/uptime; exec pkill "$@"'
+SIGNAL_SCRIPT = 'cat /proc/uptime; exec pkill "$@"'
 
 
 @dataclass(frozen=True)
@@ -56,7 +56,7 @@ class Balancer:
         if signal == "KILL":
             # Otherwise keepalived's VRRP process may get a SIGTERM when its parent dies, and release the VIP cleanly.
             self.containers.must(self.service, "pkill", "-STOP", "-x", program)
-        uptime = self.containers.must(self.service, "sh", "-c", SENT, "sh", f"-{signal}", "-x", program)
+        uptime = self.containers.must(self.service, "sh", "-c", SIGNAL_SCRIPT, "sh", f"-{signal}", "-x", program)
         return clock.when_up_for(float(uptime.split()[0])) if uptime.strip() else None
 
     def runs(self, program: str) -> bool:

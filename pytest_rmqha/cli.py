@@ -9,14 +9,14 @@ from collections.abc import Sequence
 from importlib import import_module
 
 from pytest_rmqha.errors import HarnessError, UserInputError
-from pytest_rmqha.masking.known import learn_surroundings
+from pytest_rmqha.masking.known import learn_environment
 
 COMMANDS = ("verify", "doctor", "images", "config", "run", "up", "report", "clean")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     argv = sys.argv[1:] if arguments is None else arguments
-    learn_surroundings(os.environ, argv)
+    learn_environment(os.environ, argv)
     parser = argparse.ArgumentParser(prog="rmqha", description="Verify a RabbitMQ high-availability stack.")
     subparsers = parser.add_subparsers(required=True, metavar="COMMAND")
     selected = [name for name in COMMANDS if name in argv[:1]]  # importing all is slower than most commands

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
-from pytest_rmqha.node import Node, connected, count_unacknowledged, has_no_partitions_or_alarms
+from pytest_rmqha.node import Node, count_unacknowledged, has_no_partitions_or_alarms, list_connections
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.waiting import Budget, await_match, format_value, seconds, with_grace
@@ -145,7 +145,7 @@ class Cluster:
 
     def clients(self, *, excluded: Sequence[Node] = ()) -> Mapping[str, str]:
         """Map connection names to nodes. This queries Erlang (0.2 s), because the management API lags by up to 5 s."""
-        return connected(self.any_answering(excluded).evaluate)
+        return list_connections(self.any_answering(excluded).evaluate)
 
     def tick_time(self) -> float:
         """Return the longest ``net_ticktime``. Every node detects a silent peer within 1.25 times this value."""

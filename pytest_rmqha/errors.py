@@ -57,7 +57,7 @@ class ToolFailed(HarnessError):
     """A required tool or API refused a request, failed or did not answer in time."""
 
 
-class NobodyListens(ToolFailed):
+class PortRefused(ToolFailed):
     """The port refuses connections, because the program behind it is not running."""
 
 

@@ -102,12 +102,12 @@ class Links:
         ``pause_minority`` pauses a healthy broker too (seen on 3.10.8). So all links first drop data silently, and then
         one call closes all their connections.
         """
-        each(links, Link.swallow)
+        apply_in_parallel(links, Link.swallow)
         links[0].server.close([name for link in links for name in reversed(link.proxies)])
 
     def open_again(self, links: tuple[Link, ...]) -> None:
         """Undo ``close_at_once``, even if it did not complete."""
-        each(links, Link.restore)
+        apply_in_parallel(links, Link.restore)
 
     def between(self, a: Node, b: Node) -> tuple[Link, ...]:
         return tuple(link for link in self.all if {link.source, link.target} == {a, b})
@@ -117,7 +117,7 @@ class Links:
         return tuple(link for link in self.all if node in (link.source, link.target))
 
     def restore(self) -> None:
-        each(self.all, Link.restore)
+        apply_in_parallel(self.all, Link.restore)
 
     def problems(self) -> list[str]:
         return [
@@ -127,7 +127,7 @@ class Links:
         ]
 
 
-def each(links: Iterable[Link], verb: Callable[[Link], None]) -> None:
+def apply_in_parallel(links: Iterable[Link], verb: Callable[[Link], None]) -> None:
     """Apply ``verb`` to the links in parallel, to avoid a partial partition (see ``Links.close_at_once``)."""
     chosen = tuple(links)
     with ThreadPoolExecutor(max_workers=max(1, len(chosen))) as pool:

@@ -14,10 +14,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from pytest_rmqha.errors import HarnessError, ToolFailed
-from pytest_rmqha.expectations.line import Line, line_for
+from pytest_rmqha.expectations.line import Line, find_series
 from pytest_rmqha.outside import BrokerApi, Containers, Hosts
-from pytest_rmqha.topology import USUAL, Services
-from pytest_rmqha.waiting import shortened
+from pytest_rmqha.topology import DEFAULT_SERVICES, Services
+from pytest_rmqha.waiting import truncate
 
 EVALUATED = "rmqha: evaluated"
 # A dot in the host part marks a long node name. In official images, erl_call is next to erl but not on the PATH.
@@ -80,7 +80,7 @@ class Node:
     containers: Containers = field(repr=False, compare=False)
     hosts: Hosts | None = field(default=None, repr=False, compare=False)
     called: str = ""
-    services: Services = field(default=USUAL, repr=False, compare=False)
+    services: Services = field(default=DEFAULT_SERVICES, repr=False, compare=False)
 
     @property
     def name(self) -> str:
@@ -97,7 +97,7 @@ class Node:
     def line(self) -> Line:
         """Return the release series of the running version, assuming that series' default metadata store."""
         version = self.version
-        return Line(line_for(version) or version)
+        return Line(find_series(version) or version)
 
     def kill(self) -> None:
         """Send SIGKILL to the node. This simulates a crash, not a power loss: the page cache survives."""
@@ -180,7 +180,7 @@ class Node:
         number = re.search(r"\d+", output)
         if number is None:
             raise ToolFailed(
-                f"{self} did not report its net_ticktime; the output was: {shortened(output.strip(), 100) or 'empty'}"
+                f"{self} did not report its net_ticktime; the output was: {truncate(output.strip(), 100) or 'empty'}"
             )
         return float(number[0])
 
@@ -214,7 +214,7 @@ def count_unacknowledged(evaluate: Evaluate, vhost: str) -> int:
     return int(evaluate(UNACKNOWLEDGED.replace("VHOST", ",".join(str(byte) for byte in vhost.encode()))))
 
 
-def connected(evaluate: Evaluate) -> Mapping[str, str]:
+def list_connections(evaluate: Evaluate) -> Mapping[str, str]:
     return {
         base64.b64decode(name).decode(errors="replace"): at
         for name, at in re.findall(r'"([^"\s]*) ([^"\s]+)"', evaluate(CONNECTED))
@@ -225,12 +225,12 @@ def has_no_partitions_or_alarms(evaluate: Evaluate) -> bool:
     return evaluate(NO_PARTITIONS_OR_ALARMS).strip() == "true"
 
 
-def asked_how_a_transaction_ended(evaluate: Evaluate) -> tuple[str, ...]:
+def find_awaited_peers(evaluate: Evaluate) -> tuple[str, ...]:
     """Return the stopped peers that a booting broker needs in order to resolve a Mnesia transaction."""
     return tuple(re.findall(r"[^\s\[\],']+@[^\s\[\],']+", evaluate(UNRESOLVED_TRANSACTIONS)))
 
 
-def partition_strategy(evaluate: Evaluate) -> str:
+def read_partition_strategy(evaluate: Evaluate) -> str:
     """Return the effective ``cluster_partition_handling`` strategy, without its parameters."""
     found = re.search(r"[a-z_]+", evaluate(STRATEGY))
     return found[0] if found else ""

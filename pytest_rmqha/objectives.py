@@ -156,7 +156,7 @@ class Objectives:
         ]
 
 
-def told_hold(timeout: float) -> str:
+def describe_consumer_timeout_cost(timeout: float) -> str:
     """Describe the cost of a long ``consumer_disconnected_timeout`` (seconds); return "" if it is short."""
     if timeout <= SHORT_TICK:
         return ""
@@ -166,7 +166,7 @@ def told_hold(timeout: float) -> str:
     )
 
 
-def told_cost(outage: float, tick_time: float) -> str:
+def describe_tick_time_cost(outage: float, tick_time: float) -> str:
     """Describe the cost of a long tick time, given the measured outage in seconds; return "" if it is short."""
     if tick_time <= SHORT_TICK or not math.isfinite(outage) or outage <= SHORT_TICK * LATEST:
         return ""

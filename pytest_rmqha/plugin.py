@@ -11,23 +11,23 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.config.lint.peers import of_two_said
+from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs.manifest import NARROWED
 from pytest_rmqha.runs.records import Run
-from pytest_rmqha.runs.settings import KNOBS, OF_IMAGE, Knob, Settings, images_stated, resolve
+from pytest_rmqha.runs.settings import OF_IMAGE, OPTIONS, Option, Settings, images_stated, resolve
 from pytest_rmqha.session import allure_view, collecting, config_base, ending, hookspecs, live, recorder, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.session.markers import MARKERS
 from pytest_rmqha.session.recorder import (
-    held_to_a_verdict,
-    is_red,
     is_scenario,
-    left_by,
+    is_unsuccessful,
     note_phase,
     record_of,
     refuse_unwatched,
+    require_verdict,
+    to_no_verdict,
 )
 from pytest_rmqha.session.stash import (
     ACCEPTED,
@@ -40,7 +40,7 @@ from pytest_rmqha.session.stash import (
     RECORDS,
     RUN,
     SETTINGS,
-    only_looking,
+    is_dry_run,
 )
 from pytest_rmqha.session.uncollected import narrowed
 from pytest_rmqha.stack import from_settings
@@ -62,7 +62,7 @@ def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     group = parser.getgroup("rmqha", "RabbitMQ high availability")
-    for option in KNOBS:
+    for option in OPTIONS:
         default = f", default {option.default}" if option.default else ""
         text = f"{option.help} (environment {option.environment}, ini {option.ini}{default})"
         if option.is_flag:
@@ -75,11 +75,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def read_settings(config: pytest.Config) -> Settings:
     """Read and validate the settings from the command line, the environment and the ini file."""
 
-    def from_command_line(option: Knob) -> str | None:
+    def from_command_line(option: Option) -> str | None:
         value = config.getoption(option.ini)
         return None if value is None else str(value)
 
-    def from_ini(option: Knob) -> str | None:
+    def from_ini(option: Option) -> str | None:
         return str(config.getini(option.ini)) or None
 
     beside_ini = config.inipath.parent if config.inipath else config.rootpath
@@ -111,7 +111,7 @@ def pytest_configure(config: pytest.Config) -> None:
     if not hasattr(config, "workerinput"):
         config.stash[CLEAN_STOP] = CleanStop()
         config.stash[CLEAN_STOP].install()
-        if settings.deadline is not None and not only_looking(config):
+        if settings.deadline is not None and not is_dry_run(config):
             config.stash[CLEAN_STOP].end_after(settings.deadline)
         live.prepare(config)
 
@@ -140,13 +140,19 @@ def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
         images.append(f"RabbitMQ series: {settings.line}, {source}")
     if settings.config is None:
         hint = [] if settings.is_reference else ["configuration: reference files only; use --rmq-config to test yours"]
-        return [*engine, *images, *hint, *of_two_said(files.brokers, settings.line)]
-    return [*engine, *images, *files.origin(), *of_two_said(files.brokers, settings.line), *config_base.lines(config)]
+        return [*engine, *images, *hint, *describe_two_node_cluster(files.brokers, settings.line)]
+    return [
+        *engine,
+        *images,
+        *files.origin(),
+        *describe_two_node_cluster(files.brokers, settings.line),
+        *config_base.format_header(config),
+    ]
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_rmqha_topology(config: pytest.Config) -> Topology:
-    return from_settings.declared_topology(config.stash[SETTINGS], with_docker=not only_looking(config))
+    return from_settings.declared_topology(config.stash[SETTINGS], with_docker=not is_dry_run(config))
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -168,11 +174,11 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     """Start the run. pytest also calls this after a usage error, in which case nothing is written."""
     config = session.config
     config.stash[CHOSEN] = chosen = [item for item in session.items if is_scenario(item)]
-    if chosen and not only_looking(config) and not hasattr(config, "workerinput"):
+    if chosen and not is_dry_run(config) and not hasattr(config, "workerinput"):
         live.begin(config, chosen, ending.estimates(config))
         config.stash[RUN].facts[NARROWED] = narrowed(config)
         if ACCEPTED in config.stash:
-            recorder.note(config, [item.nodeid for item in chosen])
+            recorder.write_progress(config, [item.nodeid for item in chosen])
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)
@@ -180,7 +186,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, o
     """Require a verdict from the test. As the innermost wrapper, it does not count the audit that follows."""
     if not is_scenario(pyfuncitem):
         return (yield)
-    with held_to_a_verdict(pyfuncitem):
+    with require_verdict(pyfuncitem):
         return (yield)
 
 
@@ -192,7 +198,7 @@ def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object, object]:
     except pytest.skip.Exception as skipped:
         if not is_scenario(item):
             raise
-        raise left_by(skipped) from None
+        raise to_no_verdict(skipped) from None
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)
@@ -210,10 +216,10 @@ def pytest_runtest_makereport(
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     record = note_phase(item, call) if is_scenario(item) else None
     report = yield
-    if record is not None or (is_scenario(item) and is_red(item)):
+    if record is not None or (is_scenario(item) and is_unsuccessful(item)):
         records = item.config.stash[RECORDS]
         records[:] = [known for known in records if known.nodeid != item.nodeid] + [record or record_of(item)]
-        recorder.note(item.config, [chosen.nodeid for chosen in item.config.stash[CHOSEN]])
+        recorder.write_progress(item.config, [chosen.nodeid for chosen in item.config.stash[CHOSEN]])
     if record is not None:
         allure_view.finish(item, record)
         item.config.hook.pytest_rmqha_scenario_ended(config=item.config, record=record)

@@ -12,7 +12,7 @@ from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.expectations.line import QUORUM_MEMBERS
-from pytest_rmqha.expectations.problems import Measure, Problem, blaming, hosts_of
+from pytest_rmqha.expectations.problems import Measure, Problem, blaming, find_misbehaving_hosts
 from pytest_rmqha.links import Links
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.vip import Vip
@@ -25,7 +25,7 @@ NO_CHECK = "no"
 MAX_REPORTED = 8
 MAX_QUEUE_PROBLEMS = 5
 """Each suspect queue costs a request, and hundreds of requests would slow down the recovery."""
-OURS = "rmqha."
+VHOST_PREFIX = "rmqha."
 """Every scenario's vhost has this prefix. Problems with its queues are not caused by the user's files."""
 
 
@@ -94,7 +94,7 @@ class SteadyState:
 
     def find_hosts(self, problems: Sequence[Problem]) -> list[str]:
         """Return the services behind these problems, including a broker that every balancer has marked DOWN."""
-        hosts = hosts_of(problems)
+        hosts = find_misbehaving_hosts(problems)
         if any(problem.measure == Measure.UP for problem in problems):
             down = [n.service for n in self.cluster.nodes if all("DOWN" in b.sees(n) for b in self.balancers)]
             if len(down) < len(self.cluster.nodes):
@@ -121,7 +121,7 @@ class SteadyState:
             if not self.with_classic_queues and queue.get("type", "classic") == "classic":
                 continue
             replicas, name = Replicas.of(queue), f"queue {queue['name']} in vhost {queue['vhost']}"
-            is_test_queue = str(queue["vhost"]).startswith(OURS)
+            is_test_queue = str(queue["vhost"]).startswith(VHOST_PREFIX)
             if replicas.leader not in running:
                 found.append(
                     Problem(

@@ -130,7 +130,7 @@ class Journal:
             if self._file >= 0:
                 os.write(self._file, line)
 
-    def become(self, path: Path) -> None:
+    def finalise(self, path: Path) -> None:
         """Write the final timeline to ``path`` and remove the journal. Keep the journal if writing fails."""
         is_written = False
         with contextlib.suppress(OSError):

@@ -80,7 +80,7 @@ class Topology:
 
 
 @dataclass(frozen=True)
-class Way:
+class ServiceEndpoint:
     """A service endpoint. ``prefix`` is the management plugin's ``path_prefix``."""
 
     port: int
@@ -94,7 +94,7 @@ class Way:
         return f"{self.port}{' with TLS' if self.tls else ''}{f' under {self.prefix}' if self.prefix else ''}"
 
 
-AMQP, MANAGEMENT = Way(5672), Way(15672)
+AMQP, MANAGEMENT = ServiceEndpoint(5672), ServiceEndpoint(15672)
 
 
 @dataclass(frozen=True)
@@ -104,16 +104,16 @@ class Services:
     ``others`` describes the VIP's other services, each with its configuration line. The run does not use them.
     """
 
-    amqp: Way = AMQP
-    management: Way = MANAGEMENT
-    amqp_at_vip: Way | None = AMQP
-    management_at_vip: Way | None = MANAGEMENT
+    amqp: ServiceEndpoint = AMQP
+    management: ServiceEndpoint = MANAGEMENT
+    amqp_at_vip: ServiceEndpoint | None = AMQP
+    management_at_vip: ServiceEndpoint | None = MANAGEMENT
     others: tuple[str, ...] = ()
 
     @property
-    def front(self) -> Way:
+    def front(self) -> ServiceEndpoint:
         """Return the endpoint that clients use: the VIP's, or the brokers' if AMQP is not behind the VIP."""
         return self.amqp_at_vip or self.amqp
 
 
-USUAL = Services()
+DEFAULT_SERVICES = Services()

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
-from pytest_rmqha.waiting import Budget, await_match, seconds, shortened, with_grace
+from pytest_rmqha.waiting import Budget, await_match, seconds, truncate, with_grace
 
 
 @dataclass(frozen=True)
@@ -24,7 +24,7 @@ class Vip:
         # The engine occasionally loses output. Listing all addresses reveals that: the loopback address is always there.
         result = balancer.containers.exec_often(balancer.service, "ip", "-4", "-o", "addr", "show")
         if result.code != 0 or " inet " not in f" {result.out}":
-            output = shortened(result.err.strip() or result.out.strip() or "no output", 200)
+            output = truncate(result.err.strip() or result.out.strip() or "no output", 200)
             raise ToolFailed(f"could not list the addresses of {balancer} (exit code {result.code}): {output}")
         return f" {self.address}/" in result.out
 

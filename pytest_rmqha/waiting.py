@@ -27,7 +27,7 @@ class _Process:
     grace = 0.0
 
 
-def at_safe_points(check: Callable[[], None] | None) -> None:
+def set_interrupt_check(check: Callable[[], None] | None) -> None:
     """Call ``check`` before each poll, where it can safely raise to interrupt the session. None removes it."""
     _Process.check = check
 
@@ -93,7 +93,7 @@ class Wait:
 _ACTIVE_WAITS: list[Wait] = []
 
 
-def awaited() -> Wait | None:
+def get_current_wait() -> Wait | None:
     """Return the most recently started wait that is still in progress. This is safe to call from any thread."""
     return next(iter(_ACTIVE_WAITS[-1:]), None)
 
@@ -141,8 +141,8 @@ def await_match(
 
 def _format_last(result: object, error: Exception | None) -> str:
     if error is not None:
-        return f"; the last attempt failed: {shortened(format_error(error))}"
-    return "" if result is None or isinstance(result, bool) else f"; last seen: {shortened(format_value(result))}"
+        return f"; the last attempt failed: {truncate(format_error(error))}"
+    return "" if result is None or isinstance(result, bool) else f"; last seen: {truncate(format_value(result))}"
 
 
 def format_error(error: BaseException) -> str:
@@ -183,6 +183,6 @@ def format_value(value: object, *, nested: bool = False) -> str:
     return f"({text})" if nested and (len(items) > 1 or isinstance(value, Mapping)) else text
 
 
-def shortened(text: str, longest: int = MAX_CHARACTERS) -> str:
+def truncate(text: str, longest: int = MAX_CHARACTERS) -> str:
     """Limit a text to ``longest`` characters, and state its full length if it was cut."""
     return text if len(text) <= longest else f"{text[:longest]} [truncated, {len(text)} characters in total]"

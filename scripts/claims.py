@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pytest_rmqha.catalogue import CATALOGUE
-from pytest_rmqha.expectations.line import LINES, stretches
+from pytest_rmqha.expectations.line import SERIES, format_series
 
 FILE = Path(__file__).resolve().parents[1] / "docs" / "claims.md"
 
@@ -30,8 +30,8 @@ class Answer:
 
     @property
     def covered(self) -> tuple[str, ...]:
-        first, last = (LINES.index(name) for name in self.series)
-        return LINES[first : last + 1]
+        first, last = (SERIES.index(name) for name in self.series)
+        return SERIES[first : last + 1]
 
 
 EVERY, MIRRORS, LATER, ON_MNESIA = ("3.8", "4.3"), ("3.8", "3.13"), ("4.0", "4.3"), ("3.8", "4.1")
@@ -209,7 +209,7 @@ def page() -> str:
                 for number, answer in enumerate(answers):
                     links = ", ".join(f"[{name}](scenarios.md#{name})" for name in answer.shown_by)
                     heading = "" if number else claim
-                    yield f"| {heading} | {stretches(answer.covered)} | {answer.conclusion} | {answer.observation} | {links} |"
+                    yield f"| {heading} | {format_series(answer.covered)} | {answer.conclusion} | {answer.observation} | {links} |"
 
     return "\n".join(parts()) + "\n"
 

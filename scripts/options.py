@@ -9,7 +9,7 @@ from pathlib import Path
 from pytest_rmqha.agreement import form
 from pytest_rmqha.budgets import BUDGETS
 from pytest_rmqha.objectives import ANOTHER_BOOT, SITUATIONS, Objectives, measures_of
-from pytest_rmqha.runs.settings import KNOBS, Knob
+from pytest_rmqha.runs.settings import OPTIONS, Option
 from pytest_rmqha.session.capabilities import CAPABILITIES
 from pytest_rmqha.session.markers import MARKERS
 
@@ -56,7 +56,7 @@ must be one leader and one VIP holder.
 |---|---|---|"""
 
 
-def row(option: Knob) -> str:
+def row(option: Option) -> str:
     usage = option.option if option.is_flag else f"{option.option}={option.metavar}"
     default = f"`{option.default}`" if option.default else "not set"
     cells = (f"`{usage}`", f"`{option.environment}`", f"`{option.ini}`", default, option.help)
@@ -70,7 +70,7 @@ def format_marker_row(name: str) -> str:
 
 def page() -> str:
     lines = [HEAD, "| option | environment | ini | default | description |", "|---|---|---|---|---|"]
-    lines += [row(option) for option in KNOBS]
+    lines += [row(option) for option in OPTIONS]
     lines += [MARKS, "| marker | description |", "|---|---|"]
     lines += [format_marker_row(name) for name in MARKERS]
     lines += [MARKER_ARGUMENTS.format(capabilities=", ".join(f"`{name}`" for name in CAPABILITIES))]

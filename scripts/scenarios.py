@@ -16,11 +16,11 @@ import pytest
 from pytest_rmqha import catalogue
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.expectations.line import LINES, stretches
+from pytest_rmqha.expectations.line import SERIES, format_series
 from pytest_rmqha.expectations.upgrades import PATHS
 from pytest_rmqha.runs.settings import PROFILES, Settings, resolve
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.selection import why_left_out
+from pytest_rmqha.session.selection import explain_deselection
 from pytest_rmqha.stack.from_settings import configuration, declared_topology
 
 FILE = Path(__file__).resolve().parents[1] / "docs" / "scenarios.md"
@@ -76,9 +76,9 @@ def format_rows(scenario: catalogue.Scenario, tests: Sequence[pytest.Item], stac
     """Yield a row for each test of a scenario. The first row has the anchor that reports link to."""
     for test in tests:
         marks = test.stash[MARKS]
-        runs = [settings for settings, files in stacks if not why_left_out(marks, settings, files, {})]
+        runs = [settings for settings, files in stacks if not explain_deselection(marks, settings, files, {})]
         topologies = ", ".join(dict.fromkeys(settings.topology for settings in runs))
-        series = stretches([settings.version for settings in runs])
+        series = format_series([settings.version for settings in runs])
         kind = f"{marks.kind}, reference" if "reference" in marks.requires else marks.kind
         anchor = f'<a id="{scenario.id}"></a>' if test is tests[0] else ""
         title = scenario.title + (f"<br>`{test.name}`" if len(tests) > 1 else "")
@@ -101,7 +101,7 @@ def format_page(tests: Sequence[pytest.Item], stacks: Stacks) -> str:
 
 def main(arguments: Sequence[str]) -> int:
     file = Path(arguments[0]) if arguments else FILE
-    stacks = [load_reference_stack(topology, series) for topology in shipped.topologies() for series in LINES]
+    stacks = [load_reference_stack(topology, series) for topology in shipped.topologies() for series in SERIES]
     file.write_text(format_page(collect_tests(), stacks), encoding="utf-8")
     print(f"scenarios: {file} written")
     return 0

@@ -20,7 +20,7 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
-from pytest_rmqha.adapters.deferred_signals import put_off
+from pytest_rmqha.adapters.deferred_signals import defer_signals
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.runs.settings import PROFILES
 from scripts.soak_record import SoakRun, append, last_words, next_number, outcomes_of, summary
@@ -65,7 +65,7 @@ def interrupts() -> Iterator[None]:
 def run_for(arguments: list[str], output: Path, longest: float) -> tuple[int, bool, bool]:
     """(exit status, whether it was cut short, whether the soak is to end). A run that is cut short tears its stack down."""
     wanted_end = False
-    with output.open("wb") as log, put_off() as obey_signals:
+    with output.open("wb") as log, defer_signals() as obey_signals:
         running = subprocess.Popen(arguments, cwd=ROOT, stdout=log, stderr=subprocess.STDOUT, start_new_session=True)
         try:
             obey_signals()

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from limits import kept
 
-from pytest_rmqha.checkers.observed import named
+from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.expectations import Expectation, Line, expect_promotion
 from pytest_rmqha.expectations.queues import QueueOutcome
@@ -32,7 +32,7 @@ def survivors_lead(seen, line: Line, *, ends: str = "crash") -> tuple[Verdict, V
         kept(
             name,
             seen.mirror_promoted in seen.mirrors_in_sync_before,
-            f"{took_over}; in sync were {named(seen.mirrors_in_sync_before)}",
+            f"{took_over}; in sync were {format_names(seen.mirrors_in_sync_before)}",
         ),
         kept("another_leader_is_elected", seen.quorum_leader_elected != seen.victim, elected),
     )

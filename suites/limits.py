@@ -16,7 +16,7 @@ from pytest_rmqha.config.diagnosis.differences import find_outlier
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.location import Diagnosis
-from pytest_rmqha.objectives import told_cost
+from pytest_rmqha.objectives import describe_tick_time_cost
 from pytest_rmqha.waiting import Budget
 from pytest_rmqha.workload.history import History
 
@@ -86,7 +86,7 @@ def costing(checker: Checker, tick_time: float) -> Checker:
     @functools.wraps(checker)
     def check(history: History) -> Verdict:
         verdict = checker(history)
-        return at_a_cost(verdict, told_cost(verdict.measured or 0.0, tick_time))
+        return at_a_cost(verdict, describe_tick_time_cost(verdict.measured or 0.0, tick_time))
 
     return check
 

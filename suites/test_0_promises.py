@@ -12,7 +12,7 @@ import pytest
 from experiments.baseline import declared_resources
 from experiments.baseline.balancer_failover import each_balancer_has_its_turn
 from experiments.baseline.healthy_stack import CONNECTIONS, nobody_does_any_harm
-from experiments.baseline.idle_connections import Patience
+from experiments.baseline.idle_connections import IdleClients
 from experiments.baseline.queue_leader_killed import (
     CROWD,
     CROWD_WITHIN,
@@ -24,7 +24,7 @@ from oracle import tried, universal
 from queue_checks import QueueChecks
 
 from pytest_rmqha.checkers.notes import ASSUMPTION, Note, format_count, format_list
-from pytest_rmqha.checkers.observed import named, observed
+from pytest_rmqha.checkers.observed import format_names, observed
 from pytest_rmqha.checkers.patience import idle_client_survives, silent_client_is_noticed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.errors import HarnessError
@@ -43,9 +43,9 @@ BUSIEST_SHARE = 67
 
 
 @pytest.fixture(scope="session")
-def patience(request: pytest.FixtureRequest, rmq_stack: Any) -> Iterator[Patience]:
+def patience(request: pytest.FixtureRequest, rmq_stack: Any) -> Iterator[IdleClients]:
     """Idle and silent clients, opened with the first promise and looked at with the last."""
-    clients = Patience(rmq_stack, silent_for=seconds(objectives_of(request.config)(SILENT_CLIENT, "noticed")))
+    clients = IdleClients(rmq_stack, silent_for=seconds(objectives_of(request.config)(SILENT_CLIENT, "noticed")))
     clients.begin()
     yield clients
     with suppress(HarnessError, KeyError):
@@ -58,10 +58,10 @@ def queues(rmq_stack: Any) -> QueueChecks:
 
 
 @pytest.fixture
-def whole(request: pytest.FixtureRequest, rmq_stack: Any, note: Any) -> declared_resources.Whole:
+def whole(request: pytest.FixtureRequest, rmq_stack: Any, note: Any) -> declared_resources.DeclaredResources:
     tried(not rmq_stack.worn, "the stack was left not whole by an earlier scenario, whose verdict that is")
-    seen = declared_resources.looked_at(rmq_stack, request.config.stash[AGREEMENT].lossy_queues)
-    if not seen.declares_users and not seen.able:
+    seen = declared_resources.inspect_resources(rmq_stack, request.config.stash[AGREEMENT].lossy_queues)
+    if not seen.declares_users and not seen.permitted_users:
         note(
             Note(ASSUMPTION, "the configuration declares no user for applications, so one is assumed to be added later")
         )
@@ -109,8 +109,8 @@ def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(obse
                 blamed(Symptom.MARKED_DOWN),
             )
         )
-    unfair = seen.not_spread(BUSIEST_SHARE)
-    dealt = f"{seen.served} connections were dealt out as {named(seen.by_broker)}"
+    unfair = seen.describe_imbalance(BUSIEST_SHARE)
+    dealt = f"{seen.served} connections were dealt out as {format_names(seen.by_broker)}"
     said = (
         "; ".join((*unfair, dealt)) if unfair else f"{dealt}, each of {seen.brokers - len(seen.waiting)} brokers serves"
     )
@@ -128,10 +128,10 @@ def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(obse
 def test_no_default_login_and_no_open_page_through_the_vip(observe, blamed):
     seen = observe(nobody_does_any_harm)
 
-    tried(seen.knocked, "no door gave an answer")
+    tried(seen.endpoints_answered, "no door gave an answer")
     tried(seen.guest_by_amqp != "unknown", "the broker did not say whether guest may log in by AMQP")
-    open_doors = seen.open_doors
-    said = "; ".join(open_doors) if open_doors else f"{seen.knocked} doors answered, none is open"
+    open_doors = seen.open_endpoints
+    said = "; ".join(open_doors) if open_doors else f"{seen.endpoints_answered} doors answered, none is open"
     judge(
         kept(
             "no_open_doors",
@@ -203,21 +203,24 @@ def test_each_balancer_carries_the_load_when_it_is_its_turn(observe, budget, bla
 
     for turn in seen.turns:
         took = math.inf if turn.taken_after is None else turn.taken_after
-        who, limit = f"{turn.heir} took the VIP ({turn.how} on {turn.struck})", budget.of(BALANCER_FAILOVER, "failover")
+        who, limit = (
+            f"{turn.successor} took the VIP ({turn.how} on {turn.failed})",
+            budget.of(BALANCER_FAILOVER, "failover"),
+        )
         lines = blamed(Symptom.TAKE_OVER, turn.slow_host) if took >= limit.seconds else None
         judge(within("the_vip_is_taken_over", took, limit, who, lines))
         for address, after in turn.others.items():
-            who = f"{turn.heir} took {address} ({turn.how} on {turn.struck})"
+            who = f"{turn.successor} took {address} ({turn.how} on {turn.failed})"
             took = math.inf if after is None else after
-            lines = blamed(Symptom.TAKE_OVER, turn.heir) if took >= limit.seconds else None
+            lines = blamed(Symptom.TAKE_OVER, turn.successor) if took >= limit.seconds else None
             judge(within("each_vip_is_taken_over", took, limit, who, lines))
-        said = f"clients of {turn.heir} were {'' if turn.served else 'not '}served within {with_grace(seconds(10))} of its turn"
+        said = f"clients of {turn.successor} were {'' if turn.served else 'not '}served within {with_grace(seconds(10))} of its turn"
         judge(
             kept(
                 "its_clients_are_served",
                 turn.served,
                 said,
-                None if turn.served else blamed(Symptom.CONNECTIONS_SERVED, turn.heir),
+                None if turn.served else blamed(Symptom.CONNECTIONS_SERVED, turn.successor),
             )
         )
     verify(seen.history, *universal(budget, BALANCER_FAILOVER, blamed))
@@ -230,13 +233,13 @@ def test_a_balancers_return_costs_no_outage_of_its_own(observe, blamed):
     tried(not seen.unseen, seen.unseen)
     count = seen.interrupted_by_return
     cost = f"{count} interruption{'s' if count != 1 else ''}, budget 0"
-    said = f"the return of {seen.turns[0].struck} cost {cost}; it was watched for {seen.watched:g} s"
+    said = f"the return of {seen.turns[0].failed} cost {cost}; it was watched for {seen.watched:g} s"
     judge(
         kept(
             "the_return_interrupts_nobody",
             not count,
             said,
-            blamed(Symptom.RETURN, seen.turns[0].struck) if count else None,
+            blamed(Symptom.RETURN, seen.turns[0].failed) if count else None,
         )
     )
 
@@ -244,7 +247,7 @@ def test_a_balancers_return_costs_no_outage_of_its_own(observe, blamed):
 @pytest.mark.rmq_scenario("G1")
 @experiment(seconds=1)
 def test_an_idle_client_survives_ninety_seconds(patience, blamed):
-    judge(blame(patience.decided(idle_client_survives, SURVIVED), blamed(Symptom.IDLE_CLIENT)))
+    judge(blame(patience.await_verdict(idle_client_survives, SURVIVED), blamed(Symptom.IDLE_CLIENT)))
 
 
 @pytest.mark.rmq_scenario("G2")
@@ -252,7 +255,7 @@ def test_an_idle_client_survives_ninety_seconds(patience, blamed):
 def test_a_client_that_falls_silent_is_noticed(patience, budget, blamed):
     judge(
         blame(
-            patience.decided(silent_client_is_noticed, budget.of(SILENT_CLIENT, "noticed")),
+            patience.await_verdict(silent_client_is_noticed, budget.of(SILENT_CLIENT, "noticed")),
             blamed(Symptom.SILENT_CLIENT),
         )
     )
@@ -283,12 +286,12 @@ def everything_is_whole(seen, blamed):
         observed(
             "members_are_whole",
             not alone,
-            f"members as each node sees them: {named({n: len(p) for n, p in seen.members.items()})}, each has to see all",
+            f"members as each node sees them: {format_names({n: len(p) for n, p in seen.members.items()})}, each has to see all",
         ),
     )
     if seen.declared:
         found = gone if missing else f"all {seen.declared} of them, on each node"
         judge(kept("declared_things_are_there", not missing, found, blamed(Symptom.DECLARED_THINGS)))
     if seen.declares_users:
-        found = f"{format_count(len(seen.able), 'user')} of the configuration with permissions in a vhost, 1 is needed"
-        judge(kept("somebody_can_log_in", seen.able, found, blamed(Symptom.LOGINS)))
+        found = f"{format_count(len(seen.permitted_users), 'user')} of the configuration with permissions in a vhost, 1 is needed"
+        judge(kept("somebody_can_log_in", seen.permitted_users, found, blamed(Symptom.LOGINS)))

@@ -28,9 +28,9 @@ from experiments.node_failure.unacknowledged_messages import (
 )
 from experiments.probes.unreplicated_queues import (
     ACCEPTED,
-    ANEW,
+    AFTER_REDECLARE,
     DURABLE,
-    FLEETING,
+    NON_DURABLE,
     PERSISTENT,
     VANISHING,
     is_out_of_reach,
@@ -39,10 +39,10 @@ from experiments.workloads.unacknowledged_batch import BATCH
 from limits import at_a_cost, kept, within
 from oracle import tried, universal
 
-from pytest_rmqha.checkers.observed import loss_is_seen, named, observed
+from pytest_rmqha.checkers.observed import format_names, loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.objectives import BROKER_FREEZE, BROKER_KILL, told_hold
+from pytest_rmqha.objectives import BROKER_FREEZE, BROKER_KILL, describe_consumer_timeout_cost
 
 pytestmark = pytest.mark.rmq_requires("majority", "vip")
 blamed = limits.blamed
@@ -103,7 +103,7 @@ def test_an_unmirrored_durable_queue_is_out_of_reach_until_its_killed_home_retur
     assert is_out_of_reach(seen.plain_redeclared, may_be_silent=not line.answers_for_dead_homes), seen.plain_redeclared
     tried(seen.plain_persistent_before, "the unmirrored queue was empty")
     wanted, left = seen.plain_persistent_before, seen.plain_counts_after
-    counts = f"messages in it by each node's count: {named(left)}; {wanted} had to be"
+    counts = f"messages in it by each node's count: {format_names(left)}; {wanted} had to be"
     judge(kept("what_its_home_kept_is_there_again", left == dict.fromkeys(left, wanted), counts))
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))
 
@@ -129,15 +129,18 @@ def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(observe
 def test_a_queue_works_through_a_node_that_is_not_its_home_and_the_price_is_measured(observe, budget, blamed):
     seen = observe(a_followers_node_is_killed)
 
-    for passage in seen.passages:
-        tried(passage.peers == {passage.address}, f"{passage} went through {named(passage.peers)}")
-    elsewhere = [p for p in seen.passages if not p.is_home]
-    tried(elsewhere and len(elsewhere) * 2 == len(seen.passages), "each queue has to be measured at home and elsewhere")
+    for passage in seen.measurements:
+        tried(passage.peers == {passage.address}, f"{passage} went through {format_names(passage.peers)}")
+    elsewhere = [p for p in seen.measurements if not p.is_home]
+    tried(
+        elsewhere and len(elsewhere) * 2 == len(seen.measurements),
+        "each queue has to be measured at home and elsewhere",
+    )
     judge(
         observed(
             "a_queue_works_through_any_node",
-            all(p.confirmed == p.delivered == MESSAGES for p in seen.passages),
-            f"{MESSAGES} messages each, published and consumed: {', '.join(map(str, seen.passages))}",
+            all(p.confirmed == p.delivered == MESSAGES for p in seen.measurements),
+            f"{MESSAGES} messages each, published and consumed: {', '.join(map(str, seen.measurements))}",
         )
     )
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))
@@ -189,7 +192,7 @@ def test_the_next_in_line_takes_over_when_the_broker_of_a_single_active_consumer
     tried(queue.delivered_before, "the consumer on the killed broker had not been the active one")
     allowed = budget.of(BROKER_KILL, "delivery").seconds + queue.timeout
     verdict = within("the_next_in_line_takes_over", queue.after, allowed, "the next consumer in line had everything")
-    judge(at_a_cost(verdict, told_hold(queue.timeout)))
+    judge(at_a_cost(verdict, describe_consumer_timeout_cost(queue.timeout)))
 
 
 @pytest.mark.rmq_scenario("N10")
@@ -228,18 +231,21 @@ def test_stopping_the_app_hands_the_queues_over_while_the_node_stays_reachable(o
 def only_what_is_durable_and_persistent_outlives_its_homes_absence(seen, line):
     home, away, after, delivered = seen.home, seen.away, seen.after, seen.delivered
 
-    queues = (DURABLE, FLEETING) if line.allows_transient_queues else (DURABLE,)
+    queues = (DURABLE, NON_DURABLE) if line.allows_transient_queues else (DURABLE,)
     tried(seen.parked.copies == {queue: {home} for queue in queues}, f"copies before: {seen.parked.copies}")
-    for answer in (away.asked, away.redeclared):
+    for answer in (away.passive_response, away.redeclared):
         assert is_out_of_reach(answer, may_be_silent=not line.answers_for_dead_homes), answer
-    if FLEETING in queues:
-        assert away.fleeting_redeclared == ACCEPTED, away.fleeting_redeclared
-        assert away.fleeting_home not in (None, home), f"declared anew on {away.fleeting_home}"
+    if NON_DURABLE in queues:
+        assert away.non_durable_redeclared == ACCEPTED, away.non_durable_redeclared
+        assert away.non_durable_home not in (None, home), f"declared anew on {away.non_durable_home}"
     assert set(after.counts.values()) == {PERSISTENT}, f"counts afterwards: {after.counts}"
-    assert after.copies == {home}, f"copies afterwards: {named(after.copies)}"
-    expected = dict.fromkeys(VANISHING, 0) | {"durable.persistent": PERSISTENT, "fleeting.anew": ANEW}
+    assert after.copies == {home}, f"copies afterwards: {format_names(after.copies)}"
+    expected = dict.fromkeys(VANISHING, 0) | {
+        "durable.persistent": PERSISTENT,
+        "nondurable.redeclared": AFTER_REDECLARE,
+    }
     expected = {
-        stream: count for stream, count in expected.items() if stream.startswith("durable") or FLEETING in queues
+        stream: count for stream, count in expected.items() if stream.startswith("durable") or NON_DURABLE in queues
     }
     assert delivered == expected, f"delivered: {delivered}"
 

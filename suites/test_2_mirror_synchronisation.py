@@ -22,14 +22,14 @@ from experiments.mirroring.restarts import (
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from experiments.node_failure.unacknowledged_messages import (
     AFTER,
-    GONE_FOR_GOOD,
     HALF,
+    SETTLED_STREAMS,
     the_leaders_node_is_killed_under_unsettled_messages,
 )
 from oracle import tried, universal
 
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost
-from pytest_rmqha.checkers.observed import loss_is_seen, named, observed
+from pytest_rmqha.checkers.observed import format_names, loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.objectives import BROKER_KILL
 
@@ -70,7 +70,7 @@ def test_a_queue_with_exactly_two_replicas_gets_a_new_unsynced_mirror_when_its_m
     assert seen.victim not in seen.two_replicas_during and len(seen.two_replicas_during) == 2
     new = seen.two_replicas_during - seen.two_replicas_before
     assert new and not new & seen.two_in_sync_during, (
-        f"new mirror {named(new)}, in sync at once: {named(seen.two_in_sync_during)}"
+        f"new mirror {format_names(new)}, in sync at once: {format_names(seen.two_in_sync_during)}"
     )
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))
 
@@ -96,12 +96,12 @@ def test_the_same_two_restarts_keep_everything_when_the_queue_synchronises_by_it
 def test_replicas_follow_a_policy_that_is_set_changed_and_removed_under_load(observe, budget, blamed):
     seen = observe(mirroring_policies_are_set_changed_and_removed)
 
-    tried(seen.before.members == {seen.home}, f"before any policy the queue was on {named(seen.before.members)}")
-    assert len(seen.at_birth.members) == 2, f"born under exactly 2: {named(seen.at_birth.members)}"
+    tried(seen.before.members == {seen.home}, f"before any policy the queue was on {format_names(seen.before.members)}")
+    assert len(seen.at_birth.members) == 2, f"born under exactly 2: {format_names(seen.at_birth.members)}"
     of_queues = [{step: replicas[q] for step, replicas in seen.replicas.items()} for q in (OLD, NEW)]
     for replicas in (*of_queues, seen.born):
         members = {step: found.members for step, found in replicas.items()}
-        assert members["all"] == seen.everybody
+        assert members["all"] == seen.all_nodes
         assert len(members["exactly 2"]) == 2
         assert members["nodes with the leader"] == {seen.home, seen.third}
         assert members["nodes without the leader"] == {seen.second, seen.third}
@@ -119,19 +119,22 @@ def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(observe, budget,
     seen = observe(the_leaders_node_is_killed_under_unsettled_messages)
     pair = seen.misnamed
 
-    tried(MISMATCHED_POLICY in pair.policies_in_vhost, f"policies there: {named(pair.policies_in_vhost)}")
+    tried(MISMATCHED_POLICY in pair.policies_in_vhost, f"policies there: {format_names(pair.policies_in_vhost)}")
     tried(
         pair.policy_in_force[NAMED] == MISMATCHED_POLICY, f"the twin's policy: {pair.policy_in_force[NAMED] or 'none'}"
     )
-    tried(len(pair.copies[NAMED]) == 3 and pair.twin_led_by != seen.victim, f"the twin has {named(pair.copies[NAMED])}")
+    tried(
+        len(pair.copies[NAMED]) == 3 and pair.matched_queue_leader != seen.victim,
+        f"the twin has {format_names(pair.copies[NAMED])}",
+    )
     judge(
         observed(
             "a_policy_that_matches_nothing_mirrors_nothing",
             not pair.policy_in_force[MISNAMED]
             and pair.copies[MISNAMED] == {seen.victim}
-            and "down or inaccessible" in pair.asked,
+            and "down or inaccessible" in pair.passive_response,
             f"{MISNAMED}: policy {pair.policy_in_force[MISNAMED] or 'none'}, copies on {', '.join(pair.copies[MISNAMED])}; "
-            f"with {seen.victim} dead a client is told: {pair.asked}; its twin {NAMED} was led by {pair.twin_led_by}",
+            f"with {seen.victim} dead a client is told: {pair.passive_response}; its twin {NAMED} was led by {pair.matched_queue_leader}",
         )
     )
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))
@@ -147,5 +150,5 @@ def test_what_was_acknowledged_or_purged_does_not_come_back_from_a_promoted_mirr
     tried(settled.acked == HALF, f"{settled.acked} of {HALF} messages were acknowledged")
     assert settled.kept_delivered_while_away == HALF
     assert settled.after_purge_delivered_while_away == AFTER
-    assert settled.came_back == dict.fromkeys(GONE_FOR_GOOD, 0), f"came back: {settled.came_back}"
+    assert settled.came_back == dict.fromkeys(SETTLED_STREAMS, 0), f"came back: {settled.came_back}"
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))

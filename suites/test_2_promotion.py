@@ -19,7 +19,7 @@ from experiments.mirroring.unsynced_mirrors import (
 from experiments.probes.unreplicated_queues import is_out_of_reach
 from oracle import lost_of, tried
 
-from pytest_rmqha.checkers.observed import loss_is_seen, named, observed
+from pytest_rmqha.checkers.observed import format_names, loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge
 
 pytestmark = [pytest.mark.rmq_requires("two_nodes", "vip", "mirrors"), pytest.mark.rmq_profile("weekly")]
@@ -28,23 +28,23 @@ pytestmark = [pytest.mark.rmq_requires("two_nodes", "vip", "mirrors"), pytest.ma
 def was_behind(seen: Unsynced, filled: int) -> None:
     confirmed = seen.stream.confirmed.count()
     tried(confirmed == filled, f"{confirmed} of {filled} messages were confirmed")
-    tried(not seen.in_sync, f"in sync before the strike: {named(seen.in_sync)}")
+    tried(not seen.in_sync, f"in sync before the strike: {format_names(seen.in_sync)}")
 
 
 def promoted_at_a_loss(seen: Unsynced, filled: int = FILLED) -> tuple[Verdict, ...]:
     was_behind(seen, filled)
-    led = f"led by {seen.heir or 'nobody'} while its master was away"
-    return observed("an_empty_mirror_leads", seen.heir, led), loss_is_seen(seen.stream, filled)
+    led = f"led by {seen.new_leader or 'nobody'} while its master was away"
+    return observed("an_empty_mirror_leads", seen.new_leader, led), loss_is_seen(seen.stream, filled)
 
 
 def out_of_reach_and_kept(seen: Unsynced, filled: int = FILLED) -> tuple[Verdict, ...]:
     """Silence is the answer here, so the broker has to be heard about another queue."""
     was_behind(seen, filled)
-    tried(seen.is_heard, "no broker answered for any queue, one that is led among them")
-    led = f"led by {seen.heir or 'nobody'} while its master was away, and a broker said: {seen.answer}"
+    tried(seen.control_answered, "no broker answered for any queue, one that is led among them")
+    led = f"led by {seen.new_leader or 'nobody'} while its master was away, and a broker said: {seen.answer}"
     lost, refused = lost_of(seen.stream), is_out_of_reach(seen.answer, may_be_silent=True)
     return (
-        observed("nobody_leads_it", seen.heir is None and refused, led),
+        observed("nobody_leads_it", seen.new_leader is None and refused, led),
         observed("everything_is_there_afterwards", not lost, f"{lost} of {filled} messages were lost"),
     )
 

@@ -14,7 +14,7 @@ from experiments.partitions.cuts import (
     the_link_of_a_pair_is_cut,
 )
 from experiments.partitions.degraded_links import (
-    LONGER_THAN_ANY_TICK,
+    TICK_TIME_FACTOR,
     a_brokers_connections_to_its_peers_end,
     every_link_gets_200_ms_of_latency,
     what_one_broker_says_to_another_is_swallowed,
@@ -34,7 +34,7 @@ from limits import kept, within
 from oracle import keeping, lost_of, tried, universal
 
 from pytest_rmqha.checkers.availability import new_connections_are_served_within
-from pytest_rmqha.checkers.observed import loss_is_seen, named, observed
+from pytest_rmqha.checkers.observed import format_names, loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.expectations import PartitionOutcome, expect_partial_partition
 from pytest_rmqha.expectations.problems import Symptom
@@ -158,7 +158,7 @@ def test_a_mirrored_queue_loses_no_confirmed_message_in_a_partial_partition(obse
 def judge_partial_partition(seen, budget, blamed, line, lines):
     expected = expect_partial_partition(line, seen.strategy)
     goes_on = expected.outcome == PartitionOutcome.SERVES
-    paused = f"paused: {named(seen.paused, 'nobody')}, cut from each other: {named(seen.cut)}"
+    paused = f"paused: {format_names(seen.paused, 'nobody')}, cut from each other: {format_names(seen.cut)}"
     said = paused + in_words(expected, line)
     judge(
         kept("a_cut_pair_goes_on", not seen.paused, said, lines)
@@ -174,10 +174,10 @@ def judge_partial_partition(seen, budget, blamed, line, lines):
 def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(observe, budget, blamed):
     seen = observe(every_link_gets_200_ms_of_latency)
 
-    tried(seen.held_for > seen.tick_time * LONGER_THAN_ANY_TICK, f"slow for {seen.held_for:.1f} s only")
+    tried(seen.held_for > seen.tick_time * TICK_TIME_FACTOR, f"slow for {seen.held_for:.1f} s only")
     tried(0 < seen.confirm_before < SLOWED, f"the median confirm took {seen.confirm_before:.3f} s before the latency")
     tried(seen.confirm_during > SLOWED, f"the median confirm took {seen.confirm_during:.3f} s with the latency")
-    tried(seen.looks >= 6, f"{seen.looks} views were answered, {seen.unanswered} were not")
+    tried(seen.polls >= 6, f"{seen.polls} views were answered, {seen.unanswered} were not")
     lines, moved = blamed(Symptom.PARTITION), (seen.leaders_before["ha.load"], seen.leaders_after["ha.load"])
     missed = f"{len(seen.missed)} times somebody was missed, budget 0: {seen.missed[:5]}"
     elections = f"{seen.elections} Raft terms passed in {seen.held_for:.0f} s, budget 1"
@@ -196,15 +196,18 @@ def test_when_one_broker_hears_another_no_more_the_third_stays_and_everybody_is_
 ):
     seen = observe(what_one_broker_says_to_another_is_swallowed)
 
-    for link, toxics in seen.swallowed.items():
+    for link, toxics in seen.toxics.items():
         tried(toxics and len(set(toxics)) == 1, f"{link} was to swallow one direction and has {toxics}")
-    tried(len(set(seen.swallowed.values())) == 2, f"both links swallow the same stream: {seen.swallowed}")
-    lines, said = blamed(Symptom.PARTITION), f"paused: {named(seen.paused, 'nobody')}, {seen.third} was not cut off"
+    tried(len(set(seen.toxics.values())) == 2, f"both links swallow the same stream: {seen.toxics}")
+    lines, said = (
+        blamed(Symptom.PARTITION),
+        f"paused: {format_names(seen.paused, 'nobody')}, {seen.third} was not cut off",
+    )
     if line.has_partition_strategies:
         in_time = budget.of(SILENT_PARTITION, "noticed")
         judge(within("a_one_way_cut_is_noticed", seen.noticed_after, in_time, "the cut was noticed", lines))
     judge(
-        kept("the_third_stays", seen.paused <= {seen.speaker, seen.listener}, said, lines),
+        kept("the_third_stays", seen.paused <= {seen.sender, seen.receiver}, said, lines),
         within("served_again", seen.served_again_after, budget.of(SILENT_PARTITION, "recovery"), SERVED_AGAIN, lines),
     )
     verify(seen.history, *keeping(blamed))

@@ -12,7 +12,7 @@ from experiments.partitions.strategies import (
 )
 from oracle import tried
 
-from pytest_rmqha.checkers.observed import loss_is_seen, named, observed
+from pytest_rmqha.checkers.observed import format_names, loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge
 
 pytestmark = [
@@ -22,7 +22,7 @@ pytestmark = [
 
 
 def confirmed_in_vain(seen: Healed) -> Verdict:
-    tried(seen.confirmed_while_cut, f"the losing side confirmed nothing while {seen.heir} led, too")
+    tried(seen.confirmed_while_cut, f"the losing side confirmed nothing while {seen.new_leader} led, too")
     return loss_is_seen(seen.pinned, 1)
 
 
@@ -36,7 +36,7 @@ def test_a_cluster_that_ignores_a_cut_stays_split_until_one_side_is_restarted_an
         observed(
             "it_stays_split",
             split and all(split.values()),
-            f"with the links whole again, partitioned from: {named(split)}",
+            f"with the links whole again, partitioned from: {format_names(split)}",
         ),
         confirmed_in_vain(seen.sides),
     )
@@ -59,5 +59,5 @@ def test_autoheal_lets_a_single_broker_win_that_has_most_clients(observe):
 def test_two_healthy_brokers_pause_when_the_only_listed_one_dies(observe):
     seen = observe(the_only_listed_broker_is_killed)
 
-    refused = f"{seen.victim} was killed; refusing clients: {named(seen.refusing)}"
+    refused = f"{seen.victim} was killed; refusing clients: {format_names(seen.refusing)}"
     judge(observed("the_majority_pauses", seen.others <= seen.refusing, refused))

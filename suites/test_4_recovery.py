@@ -15,7 +15,7 @@ from experiments.restart.forced_boot import (
 )
 from experiments.restart.forced_boot import MESSAGES as PARKED
 from experiments.restart.interrupted_boot import a_broker_is_killed_twice_while_it_boots
-from experiments.restart.start_alone import withheld
+from experiments.restart.start_alone import extend_by_watch_time
 from experiments.restart.wrong_order import (
     TRIES,
     each_start_is_waited_for_in_the_order_of_the_stop,
@@ -24,7 +24,7 @@ from experiments.restart.wrong_order import (
 from limits import kept, within
 from oracle import BOOTED_AGAIN, keeping, tried, universal
 
-from pytest_rmqha.checkers.observed import named, observed
+from pytest_rmqha.checkers.observed import format_names, observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BROKER_KILL, COLD_START, REJOIN
@@ -46,9 +46,13 @@ def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(observe):
     seen = observe(the_first_stopped_starts_alone_and_gives_up)
 
     gave_up = seen.gave_up
-    judge(observed("alone_it_gives_up", gave_up.tries >= TRIES and gave_up.said and not gave_up.served, str(gave_up)))
-    left = f"messages left by queue once the others were there: {named(seen.left)}; {named(seen.owed)} had to be"
-    judge(observed("nothing_is_lost_by_it", bool(seen.left) and seen.left == seen.owed, left))
+    judge(
+        observed(
+            "alone_it_gives_up", gave_up.tries >= TRIES and gave_up.logged_failure and not gave_up.served, str(gave_up)
+        )
+    )
+    left = f"messages left by queue once the others were there: {format_names(seen.left)}; {format_names(seen.expected)} had to be"
+    judge(observed("nothing_is_lost_by_it", bool(seen.left) and seen.left == seen.expected, left))
     verify(seen.history, *keeping())
 
 
@@ -63,10 +67,10 @@ def test_brokers_started_in_the_order_of_the_stop_serve_nobody_before_the_last_o
     waited = all(wait.waited for wait in seen.waits) and not seen.served_together
     judge(kept("each_waits_for_the_last_one", waited, said, blamed(Symptom.FORMED)))
     boot = budget.of(COLD_START, "boot")
-    judge(within("whole_again", seen.whole_after, boot, "the cluster was whole", blamed(Symptom.FORMED)))
-    left = f"messages left by queue: {named(seen.left)}; exactly {named(seen.owed)} had to be"
-    judge(kept("persistent_messages_are_left", seen.left == seen.owed, left, blamed(Symptom.FORMED)))
-    stall = withheld(budget.of(COLD_START, "publishing"), *seen.waits)
+    judge(within("whole_again", seen.healthy_after, boot, "the cluster was whole", blamed(Symptom.FORMED)))
+    left = f"messages left by queue: {format_names(seen.left)}; exactly {format_names(seen.expected)} had to be"
+    judge(kept("persistent_messages_are_left", seen.left == seen.expected, left, blamed(Symptom.FORMED)))
+    stall = extend_by_watch_time(budget.of(COLD_START, "publishing"), *seen.waits)
     verify(seen.history, *universal(budget, COLD_START, blamed, stall=stall))
 
 
@@ -78,7 +82,7 @@ def test_a_broker_that_is_forced_to_boot_makes_the_cluster_forget_what_came_afte
     seen = observe(the_first_stopped_is_forced_to_boot)
 
     tried(set(seen.confirmed.values()) == {MESSAGES}, f"confirmed before: {seen.confirmed}, {MESSAGES} each were sent")
-    tried(len(seen.knew_before) == 2, f"the later queue was known to {named(seen.knew_before)} only")
+    tried(len(seen.knew_before) == 2, f"the later queue was known to {format_names(seen.knew_before)} only")
     came_up = "not" if seen.alone.after is None else f"after {seen.alone.after:.0f} s"
     later = "gone with its queue" if seen.left[LATE] is None else f"{seen.left[LATE]} of {MESSAGES} there"
     judge(
@@ -98,7 +102,7 @@ def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(observe, 
         not any(seen.served), f"{seen.victim} had opened {[sorted(ports) for ports in seen.served]} when it was killed"
     )
     recovery = budget.of(REJOIN, "recovery")
-    judge(within("joined_again", seen.whole_after, recovery, f"{seen.victim} was a full member again"))
+    judge(within("joined_again", seen.healthy_after, recovery, f"{seen.victim} was a full member again"))
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))
 
 

@@ -8,7 +8,7 @@ from experiments.restart.durability import KEPT, Objects, kept_by
 from experiments.restart.single_node import (
     PERSISTENT,
     TRANSIENT,
-    Seen,
+    SingleNodeRestart,
     the_only_broker_is_killed,
     the_only_broker_is_restarted,
     the_only_broker_is_stopped,
@@ -16,7 +16,7 @@ from experiments.restart.single_node import (
 )
 from oracle import tried, universal
 
-from pytest_rmqha.checkers.observed import named, observed
+from pytest_rmqha.checkers.observed import format_names, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.objectives import COLD_START
 
@@ -59,7 +59,7 @@ def test_a_restarted_single_broker_keeps_durable_objects_and_persistent_messages
     verify(seen.history, *universal(budget, COLD_START, blamed))
 
 
-def what_it_keeps(seen: Seen, durable: Objects = KEPT) -> tuple[Verdict, ...]:
+def what_it_keeps(seen: SingleNodeRestart, durable: Objects = KEPT) -> tuple[Verdict, ...]:
     """B12's table for one broker: objects, messages, and that the queues run. No verdict where one was not there before.
 
     What lay in the queue that is not durable is gone with its queue, of which ``objects_kept`` speaks.
@@ -70,11 +70,14 @@ def what_it_keeps(seen: Seen, durable: Objects = KEPT) -> tuple[Verdict, ...]:
         "persistent.quorum": (PERSISTENT, PERSISTENT),
         "transient.quorum": (TRANSIENT, TRANSIENT),
     }
-    objects = 8 if seen.fleeting_queue else 5
-    tried(len(seen.objects_before) == objects and seen.objects_before > KEPT, f"it had {named(seen.objects_before)}")
+    objects = 8 if seen.non_durable_queue else 5
+    tried(
+        len(seen.objects_before) == objects and seen.objects_before > KEPT,
+        f"it had {format_names(seen.objects_before)}",
+    )
     due_before = {stream: confirmed for stream, (confirmed, _) in wanted.items()}
-    if seen.fleeting_queue:
-        due_before["persistent.fleeting"] = PERSISTENT
+    if seen.non_durable_queue:
+        due_before["persistent.nondurable"] = PERSISTENT
     for stream, confirmed in due_before.items():
         tried(
             seen.arrived[stream][0] == confirmed, f"{seen.arrived[stream][0]} of {confirmed} of {stream} were confirmed"
@@ -86,13 +89,13 @@ def what_it_keeps(seen: Seen, durable: Objects = KEPT) -> tuple[Verdict, ...]:
         observed(
             "objects_kept",
             seen.objects_after == durable,
-            f"objects {named(seen.objects_after)}; {named(durable)} had to be",
+            f"objects {format_names(seen.objects_after)}; {format_names(durable)} had to be",
         ),
         observed("messages_kept", kept == due, f"kept {kept}; it had to be {due}"),
         observed(
             "every_queue_runs",
             not (missing := seen.durable - running),
-            f"running {named(running)}"
-            + (f"; not running {named(missing)}, of states {named(seen.states)}" if missing else ""),
+            f"running {format_names(running)}"
+            + (f"; not running {format_names(missing)}, of states {format_names(seen.states)}" if missing else ""),
         ),
     )

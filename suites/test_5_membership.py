@@ -19,11 +19,11 @@ from experiments.membership.rejoin import (
 )
 from experiments.membership.vhosts import the_vhost_next_door_is_struck
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
-from experiments.restart.whole_cluster import Seen, the_last_stopped_starts_first
+from experiments.restart.whole_cluster import ClusterRestart, the_last_stopped_starts_first
 from limits import within
 from oracle import BOOTED_AGAIN, tried, universal
 
-from pytest_rmqha.checkers.observed import named, observed
+from pytest_rmqha.checkers.observed import format_names, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.objectives import BROKER_KILL, FAULT_ELSEWHERE, REJOIN
 
@@ -61,7 +61,7 @@ def test_a_cluster_name_is_the_same_on_every_node_and_through_the_vip_after_a_re
     judge(one_cluster_name(seen))
 
 
-def one_cluster_name(seen: Seen) -> Verdict:
+def one_cluster_name(seen: ClusterRestart) -> Verdict:
     """All say the name that was set, or, where the configuration has one that each boot sets again, that one."""
     set_to, *names = seen.names
     tellers = seen.brokers + seen.management_at_the_vip
@@ -70,7 +70,7 @@ def one_cluster_name(seen: Seen) -> Verdict:
     return observed(
         "one_cluster_name",
         len(names) == tellers and len(set(names)) == 1 and wanted.issuperset(names),
-        f"set {set_to}{rule}; {seen.brokers} nodes {'and the VIP ' if seen.management_at_the_vip else ''}say {named({name or 'nothing' for name in names})}",
+        f"set {set_to}{rule}; {seen.brokers} nodes {'and the VIP ' if seen.management_at_the_vip else ''}say {format_names({name or 'nothing' for name in names})}",
     )
 
 
@@ -80,16 +80,16 @@ def one_cluster_name(seen: Seen) -> Verdict:
 def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(observe, budget, blamed, line):
     seen = observe(a_broker_leaves_by_reset_and_is_joined_again_by_hand)
 
-    remaining = seen.everybody - {seen.leaver}
+    remaining = seen.all_nodes - {seen.leaver}
     tried(
-        all(copies == seen.everybody for copies in seen.copies_before.values()), "a queue had too few replicas at first"
+        all(copies == seen.all_nodes for copies in seen.copies_before.values()), "a queue had too few replicas at first"
     )
     alone = {seen.leaver} if line.forms_alone_in_time else set()
-    tried(seen.alone == alone, f"before it was joined {seen.leaver} had {named(seen.alone)} running")
+    tried(seen.alone == alone, f"before it was joined {seen.leaver} had {format_names(seen.alone)} running")
     assert seen.members_while_out == dict.fromkeys(seen.members_while_out, remaining)
     assert seen.copies_while_out == dict.fromkeys(seen.copies_while_out, remaining)
-    assert len(seen.members_after) == len(seen.everybody)
-    assert seen.members_before == seen.members_after == dict.fromkeys(seen.members_after, seen.everybody)
+    assert len(seen.members_after) == len(seen.all_nodes)
+    assert seen.members_before == seen.members_after == dict.fromkeys(seen.members_after, seen.all_nodes)
     assert seen.copies_after == seen.copies_before, f"replicas {seen.copies_after}, before {seen.copies_before}"
     judge(
         within("joined_again", seen.joined_after, budget.of(REJOIN, "recovery"), "the broker was a full member again")
@@ -106,14 +106,14 @@ def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(observe, bu
 def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(observe, budget, blamed):
     seen = observe(a_broker_comes_back_with_another_cookie)
 
-    assert seen.said, "no peer said that it refused the broker"
-    assert all(seen.stranger not in peers for peers in seen.running.values()), f"running with it: {seen.running}"
+    assert seen.refusals, "no peer said that it refused the broker"
+    assert all(seen.outsider not in peers for peers in seen.running.values()), f"running with it: {seen.running}"
     assert all(len(peers) == len(seen.running) for peers in seen.running.values()), (
         f"its peers lost each other: {seen.running}"
     )
-    out = seen.kept_out
-    assert not out.served, f"the broker serves on {named(out.served)} although its peers refuse it"
-    tried(out.is_certain, f"the broker was looked at {out.looks} times, for {out.lasted:.0f} s after its start")
+    out = seen.exclusion
+    assert not out.served, f"the broker serves on {format_names(out.served)} although its peers refuse it"
+    tried(out.is_certain, f"the broker was looked at {out.polls} times, for {out.lasted:.0f} s after its start")
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))
 
 
@@ -143,7 +143,7 @@ def test_a_broker_that_is_to_join_a_misspelt_host_is_refused_with_a_reason(obser
 
     code, text = seen.misspelt
     why = reason_of(text)
-    told = f"rabbitmqctl join_cluster {seen.nobody} ended with {code}: {why or ' '.join(text.split())}"
+    told = f"rabbitmqctl join_cluster {seen.unknown_node} ended with {code}: {why or ' '.join(text.split())}"
     judge(observed("a_misspelt_host_is_refused_with_a_reason", code != 0 and why, told))
 
 
@@ -169,7 +169,9 @@ def test_a_reset_takes_what_only_that_broker_had_from_the_whole_cluster(observe)
     before, after = seen.queues_on_it
     tried(before >= len(seen.confirmed), f"{seen.leaver} knew {before} queues before its reset")
     gone = seen.left[ALONE] is None and seen.left_after[ALONE] is None
-    there = f"there while it was out: {named(seen.left)}; once it had joined again: {named(seen.left_after)}"
+    there = (
+        f"there while it was out: {format_names(seen.left)}; once it had joined again: {format_names(seen.left_after)}"
+    )
     if after is not None:
         blank = f"{seen.leaver} knew {before} queues before its reset, {after} after"
         judge(observed("the_broker_is_blank", after == 0, blank))
@@ -188,7 +190,9 @@ def test_what_happens_in_one_vhost_does_not_reach_the_load_in_another(observe, b
     assert "refused for user" in seen.refused.lower() or "access_refused" in seen.refused.lower(), (
         f"without permissions: {seen.refused}"
     )
-    assert seen.strayed == 0, f"{seen.strayed} of {seen.parked} messages for next door came to this vhost's consumer"
+    assert seen.misrouted == 0, (
+        f"{seen.misrouted} of {seen.parked} messages for next door came to this vhost's consumer"
+    )
     assert seen.arrived == seen.parked, f"{seen.arrived} of {seen.parked} messages came to the consumer next door"
     assert not seen.disturbed, f"cut off by what happened next door: {seen.disturbed}"
     verify(seen.history, *universal(budget, FAULT_ELSEWHERE, blamed))

@@ -24,7 +24,7 @@ from experiments.membership.ram_nodes import (
 )
 from oracle import tried, universal
 
-from pytest_rmqha.checkers.observed import named, observed
+from pytest_rmqha.checkers.observed import format_names, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.objectives import BROKER_KILL
 
@@ -88,7 +88,7 @@ def test_a_ram_node_that_starts_first_can_not_boot_and_says_so(observe):
     seen = observe(everybody_goes_down_after_a_disc_node)
 
     alone = seen.ram_alone
-    judge(observed("a_ram_node_can_not_stand_alone", alone.said and not alone.served, str(alone)))
+    judge(observed("a_ram_node_can_not_stand_alone", alone.logged_failure and not alone.served, str(alone)))
 
 
 @pytest.mark.rmq_profile("weekly")
@@ -101,7 +101,9 @@ def test_a_ram_node_becomes_a_disc_node_and_back_and_what_others_have_is_kept(ob
     judge(
         observed("its_type_changes", told == (RAM, DISC, RAM), f"{seen.changed} was a {', a '.join(told)} node"),
         observed(
-            "the_others_stay", seen.after == seen.before, f"types {named(seen.after)}, before {named(seen.before)}"
+            "the_others_stay",
+            seen.after == seen.before,
+            f"types {format_names(seen.after)}, before {format_names(seen.before)}",
         ),
         observed("replicated_messages_are_kept", seen.left[REPLICATED] == MESSAGES, kept),
     )
@@ -128,7 +130,10 @@ def test_a_change_of_type_is_a_reset_and_loses_what_only_that_broker_had(observe
 def test_a_durable_queue_on_a_ram_node_keeps_persistent_messages_and_ram_nodes_serve_clients(observe, budget, blamed):
     seen = observe(the_ram_node_of_a_queue_restarts)
 
-    tried(seen.served_by == {seen.front}, f"the load was served by {named(seen.served_by)}, not by {seen.front} alone")
+    tried(
+        seen.served_by == {seen.front},
+        f"the load was served by {format_names(seen.served_by)}, not by {seen.front} alone",
+    )
     left = f"{seen.left} of {seen.before} messages were left, the {PERSISTENT} persistent ones had to be"
     judge(observed("a_ram_node_keeps_persistent_messages", seen.left == PERSISTENT, left))
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))
@@ -172,7 +177,7 @@ def what_was_declared_is_everywhere(seen) -> Verdict:
 def what_is_left(seen, late: int | None) -> tuple[Verdict, ...]:
     """Of both queues, once the whole cluster was down; ``late``: what has to be there of the one that the dead disc node never knew."""
     tried(set(seen.confirmed.values()) == {SENT}, f"confirmed before: {seen.confirmed}, {SENT} each were sent")
-    said = f"messages left (None: with their queue gone): {named(seen.left)}; types {named(seen.types)}"
+    said = f"messages left (None: with their queue gone): {format_names(seen.left)}; types {format_names(seen.types)}"
     return (
         observed("what_the_disc_node_knew_is_kept", seen.left[EARLY] == SENT, said),
         observed(

@@ -25,7 +25,7 @@ from limits import blame, kept, within
 from oracle import keeping, tried, universal
 
 from pytest_rmqha.checkers.availability import new_connections_are_served_within
-from pytest_rmqha.checkers.observed import named, observed
+from pytest_rmqha.checkers.observed import format_names, observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.checkers.vip import one_holder_outside_transitions
 from pytest_rmqha.expectations.problems import Symptom
@@ -87,15 +87,15 @@ def test_killing_haproxy_on_the_holder_moves_the_vip(observe, budget, blamed):
 
 def one_holder_again_and_its_clients_find_it(seen, budget, blamed):
     """What every stack owes after a split, whatever made it. ``recovery`` begins when the fault is undone."""
-    tried(len(seen.during) == 2, f"the VIP was never on two hosts at once: {named(seen.during)}")
+    tried(len(seen.during) == 2, f"the VIP was never on two hosts at once: {format_names(seen.during)}")
     one = one_holder_outside_transitions(seen.events, TRANSITION, window=seen.recovery)
-    says = f"the client's ARP cache names {'' if seen.neighbour_is_holder else 'no '}holder of the VIP: {named(seen.after)}"
+    says = f"the client's ARP cache names {'' if seen.neighbour_is_holder else 'no '}holder of the VIP: {format_names(seen.after)}"
     judge(
         blame(one, blamed(Symptom.ONE_HOLDER)),
         kept(
             "one_holder_is_left",
             len(seen.after) == 1,
-            f"held by {named(seen.after)}, budget 1",
+            f"held by {format_names(seen.after)}, budget 1",
             blamed(Symptom.ONE_HOLDER),
         ),
         kept(
@@ -124,7 +124,7 @@ def one_holder_again_and_its_clients_find_it(seen, budget, blamed):
 def test_balancers_deaf_to_each_other_both_hold_the_vip(observe, budget, blamed):
     seen = observe(the_balancers_no_longer_hear_each_other)
 
-    holders = f"holders while VRRP was dropped: {named(seen.during)}, 2 were expected"
+    holders = f"holders while VRRP was dropped: {format_names(seen.during)}, 2 were expected"
     judge(kept("two_holders_are_seen", len(seen.during) == 2, holders))
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))
 
@@ -159,7 +159,7 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(observe,
         ),
     )
     tried(seen.clients_elsewhere, "every client was on the killed broker")
-    cut = f"cut off although connected elsewhere, budget 0: {named(seen.broken_elsewhere)}"
+    cut = f"cut off although connected elsewhere, budget 0: {format_names(seen.broken_elsewhere)}"
     judge(kept("only_its_own_sessions_break", not seen.broken_elsewhere, cut, blamed(Symptom.SESSIONS)))
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))
 
@@ -180,7 +180,7 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(observe, budget, bl
             max(seen.down_after.values()),
             budget.of(BROKER_FREEZE, "noticed"),
             f"AMQP of {seen.victim} DOWN on every balancer ({told_in_seconds(seen.down_after)}; its other ports: "
-            f"{named(seen.elsewhere)})",
+            f"{format_names(seen.elsewhere)})",
             blamed(Symptom.MARKED_DOWN, host=late_hosts(seen.down_after, budget.of(BROKER_FREEZE, "noticed"))),
         ),
         kept(
@@ -192,7 +192,7 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(observe, budget, bl
         kept(
             "no_other_is_marked_down",
             not seen.drained,
-            f"AMQP servers of living brokers that were marked DOWN meanwhile, budget 0: {named(seen.drained)}",
+            f"AMQP servers of living brokers that were marked DOWN meanwhile, budget 0: {format_names(seen.drained)}",
             blamed(Symptom.MARKED_DOWN, host={server.partition("/")[0] for server in seen.drained}),
         ),
     )
@@ -209,7 +209,7 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(observe, budget, bl
 def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(observe, budget, blamed):
     seen = observe(keepalived_alone_is_killed)
 
-    holders = f"holders while keepalived was dead on {seen.before}: {named(seen.during)}, 2 were expected"
+    holders = f"holders while keepalived was dead on {seen.before}: {format_names(seen.during)}, 2 were expected"
     judge(kept("two_holders_are_seen", len(seen.during) == 2 and seen.before in seen.during, holders))
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))
 
@@ -258,7 +258,7 @@ PREEMPT_DELAY = 10.0  # compose/variants/preempt-delay
 def test_a_failed_master_that_returns_under_nopreempt_interrupts_nobody_a_second_time(observe, budget, blamed):
     seen = observe(the_failed_master_returns_and_waits_its_turn)
 
-    tried(seen.settings == {"nopreempt"}, f"the master's configuration says {named(seen.settings)}")
+    tried(seen.settings == {"nopreempt"}, f"the master's configuration says {format_names(seen.settings)}")
     assert seen.holder_at_the_end != seen.master
     assert seen.interruptions == 1, f"{seen.interruptions} interruptions, one of them was the failure"
     assert seen.returned_after is None
@@ -271,7 +271,7 @@ def test_a_failed_master_that_returns_under_nopreempt_interrupts_nobody_a_second
 def test_a_failed_master_that_returns_and_preempts_interrupts_clients_a_second_time(observe, budget, blamed):
     seen = observe(the_failed_master_returns_and_takes_over)
 
-    tried(not seen.settings, f"the master's configuration says {named(seen.settings)}")
+    tried(not seen.settings, f"the master's configuration says {format_names(seen.settings)}")
     assert seen.holder_at_the_end == seen.master
     judge(a_second_interruption_is_seen(seen))
     assert seen.returned_after < PREEMPT_DELAY, f"it took over {seen.returned_after:.1f} s after its boot"
@@ -284,7 +284,9 @@ def test_a_failed_master_that_returns_and_preempts_interrupts_clients_a_second_t
 def test_a_failed_master_that_returns_with_a_delay_interrupts_clients_a_second_time_and_later(observe, budget, blamed):
     seen = observe(the_failed_master_returns_and_takes_over)
 
-    tried(seen.settings == {f"preempt_delay {PREEMPT_DELAY:g}"}, f"the configuration says {named(seen.settings)}")
+    tried(
+        seen.settings == {f"preempt_delay {PREEMPT_DELAY:g}"}, f"the configuration says {format_names(seen.settings)}"
+    )
     assert seen.holder_at_the_end == seen.master
     judge(a_second_interruption_is_seen(seen))
     assert seen.returned_after >= PREEMPT_DELAY, f"it took over {seen.returned_after:.1f} s after its boot"

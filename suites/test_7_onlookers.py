@@ -8,19 +8,19 @@ from experiments.balancers.monitoring import (
     BACK,
     BEFORE,
     DEAD,
-    DEALT,
-    FAIR,
+    MINIMUM_SHARE,
     MOVED,
+    NEW_CONNECTIONS,
     a_broker_and_then_haproxy_die_while_everybody_looks_on,
-    told,
-    unevenly,
+    describe_imbalance,
+    expected_page,
 )
 from experiments.probes.logins import IN_A_ROW
 from limits import kept, within
 from oracle import tried, universal
 
 from pytest_rmqha import clock
-from pytest_rmqha.checkers.observed import named, observed
+from pytest_rmqha.checkers.observed import format_names, observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL
@@ -40,10 +40,14 @@ def test_new_connections_spread_over_all_brokers_before_a_broker_dies_and_after_
     tried(not seen.ramp_is_longer, seen.ramp_is_longer)
     tried(not seen.waiting, f"{seen.waiting} wait as backups, so nothing is to be spread: G5 and G6 ask for their part")
     before, back = seen.shares[BEFORE], seen.shares[BACK]
-    few = [node for node, count in before.items() if count < FAIR]
-    wrong = f"{', '.join(few)} got fewer than {FAIR} before" if few else unevenly(back, seen.lasting, seen.victims_node)
+    few = [node for node, count in before.items() if count < MINIMUM_SHARE]
+    wrong = (
+        f"{', '.join(few)} got fewer than {MINIMUM_SHARE} before"
+        if few
+        else describe_imbalance(back, seen.lasting, seen.victims_node)
+    )
     shares = f"before {before}, after its return {back}; the older ones then {seen.lasting}"
-    said = f"of {DEALT} new connections each time: {shares}" + (f": {wrong}" if wrong else "")
+    said = f"of {NEW_CONNECTIONS} new connections each time: {shares}" + (f": {wrong}" if wrong else "")
     judge(kept("connections_spread", not wrong, said, blamed(Symptom.CONNECTIONS_SPREAD)))
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))
 
@@ -56,7 +60,7 @@ def test_the_management_api_behind_the_vip_lets_one_log_in_before_during_and_aft
 ):
     seen = observe(a_broker_and_then_haproxy_die_while_everybody_looks_on)
 
-    logins = {when: look.login for when, look in seen.looks.items()}
+    logins = {when: look.login for when, look in seen.snapshots.items()}
     lines = blamed(Symptom.CONNECTIONS_SERVED)
     judge(
         *the_management_follows_the_vip(logins, seen.cluster_names, lines),
@@ -93,7 +97,11 @@ def the_management_follows_the_vip(logins, cluster_names, lines):
         kept(
             "the_management_page_follows_the_vip", not without, f"no page at / of the VIP, budget 0: {without}", lines
         ),
-        kept("the_vip_leads_to_this_cluster", not others, f"names that are none of {named(cluster_names)}: {others}"),
+        kept(
+            "the_vip_leads_to_this_cluster",
+            not others,
+            f"names that are none of {format_names(cluster_names)}: {others}",
+        ),
     )
 
 
@@ -102,16 +110,23 @@ def the_management_follows_the_vip(logins, cluster_names, lines):
 def test_each_statistics_page_says_of_each_broker_what_it_does(observe, budget, blamed):
     seen = observe(a_broker_and_then_haproxy_die_while_everybody_looks_on)
 
-    tried(not seen.looks[DEAD].serving[seen.victim], f"{seen.victim} still served when it had to be dead")
+    tried(not seen.snapshots[DEAD].serving[seen.victim], f"{seen.victim} still served when it had to be dead")
     wrong = [
         f"{when}: {balancer} shows {page}, serving: {look.serving}"
-        for when, look in seen.looks.items()
+        for when, look in seen.snapshots.items()
         for balancer, page in look.pages.items()
-        if page != told(look.serving)
+        if page != expected_page(look.serving)
     ]
-    pages = sum(len(look.pages) for look in seen.looks.values())
-    said = f"{pages} pages at {len(seen.looks)} moments, {len(wrong)} were not as the brokers were, budget 0: {wrong}"
-    hosts = {host for look in seen.looks.values() for host, page in look.pages.items() if page != told(look.serving)}
+    pages = sum(len(look.pages) for look in seen.snapshots.values())
+    said = (
+        f"{pages} pages at {len(seen.snapshots)} moments, {len(wrong)} were not as the brokers were, budget 0: {wrong}"
+    )
+    hosts = {
+        host
+        for look in seen.snapshots.values()
+        for host, page in look.pages.items()
+        if page != expected_page(look.serving)
+    }
     judge(kept("pages_tell_the_truth", not wrong, said, blamed(Symptom.MARKED_DOWN, host=hosts)))
     verify(seen.history, *universal(budget, BROKER_KILL, blamed))
 
@@ -122,7 +137,7 @@ def test_each_statistics_page_says_of_each_broker_what_it_does(observe, budget, 
 def test_the_notify_script_writes_each_transition_of_both_balancers_completely_and_in_order(observe, budget, blamed):
     seen = observe(a_broker_and_then_haproxy_die_while_everybody_looks_on)
 
-    struck, new = seen.notified[seen.struck_holder], seen.notified[seen.new_holder]
+    struck, new = seen.notified[seen.old_holder], seen.notified[seen.new_holder]
     assert [notice.state for notice in struck] == ["FAULT", "BACKUP"], [notice.line for notice in struck]
     assert [notice.state for notice in new] == ["MASTER"], [notice.line for notice in new]
     (fault, backup), (master,) = struck, new

@@ -10,7 +10,7 @@ from experiments.clients.reconnection import the_clients_broker_is_killed
 from experiments.clients.stale_sessions import the_vip_leaves_consumers_behind
 from experiments.clients.unsafe_clients import (
     BESIDE,
-    SENT_INTO_THE_VOID,
+    SENT_WHILE_FROZEN,
     is_not_found,
     unsafe_clients_share_a_broker_that_dies,
 )
@@ -32,7 +32,7 @@ pytestmark = pytest.mark.rmq_requires("majority", "vip", "quorum")
 def test_a_publish_whose_connection_died_is_unknown_and_a_republish_settles_it(observe, budget, blamed):
     seen = observe(the_leaders_node_is_killed)
 
-    flood = seen.fate
+    flood = seen.flood
     tried(seen.unknown_after_kill, "no publish was left without an answer")
     assert flood.republished.count() == seen.unknown_after_kill
     assert flood.unknown.count() == 0, f"{flood.unknown.count()} republished messages have no answer either"
@@ -105,8 +105,8 @@ def test_a_consumer_whose_vip_moved_away_is_subscribed_again_and_leaves_no_zombi
     seen = observe(the_vip_leaves_consumers_behind)
 
     tried(
-        seen.before == seen.everybody,
-        f"{seen.before} subscriptions of {seen.everybody} were counted while the load ran",
+        seen.before == seen.consumers,
+        f"{seen.before} subscriptions of {seen.consumers} were counted while the load ran",
     )
     tried(seen.again, "no consumer had to subscribe again when the VIP moved")
     left = f"{seen.before} subscriptions before, {seen.most} at most after the VIP had moved, {seen.at_last} at last"
@@ -137,7 +137,7 @@ def test_publishing_without_confirms_loses_messages_and_nobody_is_told(observe):
     seen = observe(unsafe_clients_share_a_broker_that_dies)
 
     tried(
-        seen.sent_while_frozen >= SENT_INTO_THE_VOID, f"{seen.sent_while_frozen} messages were sent to the dying broker"
+        seen.sent_while_frozen >= SENT_WHILE_FROZEN, f"{seen.sent_while_frozen} messages were sent to the dying broker"
     )
     tried(seen.unconfirmed.delivered.count(), "nobody read the queue without confirms")
     tried(not seen.left, f"{seen.left} messages still wait: they are not lost")
@@ -178,7 +178,7 @@ def test_transient_messages_in_a_durable_queue_are_gone_with_their_broker_althou
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K11")
 def test_a_message_to_an_exchange_without_bindings_is_taken_and_goes_nowhere(observe):
-    nowhere = observe(unsafe_clients_share_a_broker_that_dies).nowhere
+    nowhere = observe(unsafe_clients_share_a_broker_that_dies).unroutable
 
     judge(
         observed("nobody_gets_it", nowhere.published == {"routed": False}, f"the answer was {nowhere.published}"),

@@ -9,7 +9,7 @@ from limits import within
 from oracle import keeping, tried
 
 from pytest_rmqha.checkers.availability import new_connections_are_served_within
-from pytest_rmqha.checkers.observed import named
+from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.objectives import MEMORY_ALARM
 
@@ -24,7 +24,7 @@ def test_a_memory_alarm_on_one_broker_blocks_publishers_on_all_and_consumers_on_
     seen = observe(one_broker_has_a_memory_alarm)
 
     reached = {c.peer for c in seen.history.connects if c.ok and c.role in seen.on_each}
-    tried(len(reached) == len(seen.on_each), f"the publishers on single brokers reached {named(reached)} only")
+    tried(len(reached) == len(seen.on_each), f"the publishers on single brokers reached {format_names(reached)} only")
     assert seen.blocked >= seen.publishers, f"not blocked: {seen.publishers - seen.blocked}"
     assert seen.confirmed_while_blocked == 0, f"{seen.confirmed_while_blocked} messages were confirmed during the alarm"
     assert seen.consumed_while_blocked == seen.backlog

@@ -20,7 +20,7 @@ class FileToPut:
     gid: int = 0
 
 
-def packed(files: Sequence[FileToPut]) -> bytes:
+def pack_files(files: Sequence[FileToPut]) -> bytes:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
         for file in files:

@@ -13,7 +13,7 @@ OPENSSL_ARGUMENTS = ("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "
 
 
 @cache
-def made() -> bytes:
+def generate_pem() -> bytes:
     """Return a PEM certificate and key, once per process. Raise UserInputError if openssl is unavailable."""
     with tempfile.TemporaryDirectory() as folder:
         key, certificate = Path(folder) / "key.pem", Path(folder) / "certificate.pem"

@@ -9,7 +9,7 @@ from pathlib import Path
 TIMEOUT = 5.0
 
 
-def commit_of(folder: Path) -> dict[str, object] | None:
+def read_commit(folder: Path) -> dict[str, object] | None:
     """Return the last commit that touched the folder and whether it has changed since, or None if it is untracked."""
     commit = _git(folder, "log", "-1", "--format=%H", "--", ".")
     if not commit:
@@ -18,7 +18,7 @@ def commit_of(folder: Path) -> dict[str, object] | None:
     return {"commit": commit, "changed": state != ""}
 
 
-def origin_of(folder: Path) -> str:
+def read_origin(folder: Path) -> str:
     """Return the URL that a checkout was cloned from, or an empty string."""
     return (_git(folder, "config", "--get", "remote.origin.url") or "") if (folder / ".git").exists() else ""
 

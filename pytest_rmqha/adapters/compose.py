@@ -19,13 +19,13 @@ from typing import Any
 from testcontainers.compose import DockerCompose
 
 from pytest_rmqha.adapters import endpoint
-from pytest_rmqha.adapters.deferred_signals import put_off
+from pytest_rmqha.adapters.deferred_signals import defer_signals
 from pytest_rmqha.adapters.engine_check import require_client, require_compose
 from pytest_rmqha.config.compose.container_settings import PROJECT
-from pytest_rmqha.config.compose.secrets import learn_project
+from pytest_rmqha.config.compose.secrets import register_project_secrets
 from pytest_rmqha.errors import StackNotUp, UserInputError
 from pytest_rmqha.masking.known import learn
-from pytest_rmqha.masking.words import stated_under
+from pytest_rmqha.masking.words import find_secrets_in_data
 
 LIMIT = 30.0
 UP_LIMIT = 180.0
@@ -40,7 +40,7 @@ def image_variables(images: Mapping[str, str]) -> dict[str, str]:
 def read_config(file: Path, environment: Mapping[str, str]) -> dict[str, Any]:
     """Return the output of ``docker compose config``, which is the only description of a topology."""
     require_client()
-    learn_project(file)
+    register_project_secrets(file)
     command = ["docker", "compose", "-p", PROJECT, "-f", str(file), "config", "--format", "json"]
     try:
         result = subprocess.run(
@@ -74,11 +74,11 @@ def read_config(file: Path, environment: Mapping[str, str]) -> dict[str, Any]:
         raise UserInputError(
             "compose plug-in", "'config' output that is not JSON", "version 2 or later", "update it"
         ) from None
-    learn(stated_under(parsed))
+    learn(find_secrets_in_data(parsed))
     return parsed
 
 
-def digest_of(config: Mapping[str, Any]) -> str:
+def hash_services(config: Mapping[str, Any]) -> str:
     """Return a SHA-256 of the services without builds, host paths and empty values, which vary between machines."""
 
     def normalise(service: Mapping[str, Any]) -> dict[str, Any]:
@@ -128,7 +128,7 @@ class ComposeProject:
     def _run_bounded(self, command: Sequence[str], what: str, *, within: float) -> str:
         """Return the command's output. On a time-out or an interrupt, kill it together with the Compose plug-in."""
         with (
-            put_off() as deliver_signals,
+            defer_signals() as deliver_signals,
             subprocess.Popen(
                 command,
                 stdin=subprocess.DEVNULL,

@@ -39,7 +39,7 @@ class SignalRecorder:
 
 
 @contextlib.contextmanager
-def put_off() -> Iterator[Callable[[], None]]:
+def defer_signals() -> Iterator[Callable[[], None]]:
     """Defer signals until the yielded function is called or the block ends.
 
     This protects the start of a process: an interrupt inside ``Popen`` would leave it running with an unknown id.

@@ -18,7 +18,7 @@ from docker.models.containers import Container
 
 from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.adapters.archives import FileToPut as FileToPut  # public name
-from pytest_rmqha.adapters.archives import contains_file, extract_file, packed
+from pytest_rmqha.adapters.archives import contains_file, extract_file, pack_files
 from pytest_rmqha.adapters.bounded import ExecResult, default_timeout, run_in_container
 from pytest_rmqha.adapters.persistent_shell import PersistentShell
 from pytest_rmqha.clock import now
@@ -29,7 +29,7 @@ SERVICE = "com.docker.compose.service"
 
 
 PAUSE_ATTEMPTS = 5
-TROUBLE = (docker.errors.DockerException, requests.RequestException)
+ENGINE_ERRORS = (docker.errors.DockerException, requests.RequestException)
 
 
 @contextlib.contextmanager
@@ -37,11 +37,11 @@ def _as_tool_failure(what: str) -> Iterator[None]:
     """Convert engine and connection errors to ToolFailed, which waits retry."""
     try:
         yield
-    except TROUBLE as error:
+    except ENGINE_ERRORS as error:
         raise ToolFailed(f"{what}: {error}") from error
 
 
-def holds(container: Container, path: str) -> bool:
+def has_file(container: Container, path: str) -> bool:
     """Return whether the container, running or not, has a file at or below ``path``. Mounts are included."""
     try:
         chunks, _ = container.get_archive(path)
@@ -85,7 +85,7 @@ class Engine:
         """Send a signal to the main process. A container that has already exited is not an error."""
         try:
             self.container(service).kill(signal=signal)
-        except TROUBLE as error:
+        except ENGINE_ERRORS as error:
             if "is not running" not in str(error):
                 raise ToolFailed(f"kill {service}: {error}") from error
 
@@ -115,7 +115,7 @@ class Engine:
             requested_at = now()
             try:
                 self.container(service).pause()
-            except TROUBLE as error:
+            except ENGINE_ERRORS as error:
                 if tries == PAUSE_ATTEMPTS or "unable to freeze" not in str(error):
                     raise ToolFailed(f"pause {service}: {error}") from error
             else:
@@ -135,7 +135,7 @@ class Engine:
         container = self.container(service)
         try:
             return run_in_container(self.client.api, str(container.id), command, user=user, within=limit)
-        except TROUBLE as error:
+        except ENGINE_ERRORS as error:
             raise ToolFailed(f"exec in {service}: {' '.join(command)}: {error}") from error
         except ToolFailed as error:
             raise ToolFailed(f"exec in {service}: {error}") from None
@@ -168,13 +168,13 @@ class Engine:
 
     def holds(self, service: str, path: str) -> bool:
         with _as_tool_failure(f"{path} of {service}"):
-            return holds(self.container(service), path)
+            return has_file(self.container(service), path)
 
     def put(self, service: str, files: list[FileToPut]) -> None:
         """Copy files into a container. This also works before its first start and on a remote engine."""
         what = f"could not copy {', '.join(file.path for file in files)} into {service}"
         with _as_tool_failure(what):
-            if not self.container(service).put_archive("/", packed(files)):
+            if not self.container(service).put_archive("/", pack_files(files)):
                 raise ToolFailed(what)
 
     def logs(self, service: str, tail: int = 5000, since: datetime | None = None, until: datetime | None = None) -> str:

@@ -24,13 +24,13 @@ from pytest_rmqha.errors import UserInputError
 OLDEST_API = (1, 41)
 ENGINE = "Docker Engine 20.10 or later, which has API 1.41"
 START_REMEDY = "start it (as root on Debian: make engine), or set DOCKER_HOST to its address"
-PATIENCE = 10.0
+CHECK_TIMEOUT = 10.0
 
 
 def require_engine() -> None:
     """Check the client, its Compose plug-in and the engine. This takes about 0.25 s."""
     require_compose()
-    engine_id = str(client(PATIENCE).info().get("ID", ""))
+    engine_id = str(client(CHECK_TIMEOUT).info().get("ID", ""))
     _require_same_engine(engine_id)
 
 
@@ -65,15 +65,17 @@ def client(timeout: float) -> docker.DockerClient:
     """Check the engine and return an SDK client for it. ``timeout`` bounds each call, in seconds."""
     endpoint.resolve().validate()
     _require_open_socket()
-    info = _read_version(min(timeout, PATIENCE))
+    info = _read_version(min(timeout, CHECK_TIMEOUT))
     api = tuple(int(part) for part in re.findall(r"\d+", str(info.get("ApiVersion", ""))))
     if not api:
         remedy = f"{START_REMEDY}: {endpoint.HOSTS}"
-        raise UserInputError("docker engine", f"a response without an API version from {where()}", ENGINE, remedy)
+        raise UserInputError(
+            "docker engine", f"a response without an API version from {engine_address()}", ENGINE, remedy
+        )
     if api < OLDEST_API:
         raise UserInputError(
             "docker engine",
-            f"version {info.get('Version', 'unknown')} with API {info['ApiVersion']} at {where()}",
+            f"version {info.get('Version', 'unknown')} with API {info['ApiVersion']} at {engine_address()}",
             ENGINE,
             "update the engine, or set DOCKER_HOST to a newer one",
         )
@@ -82,19 +84,19 @@ def client(timeout: float) -> docker.DockerClient:
     return endpoint.connect(timeout)
 
 
-def where() -> str:
+def engine_address() -> str:
     """Return the address of the selected engine, without credentials."""
     return endpoint.resolve().redacted_host
 
 
 def _require_open_socket() -> None:
     """Connect to the socket directly, because the SDK wraps 'permission denied' in three other errors."""
-    if not where().startswith("unix://"):
+    if not engine_address().startswith("unix://"):
         return
-    path = "/" + where().removeprefix("unix://").lstrip("/")
+    path = "/" + engine_address().removeprefix("unix://").lstrip("/")
     try:
         with socket.socket(socket.AF_UNIX) as connection:
-            connection.settimeout(PATIENCE)
+            connection.settimeout(CHECK_TIMEOUT)
             connection.connect(path)
     except PermissionError:
         raise UserInputError(
@@ -123,7 +125,7 @@ def _read_version(timeout: float) -> dict[str, Any]:
             api.close()
     except Exception as error:  # includes paramiko's errors, which the SDK does not wrap
         raise UserInputError(
-            "docker engine", f"no response from {where()} ({_format_cause(error)})", ENGINE, _suggest_remedy()
+            "docker engine", f"no response from {engine_address()} ({_format_cause(error)})", ENGINE, _suggest_remedy()
         ) from None
     return info if isinstance(info, dict) else {}
 
@@ -135,14 +137,14 @@ def _require_same_engine(engine_id: str) -> None:
         raise UserInputError(
             "docker client",
             f"an error from 'docker info' ({output[-160:]})",
-            f"a client that reaches the engine at {where()}",
+            f"a client that reaches the engine at {engine_address()}",
             "run 'docker info', then install a client that matches the engine or correct its context",
         )
     if output != engine_id:
         raise UserInputError(
             "docker client",
             f"another engine (ID {output})",
-            f"the engine that the Docker SDK uses, {where()}",
+            f"the engine that the Docker SDK uses, {engine_address()}",
             "set DOCKER_HOST to the intended engine",
         )
 
@@ -164,11 +166,11 @@ def _run_docker(*arguments: str) -> tuple[int, str]:
             capture_output=True,
             text=True,
             errors="replace",
-            timeout=PATIENCE,
+            timeout=CHECK_TIMEOUT,
             env=endpoint.cli_environment(),
         )
     except subprocess.TimeoutExpired:
-        return 1, f"docker {arguments[0]} did not finish within {PATIENCE:.0f} s"
+        return 1, f"docker {arguments[0]} did not finish within {CHECK_TIMEOUT:.0f} s"
     except OSError as error:
         return 1, f"could not run docker: {error.strerror}"
     return result.returncode, " ".join((result.stdout if result.returncode == 0 else result.stderr).split())

@@ -12,15 +12,15 @@ import requests
 from pytest_rmqha.adapters import http
 from pytest_rmqha.balancers import UNRESOLVED
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.waiting import shortened
+from pytest_rmqha.waiting import truncate
 
 IGNORED = ("FRONTEND", "BACKEND")
 COLUMNS = ("pxname", "svname", "status")
 SERVER = "2"  # column "type": 0 frontend, 1 backend, 2 server, 3 listener (HAProxy management guide, 9.1)
-OWN_PORT, OWN_URI, OWN_FILE = 18888, "/rmqha", "/run/rmqha/statistics.cfg"
+STATS_PORT, STATS_URI, STATS_FILE = 18888, "/rmqha", "/run/rmqha/statistics.cfg"
 
 
-def own_page(user: str, password: str) -> str:
+def render_stats_config(user: str, password: str) -> str:
     """Return an extra haproxy.cfg with the harness's own statistics page. ``addr`` needs ``stats show-legends``."""
     return f"""\
 defaults
@@ -30,9 +30,9 @@ defaults
     timeout server 5s
 
 frontend rmqha-statistics
-    bind 0.0.0.0:{OWN_PORT}
+    bind 0.0.0.0:{STATS_PORT}
     stats enable
-    stats uri {OWN_URI}
+    stats uri {STATS_URI}
     stats show-legends
     stats auth {user}:{password}
 """
@@ -49,7 +49,7 @@ def parse(text: str, column: str = "status") -> Mapping[str, str]:
     states = {}
     try:
         if not {*COLUMNS, column} <= set(rows.fieldnames or ()):
-            raise ToolFailed(f"expected HAProxy statistics as CSV, got {shortened(text.strip(), 120) or 'nothing'!r}")
+            raise ToolFailed(f"expected HAProxy statistics as CSV, got {truncate(text.strip(), 120) or 'nothing'!r}")
         for row in rows:
             if row["svname"] in IGNORED or row.get("type", SERVER) != SERVER:
                 continue
@@ -57,9 +57,7 @@ def parse(text: str, column: str = "status") -> Mapping[str, str]:
                 raise ToolFailed(f"the HAProxy statistics are truncated at {row['pxname']}/{row['svname']}")
             states[f"{row['pxname']}/{row['svname']}"] = _normalise_state(row.get(column) or "")
     except csv.Error as error:
-        raise ToolFailed(
-            f"expected HAProxy statistics as CSV, got {shortened(text.strip(), 120)!r}: {error}"
-        ) from error
+        raise ToolFailed(f"expected HAProxy statistics as CSV, got {truncate(text.strip(), 120)!r}: {error}") from error
     return states
 
 

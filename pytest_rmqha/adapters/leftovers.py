@@ -83,7 +83,7 @@ def _state_and_start(pid: int) -> tuple[str, str]:
         return "", ""
 
 
-def found(run: str = "") -> list[LeftoverRun]:
+def find_runs(run: str = "") -> list[LeftoverRun]:
     """Return all runs, or the named one. Runners come first, so that they cannot recreate what is removed next."""
     client = endpoint.connect(timeout=60)
     label_filter: dict[str, Any] = {"label": f"{RUN}={run}" if run else RUN}
@@ -121,7 +121,7 @@ def take_down(run: str) -> None:
 
 
 def _take_down(run: str) -> None:
-    for left in found(run):
+    for left in find_runs(run):
         resources = tuple(resource for resource in left.resources if KEPT not in _labels(resource))
         if errors := _remove_resources(replace(left, resources=resources), lambda _: None):
             raise ToolFailed("; ".join(errors))
@@ -173,7 +173,7 @@ def _disconnect_all(resource: Any) -> None:
 
 def sweep(say: Callable[[str], None]) -> int:
     """Remove the runs whose owner is dead, except kept ones, and return their number."""
-    dead = [run for run in found() if not run.alive and not run.kept]
+    dead = [run for run in find_runs() if not run.alive and not run.kept]
     for run in dead:
         remove(run, say)
     return len(dead)

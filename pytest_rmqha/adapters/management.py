@@ -12,8 +12,8 @@ import requests
 
 from pytest_rmqha.adapters import http
 from pytest_rmqha.adapters.queue_depth import AmqpEndpoint
-from pytest_rmqha.errors import NobodyListens, ToolFailed
-from pytest_rmqha.topology import AMQP, MANAGEMENT, Way
+from pytest_rmqha.errors import PortRefused, ToolFailed
+from pytest_rmqha.topology import AMQP, MANAGEMENT, ServiceEndpoint
 
 JSON = Any
 
@@ -22,7 +22,7 @@ class NoAnswer(ToolFailed):
     """The node's API is unreachable or did not respond in time."""
 
 
-class Refused(NoAnswer, NobodyListens):
+class Refused(NoAnswer, PortRefused):
     """The node's API port refuses connections."""
 
 
@@ -41,8 +41,8 @@ class Management:
         port: int | None = None,
         timeout: float = 3,
         *,
-        way: Way = MANAGEMENT,
-        amqp: Way = AMQP,
+        way: ServiceEndpoint = MANAGEMENT,
+        amqp: ServiceEndpoint = AMQP,
     ) -> None:
         self.base = f"{(replace(way, port=port) if port else way).url(host)}/api"
         self.timeout = timeout

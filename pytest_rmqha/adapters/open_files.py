@@ -11,7 +11,7 @@ from typing import Any
 import docker.errors
 import docker.types
 
-from pytest_rmqha.adapters.engine import TROUBLE
+from pytest_rmqha.adapters.engine import ENGINE_ERRORS
 from pytest_rmqha.errors import ToolFailed
 
 LIMITS = {"broker": 65_536, "balancer": 524_288}
@@ -25,7 +25,7 @@ def granted_limits(client: Any, image: str, labels: Mapping[str, str]) -> dict[s
             ceiling = _hard_limit(client, image, labels, max(LIMITS.values()))
         except docker.errors.APIError:
             ceiling = _hard_limit(client, image, labels, None)
-    except (*TROUBLE, ValueError) as error:
+    except (*ENGINE_ERRORS, ValueError) as error:
         raise ToolFailed(f"could not read the engine's limit of open files: {error}") from error
     return {role: min(limit, ceiling) for role, limit in LIMITS.items()}
 

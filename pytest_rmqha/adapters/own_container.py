@@ -15,7 +15,7 @@ from pathlib import Path
 import docker.errors
 from docker.models.networks import Network
 
-from pytest_rmqha.adapters.engine import RUN_LABEL, TROUBLE, Engine
+from pytest_rmqha.adapters.engine import ENGINE_ERRORS, RUN_LABEL, Engine
 from pytest_rmqha.adapters.leftovers import read_start_ticks
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
@@ -74,7 +74,7 @@ def join(engine: Engine, address: str) -> None:
             raise ToolFailed(f"the runner could not join the network of run {engine.run}: it does not exist")
         if own_id not in (network.attrs.get("Containers") or {}):
             network.connect(own_id, ipv4_address=address)
-    except TROUBLE as error:
+    except ENGINE_ERRORS as error:
         raise ToolFailed(f"the runner could not join the network of run {engine.run} at {address}: {error}") from error
 
 
@@ -95,7 +95,7 @@ def leave(engine: Engine) -> None:
     own = name()
     if own is None:
         return
-    with contextlib.suppress(*TROUBLE):
+    with contextlib.suppress(*ENGINE_ERRORS):
         if (network := _find_network(engine)) is not None:
             network.disconnect(own, force=True)
 

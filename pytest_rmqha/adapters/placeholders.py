@@ -11,7 +11,7 @@ import contextlib
 import docker.errors
 from docker.models.containers import Container
 
-from pytest_rmqha.adapters.engine import TROUBLE, Engine
+from pytest_rmqha.adapters.engine import ENGINE_ERRORS, Engine
 from pytest_rmqha.errors import ToolFailed
 
 FOREVER = ["sleep", "1000000"]
@@ -27,7 +27,7 @@ except OSError:
 """
 
 
-class StandIns:
+class Placeholders:
     """The placeholder containers of a run: one per stopped broker, created on first use and found by name."""
 
     def __init__(self, engine: Engine, image: str, witness: str) -> None:
@@ -40,7 +40,7 @@ class StandIns:
         try:
             placeholder = self._find(service) or self._create(service)
             placeholder.start()
-        except TROUBLE as error:
+        except ENGINE_ERRORS as error:
             if "already in use" in str(error):
                 raise ToolFailed(f"{service} has not stopped: its address is still in use") from error
             raise ToolFailed(f"the placeholder could not take over the address of {service}: {error}") from error
@@ -50,7 +50,7 @@ class StandIns:
         try:
             if (placeholder := self._find(service)) is not None and placeholder.status == "running":
                 placeholder.kill()
-        except TROUBLE as error:
+        except ENGINE_ERRORS as error:
             raise ToolFailed(f"the address of {service} is still held by its placeholder: {error}") from error
 
     def answer(self, address: str, port: int) -> str:

@@ -17,7 +17,7 @@ class HasStates(Protocol):
     def state(self, service: str) -> str: ...
 
 
-def refuse_unreachable(engine: HasStates, service: str, address: str, port: int, within: Budget = WITHIN) -> None:
+def require_reachable(engine: HasStates, service: str, address: str, port: int, within: Budget = WITHIN) -> None:
     """Raise UserInputError (ToolFailed in a runner) if a running container is unreachable at its address.
 
     A stopped container is left for the caller's wait to report. Anything else that responds at the address, such as a

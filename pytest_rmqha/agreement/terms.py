@@ -55,7 +55,7 @@ class Agreement:
         }
 
 
-def answer(agreement: Agreement, scenarios: Sequence[str], verdict: Verdict, day: date) -> Answer:
+def apply_deviations(agreement: Agreement, scenarios: Sequence[str], verdict: Verdict, day: date) -> Answer:
     """Accept a failure only if every scenario of the test has an unexpired deviation that covers the measured value."""
     assert verdict.measured is not None
     found = {name: agreement.covering(name, verdict.measure) for name in scenarios}

@@ -7,7 +7,7 @@ the queues, including any that messages may have been moved to, before running t
 from __future__ import annotations
 
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.checkers.verdict import Outcome, Verdict, runs
+from pytest_rmqha.checkers.verdict import Outcome, Verdict, format_ranges
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.workload.history import History
 
@@ -35,7 +35,9 @@ def nothing_confirmed_is_lost(history: History) -> Verdict:
         if count := missing.count():
             lost += count
             of = stream.confirmed.count()
-            evidence.append(f"{stream.name} (queue {stream.queue}): {count} of {of} lost: {runs(missing.ones())}")
+            evidence.append(
+                f"{stream.name} (queue {stream.queue}): {count} of {of} lost: {format_ranges(missing.ones())}"
+            )
     if lost:
         reason = f"{lost} of {confirmed} confirmed messages were lost; {_summarise(history)}"
         return Verdict(Outcome.BROKEN, LOSS, reason, tuple(evidence), lost, 0, unit="messages", total=confirmed)
@@ -58,7 +60,7 @@ def nothing_comes_from_nowhere(history: History) -> Verdict:
         reason = f"consumers received {format_count(phantoms, 'message')} that the workload never published, and {delivered} that it did"
         evidence = (
             *(
-                f"{s.name} (queue {s.queue}): {runs(beyond[s.name].ones())} (only {s.attempted} published)"
+                f"{s.name} (queue {s.queue}): {format_ranges(beyond[s.name].ones())} (only {s.attempted} published)"
                 for s in history.streams
                 if beyond[s.name].count()
             ),
@@ -80,7 +82,7 @@ def repeats_say_so(history: History) -> Verdict:
     unflagged = sum(stream.unflagged.count for stream in history.streams)
     if unflagged:
         evidence = tuple(
-            f"{s.name} (queue {s.queue}): {s.unflagged.count} without the flag, including {runs(sorted(set(s.unflagged.examples)))}"
+            f"{s.name} (queue {s.queue}): {s.unflagged.count} without the flag, including {format_ranges(sorted(set(s.unflagged.examples)))}"
             for s in history.streams
             if s.unflagged.count
         )

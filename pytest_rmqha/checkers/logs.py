@@ -90,7 +90,7 @@ class AllowedLog:
     reason: str
 
 
-def unexpected(role: str, text: str, allowed: Iterable[AllowedLog] = ()) -> tuple[str, ...]:
+def find_unexpected_lines(role: str, text: str, allowed: Iterable[AllowedLog] = ()) -> tuple[str, ...]:
     """Return the log lines that indicate a crash and are not allowed. ``role`` is "broker" or "balancer"."""
     patterns = [one.pattern for one in allowed]
     return tuple(
@@ -101,7 +101,7 @@ def unexpected(role: str, text: str, allowed: Iterable[AllowedLog] = ()) -> tupl
     )
 
 
-def failed_boots(text: str) -> tuple[str, ...]:
+def find_failed_boots(text: str) -> tuple[str, ...]:
     """Return the logged error for each unrequested exit of the broker, except the first one with a known cause."""
     found, why = [], ""
     for line in _annotate_exits(text.splitlines()):
@@ -113,7 +113,7 @@ def failed_boots(text: str) -> tuple[str, ...]:
     return tuple(found)
 
 
-def diagnoses(text: str) -> tuple[str, ...]:
+def find_known_bugs(text: str) -> tuple[str, ...]:
     """Return the known RabbitMQ bugs that a broker's log proves. Lines logged during an orderly shutdown are ignored."""
     alive = STOPPED.sub("(stopped on purpose)\n", text)
     return tuple(meaning for pattern, meaning in DEFECTS if pattern.search(alive))
@@ -151,6 +151,6 @@ def _annotate_exits(lines: Iterable[str]) -> Iterator[str]:
     yield from boot
 
 
-def told(member: str, lines: Sequence[str]) -> str:
+def format_log_lines(member: str, lines: Sequence[str]) -> str:
     """Format the first few unexpected lines of a member's log."""
     return f"{member}'s log: {format_list(lines, SHOWN, ' | ')}"

@@ -33,7 +33,7 @@ def loss_is_seen(stream: Stream, at_least: int) -> Verdict:
     )
 
 
-def named(found: Iterable[object], nothing: str = "none") -> str:
+def format_names(found: Iterable[object], nothing: str = "none") -> str:
     """Format names for a message in sorted order: ``rmq1, rmq2``, or ``rmq1: 3, rmq2: 3`` for a mapping."""
     if isinstance(found, Mapping):
         values = {str(name): value for name, value in found.items()}
@@ -42,4 +42,4 @@ def named(found: Iterable[object], nothing: str = "none") -> str:
 
 
 def _format_value(value: object) -> str:
-    return str(value) if isinstance(value, str) or not isinstance(value, Iterable) else named(value)
+    return str(value) if isinstance(value, str) or not isinstance(value, Iterable) else format_names(value)

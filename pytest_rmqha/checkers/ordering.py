@@ -7,7 +7,7 @@ that went through the same channel to the same consumer.
 from __future__ import annotations
 
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.checkers.verdict import Outcome, Verdict, runs
+from pytest_rmqha.checkers.verdict import Outcome, Verdict, format_ranges
 from pytest_rmqha.workload.history import History
 
 ORDER = "order_is_kept"
@@ -25,7 +25,7 @@ def order_is_kept(history: History) -> Verdict:
         reason = f"all {sum(delivered)} messages arrived in publishing order"
         return Verdict(Outcome.HELD, ORDER, reason, (), 0, 0, unit="messages")
     evidence = tuple(
-        f"{s.name} (queue {s.queue}): {s.out_of_order.count} out of order, including {runs(sorted(set(s.out_of_order.examples)))}"
+        f"{s.name} (queue {s.queue}): {s.out_of_order.count} out of order, including {format_ranges(sorted(set(s.out_of_order.examples)))}"
         for s in history.streams
         if s.out_of_order.count
     )

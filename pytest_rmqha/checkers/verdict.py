@@ -56,7 +56,7 @@ class Verdict:
     findings: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "evidence", bounded(self.evidence))
+        object.__setattr__(self, "evidence", truncate_lines(self.evidence))
 
     def __str__(self) -> str:
         head = f"{self.word} {self.checker}: {self.reason}{Diagnosis(self.locations, self.findings)}"
@@ -159,7 +159,7 @@ def _run(checker: Checker, history: History) -> Verdict:
     return Verdict(Outcome.UNDECIDED, name_of(checker), reason)
 
 
-def bounded(lines: Iterable[str], most: int = MOST_EVIDENCE) -> tuple[str, ...]:
+def truncate_lines(lines: Iterable[str], most: int = MOST_EVIDENCE) -> tuple[str, ...]:
     """Return at most ``most`` lines, and one more that counts the rest. Bounding twice changes nothing."""
     kept = tuple(lines)
     if len(kept) <= most or (len(kept) == most + 1 and kept[-1].startswith("and ")):
@@ -167,7 +167,7 @@ def bounded(lines: Iterable[str], most: int = MOST_EVIDENCE) -> tuple[str, ...]:
     return (*kept[:most], f"and {len(kept) - most} more")
 
 
-def runs(numbers: Iterable[int], shown: int = RUNS_SHOWN) -> str:
+def format_ranges(numbers: Iterable[int], shown: int = RUNS_SHOWN) -> str:
     """Format ascending numbers as ``3–5, 9``. Ranges beyond ``shown`` are only counted, as there can be millions."""
     ranges: list[str] = []
     count, first, last = 0, 0, -2

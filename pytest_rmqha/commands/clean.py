@@ -19,9 +19,9 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 
 def run(arguments: argparse.Namespace) -> int:
     """Return 1 if anything could not be removed."""
-    engine_check.client(engine_check.PATIENCE)
+    engine_check.client(engine_check.CHECK_TIMEOUT)
     print(endpoint.describe(), file=sys.stderr)
-    runs = leftovers.found()
+    runs = leftovers.find_runs()
     if arguments.name is not None and arguments.name not in [left.name for left in runs]:
         raise UserInputError(
             "--run",

@@ -12,17 +12,17 @@ from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.adapters.compose import read_config
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.config.compose.reader import from_compose
-from pytest_rmqha.config.lint.definitions import importable
-from pytest_rmqha.config.lint.peers import of_two_said
+from pytest_rmqha.config.lint.definitions import check_importable
+from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
-from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, lines
+from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, format_findings
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import LINES, REFERENCE
+from pytest_rmqha.expectations.line import REFERENCE, SERIES
 from pytest_rmqha.images import store as image_store
-from pytest_rmqha.images.spec import wanted
-from pytest_rmqha.runs.settings import KNOBS, Settings, image_overrides, resolve
-from pytest_rmqha.stack.from_settings import configuration, declared_topology, on_its_line, refuse_files
+from pytest_rmqha.images.spec import image_specs
+from pytest_rmqha.runs.settings import OPTIONS, Settings, image_overrides, resolve
+from pytest_rmqha.stack.from_settings import configuration, declared_topology, resolve_series, validate_files
 from pytest_rmqha.stack.preflight import owner_labels, preflight
 
 ROLES = ("broker", "balancer")
@@ -41,7 +41,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         check.add_argument(f"--{role}-image", alias, metavar="IMAGE", help=f"{role} image instead of the default")
     check.set_defaults(run=run_check)
     for action in (export, check):
-        series = f"RabbitMQ release series: {', '.join(LINES)} (default: RMQ_VERSION or {REFERENCE})"
+        series = f"RabbitMQ release series: {', '.join(SERIES)} (default: RMQ_VERSION or {REFERENCE})"
         action.add_argument("--version", "--rmq-version", metavar="SERIES", help=series)
         action.add_argument("--store", "--rmq-store", metavar="STORE", help="mnesia or khepri (RabbitMQ 4.0 to 4.2)")
 
@@ -99,20 +99,20 @@ def run_check(arguments: argparse.Namespace) -> int:
     assert settings.config is not None
     topology = from_compose(read_config(settings.topology_file, {}), settings.topology_name)
     try:
-        settings = on_its_line(settings, topology)
+        settings = resolve_series(settings, topology)
     except UserInputError as error:
         raise _rename_options(error) from None
     files = configuration(settings, topology)
-    refuse_files(files)
-    specs = wanted(settings.version, image_overrides(settings, topology))
+    validate_files(files)
+    specs = image_specs(settings.version, image_overrides(settings, topology))
     print(endpoint.describe(), file=sys.stderr)
-    images = image_store.present([spec for spec in specs if spec.role in ROLES])
-    for text in [*files.origin(), *of_two_said(files.brokers, settings.line)]:
+    images = image_store.require_present([spec for spec in specs if spec.role in ROLES])
+    for text in [*files.origin(), *describe_two_node_cluster(files.brokers, settings.line)]:
         print(text)
     labels = owner_labels(f"check-{secrets.token_hex(4)}")
     found = preflight(topology, images, files.members, labels, settings.version, imported=files.imported)
-    found += importable(files.imported, settings.version) if files.imported is not None else []
-    for text in lines(found, most=200):
+    found += check_importable(files.imported, settings.version) if files.imported is not None else []
+    for text in format_findings(found, most=200):
         print(text)
     count = {severity: sum(f.severity == severity for f in found) for severity in (ERROR, WARNING, UNCHECKED)}
     totals = ", ".join(format_count(count[severity], severity) for severity in (ERROR, WARNING))
@@ -121,7 +121,7 @@ def run_check(arguments: argparse.Namespace) -> int:
 
 
 def _rename_options(error: UserInputError) -> UserInputError:
-    known = {option.option: "DIR" if option.name == "config" else f"--{option.name}" for option in KNOBS}
+    known = {option.option: "DIR" if option.name == "config" else f"--{option.name}" for option in OPTIONS}
     remedy = error.remedy.replace("--rmq-version", "--version")
     return UserInputError(known.get(error.what, error.what), error.got, error.allowed, remedy)
 
@@ -131,7 +131,7 @@ def _resolve_settings(**given: str | None) -> Settings:
     if given.get("config") == "":
         raise UserInputError("DIR", "nothing", "a folder", "name the folder with your files")
     here = Path.cwd()
-    environment = {opt.environment: os.environ.get(opt.environment, "") for opt in KNOBS if opt.name in given}
+    environment = {opt.environment: os.environ.get(opt.environment, "") for opt in OPTIONS if opt.name in given}
     try:
         settings = resolve(lambda opt: given.get(opt.name), environment, lambda _: None, here=here, beside_ini=here)
         if settings.image is None:

@@ -11,9 +11,9 @@ from pathlib import Path
 
 from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import LINES, line_for
-from pytest_rmqha.images.spec import PACKAGED, ROLES, wanted
-from pytest_rmqha.images.store import default_series, ensure, missing, programs, version_in
+from pytest_rmqha.expectations.line import SERIES, find_series
+from pytest_rmqha.images.spec import PACKAGED, ROLES, image_specs
+from pytest_rmqha.images.store import check_programs, default_series, detect_version, ensure, find_missing
 from pytest_rmqha.runner.image import runner_spec
 from pytest_rmqha.runs import parsers as values
 
@@ -27,7 +27,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         "--line",
         dest="line",
         metavar="SERIES",
-        help=f"RabbitMQ release series: {', '.join(LINES)} (default: that of --broker-image, if known; --line is an alias)",
+        help=f"RabbitMQ release series: {', '.join(SERIES)} (default: that of --broker-image, if known; --line is an alias)",
     )
     parser.add_argument("--all-lines", action="store_true", help=f"every locally built series: {', '.join(PACKAGED)}")
     parser.add_argument("--runner", action="store_true", help="include the image for 'rmqha run' (about 300 MB)")
@@ -49,16 +49,16 @@ def run(arguments: argparse.Namespace) -> int:
     overrides = {role: image for role, image in given.items() if image}
     print(endpoint.describe(), file=sys.stderr)
     for series in PACKAGED if arguments.all_lines else (arguments.line or _detect_series(overrides.get("broker")),):
-        specs = (*wanted(series, overrides), *((runner_spec(),) if arguments.runner else ()))
+        specs = (*image_specs(series, overrides), *((runner_spec(),) if arguments.runner else ()))
         if arguments.act == "list":
-            absent = {spec.role for spec in missing(specs)}
+            absent = {spec.role for spec in find_missing(specs)}
             for spec in specs:
                 print(f"{series:<5} {spec.role:<10} {'missing' if spec.role in absent else 'present':<8} {spec.tag}")
             continue
         began = time.monotonic()
         ensure(specs, registry=registry, say=lambda text: print(f"images: {text}", flush=True))
         if arguments.act == "verify":
-            for role, versions in programs(specs).items():
+            for role, versions in check_programs(specs).items():
                 print(f"images: {series} {role}: {versions}", flush=True)
         print(f"images: RabbitMQ {series} ready after {time.monotonic() - began:.0f} s", flush=True)
     return 0
@@ -66,7 +66,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _detect_series(image: str | None) -> str:
     """Return the release series of a user-supplied broker image, unless RMQ_VERSION selects one."""
-    detected = line_for(version_in(image)) if image and not os.environ.get("RMQ_VERSION") else None
+    detected = find_series(detect_version(image)) if image and not os.environ.get("RMQ_VERSION") else None
     return detected or default_series()
 
 

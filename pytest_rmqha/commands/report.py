@@ -14,7 +14,7 @@ from pytest_rmqha.report.terminal.comparison import format_comparison
 from pytest_rmqha.report.terminal.final_line import last_sentence
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
 from pytest_rmqha.results.compare.matrix import Matrix, matrix
-from pytest_rmqha.results.exit_code import SAFE, code_of
+from pytest_rmqha.results.exit_code import SAFE, get_exit_code
 from pytest_rmqha.runs import manifest
 from pytest_rmqha.runs.folder import MANIFEST, folder_of
 from pytest_rmqha.runs.manifest import DOCUMENT, read_manifest
@@ -78,7 +78,7 @@ def run(arguments: argparse.Namespace) -> int:
     print(f"merged: {format_count(len(merged.merged), 'run')}")
     for line in last_sentence(merged):
         print(line)
-    return SAFE if merged.exit_status == 0 else code_of(merged)
+    return SAFE if merged.exit_status == 0 else get_exit_code(merged)
 
 
 def verdict(arguments: argparse.Namespace) -> int:

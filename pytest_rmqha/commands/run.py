@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest_rmqha
 from pytest_rmqha.adapters import endpoint, engine_check, leftovers
-from pytest_rmqha.images.store import ensure, missing
+from pytest_rmqha.images.store import ensure, find_missing
 from pytest_rmqha.runner.container import SIGNAL_EXIT_BASE, Job, Runner, find_engine_socket
 from pytest_rmqha.runner.image import plugin_metadata, runner_spec
 from pytest_rmqha.runner.transfer import plan_transfer
@@ -51,10 +51,10 @@ def run(arguments: argparse.Namespace) -> int:
     refuse_unwritable(transfer.reports)
     client = engine_check.client(ENGINE_TIMEOUT)
     _log(endpoint.describe())
-    socket = arguments.engine_socket or find_engine_socket(client.info(), engine_check.where())
+    socket = arguments.engine_socket or find_engine_socket(client.info(), engine_check.engine_address())
     leftovers.sweep(_log)
     spec = runner_spec()
-    if missing([spec]):
+    if find_missing([spec]):
         ensure([spec], registry=arguments.registry, say=_log)
     package = Path(pytest_rmqha.__file__).parent.parent
     size = shutil.get_terminal_size()

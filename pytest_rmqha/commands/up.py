@@ -14,20 +14,20 @@ from pytest_rmqha.adapters import endpoint, engine_check, leftovers
 from pytest_rmqha.adapters.compose import read_config
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.runs.settings import KNOBS, Knob, resolve
+from pytest_rmqha.runs.settings import OPTIONS, Option, resolve
 from pytest_rmqha.session.clean_stop import CleanStop
 from pytest_rmqha.stack import from_settings, kept
-from pytest_rmqha.stack.from_settings import checked, make_stack
+from pytest_rmqha.stack.from_settings import make_stack, run_preflight
 from pytest_rmqha.stack.versions import check_running_version
 
 IMAGES = ("image", "balancer_image", "client_image", "toxiproxy_image")
-OPTIONS = ("topology", "version", "store", *IMAGES, "config", "reports")
+STACK_OPTIONS = ("topology", "version", "store", *IMAGES, "config", "reports")
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     up = subparsers.add_parser("up", help="start a stack, print how to connect to it, and leave it running")
-    for setting in KNOBS:
-        if setting.name in OPTIONS:
+    for setting in OPTIONS:
+        if setting.name in STACK_OPTIONS:
             up.add_argument(
                 "--" + setting.name.replace("_", "-"), setting.option, metavar=setting.metavar, help=setting.help
             )
@@ -40,16 +40,16 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 def run_up(arguments: argparse.Namespace) -> int:
     """Check the configuration, start the stack and keep it. On an error, SIGINT or SIGTERM, remove everything."""
 
-    def option(setting: Knob) -> str | None:
+    def option(setting: Option) -> str | None:
         value = getattr(arguments, setting.name, None)
         return None if value is None else str(value)
 
     settings = resolve(option, os.environ, lambda _: None, here=Path.cwd(), beside_ini=Path.cwd())
     topology = from_compose(read_config(settings.topology_file, {}), settings.topology_name)
-    settings = from_settings.on_its_line(settings, topology)
+    settings = from_settings.resolve_series(settings, topology)
     files = from_settings.configuration(settings, topology)
-    from_settings.refuse_files(files)
-    from_settings.refuse_machine(settings, topology)
+    from_settings.validate_files(files)
+    from_settings.validate_machine(settings, topology)
     print(endpoint.describe(), file=sys.stderr)
     name = f"{datetime.now(UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
     stack = make_stack(settings, files, name, settings.reports / name, print)
@@ -59,7 +59,7 @@ def run_up(arguments: argparse.Namespace) -> int:
     stop.install()
     stop.defers = True
     try:
-        for finding in checked(stack, settings):
+        for finding in run_preflight(stack, settings):
             print(f"preflight: {finding}", flush=True)
         stack.up()
         check_running_version(stack, settings)
@@ -75,9 +75,9 @@ def run_up(arguments: argparse.Namespace) -> int:
 
 
 def run_down(arguments: argparse.Namespace) -> int:
-    engine_check.client(engine_check.PATIENCE)
+    engine_check.client(engine_check.CHECK_TIMEOUT)
     print(endpoint.describe(), file=sys.stderr)
-    runs = {run.name: run for run in leftovers.found()}
+    runs = {run.name: run for run in leftovers.find_runs()}
     if arguments.name not in runs:
         existing = ", ".join(runs) or "a run on this engine, but there is none"
         raise UserInputError("run", arguments.name, existing, "name an existing run")

@@ -18,7 +18,7 @@ from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, WRONG_USE
 from pytest_rmqha.runs import parsers
 from pytest_rmqha.runs.folder import refuse_unwritable
-from pytest_rmqha.runs.settings import Knob, Settings, resolve
+from pytest_rmqha.runs.settings import Option, Settings, resolve
 
 INSTALL = "--install-engine"
 INFO = {"--collect-only", "--co", "--markers", "--fixtures", "--fixtures-per-test", "--version", "-V", "--cache-show"}
@@ -58,7 +58,7 @@ def run(arguments: argparse.Namespace) -> int:
         raise SystemExit(0)
     previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        settings = settings_in(words)
+        settings = parse_settings(words)
         is_run = not (settings.plan or INFO & set(words))
         if is_run:
             from pytest_rmqha.stack import machine
@@ -91,11 +91,11 @@ def _become_pytest(arguments: Sequence[str]) -> NoReturn:
     os.execv(sys.executable, [sys.executable, "-P", "-m", "pytest", *arguments])  # noqa: S606
 
 
-def settings_in(words: Sequence[str]) -> Settings:
+def parse_settings(words: Sequence[str]) -> Settings:
     """Return the settings as the pytest session will read them. Raise UserInputError for a bad value."""
     given = [*shlex.split(os.environ.get("PYTEST_ADDOPTS", "")), *words]
 
-    def option(setting: Knob) -> str | None:
+    def option(setting: Option) -> str | None:
         found = None
         for word, following in pairwise([*given, ""]):
             if word.startswith(f"{setting.option}="):

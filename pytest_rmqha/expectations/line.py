@@ -14,7 +14,7 @@ from pytest_rmqha.errors import UserInputError
 MNESIA, KHEPRI = STORES = ("mnesia", "khepri")
 KHEPRI_FLAG = "khepri_db"
 """The feature flag that moves a cluster to Khepri. It cannot be disabled again."""
-LINES = ("3.8", "3.9", "3.10", "3.11", "3.12", "3.13", "4.0", "4.1", "4.2", "4.3")
+SERIES = ("3.8", "3.9", "3.10", "3.11", "3.12", "3.13", "4.0", "4.1", "4.2", "4.3")
 REFERENCE = "3.10"
 """The default release series, whose configuration is the reference."""
 
@@ -48,28 +48,28 @@ QUORUM_MEMBERS = 3
 """A quorum queue's initial size (``quorum_cluster_size`` in rabbit_quorum_queue.erl, 3.9 to 4.3). 3.8 uses all nodes."""
 
 
-def numbered(version: str) -> tuple[int, ...]:
+def parse_version(version: str) -> tuple[int, ...]:
     """Return (major, minor) of a version for comparison, or an empty tuple if it has none."""
     parts = version.split(".")[:2]
     return tuple(int(part) for part in parts) if len(parts) == 2 and all(part.isdecimal() for part in parts) else ()
 
 
-def newest_of(names: Iterable[str], version: str) -> str | None:
+def find_newest_series(names: Iterable[str], version: str) -> str | None:
     """Return the newest of these series that is not newer than ``version``, or None."""
-    number = numbered(version)
-    return max((name for name in names if number and numbered(name) <= number), key=numbered, default=None)
+    number = parse_version(version)
+    return max((name for name in names if number and parse_version(name) <= number), key=parse_version, default=None)
 
 
-def line_for(version: str) -> str | None:
+def find_series(version: str) -> str | None:
     """Return the series that a version is tested as: its own, or the newest known one. None if it is too old or invalid."""
-    return newest_of(LINES, version)
+    return find_newest_series(SERIES, version)
 
 
-def stretches(lines: Sequence[str]) -> str:
+def format_series(lines: Sequence[str]) -> str:
     """Format series as ranges, such as ``3.8 to 3.13, 4.3``."""
     found: list[list[str]] = []
-    for name in (name for name in LINES if name in lines):
-        if found and LINES.index(name) == LINES.index(found[-1][-1]) + 1:
+    for name in (name for name in SERIES if name in lines):
+        if found and SERIES.index(name) == SERIES.index(found[-1][-1]) + 1:
             found[-1].append(name)
         else:
             found.append([name])
@@ -138,11 +138,11 @@ class Line:
     """Whether a blank node that reaches no peer forms its own cluster within seconds rather than minutes."""
 
     def __post_init__(self) -> None:
-        if self.name not in LINES:
+        if self.name not in SERIES:
             raise UserInputError(
                 "RabbitMQ version",
                 self.version,
-                f"one of the release series {', '.join(LINES)}",
+                f"one of the release series {', '.join(SERIES)}",
                 "choose one of these, or add the series with its sources to expectations/line.py",
             )
         default, choice = self._default_store()
@@ -162,7 +162,7 @@ class Line:
 
     @cached_property
     def _number(self) -> tuple[int, ...]:
-        return numbered(self.name)
+        return parse_version(self.name)
 
     @property
     def stores(self) -> tuple[str, ...]:

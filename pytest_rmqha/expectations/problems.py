@@ -63,7 +63,7 @@ class Problem(str):
         return Problem(f"{member}: {self}", self.measure, self.hosts or [member])
 
 
-def hosts_of(problems: Iterable[Problem]) -> list[str]:
+def find_misbehaving_hosts(problems: Iterable[Problem]) -> list[str]:
     """Return the hosts that misbehave. A problem shared by several hosts adds none if one of them has a problem of its own."""
     groups = [problem.hosts for problem in problems]
     certain = {hosts[0] for hosts in groups if len(hosts) == 1}

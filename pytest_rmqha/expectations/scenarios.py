@@ -62,13 +62,13 @@ EXPECTATIONS: Mapping[str, Expect] = {
 }
 
 
-def sentence(nodeid: str) -> str:
+def describe_test(nodeid: str) -> str:
     """Return a test's name as a sentence, followed by its parameters."""
     name, _, parameters = nodeid.rpartition("::")[2].partition("[")
     return name.removeprefix("test_").replace("_", " ") + (f" [{parameters}" if parameters else "")
 
 
-def on_line(name: str, line: Line) -> list[str]:
+def describe_expectations(name: str, line: Line) -> list[str]:
     """Return the expected outcome and reason for each part of a scenario, or nothing if it has no expectation."""
     if name not in EXPECTATIONS:
         return []

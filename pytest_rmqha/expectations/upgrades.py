@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import LINES, numbered
+from pytest_rmqha.expectations.line import SERIES, parse_version
 
 GUIDE = "https://www.rabbitmq.com/docs/upgrade#rabbitmq-version-upgradability"
 """The table for 4.2. The paths to 4.3 are in its release notes (``line.NOTES_4_3``)."""
@@ -25,10 +25,10 @@ PATHS: Mapping[str, tuple[str, ...]] = {
 
 def series(version: str) -> str:
     """Return ``major.minor`` of a version, or an empty string if it has none."""
-    return ".".join(str(part) for part in numbered(version))
+    return ".".join(str(part) for part in parse_version(version))
 
 
-def way(running: str, target: str) -> tuple[str, ...]:
+def find_upgrade_path(running: str, target: str) -> tuple[str, ...]:
     """Return the target series of each step of the shortest upgrade path, or nothing if there is no path."""
     paths: list[tuple[str, ...]] = [(running,)]
     for path in paths:  # breadth-first: the list grows during the loop
@@ -53,12 +53,12 @@ def refuse_upgrade(running: str, wished: str) -> None:
     if target_series in PATHS.get(current, ()):
         return
     following = " or ".join(PATHS.get(current, ())) or f"none: {current} is the newest supported series"
-    if numbered(wished) < numbered(running):
+    if parse_version(wished) < parse_version(running):
         remedy = "keep a copy of each broker's data folder, or build a second cluster and move the messages"
         raise _make_error(both, following, f"downgrades are not supported: {remedy}")
-    steps = way(current, target_series)
+    steps = find_upgrade_path(current, target_series)
     if not steps:
-        raise _make_error(both, following, f"upgrade to one of the series {', '.join(LINES)}")
+        raise _make_error(both, following, f"upgrade to one of the series {', '.join(SERIES)}")
     raise _make_error(both, following, f"upgrade in steps, with one run for each: {', then '.join(steps)}")
 
 

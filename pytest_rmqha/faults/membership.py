@@ -12,7 +12,7 @@ from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import all_nodes_joined
 from pytest_rmqha.links import Links
 from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.waiting import await_match, seconds, shortened
+from pytest_rmqha.waiting import await_match, seconds, truncate
 
 COOKIE = "/var/lib/rabbitmq/.erlang.cookie"
 BACKUP = f"{COOKIE}.kept"
@@ -89,7 +89,7 @@ def join_by_hand(links: Links, node: Node, *, through: Node, node_type: str = "d
             raise InvariantNotUpheld(f"{what} did not finish: {error}") from error
         if result.code != 0:
             why = (result.err or result.out).strip()
-            raise InvariantNotUpheld(f"{what} exited with code {result.code}: {shortened(why)}")
+            raise InvariantNotUpheld(f"{what} exited with code {result.code}: {truncate(why)}")
 
 
 def grow_replicas(node: Node, through: Node, *, error: type[Exception] = InvariantNotUpheld) -> None:
@@ -111,7 +111,7 @@ def running_by_itself(node: Node) -> frozenset[str]:
     try:
         return frozenset(str(name) for name in json.loads(output)["running_nodes"])
     except (ValueError, KeyError) as error:
-        found = shortened(output.strip(), 100)
+        found = truncate(output.strip(), 100)
         raise ToolFailed(f"rabbitmqctl cluster_status on {node} did not list the running nodes: {found}") from error
 
 

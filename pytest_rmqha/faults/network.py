@@ -12,10 +12,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 from pytest_rmqha.clock import now
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import HarnessError, NobodyListens
+from pytest_rmqha.errors import HarnessError, PortRefused
 from pytest_rmqha.expectations.problems import Measure
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.links import Link, Links, each
+from pytest_rmqha.links import Link, Links, apply_in_parallel
 from pytest_rmqha.outside import Filter
 from pytest_rmqha.waiting import seconds
 
@@ -71,7 +71,7 @@ def _cut(
     return Fault(
         title=title,
         inject=cut,
-        heal=restore or (lambda: each(links, Link.restore)),
+        heal=restore or (lambda: apply_in_parallel(links, Link.restore)),
         in_effect=lambda: not any(epmd_answers(link) for link in links) and noticed(),
         is_gone=lambda: _is_healthy(cluster, links),
         within=seconds(10),
@@ -86,7 +86,7 @@ def _cut_both_ways(
     title: str, cluster: Cluster, links: Links, chosen: tuple[Link, ...], targets: tuple[str, ...], *, silently: bool
 ) -> Fault:
     if silently:
-        return _cut(title, cluster, chosen, lambda: each(chosen, Link.swallow), targets)
+        return _cut(title, cluster, chosen, lambda: apply_in_parallel(chosen, Link.swallow), targets)
     return _cut(
         title,
         cluster,
@@ -111,7 +111,7 @@ def _sees(node: Node, peer: Node) -> bool:
     """
     try:
         return peer.name in node.running_peers()
-    except NobodyListens:
+    except PortRefused:
         return False
 
 
@@ -135,7 +135,7 @@ def one_way_cut(cluster: Cluster, links: Links, speaker: Node, listener: Node) -
         f"traffic from {speaker} to {listener} dropped",
         cluster,
         between,
-        lambda: each(between, lambda link: link.swallow_from(speaker)),
+        lambda: apply_in_parallel(between, lambda link: link.swallow_from(speaker)),
         (speaker.service, listener.service),
     )
 
@@ -153,8 +153,8 @@ def slowed(cluster: Cluster, links: tuple[Link, ...], *, milliseconds: int) -> F
 
     return Fault(
         title=f"{milliseconds} ms on {', '.join(map(str, links))}",
-        inject=lambda: each(links, lambda link: link.delay(milliseconds)),
-        heal=lambda: each(links, Link.restore),
+        inject=lambda: apply_in_parallel(links, lambda link: link.delay(milliseconds)),
+        heal=lambda: apply_in_parallel(links, Link.restore),
         in_effect=in_effect,
         is_gone=lambda: _is_healthy(cluster, links),
         within=seconds(max(15, 2 * len(links))),  # the links are probed in sequence
@@ -168,8 +168,8 @@ def narrowed(cluster: Cluster, links: tuple[Link, ...], *, kilobytes_per_second:
     """Limit the bandwidth in each direction. The probe queries the proxies, because a limit shows only under load."""
     return Fault(
         title=f"{kilobytes_per_second} kB/s on {', '.join(map(str, links))}",
-        inject=lambda: each(links, lambda link: link.narrow(kilobytes_per_second)),
-        heal=lambda: each(links, Link.restore),
+        inject=lambda: apply_in_parallel(links, lambda link: link.narrow(kilobytes_per_second)),
+        heal=lambda: apply_in_parallel(links, Link.restore),
         in_effect=lambda: all(len(link.server.toxics(p)) == 2 for link in links for p in link.proxies),
         is_gone=lambda: _is_healthy(cluster, links),
         within=seconds(10),

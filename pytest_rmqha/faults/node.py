@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import HarnessError, NobodyListens
+from pytest_rmqha.errors import HarnessError, PortRefused
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.waiting import seconds
 
@@ -42,7 +42,7 @@ def _is_paused(node: Node) -> bool:
     """Return whether a partition handling strategy has paused the node: it runs but refuses connections."""
     try:
         node.running_peers()
-    except NobodyListens:
+    except PortRefused:
         return node.state() == "running"
     except HarnessError:
         return False

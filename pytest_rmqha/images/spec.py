@@ -10,7 +10,7 @@ from pathlib import Path
 
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.expectations.line import LINES, newest_of
+from pytest_rmqha.expectations.line import SERIES, find_newest_series
 
 TOXIPROXY = "2.12.0"
 TOXIPROXY_MODULE = f"github.com/Shopify/toxiproxy/v2/cmd/server@v{TOXIPROXY}"
@@ -70,9 +70,9 @@ class ImageSpec:
 
 def nearest_packages(line: str) -> Packages:
     """Return the packages of the release series, or of the nearest older series that has any."""
-    near = newest_of(PACKAGED, line) if line in LINES else None
+    near = find_newest_series(PACKAGED, line) if line in SERIES else None
     if near is None:
-        raise UserInputError("RabbitMQ release series", line, ", ".join(LINES), "choose one of them")
+        raise UserInputError("RabbitMQ release series", line, ", ".join(SERIES), "choose one of them")
     return PACKAGED[near]
 
 
@@ -108,7 +108,7 @@ def _client_context() -> dict[str, bytes]:
     return context | library
 
 
-def wanted(series: str, overrides: Mapping[str, str]) -> tuple[ImageSpec, ...]:
+def image_specs(series: str, overrides: Mapping[str, str]) -> tuple[ImageSpec, ...]:
     """Return the four images of a release series. ``overrides`` maps a role to a user-supplied image."""
     unknown = sorted(set(overrides) - set(ROLES))
     if unknown:

@@ -13,7 +13,7 @@ import requests
 
 from pytest_rmqha.adapters import engine_check
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.expectations.line import LINES, REFERENCE, line_for, newest_of
+from pytest_rmqha.expectations.line import REFERENCE, SERIES, find_newest_series, find_series
 from pytest_rmqha.images.building import build, build_base, toxiproxy_server
 from pytest_rmqha.images.pulling import Log, Puller, is_exact
 from pytest_rmqha.images.spec import PACKAGED, TOXIPROXY_IMAGE, ImageSpec, official_image
@@ -41,15 +41,15 @@ def _exists(client: docker.DockerClient, tag: str) -> bool:
     return True
 
 
-def missing(specs: Sequence[ImageSpec]) -> tuple[ImageSpec, ...]:
+def find_missing(specs: Sequence[ImageSpec]) -> tuple[ImageSpec, ...]:
     """Return the images that are not on the engine."""
     client = _engine(20)
     return tuple(spec for spec in specs if not _exists(client, spec.tag))
 
 
-def present(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
+def require_present(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
     """Return the tag of each role. Raise UserInputError if any image is not on the engine."""
-    absent = missing(specs)
+    absent = find_missing(specs)
     if absent:
         options = "".join(f" --{spec.role}-image {spec.override}" for spec in absent if spec.override)
         all_series = [spec.line for spec in specs if spec.line]
@@ -68,17 +68,17 @@ def default_series() -> str:
     return os.environ.get("RMQ_VERSION") or REFERENCE
 
 
-def version_in(image: str) -> str:
+def detect_version(image: str) -> str:
     """Return the RabbitMQ version from the image's RABBITMQ_VERSION or official name, or an empty string."""
     try:
-        declared = _told_version(_engine(20), image)
+        declared = _read_declared_version(_engine(20), image)
     except (UserInputError, ToolFailed):
         declared = ""  # a missing engine is reported by the code that needs it
     named = re.search(r"(?:^|/)rabbitmq:(\d+\.\d+)", image)
     return declared or (named[1] if named else "")
 
 
-def _told_version(client: docker.DockerClient, image: str) -> str:
+def _read_declared_version(client: docker.DockerClient, image: str) -> str:
     try:
         variables = (client.images.get(image).attrs.get("Config") or {}).get("Env") or []
     except ENGINE_ERRORS as error:
@@ -86,25 +86,25 @@ def _told_version(client: docker.DockerClient, image: str) -> str:
     return str(dict(v.partition("=")[::2] for v in variables).get("RABBITMQ_VERSION", ""))
 
 
-def check_line(image: str, series: str) -> None:
+def check_series(image: str, series: str) -> None:
     """Raise UserInputError if the image declares another series, whose configuration and expectations differ."""
-    refuse_another_line(image, _told_version(_engine(20), image), series)
+    require_series(image, _read_declared_version(_engine(20), image), series)
 
 
-def refuse_another_line(image: str, version_found: str, series: str) -> None:
+def require_series(image: str, version_found: str, series: str) -> None:
     """Raise UserInputError unless ``version_found`` is empty or belongs to the release series.
 
     For compatibility, the nearest older series that has packages is also accepted.
     """
-    image_series = line_for(version_found)
-    if version_found and series not in (image_series, newest_of(PACKAGED, version_found)):
+    image_series = find_series(version_found)
+    if version_found and series not in (image_series, find_newest_series(PACKAGED, version_found)):
         raise UserInputError(
             "RabbitMQ release series",
             f"{series}, but {image} contains {version_found}",
             f"the series of the image ({image_series or 'it is older than every supported series'})",
             f"use --rmq-version={image_series}, or omit the option to detect the series from the image"
             if image_series
-            else f"use an image of one of the series {', '.join(LINES)}",
+            else f"use an image of one of the series {', '.join(SERIES)}",
         )
 
 
@@ -149,7 +149,7 @@ def _build_broker(client: docker.DockerClient, spec: ImageSpec, puller: Puller, 
     """Build the broker from Debian's packages, or from the official image if they do not provide the release series."""
     try:
         _build_from_debian(client, spec, puller, say)
-        programs([spec])
+        check_programs([spec])
     except ToolFailed as error:
         _remove(client, spec.tag)
         problem = f"Debian {spec.suite} did not provide RabbitMQ {spec.line}"
@@ -212,7 +212,7 @@ def _ensure_base(client: docker.DockerClient, spec: ImageSpec, puller: Puller, s
     return puller.pull(spec.base) or build_base(client, spec, say)
 
 
-def programs(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
+def check_programs(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
     """Return the version output of the programs in each role's image.
 
     Raise ToolFailed if a program fails or has another version, as happens when a suite such as forky moves on.

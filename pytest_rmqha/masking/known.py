@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.masking.values import Values
-from pytest_rmqha.masking.words import MASKED, stated_under, veiled
+from pytest_rmqha.masking.words import MASKED, find_secrets_in_data, redact
 
 _KEY = re.compile(
     r"(-----BEGIN [A-Z ]*PRIVATE KEY-----)(?:(?:\s|\\[nr])+[\w+/=]{16,})+(?:(?:\s|\\[nr])+[\w+/=]+(?=(?:\s|\\[nr])*-----END))?"
@@ -28,10 +28,10 @@ def learn(values: Iterable[str]) -> None:
         _known = combined
 
 
-def learn_surroundings(environment: Mapping[str, str], arguments: Sequence[str] = ()) -> None:
+def learn_environment(environment: Mapping[str, str], arguments: Sequence[str] = ()) -> None:
     """Learn the secrets in the environment and the command line, including variables such as PYTEST_ADDOPTS."""
-    learn(stated_under(dict(environment)))
-    learn(stated_under([*arguments, " ".join(arguments)]))
+    learn(find_secrets_in_data(dict(environment)))
+    learn(find_secrets_in_data([*arguments, " ".join(arguments)]))
 
 
 def masked(text: str) -> str:
@@ -42,13 +42,13 @@ def masked(text: str) -> str:
 
 def clean(text: str) -> str:
     """Mask all known secrets in a message, and every value that follows a keyword such as "password"."""
-    return masked(_known.masked("\n".join(map(veiled, text.split("\n")))))
+    return masked(_known.masked("\n".join(map(redact, text.split("\n")))))
 
 
 def masked_data(value: Any) -> Any:
     """Mask the strings in JSON data, except keys. A string with white space is a message; any other is a name."""
     if isinstance(value, str):
-        return clean(value) if re.search(r"\s", value) else masked(veiled(value))
+        return clean(value) if re.search(r"\s", value) else masked(redact(value))
     if isinstance(value, Mapping):
         return {key: masked_data(item) for key, item in value.items()}
     if isinstance(value, list | tuple):

@@ -70,10 +70,10 @@ _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\u
 
 def sanitise(line: str) -> str:
     """Return the line as it can be shown on a page or a terminal: without secrets or control characters."""
-    return veiled(_CONTROL.sub("\ufffd", line))
+    return redact(_CONTROL.sub("\ufffd", line))
 
 
-def veiled(line: str) -> str:
+def redact(line: str) -> str:
     """Return the line with each secret replaced by ``***``."""
     kept, end = [], 0
     for start, after in _find_spans(line):
@@ -82,30 +82,30 @@ def veiled(line: str) -> str:
     return MASKED.join([*kept, line[end:]])
 
 
-def stated_in(line: str) -> Iterator[str]:
+def find_secrets(line: str) -> Iterator[str]:
     """Yield each secret in the line, also without trailing punctuation and RabbitMQ's ``encrypted:`` prefix."""
     for start, end in _find_spans(line):
         yield (found := line[start:end])
         yield found.rstrip("}]);,'\"").removeprefix("encrypted:")
 
 
-def stated_under(data: object) -> Iterator[str]:
+def find_secrets_in_data(data: object) -> Iterator[str]:
     """Yield the secrets in JSON or YAML data: values under a secret's name, and secrets inside other strings."""
     if isinstance(data, Mapping):
         for name, value in data.items():
             if isinstance(value, str | int) and _IS_NAME.fullmatch(str(name)) and not _IS_PATH.search(str(name)):
                 yield str(value)
             else:
-                yield from stated_under(value)
+                yield from find_secrets_in_data(value)
     elif isinstance(data, str):
         name, equals, value = data.partition("=")
         if equals and _IS_NAME.fullmatch(name) and not _IS_PATH.search(name):
             yield value  # including any text after a space
         for line in data.splitlines():
-            yield from stated_in(line)
+            yield from find_secrets(line)
     elif isinstance(data, Iterable):
         for value in data:
-            yield from stated_under(value)
+            yield from find_secrets_in_data(value)
 
 
 def _find_spans(line: str) -> Iterator[tuple[int, int]]:

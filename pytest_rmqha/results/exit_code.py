@@ -10,7 +10,7 @@ SAFE, UNSAFE, INTERRUPTED, NO_VERDICT, WRONG_USE, NOTHING_RAN = range(6)
 IN_ANOTHER_RUN = frozenset({"shard", "elsewhere"})
 
 
-def code_of(manifest: Manifest) -> int:
+def get_exit_code(manifest: Manifest) -> int:
     """Return the exit code. A failed promise counts however the run ended; a run of part of its profile has no verdict.
 
     A run whose remaining tests belong to other runs, such as a shard, returns 0, so that a pipeline continues to the merge.
@@ -29,6 +29,6 @@ def code_of(manifest: Manifest) -> int:
     return SAFE if is_safe else NO_VERDICT
 
 
-def without_a_run(status: int) -> int:
+def get_exit_code_without_run(status: int) -> int:
     """Return the exit code of a session that was refused or had no scenario to run."""
     return {0: NOTHING_RAN, 1: NO_VERDICT}.get(status, status)

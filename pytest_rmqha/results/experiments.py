@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha import catalogue
-from pytest_rmqha.expectations.scenarios import sentence
+from pytest_rmqha.expectations.scenarios import describe_test
 from pytest_rmqha.results.model import FaultOutage, ScenarioRecord, worst
 
 STARTED = "stack not started"
@@ -23,7 +23,7 @@ class Experiment:
 
     @property
     def title(self) -> str:
-        return self.situation or sentence(self.records[0].nodeid)
+        return self.situation or describe_test(self.records[0].nodeid)
 
     @property
     def when(self) -> str:

@@ -20,17 +20,17 @@ from pytest_rmqha.results.model import (
     FORMAT,
     AgreedDeviation,
     Check,
+    Deselected,
     Error,
     FaultOutage,
     Gap,
-    LeftOut,
     Manifest,
     Phase,
     Reason,
     ReasonCode,
     ScenarioRecord,
 )
-from pytest_rmqha.runs.records import left_to_profile
+from pytest_rmqha.runs.records import requires_profile
 
 _FIRST_PROMISES = [f"G{number}" for number in range(1, 12)]
 """Format 1 did not list the promises of its profile. Every version had these."""
@@ -66,7 +66,9 @@ def upgrade(data: Mapping[str, object], folder: Path | None = None) -> Manifest:
     old = Manifest.model_validate({"promises": _FIRST_PROMISES, **stated, "format": FORMAT})
     parsed: dict[str, object] = {
         "scenarios": [_upgrade_record(record, old.agreement.deviations) for record in old.scenarios],
-        "left_out": [LeftOut.because(_parse_reason(one.reason), one.nodeid, one.ids, one.kind) for one in old.left_out],
+        "left_out": [
+            Deselected.because(_parse_reason(one.reason), one.nodeid, one.ids, one.kind) for one in old.left_out
+        ],
         "gaps": [_parse_gap(text, old.left_out) for text in old.lacking],
         "refused_locations": [_parse_location(line) or Location("", text=line) for line in old.refused],
     }
@@ -126,11 +128,11 @@ def _parse_location(text: str) -> Location | None:
 def _parse_reason(text: str) -> Reason:
     for code, pattern in _REASONS.items():
         if match := re.match(pattern, text):
-            return left_to_profile(match["profile"]) if code == "profile" else Reason(text, code, **match.groupdict())
+            return requires_profile(match["profile"]) if code == "profile" else Reason(text, code, **match.groupdict())
     return Reason(text)
 
 
-def _parse_gap(text: str, left_out: Sequence[LeftOut]) -> Gap:
+def _parse_gap(text: str, left_out: Sequence[Deselected]) -> Gap:
     if match := _NOT_REACHED.fullmatch(text):
         return Gap(text, "not_reached", match[2], match[1] or "")
     # A node id can contain ": " itself, so the known ones are tried first.

@@ -165,7 +165,7 @@ class Reason:
 
 
 @dataclass(frozen=True)
-class LeftOut:
+class Deselected:
     """A test that was collected but not run. The fields from ``reason`` on, except ``kind``, are those of a ``Reason``."""
 
     nodeid: str
@@ -178,7 +178,7 @@ class LeftOut:
     run: str = ""
 
     @classmethod
-    def because(cls, reason: Reason | str, nodeid: str, ids: tuple[str, ...], kind: str = PROMISE) -> LeftOut:
+    def because(cls, reason: Reason | str, nodeid: str, ids: tuple[str, ...], kind: str = PROMISE) -> Deselected:
         """Return the record of a deselected test. A plain string means that the test does not apply to the stack."""
         why = Reason(reason) if isinstance(reason, str) else reason
         return cls(nodeid, ids, why.text, kind, why.code, why.profile, why.shard, why.run)
@@ -326,7 +326,7 @@ class Manifest(StackIdentity):
     promises: list[str] = Field([], description="Ids of the promises that a complete run of this profile tests")
     own_scenarios: dict[str, str] = Field({}, description="Id -> title of user-defined scenarios")
     scenarios: list[ScenarioRecord]
-    left_out: list[LeftOut]
+    left_out: list[Deselected]
     not_reached: list[str] = Field([], description="Node ids of the tests that had not run when the session ended")
     narrowed: list[str] = Field([], description="How the command line restricted collection")
     uncollected: list[str] = Field([], description="Files that could not be collected")

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE, place
-from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, SUCCESSFUL, LeftOut, Manifest, ScenarioRecord, worst
+from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, SUCCESSFUL, Deselected, Manifest, ScenarioRecord, worst
 from pytest_rmqha.runs.merge import describe_unexplained_exit
 
 KEPT, CONDITIONS, BROKEN, INCOMPLETE = STATES = ("passed", "conditions", "failed", "incomplete")
@@ -114,7 +114,7 @@ def _failed_demonstrations(manifest: Manifest) -> Iterator[str]:
             yield from one.ids
 
 
-def _find_missing(manifest: Manifest, known: Iterable[ScenarioRecord | LeftOut]) -> Iterator[OpenItem]:
+def _find_missing(manifest: Manifest, known: Iterable[ScenarioRecord | Deselected]) -> Iterator[OpenItem]:
     """Yield the promises that were not reached or not collected. A run of one file does not cover its profile."""
     missing = _sort_ids(set(manifest.promises) - {name for one in known for name in one.ids})
     if manifest.not_reached or manifest.unfinished:

@@ -30,7 +30,7 @@ from docker.utils.socket import SocketError
 
 from pytest_rmqha.adapters import leftovers, own_container
 from pytest_rmqha.adapters.deferred_signals import SignalRecorder
-from pytest_rmqha.adapters.engine import RUN_LABEL, TROUBLE
+from pytest_rmqha.adapters.engine import ENGINE_ERRORS, RUN_LABEL
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
@@ -108,7 +108,7 @@ class Runner:
                 security_opt=["label=disable"],  # SELinux would deny access to the socket
                 use_config_proxy=False,
             )
-        except TROUBLE as error:
+        except ENGINE_ERRORS as error:
             if isinstance(error, docker.errors.APIError) and "bind source path" in str(error):
                 raise UserInputError(
                     "--engine-socket",
@@ -134,7 +134,7 @@ class Runner:
         try:
             if not container.put_archive("/", packed):
                 raise ToolFailed("could not copy files into the runner: the engine rejected the archive")
-        except TROUBLE as error:
+        except ENGINE_ERRORS as error:
             raise ToolFailed(f"could not copy files into the runner: {error}") from error
 
     def _follow(self, container: Container) -> int:
@@ -142,7 +142,7 @@ class Runner:
             stream = self._attach(container)
             container.start()
             if self.job.size is not None:
-                with contextlib.suppress(*TROUBLE):
+                with contextlib.suppress(*ENGINE_ERRORS):
                     container.resize(height=self.job.size[1], width=self.job.size[0])
             while True:
                 self._listen(container, stream)
@@ -153,7 +153,7 @@ class Runner:
                 threading.Event().wait(RECONNECT_DELAY)
                 stream = self._attach(container)
             code = int(container.wait(timeout=EXIT_TIMEOUT)["StatusCode"])
-        except TROUBLE as error:
+        except ENGINE_ERRORS as error:
             raise ToolFailed(f"could not start or follow the runner: {error}") from error
         if container.attrs["State"].get("OOMKilled"):
             self.say("the engine's host ran out of memory during the run")
@@ -198,7 +198,7 @@ class Runner:
                 sent = signal.SIGKILL
             try:
                 container.kill(signal=sent.name)
-            except TROUBLE as error:
+            except ENGINE_ERRORS as error:
                 if "is not running" not in str(error):
                     self.say(f"could not forward {sent.name}: {error}")
 
@@ -207,7 +207,7 @@ class Runner:
             container.remove(force=True, v=True)
         except docker.errors.NotFound:
             pass
-        except TROUBLE as error:
+        except ENGINE_ERRORS as error:
             self.say(f"the runner {self.job.name} could not be removed: {error}")
 
     def _remove_runs(self) -> None:
@@ -219,10 +219,10 @@ class Runner:
                 *self.client.networks.list(filters=label_filter),
             ]
             run_names = {str((one.attrs.get("Labels") or getattr(one, "labels", {}))[RUN_LABEL]) for one in found}
-            for left in leftovers.found() if run_names else ():
+            for left in leftovers.find_runs() if run_names else ():
                 if left.name in run_names and not left.kept:
                     leftovers.remove(left, self.say)
-        except TROUBLE as error:
+        except ENGINE_ERRORS as error:
             self.say(f"could not search for the leftovers of {self.job.name}: {error}")
 
 
@@ -254,7 +254,7 @@ def _copy_path(container: Container, root: Path, known: Collection[Path]) -> int
         chunks, _ = container.get_archive(root.as_posix())
     except docker.errors.NotFound:
         return 0
-    except TROUBLE as error:
+    except ENGINE_ERRORS as error:
         raise ToolFailed(f"could not copy {root} from the runner: {error}") from error
     try:
         with tempfile.TemporaryFile() as spool:
@@ -263,7 +263,7 @@ def _copy_path(container: Container, root: Path, known: Collection[Path]) -> int
             spool.seek(0)
             with tarfile.open(fileobj=spool) as archive:
                 return sum(_extract(archive, member, root, known) for member in archive)
-    except (*TROUBLE, OSError, tarfile.TarError) as error:
+    except (*ENGINE_ERRORS, OSError, tarfile.TarError) as error:
         raise ToolFailed(f"could not copy all of {root} from the runner: {error}") from error
 
 

@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest_rmqha
-from pytest_rmqha.config.compose.env_files import DISABLED, FILES, env_files
-from pytest_rmqha.config.loading.tree import files_below
+from pytest_rmqha.config.compose.env_files import DISABLED, FILES, find_env_files
+from pytest_rmqha.config.loading.tree import list_files
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.runner import rootdir
@@ -62,7 +62,7 @@ def plan_transfer(arguments: Sequence[str], environment: Mapping[str, str], cwd:
     wanted = [*_project_paths(root, cwd), *_package_paths(), *named, *configured]
     composed = [path for file in topologies for path in (file, *_referenced_files(file))]
     for file in (*topologies, shipped.topology_file("3node")):  # COMPOSE_ENV_FILES also applies to shipped files
-        composed += [path for path in env_files(file, environment, cwd) if path.is_file()]
+        composed += [path for path in find_env_files(file, environment, cwd) if path.is_file()]
     wanted += composed
     files = {*_collect_files(wanted, written), *written[0].glob(f"*/{MANIFEST}")}
     return Transfer(cwd, tuple(sorted(files)), written[0], _outermost(written), _environment(environment, composed))
@@ -117,7 +117,7 @@ def _config_files(configuration: Path | None) -> list[Path]:
     """
     if configuration is None or not configuration.is_dir():
         return []
-    files = sorted(files_below(Path(os.path.normpath(configuration))).values())
+    files = sorted(list_files(Path(os.path.normpath(configuration))).values())
     for path in (path for path in files if not path.exists()):
         raise UserInputError("configuration file", str(path), "a readable file", "repair or remove the broken link")
     return files

@@ -16,7 +16,7 @@ from pathlib import Path, PurePosixPath
 import pytest_rmqha
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.images.spec import wanted
+from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.results.model import Manifest, StackIdentity
 from pytest_rmqha.runs.manifest import file_sha256, installed_version
 from pytest_rmqha.runs.settings import Settings, image_overrides
@@ -43,7 +43,7 @@ def our_version() -> str:
 
 def requested_images(settings: Settings, topology: Topology) -> dict[str, str]:
     """Return role -> image tag for these settings. It needs no Docker engine."""
-    return {spec.role: spec.tag for spec in wanted(settings.version, image_overrides(settings, topology))}
+    return {spec.role: spec.tag for spec in image_specs(settings.version, image_overrides(settings, topology))}
 
 
 def inherited_stack(manifest: Manifest) -> StackIdentity:

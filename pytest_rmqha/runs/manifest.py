@@ -21,7 +21,7 @@ from pytest_rmqha.catalogue import promised
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import mask_file, masked_data
 from pytest_rmqha.results import legacy
-from pytest_rmqha.results.model import FORMAT, LeftOut, Manifest, ScenarioRecord
+from pytest_rmqha.results.model import FORMAT, Deselected, Manifest, ScenarioRecord
 from pytest_rmqha.runs.folder import MANIFEST
 from pytest_rmqha.runs.parsers import ALLOWED
 from pytest_rmqha.runs.records import Run
@@ -53,7 +53,7 @@ def build(
     run: Run,
     settings: Settings,
     records: Sequence[ScenarioRecord],
-    left_out: Sequence[LeftOut],
+    left_out: Sequence[Deselected],
     selected: Sequence[str],
     exit_status: int | None,
 ) -> Manifest:

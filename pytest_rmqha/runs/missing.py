@@ -14,7 +14,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from pytest_rmqha.results.model import FAILED, Gap, LeftOut, Manifest, ScenarioRecord
+from pytest_rmqha.results.model import FAILED, Deselected, Gap, Manifest, ScenarioRecord
 from pytest_rmqha.runs.shards import ON_EVERY_STACK
 
 
@@ -26,7 +26,7 @@ class MergedRuns:
         self._names = {name for manifest in manifests for name in run_names(manifest)}
         self._on_stack: dict[object, set[str]] = defaultdict(set)
         self._outcomes: dict[tuple[str, str], set[str]] = defaultdict(set)
-        self._deselected: dict[str, list[tuple[Manifest, LeftOut]]] = defaultdict(list)
+        self._deselected: dict[str, list[tuple[Manifest, Deselected]]] = defaultdict(list)
         for manifest in manifests:
             for record in manifest.scenarios:
                 self._on_stack[stack_key(manifest, record)].add(record.nodeid)
@@ -36,12 +36,12 @@ class MergedRuns:
                 self._deselected[one.nodeid].append((manifest, one))
         self._recorded = {nodeid for nodeids in self._on_stack.values() for nodeid in nodeids}
 
-    def find_deselected(self) -> tuple[list[LeftOut], list[Gap]]:
+    def find_deselected(self) -> tuple[list[Deselected], list[Gap]]:
         """Return the tests that the merge lists as deselected, and a gap for each that should have run.
 
         A test that has a record is listed only if it refers to an earlier verdict that is not confirmed.
         """
-        listed: list[LeftOut] = []
+        listed: list[Deselected] = []
         gaps: list[Gap] = []
         same_selection = len({_selection(manifest) for manifest in self._manifests}) == 1
         for nodeid, entries in self._deselected.items():
@@ -82,14 +82,14 @@ class MergedRuns:
             elif one.nodeid in self._recorded or any(_is_inapplicable(o) for _, o in self._deselected[one.nodeid]):
                 yield self._not_run_gap(one)
 
-    def _is_confirmed(self, manifest: Manifest, one: LeftOut) -> bool:
+    def _is_confirmed(self, manifest: Manifest, one: Deselected) -> bool:
         """Return whether the earlier verdict that ``one`` refers to is present. The stacks of a merge are unknown."""
         outcomes = self._outcomes[one.run, one.nodeid]
         if one.has_failed:
             return FAILED in outcomes
         return bool(outcomes) or (not manifest.merged and one.nodeid in self._on_stack[stack_key(manifest)])
 
-    def _not_run_gap(self, one: LeftOut) -> Gap:
+    def _not_run_gap(self, one: Deselected) -> Gap:
         is_absent = one.is_settled and one.run not in self._names
         problem = "which is not among the runs" if is_absent else "and no run has it"
         return Gap(f"{one.nodeid}: {one.reason}, {problem}", one.code, one.nodeid, one.shard, one.run)
@@ -116,7 +116,7 @@ def _not_reached_gap(manifest: Manifest, nodeid: str) -> Gap:
     return Gap(f"no run{f' of shard {shard}' if shard else ''} reached {nodeid}", "not_reached", nodeid, shard)
 
 
-def _is_inapplicable(one: LeftOut) -> bool:
+def _is_inapplicable(one: Deselected) -> bool:
     """Return whether the reason lies in the test and its stack, so that no run was expected to have a result."""
     return not one.is_settled and one.code not in ("shard", "not_selected")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from pytest_rmqha.catalogue import PROFILES as PROFILES
-from pytest_rmqha.expectations.line import LINES, REFERENCE, STORES
+from pytest_rmqha.expectations.line import REFERENCE, SERIES, STORES
 from pytest_rmqha.runs import parsers
 
 WHEN = ("never", "on-failure", "always")
@@ -13,7 +13,7 @@ LANGUAGES = ("en", "zh")
 
 
 @dataclass(frozen=True)
-class Knob:
+class Option:
     """An option. ``default`` is parsed like any other value; an empty default means "not set"."""
 
     name: str
@@ -40,39 +40,39 @@ class Knob:
 
 
 # fmt: off
-KNOBS: tuple[Knob, ...] = (
-    Knob("topology", "3node", parsers.topology, "NAME|FILE", "topology of the stack: a shipped name or a Compose file"),
-    Knob("version", REFERENCE, parsers.one_of(*LINES), "SERIES",
-         f"RabbitMQ release series: {', '.join(LINES)}; detected from your image if that states its version"),
-    Knob("store", "", parsers.one_of_or_none(*STORES), "STORE",
+OPTIONS: tuple[Option, ...] = (
+    Option("topology", "3node", parsers.topology, "NAME|FILE", "topology of the stack: a shipped name or a Compose file"),
+    Option("version", REFERENCE, parsers.one_of(*SERIES), "SERIES",
+         f"RabbitMQ release series: {', '.join(SERIES)}; detected from your image if that states its version"),
+    Option("store", "", parsers.one_of_or_none(*STORES), "STORE",
          "metadata store, mnesia or khepri, for series that support both (4.0 to 4.2; default: that of the series)"),
-    Knob("image", "", parsers.image, "IMAGE", "RabbitMQ image (default: chosen by --rmq-version)"),
-    Knob("upgrade_to", "", parsers.line_or_image(*LINES), "SERIES|IMAGE",
+    Option("image", "", parsers.image, "IMAGE", "RabbitMQ image (default: chosen by --rmq-version)"),
+    Option("upgrade_to", "", parsers.series_or_image(*SERIES), "SERIES|IMAGE",
          "end the run with a rolling upgrade under load to this release series or image (R9)"),
-    Knob("balancer_image", "", parsers.image, "IMAGE",
+    Option("balancer_image", "", parsers.image, "IMAGE",
          "image with HAProxy and keepalived (default: chosen by --rmq-version)"),
-    Knob("client_image", "", parsers.image, "IMAGE", "load client image (default: the shipped one)"),
-    Knob("toxiproxy_image", "", parsers.image, "IMAGE", "Toxiproxy image for broker links (default: the shipped one)"),
-    Knob("config", "", parsers.configuration, "DIR", "folder with the configuration to test (default: the reference)"),
-    Knob("config_base", "", parsers.deployed, "DIR",
+    Option("client_image", "", parsers.image, "IMAGE", "load client image (default: the shipped one)"),
+    Option("toxiproxy_image", "", parsers.image, "IMAGE", "Toxiproxy image for broker links (default: the shipped one)"),
+    Option("config", "", parsers.configuration, "DIR", "folder with the configuration to test (default: the reference)"),
+    Option("config_base", "", parsers.deployed, "DIR",
          "currently deployed configuration; scenarios affected by its differences from --rmq-config run first"),
-    Knob("agreement", "", parsers.agreement, "FILE", "YAML file with your service levels and accepted deviations"),
-    Knob("profile", "gate", parsers.one_of(*PROFILES), "PROFILE", "set of scenarios to run: gate, nightly or weekly"),
-    Knob("seed", "", parsers.whole_number, "NUMBER",
+    Option("agreement", "", parsers.agreement, "FILE", "YAML file with your service levels and accepted deviations"),
+    Option("profile", "gate", parsers.one_of(*PROFILES), "PROFILE", "set of scenarios to run: gate, nightly or weekly"),
+    Option("seed", "", parsers.integer, "NUMBER",
          "seed for Python's random module and the rmq_random fixture, reset for each test (default: random, printed)"),
-    Knob("deadline", "", parsers.minutes, "MINUTES",
+    Option("deadline", "", parsers.minutes, "MINUTES",
          "interrupt the session after this many minutes: evidence is kept, the stack is removed, the exit code is 2"),
-    Knob("keep", "never", parsers.one_of(*WHEN), "WHEN",
+    Option("keep", "never", parsers.one_of(*WHEN), "WHEN",
          "leave the stack running after the run: never, on-failure or always"),
-    Knob("reuse", "", parsers.run_name, "RUN", "use the stack that RUN left running"),
-    Knob("reports", "reports", parsers.folder, "DIR", "folder for results; each run creates a subfolder"),
-    Knob("budget_scale", "1", parsers.factor, "FACTOR", "multiply all time limits by this factor, for slow machines"),
-    Knob("dump", "on-failure", parsers.one_of(*WHEN), "WHEN",
+    Option("reuse", "", parsers.run_name, "RUN", "use the stack that RUN left running"),
+    Option("reports", "reports", parsers.folder, "DIR", "folder for results; each run creates a subfolder"),
+    Option("budget_scale", "1", parsers.factor, "FACTOR", "multiply all time limits by this factor, for slow machines"),
+    Option("dump", "on-failure", parsers.one_of(*WHEN), "WHEN",
          "save logs and node state as evidence: never, on-failure or always"),
-    Knob("shard", "", parsers.read_shard, "I/N", "split the experiments into N shards of similar duration and run shard I"),
-    Knob("resume", "", parsers.read_run, "RUN",
+    Option("shard", "", parsers.read_shard, "I/N", "split the experiments into N shards of similar duration and run shard I"),
+    Option("resume", "", parsers.read_run, "RUN",
          "deselect the tests that already have a result in RUN (a name in the reports folder, or a path)"),
-    Knob("lang", "en", parsers.one_of(*LANGUAGES), "LANG", "language of verdict.html: en or zh (Chinese)"),
-    Knob("plan", "0", parsers.flag, "", "list the selected and deselected tests without running them; needs no Docker"),
+    Option("lang", "en", parsers.one_of(*LANGUAGES), "LANG", "language of verdict.html: en or zh (Chinese)"),
+    Option("plan", "0", parsers.flag, "", "list the selected and deselected tests without running them; needs no Docker"),
 )
 # fmt: on

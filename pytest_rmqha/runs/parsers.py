@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.config.loading.folder import configuration_in, unread
+from pytest_rmqha.config.loading.folder import find_unused_files, list_config_files
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS
 from pytest_rmqha.errors import UserInputError
@@ -68,7 +68,7 @@ def flag(text: str, _base: Path) -> bool:
     raise BadValue("1 or 0 (true, yes, on or false, no, off)", "use 1 or 0")
 
 
-def whole_number(text: str, _base: Path) -> int:
+def integer(text: str, _base: Path) -> int:
     if not re.fullmatch(r"\d{1,18}", text):
         raise BadValue("a non-negative integer", "copy the seed from the header of the run to repeat")
     return int(text)
@@ -118,7 +118,7 @@ def image(text: str, _base: Path) -> str | None:
     return text or None
 
 
-def line_or_image(*series: str) -> Reader:
+def series_or_image(*series: str) -> Reader:
     """Return a parser that accepts a release series or an image reference."""
 
     def read(text: str, base: Path) -> str | None:
@@ -166,7 +166,7 @@ def configuration(text: str, base: Path) -> Path | None:
     if not directory.is_dir():
         raise BadValue(allowed, _describe_missing_folder(directory))
     try:
-        found, unused = configuration_in(directory), unread(directory)
+        found, unused = list_config_files(directory), find_unused_files(directory)
     except OSError as error:
         raise BadValue(allowed, f"make it readable: {error.filename}: {error.strerror}") from None
     except UserInputError as error:

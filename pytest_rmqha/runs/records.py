@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pytest_rmqha.results.model import LeftOut, Measured, Reason, ScenarioRecord
+from pytest_rmqha.results.model import Deselected, Measured, Reason, ScenarioRecord
 
-__all__ = ["NOT_CHOSEN", "NOT_REACHED", "LeftOut", "Measured", "Run", "ScenarioRecord", "left_to_profile"]
+__all__ = ["NOT_CHOSEN", "NOT_REACHED", "Deselected", "Measured", "Run", "ScenarioRecord", "requires_profile"]
 
 NOT_CHOSEN = Reason("not chosen on the command line (-k, -m or --deselect)", "not_selected")
 NOT_REACHED = "the session ended before"
@@ -24,5 +24,5 @@ class Run:
     facts: dict[str, object] = field(default_factory=dict)
 
 
-def left_to_profile(profile: str) -> Reason:
+def requires_profile(profile: str) -> Reason:
     return Reason(f"requires --rmq-profile={profile}", "profile", profile=profile)

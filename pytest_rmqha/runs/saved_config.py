@@ -10,8 +10,8 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
-from pytest_rmqha.config.source.config_file import DROP_INS, ConfigFile, is_drop_in, named
-from pytest_rmqha.masking.words import veiled
+from pytest_rmqha.config.source.config_file import DROP_INS, ConfigFile, find_file, is_drop_in
+from pytest_rmqha.masking.words import redact
 
 FOLDER = "configuration"
 IMPORTED = "imported"
@@ -27,14 +27,14 @@ def keep(folder: Path, members: Mapping[str, Sequence[ConfigFile]], mask: Callab
         place = folder / FOLDER / member
         place.mkdir(parents=True, exist_ok=True)
         for file in files:
-            if named(files, file.name) == file and (text := masked(file, mask)) is not None:
+            if find_file(files, file.name) == file and (text := masked(file, mask)) is not None:
                 (place / file.name).write_text(text, encoding="utf-8")
 
 
 def masked(file: ConfigFile, mask: Callable[[str], str]) -> str | None:
     """Return the text to save, or None for a type of file that is never saved."""
     is_kept = file.name in KEPT or any(is_drop_in(file, role) for role in DROP_INS)
-    return mask("".join(f"{veiled(line.rstrip())}\n" for _, line in file.bare_lines)) if is_kept else None
+    return mask("".join(f"{redact(line.rstrip())}\n" for _, line in file.bare_lines)) if is_kept else None
 
 
 def text_of(folder: Path, member: str, name: str) -> str | None:

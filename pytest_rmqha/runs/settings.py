@@ -15,15 +15,16 @@ from typing import Any
 
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import LINES, Line, stretches
-from pytest_rmqha.runs.options import KNOBS as KNOBS
+from pytest_rmqha.expectations.line import SERIES, Line, format_series
 from pytest_rmqha.runs.options import LANGUAGES as LANGUAGES
+from pytest_rmqha.runs.options import OPTIONS as OPTIONS
 from pytest_rmqha.runs.options import PROFILES as PROFILES
 from pytest_rmqha.runs.options import WHEN as WHEN
-from pytest_rmqha.runs.options import Knob as Knob
+from pytest_rmqha.runs.options import Option as Option
 from pytest_rmqha.runs.parsers import BadValue, Shard
 from pytest_rmqha.topology import Topology
 
+KNOBS = OPTIONS  # public alias
 DEFAULT = "default"
 WITHOUT_MIRRORS = "4.0"
 OF_IMAGE = "read off "
@@ -75,7 +76,7 @@ class Settings:
         line = Line(self.version)
         if self.store and self.store not in line.stores:
             source = self.sources["store"]
-            both = stretches([name for name in LINES if len(Line(name).stores) > 1])
+            both = format_series([name for name in SERIES if len(Line(name).stores) > 1])
             raise UserInputError(
                 {"option": "--rmq-store", "ini": "ini rmq_store"}.get(source, source),
                 f"{self.store} with RabbitMQ {line.name}",
@@ -117,7 +118,7 @@ class Settings:
     def as_dict(self) -> dict[str, dict[str, object]]:
         """Return the value and source of each setting, for the manifest."""
         plain: dict[str, dict[str, object]] = {}
-        for option in KNOBS:
+        for option in OPTIONS:
             value = getattr(self, option.name)
             plain[option.name] = {
                 "value": str(value) if isinstance(value, Path | Shard) else value,
@@ -129,7 +130,7 @@ class Settings:
         """Format the topology, the seed and every value that is not the default, each with its source."""
         shown = [
             f"{option.name} {getattr(self, option.name)} ({self.sources[option.name]})"
-            for option in KNOBS
+            for option in OPTIONS
             if option.name in ("topology", "seed") or self.sources[option.name] != DEFAULT
         ]
         return ["rmqha: " + ", ".join(shown)]
@@ -138,7 +139,7 @@ class Settings:
         """Return a command line that repeats this run, including environment settings and the seed."""
         words = [
             f"{option.environment}={shlex.quote(str(getattr(self, option.name)))}"
-            for option in KNOBS
+            for option in OPTIONS
             if self.sources[option.name].startswith("environment") and option.name != "seed"
         ]
         program = "rmqha run --" if os.environ.get("RMQHA_RUNNER") else program
@@ -148,7 +149,7 @@ class Settings:
         return " ".join(words)
 
 
-Lookup = Callable[[Knob], str | None]
+Lookup = Callable[[Option], str | None]
 
 
 def resolve(
@@ -163,7 +164,7 @@ def resolve(
     """Read each option from the first source that sets it. Raise UserInputError for the first invalid value."""
     found: dict[str, Any] = {}
     sources: dict[str, str] = {}
-    for option in KNOBS:
+    for option in OPTIONS:
         text, source, label = _find_value(option, from_command_line, environment, ini)
         sources[option.name] = source
         if option.name == "seed" and source == DEFAULT:
@@ -182,7 +183,7 @@ def resolve(
 
 
 def _find_value(
-    option: Knob, from_command_line: Lookup, environment: Mapping[str, str], ini: Lookup
+    option: Option, from_command_line: Lookup, environment: Mapping[str, str], ini: Lookup
 ) -> tuple[str, str, str]:
     """Return the option's text, its source, and the label for error messages."""
     if (given := from_command_line(option)) is not None:

@@ -15,7 +15,7 @@ ON_EVERY_STACK = frozenset({"G10", "G11"})
 """Ids that run in every shard, because they check the shard's own stack before and after its faults."""
 
 
-def dealt(costs: Mapping[str, float], count: int) -> dict[str, int]:
+def assign_shards(costs: Mapping[str, float], count: int) -> dict[str, int]:
     """Map each name to a shard (from 1), assigning the longest first to the least loaded shard.
 
     The result does not depend on the order of ``costs``. The longest shard is at most a third longer than the optimum
@@ -30,7 +30,7 @@ def dealt(costs: Mapping[str, float], count: int) -> dict[str, int]:
     return parts
 
 
-def asked_in(count: int, with_faults: Iterable[int], *, after_faults: bool) -> frozenset[int]:
+def find_shards_for_check(count: int, with_faults: Iterable[int], *, after_faults: bool) -> frozenset[int]:
     """Return the shards that run a test of ``ON_EVERY_STACK``. ``with_faults`` are those that inject a fault before it.
 
     A test that checks the state after faults proves nothing in a shard without faults. If no shard has any, it runs in

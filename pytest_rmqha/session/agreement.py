@@ -9,7 +9,7 @@ from datetime import datetime
 import pytest
 
 from pytest_rmqha.agreement.reader import read_agreement
-from pytest_rmqha.agreement.terms import Agreement, answer
+from pytest_rmqha.agreement.terms import Agreement, apply_deviations
 from pytest_rmqha.checkers.verdict import Answer, Verdict, accepting
 from pytest_rmqha.objectives import Objectives
 from pytest_rmqha.session.markers import MARKS
@@ -25,7 +25,7 @@ def agree(config: pytest.Config, scenarios: Collection[str]) -> None:
     config.add_cleanup(lambda: grant_grace(0.0))
 
 
-def note_what_counts(config: pytest.Config) -> None:
+def record_agreement(config: pytest.Config) -> None:
     """Record the effective agreement in the manifest. The topology must be known."""
     config.stash[RUN].facts["agreement"] = config.stash[AGREEMENT].as_dict(objectives_of(config))
 
@@ -38,13 +38,13 @@ def objectives_of(config: pytest.Config) -> Objectives:
 
 
 @contextmanager
-def asked_of(item: pytest.Item) -> Iterator[None]:
+def accept_deviations(item: pytest.Item) -> Iterator[None]:
     """Accept missed service levels that the agreement lists for this test, as of the day on which the run started."""
     agreement = item.config.stash.get(AGREEMENT, Agreement())
     day = datetime.fromtimestamp(item.config.stash[RUN].started).date()
 
     def ask(verdict: Verdict) -> Answer:
-        return answer(agreement, item.stash[MARKS].ids, verdict, day)
+        return apply_deviations(agreement, item.stash[MARKS].ids, verdict, day)
 
     accepting.append(ask)
     try:

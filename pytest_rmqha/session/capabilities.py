@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.expectations.line import KHEPRI, LINES, MNESIA, Line, stretches
+from pytest_rmqha.expectations.line import KHEPRI, MNESIA, SERIES, Line, format_series
 from pytest_rmqha.topology import Topology
 
 Lack = Callable[[Topology, str], str]
@@ -22,14 +22,14 @@ def _require_store(store: str) -> SeriesCheck:
             return ""
         if store in series.stores:
             return f"requires --rmq-store={store} (RabbitMQ {series.name} uses {series.store} in this run)"
-        supported = stretches([name for name in LINES if store in Line(name).stores])
+        supported = format_series([name for name in SERIES if store in Line(name).stores])
         return f"requires {store.capitalize()} (RabbitMQ {supported}, not {series.name})"
 
     return check
 
 
 def _require_mirrors(_topology: Topology, series: Line) -> str:
-    supported = stretches([name for name in LINES if Line(name).has_mirrors])
+    supported = format_series([name for name in SERIES if Line(name).has_mirrors])
     return "" if series.has_mirrors else f"requires mirrored queues (RabbitMQ {supported}, not {series.name})"
 
 

@@ -44,7 +44,7 @@ class CleanStop:
         for number in SIGNALS:
             if signal.getsignal(number) is not signal.SIG_IGN:  # shells ignore SIGINT in background jobs
                 self._before[number] = signal.signal(number, self._stop)
-        waiting.at_safe_points(self.check)
+        waiting.set_interrupt_check(self.check)
 
     def restore(self) -> None:
         if threading.current_thread() is not threading.main_thread():
@@ -53,7 +53,7 @@ class CleanStop:
         for number, before in self._before.items():
             signal.signal(number, before if before is not None else signal.SIG_DFL)
         self._before.clear()
-        waiting.at_safe_points(None)
+        waiting.set_interrupt_check(None)
 
     def end_after(self, minutes: float) -> None:
         """Interrupt the session after this time and set ``ended_by``. Call ``install`` first."""

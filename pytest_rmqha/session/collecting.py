@@ -9,7 +9,7 @@ from pytest_rmqha.catalogue import CATALOGUE, Scenario
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.runs import records as runs_records
 from pytest_rmqha.runs import shards
-from pytest_rmqha.runs.records import LeftOut
+from pytest_rmqha.runs.records import Deselected
 from pytest_rmqha.session import agreement, order, resumed_run, selection
 from pytest_rmqha.session.capabilities import Lack
 from pytest_rmqha.session.markers import read
@@ -22,7 +22,7 @@ from pytest_rmqha.session.stash import (
     RUN,
     SETTINGS,
     TOPOLOGY,
-    only_looking,
+    is_dry_run,
 )
 from pytest_rmqha.stack import from_settings
 
@@ -44,7 +44,7 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Reduce the scenarios in ``items`` to the selected ones, in running order. Other tests stay in place."""
     capabilities = get_user_capabilities(config)
     scenarios = selection.read_marks(items, get_user_scenarios(config), capabilities)
-    if not scenarios and not resumed_run.is_asked(config):
+    if not scenarios and not resumed_run.is_requested(config):
         return
     if hasattr(config, "workerinput"):
         selection.put_back(items, scenarios, [])
@@ -53,22 +53,22 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
     selection.refuse_repeats(config)
     try:
         if not scenarios:
-            resumed_run.refuse_nothing(config)
+            resumed_run.refuse_empty_selection(config)
         agreement.agree(config, {**CATALOGUE, **get_user_scenarios(config)})
         topology = config.hook.pytest_rmqha_topology(config=config)
         config.stash[TOPOLOGY] = topology
-        agreement.note_what_counts(config)
-        config.stash[SETTINGS] = from_settings.on_its_line(config.stash[SETTINGS], topology)
+        agreement.record_agreement(config)
+        config.stash[SETTINGS] = from_settings.resolve_series(config.stash[SETTINGS], topology)
         files = from_settings.configuration(config.stash[SETTINGS], topology)
-        from_settings.refuse_files(files)
+        from_settings.validate_files(files)
         config.stash[CONFIGURATION] = files
         settled = resumed_run.settled(config).settled
         found = selection.select(scenarios, config.stash[SETTINGS], files, capabilities, settled)
-        selection.refuse_mixed_plays(found.runs)
-        resumed_run.refuse_less(config, found.runs)
-        if not only_looking(config) and any("rmq_stack" in getattr(item, "fixturenames", ()) for item in found.runs):
+        selection.refuse_conflicting_markers(found.runs)
+        resumed_run.refuse_partial_selection(config, found.runs)
+        if not is_dry_run(config) and any("rmq_stack" in getattr(item, "fixturenames", ()) for item in found.runs):
             config.stash[ENGINE] = endpoint.describe()
-            from_settings.refuse_machine(config.stash[SETTINGS], topology)
+            from_settings.validate_machine(config.stash[SETTINGS], topology)
     except (UserInputError, HarnessError) as error:
         raise pytest.UsageError(str(error)) from None
     shard = config.stash[SETTINGS].shard
@@ -77,7 +77,7 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
         config.stash[RUN].facts["shard"] = shard_facts
     not_chosen = config.stash[NOT_CHOSEN]
     config.stash[LEFT_OUT][:] = [
-        selection.why_anyway(one, not_chosen[one.nodeid], config.stash[SETTINGS], files, capabilities)
+        selection.refine_reason(one, not_chosen[one.nodeid], config.stash[SETTINGS], files, capabilities)
         if one.nodeid in not_chosen
         else one
         for one in config.stash[LEFT_OUT]
@@ -96,5 +96,5 @@ def note_not_chosen(items: list[pytest.Item]) -> None:
         left_out = item.config.stash[LEFT_OUT]
         marks, _ = read(item, get_user_scenarios(item.config))
         if marks.ids and item.nodeid not in {one.nodeid for one in left_out}:
-            left_out.append(LeftOut.because(runs_records.NOT_CHOSEN, item.nodeid, marks.ids, marks.kind))
+            left_out.append(Deselected.because(runs_records.NOT_CHOSEN, item.nodeid, marks.ids, marks.kind))
             item.config.stash[NOT_CHOSEN][item.nodeid] = marks

@@ -15,7 +15,7 @@ from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.compare.files import deployed_changes
 from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.session.experiments import Play, words_of
+from pytest_rmqha.session.experiments import ExperimentGroup, words_of
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
 from pytest_rmqha.stack import from_settings
@@ -27,7 +27,7 @@ QUEUES, BROKERS = frozenset({0, 2}), frozenset({1, 3, 4, 5})
 """The chapters that test the definitions, and those that test the brokers."""
 
 
-def noted_changes(config: pytest.Config) -> list[FileChange]:
+def record_changes(config: pytest.Config) -> list[FileChange]:
     """Find the changes and record them for the report. Raise UsageError if the option cannot be used."""
     settings, files = config.stash[SETTINGS], config.stash[CONFIGURATION]
     if settings.config_base is None:
@@ -68,7 +68,7 @@ class Relevance:
         }
         self._chapters = {chapter for change in found for chapter in _chapters(change, files.balancers)}
 
-    def __call__(self, experiment: Play) -> int:
+    def __call__(self, experiment: ExperimentGroup) -> int:
         if any(self._symptoms & words_of(item) for item in experiment.items):
             return 0
         turns = {scenario.turn for item in experiment.items for scenario in item.stash[MARKS].scenarios}
@@ -81,7 +81,7 @@ def _chapters(change: FileChange, balancers: Mapping[str, object]) -> frozenset[
     return QUEUES if change.name.endswith(".json") else BROKERS
 
 
-def lines(config: pytest.Config) -> list[str]:
+def format_header(config: pytest.Config) -> list[str]:
     """Return the header line that lists the changed files."""
     if CHANGES not in config.stash:
         return []

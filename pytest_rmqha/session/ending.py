@@ -10,14 +10,14 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.terminal.final_line import INCOMPLETE, NOT_SAFE, SAFE, UNDECIDED
-from pytest_rmqha.results.model import SUCCESSFUL, LeftOut
+from pytest_rmqha.results.model import SUCCESSFUL, Deselected
 from pytest_rmqha.runs import manifest
 from pytest_rmqha.runs.estimates import Estimates
 from pytest_rmqha.runs.manifest import newest_first, read_manifest
 from pytest_rmqha.runs.records import NOT_REACHED
 from pytest_rmqha.session import plan, recorder, resumed_run, selection
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
-from pytest_rmqha.session.experiments import plays_of
+from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import (
     ACCEPTED,
@@ -28,7 +28,7 @@ from pytest_rmqha.session.stash import (
     RECORDS,
     RUN,
     SETTINGS,
-    only_looking,
+    is_dry_run,
 )
 from pytest_rmqha.session.terminal_summary import left_out_lines, summary
 from pytest_rmqha.session.uncollected import not_collected
@@ -49,10 +49,10 @@ def finish(session: pytest.Session) -> None:
     if config.stash.get(PARALLEL, False):
         session.exitstatus = pytest.ExitCode.USAGE_ERROR
     records = config.stash.get(RECORDS, [])
-    if resumed_run.has_failed(config) and not only_looking(config):
+    if resumed_run.has_failed(config) and not is_dry_run(config):
         session.exitstatus = session.exitstatus or pytest.ExitCode.TESTS_FAILED
     chosen = [item.nodeid for item in config.stash.get(CHOSEN, [])]
-    if ACCEPTED not in config.stash or only_looking(config) or hasattr(config, "workerinput"):
+    if ACCEPTED not in config.stash or is_dry_run(config) or hasattr(config, "workerinput"):
         return
     if session.exitstatus == pytest.ExitCode.OK and any(record.outcome not in SUCCESSFUL for record in records):
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
@@ -99,16 +99,16 @@ def sum_up(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> 
     left_out, records = config.stash[LEFT_OUT], config.stash[RECORDS]
     if not chosen and not left_out:
         return
-    if only_looking(config):
+    if is_dry_run(config):
         if chosen and ACCEPTED not in config.stash:  # the session was refused, and pytest prints why
             return
         terminalreporter.section("RabbitMQ HA plan")
-        planned = plan.plan_lines(plays_of(chosen), config.stash[SETTINGS], estimates(config))
+        planned = plan.plan_lines(group_by_experiment(chosen), config.stash[SETTINGS], estimates(config))
         lines = [*planned, *resumed_run.lines(config), *left_out_lines(left_out)]
     else:
         done = {record.nodeid for record in records}
         waiting = [
-            LeftOut(item.nodeid, marks.ids, NOT_REACHED, marks.kind)
+            Deselected(item.nodeid, marks.ids, NOT_REACHED, marks.kind)
             for item in chosen
             if item.nodeid not in done and (marks := item.stash[MARKS])
         ]

@@ -26,7 +26,7 @@ GroupKey = tuple[FunctionType | str, str | None]
 
 
 @dataclass(frozen=True)
-class Play:
+class ExperimentGroup:
     """The tests that share an experiment, in running order.
 
     ``name`` is that of the experiment, or the node id of a test that uses none. ``faults`` holds names and descriptions.
@@ -46,7 +46,7 @@ class Play:
         return tuple(item.nodeid for item in self.items)
 
 
-def plays_of(items: Sequence[pytest.Item]) -> list[Play]:
+def group_by_experiment(items: Sequence[pytest.Item]) -> list[ExperimentGroup]:
     """Group the items by experiment and variant, in the order of each group's first item.
 
     A test that observes two experiments joins them into one group, which is named after the first.
@@ -55,7 +55,7 @@ def plays_of(items: Sequence[pytest.Item]) -> list[Play]:
     for item in items:
         variant = item.stash[MARKS].variant
         keys: dict[GroupKey, None] = dict.fromkeys(
-            (experiment, variant) for experiment in (asked_by(item) or (item.nodeid,))
+            (experiment, variant) for experiment in (find_experiments(item) or (item.nodeid,))
         )
         merged: list[pytest.Item] = []
         for group in [group for group in groups if group[1].keys() & keys.keys()]:
@@ -67,12 +67,12 @@ def plays_of(items: Sequence[pytest.Item]) -> list[Play]:
     return sorted(found, key=lambda experiment: position[experiment.items[0]])
 
 
-def _build_group(items: list[pytest.Item], keys: tuple[GroupKey, ...]) -> Play:
+def _build_group(items: list[pytest.Item], keys: tuple[GroupKey, ...]) -> ExperimentGroup:
     experiments = [(experiment, variant) for experiment, variant in keys if isinstance(experiment, FunctionType)]
     sources = [experiment for experiment, _ in experiments] or [
         function for item in items if (function := _get_test_function(item)) is not None
     ]
-    faults = dict.fromkeys(fault for source in sources for fault in faults_of(source))
+    faults = dict.fromkeys(fault for source in sources for fault in find_faults(source))
     name = items[0].nodeid
     if experiments:
         first, variant = experiments[0]
@@ -80,17 +80,17 @@ def _build_group(items: list[pytest.Item], keys: tuple[GroupKey, ...]) -> Play:
     marks = items[0].stash[MARKS]
     declared = get_declaration(sources[0]).get_seconds(marks.variant) if sources else None
     estimate = estimate_without_history(declared, marks.profile)
-    return Play(name, tuple(items), estimate, tuple((fault.__name__, _summarise(fault)) for fault in faults))
+    return ExperimentGroup(name, tuple(items), estimate, tuple((fault.__name__, _summarise(fault)) for fault in faults))
 
 
-def asked_by(item: pytest.Item) -> list[FunctionType]:
+def find_experiments(item: pytest.Item) -> list[FunctionType]:
     """Return the experiments that a test may observe, in the order in which its code names them."""
     function = _get_test_function(item)
     if function is None:
         return []
     given = getattr(getattr(item, "callspec", None), "params", {}).values()
     named = [*_find_reachable(function), *(value for value in given if isinstance(value, FunctionType))]
-    return list(dict.fromkeys(experiment for experiment in named if is_play(experiment)))
+    return list(dict.fromkeys(experiment for experiment in named if is_experiment(experiment)))
 
 
 def words_of(item: pytest.Item) -> frozenset[str]:
@@ -101,7 +101,7 @@ def words_of(item: pytest.Item) -> frozenset[str]:
     return frozenset((*symptoms, *(text for code in codes for text in code.co_consts if isinstance(text, str))))
 
 
-def faults_of(function: FunctionType) -> list[FunctionType]:
+def find_faults(function: FunctionType) -> list[FunctionType]:
     """Return the ``Fault`` factories that a function uses, directly or through helpers outside this package."""
     return [found for found in _find_reachable(function) if _returns_fault(found)]
 
@@ -113,7 +113,7 @@ def injects(function: FunctionType) -> bool:
 
 
 @cache  # called about thirty times per function in a session
-def is_play(function: FunctionType) -> bool:
+def is_experiment(function: FunctionType) -> bool:
     """Return whether a function is an experiment: its only required parameter is named ``stage`` or is a ``Stage``."""
     if _is_in_package(function):
         return False
@@ -142,7 +142,7 @@ def _find_reachable(start: FunctionType) -> list[FunctionType]:
     while waiting:
         for function in _find_named(waiting.pop(0)):
             found.setdefault(function)
-            if function not in seen and not _is_in_package(function) and not is_play(function):
+            if function not in seen and not _is_in_package(function) and not is_experiment(function):
                 seen.add(function)
                 waiting.append(function)
     return list(found)

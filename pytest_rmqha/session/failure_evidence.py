@@ -19,7 +19,7 @@ class ServiceLister(Protocol):
     def services(self) -> tuple[str, ...]: ...
 
 
-class Kept(Protocol):
+class EvidenceSource(Protocol):
     """A stack that saves evidence under ``evidence/NAME`` in the run folder, unless ``--rmq-dump=never`` is set."""
 
     @property
@@ -28,7 +28,7 @@ class Kept(Protocol):
     def diagnoses(self, since: float, until: float | None = None) -> tuple[str, ...]: ...
 
 
-def is_there(folder: Path, name: str) -> bool:
+def has_evidence(folder: Path, name: str) -> bool:
     """Return whether evidence was saved for this experiment, scenario or start-up."""
     error = folder / "evidence" / name / ERROR
     return error.is_file() and error.stat().st_size > 0
@@ -36,13 +36,13 @@ def is_there(folder: Path, name: str) -> bool:
 
 def attach(folder: Path, name: str) -> None:
     """Attach the saved error and the end of each member's log, if any, to the current test."""
-    if is_there(folder, name):
+    if has_evidence(folder, name):
         evidence = folder / "evidence" / name
         for file in (evidence / ERROR, *sorted(evidence.glob(f"*{LOGS}"))):
-            allure.attach_text(end_of(file.read_text(errors="replace"), f"evidence/{name}/{file.name}"), file.name)
+            allure.attach_text(take_tail(file.read_text(errors="replace"), f"evidence/{name}/{file.name}"), file.name)
 
 
-def end_of(text: str, path: str) -> str:
+def take_tail(text: str, path: str) -> str:
     """Return the end of a log, within both limits. If it is shortened, a first line refers to the full file."""
     shown = "".join(text.splitlines(keepends=True)[-MAX_LINES:])[-MAX_CHARACTERS:]
     omitted = text.count("\n") - shown.count("\n")
@@ -64,8 +64,8 @@ def attached(folder: Path, name: str) -> Iterator[None]:
         raise
 
 
-def of_play(
-    stack: Kept, folder: Path, experiment: str, error: BaseException, since: float, until: float | None = None
+def save_for_experiment(
+    stack: EvidenceSource, folder: Path, experiment: str, error: BaseException, since: float, until: float | None = None
 ) -> tuple[str, ...]:
     """Save and attach evidence when an experiment completed but one of its tests failed. It is saved only once.
 
@@ -73,7 +73,7 @@ def of_play(
     already names one. Later log entries belong to other experiments.
     """
     with contextlib.suppress(Exception):
-        if not is_there(folder, experiment):
+        if not has_evidence(folder, experiment):
             stack.dump(experiment, "".join(traceback.format_exception(error)))
         attach(folder, experiment)
     with contextlib.suppress(Exception):
@@ -82,7 +82,7 @@ def of_play(
     return ()
 
 
-def of_bring_up(stack: Kept, folder: Path, error: BaseException) -> None:
+def save_for_start_up(stack: EvidenceSource, folder: Path, error: BaseException) -> None:
     """Save and attach evidence of a failed start-up, if containers exist. After an interrupt, save logs only, for speed."""
     with contextlib.suppress(Exception):
         if stack.engine.services():

@@ -16,7 +16,7 @@ from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict, Sta
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import LOAD_USER, LeasedStack, Stage
-from pytest_rmqha.steady import OURS
+from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.waiting import seconds
 
 STEADY_AFTER = seconds(60)
@@ -33,7 +33,7 @@ def lease(
     awaited, so the stack is marked as dirty. A second interrupt aborts this clean-up.
     """
     stack.leases += 1
-    vhost = OURS + re.sub(r"[^A-Za-z0-9]+", "-", name)[:60]
+    vhost = VHOST_PREFIX + re.sub(r"[^A-Za-z0-9]+", "-", name)[:60]
     try:
         with stack.timeline.waiting("steady state before"):
             stack.steady.wait(
@@ -161,7 +161,7 @@ def _reset(stack: LeasedStack) -> None:
 
 
 def _check_watchers(stack: LeasedStack) -> None:
-    if blind := stack.blind_watches():
+    if blind := stack.replace_stalled_watchers():
         raise HarnessError(f"the watcher of {', '.join(blind)} stopped, so the timeline is incomplete")
 
 

@@ -14,7 +14,7 @@ import pytest
 from pytest_rmqha.clock import now
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs.estimates import Estimates
-from pytest_rmqha.session.experiments import plays_of
+from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.status import Status, Step
 from pytest_rmqha.timeline import Timeline
@@ -71,7 +71,7 @@ def end(config: pytest.Config) -> None:
 def _build_steps(items: Sequence[pytest.Item], estimates: Estimates) -> list[Step]:
     durations = {
         nodeid: (experiment.nodeids[0], estimates.of(experiment.nodeids, experiment.estimate).seconds)
-        for experiment in plays_of(items)
+        for experiment in group_by_experiment(items)
         for nodeid in experiment.nodeids
     }
     return [Step(item.nodeid, " ".join(item.stash[MARKS].ids), *durations[item.nodeid]) for item in items]

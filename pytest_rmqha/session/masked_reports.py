@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 import pytest
 
 from pytest_rmqha.adapters import allure
-from pytest_rmqha.masking.known import learn_surroundings, mask_within, masked
+from pytest_rmqha.masking.known import learn_environment, mask_within, masked
 
 OF_PYTEST = "_pytest."
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
@@ -20,7 +20,7 @@ Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
     """Learn the secrets before any other plugin runs, because a usage error quotes the option."""
-    learn_surroundings(os.environ, [str(argument) for argument in config.invocation_params.args])
+    learn_environment(os.environ, [str(argument) for argument in config.invocation_params.args])
     allure.mask_results(config.getoption("allure_report_dir", None))
 
 

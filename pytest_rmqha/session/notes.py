@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.checkers.notes import KNOWN_RISK, Note, merge_notes
-from pytest_rmqha.config.diagnosis.queue_settings import policies_in
+from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.rabbitmq.definitions import mirrors
+from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.queues.queue import describe
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
@@ -37,6 +37,6 @@ def known_risks(configuration: Configuration, line: Line) -> list[Note]:
     return [
         Note(KNOWN_RISK, MIRRORED_RACE, (describe("policy", str(policy.get("vhost")), str(policy.get("name"))),))
         for file in configuration.definitions
-        for _, _, policy in policies_in(file)
-        if mirrors(policy)
+        for _, _, policy in iter_policies(file)
+        if is_mirroring_policy(policy)
     ]

@@ -21,7 +21,7 @@ from pytest_rmqha.report.terminal.ledger import summary
 from pytest_rmqha.results.metrics import figures as measurements
 from pytest_rmqha.results.metrics.figures import Figures, figures
 from pytest_rmqha.results.metrics.milestones import outages
-from pytest_rmqha.results.metrics.outages import noted
+from pytest_rmqha.results.metrics.outages import to_fault_outages
 from pytest_rmqha.results.metrics.phases import Outage, told
 from pytest_rmqha.runs.records import Measured
 from pytest_rmqha.session.stash import MEASURED, RUN
@@ -183,7 +183,7 @@ def show(item: pytest.Item, seen: Observed) -> None:
         item.stash[MEASURED] = replace(present(seen, run.folder), play=seen.name)
         by_experiment = run.facts.setdefault("outages", {})
         assert isinstance(by_experiment, dict)
-        by_experiment[seen.name] = noted(seen.outages())
+        by_experiment[seen.name] = to_fault_outages(seen.outages())
         item.user_properties += seen.properties()
         allure.write_performance(item.config.getoption("allure_report_dir", None), seen.name, seen.performance())
     except Exception as error:  # a charting error must not hide the verdict

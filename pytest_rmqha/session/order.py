@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.catalogue import AT_THE_END, BALANCERS
-from pytest_rmqha.session.config_base import Relevance, noted_changes
-from pytest_rmqha.session.experiments import Play, plays_of
+from pytest_rmqha.session.config_base import Relevance, record_changes
+from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.selection import in_order
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
@@ -19,14 +19,14 @@ SHORT = 30.0
 
 BEGIN, BETWEEN, END = range(3)
 
-Rank = Callable[[Play], int]
+Rank = Callable[[ExperimentGroup], int]
 """How closely an experiment relates to the configuration change; 0 is the closest."""
 
 
 def of_session(config: pytest.Config, items: Sequence[pytest.Item]) -> list[pytest.Item]:
     """Return the items in running order. Raise UsageError if ``--rmq-config-base`` is unusable."""
     by_chapter = in_order(items)
-    changes = noted_changes(config)
+    changes = record_changes(config)
     if config.stash[SETTINGS].config is None:
         return by_chapter
     return short_ones_first(by_chapter, Relevance(changes, config.stash[CONFIGURATION]))
@@ -41,7 +41,7 @@ def short_ones_first(items: Sequence[pytest.Item], rank: Rank) -> list[pytest.It
     """
     position = {item: number for number, item in enumerate(items)}
 
-    def key(experiment: Play) -> tuple[Any, ...]:
+    def key(experiment: ExperimentGroup) -> tuple[Any, ...]:
         first, marks = position[experiment.items[0]], experiment.items[0].stash[MARKS]
         scenarios = [scenario for item in experiment.items for scenario in item.stash[MARKS].scenarios]
         if "G10" in experiment.ids:
@@ -54,4 +54,4 @@ def short_ones_first(items: Sequence[pytest.Item], rank: Rank) -> list[pytest.It
         is_balancer_test = min(one.turn for one in scenarios) == BALANCERS
         return BETWEEN, rank(experiment), False, bool(experiment.faults), not is_balancer_test, seconds, first
 
-    return [item for experiment in sorted(plays_of(items), key=key) for item in experiment.items]
+    return [item for experiment in sorted(group_by_experiment(items), key=key) for item in experiment.items]

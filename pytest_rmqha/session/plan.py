@@ -6,14 +6,14 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.expectations.scenarios import on_line
+from pytest_rmqha.expectations.scenarios import describe_expectations
 from pytest_rmqha.runs.estimates import Estimate, Estimates, minutes
 from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.session.experiments import Play
+from pytest_rmqha.session.experiments import ExperimentGroup
 from pytest_rmqha.session.markers import MARKS
 
 
-def plan_lines(experiments: Sequence[Play], settings: Settings, estimates: Estimates) -> list[str]:
+def plan_lines(experiments: Sequence[ExperimentGroup], settings: Settings, estimates: Estimates) -> list[str]:
     """Format the plan, without the deselected tests."""
     if not experiments:
         return []
@@ -26,7 +26,7 @@ def plan_lines(experiments: Sequence[Play], settings: Settings, estimates: Estim
     return [*lines, _format_total(experiments, durations, estimates.bring_up())]
 
 
-def _format_heading(number: int, experiment: Play, duration: Estimate) -> Iterator[str]:
+def _format_heading(number: int, experiment: ExperimentGroup, duration: Estimate) -> Iterator[str]:
     marks = [item.stash[MARKS] for item in experiment.items]
     notes = [*dict.fromkeys(one.kind for one in marks)]
     notes += dict.fromkeys(f"variant {one.variant}" for one in marks if one.variant)
@@ -39,18 +39,18 @@ def _format_heading(number: int, experiment: Play, duration: Estimate) -> Iterat
         yield "    fault: none found in the code"
 
 
-def _format_scenarios(experiment: Play, settings: Settings, tests_per_id: Counter[str]) -> Iterator[str]:
+def _format_scenarios(experiment: ExperimentGroup, settings: Settings, tests_per_id: Counter[str]) -> Iterator[str]:
     for item in experiment.items:
         for scenario in item.stash[MARKS].scenarios:
             yield f"    {scenario.id:<4} {scenario.title or item.name}"
             if scenario.title and tests_per_id[scenario.id] > 1:
                 yield f"         test: {item.name}"
             if settings.is_reference:
-                for expectation in on_line(scenario.id, settings.line):
+                for expectation in describe_expectations(scenario.id, settings.line):
                     yield f"         on {settings.version}, {expectation}"
 
 
-def _format_total(experiments: Sequence[Play], durations: Sequence[Estimate], start_up: Estimate) -> str:
+def _format_total(experiments: Sequence[ExperimentGroup], durations: Sequence[Estimate], start_up: Estimate) -> str:
     tests = format_count(sum(len(experiment.items) for experiment in experiments), "test")
     total = minutes(sum(duration.seconds for duration in durations) + start_up.seconds)
     sources = Counter(duration.source for duration in durations).most_common()

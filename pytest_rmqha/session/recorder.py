@@ -30,7 +30,7 @@ from pytest_rmqha.results.model import (
     worst,
 )
 from pytest_rmqha.runs import manifest
-from pytest_rmqha.session.agreement import asked_of
+from pytest_rmqha.session.agreement import accept_deviations
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.notes import notes_of
 from pytest_rmqha.session.stash import LEFT_OUT, MEASURED, RECORDS, RUN, SETTINGS
@@ -46,7 +46,7 @@ OUTCOMES: dict[Outcome, Literal["passed", "failed", "undecided"]] = {
 
 @dataclass
 class Phases:
-    """The results of one test so far. ``watched`` is set once its call has entered ``held_to_a_verdict``."""
+    """The results of one test so far. ``watched`` is set once its call has entered ``require_verdict``."""
 
     outcomes: list[str] = field(default_factory=list)
     seconds: float = 0.0
@@ -104,15 +104,15 @@ def format_verdict(verdict: Verdict) -> str:
 
 
 @contextmanager
-def held_to_a_verdict(item: pytest.Item) -> Iterator[None]:
+def require_verdict(item: pytest.Item) -> Iterator[None]:
     """Record the verdicts of a test function. Raise NoVerdict if it records none, or ends with a skip or an xfail."""
     phases = item.stash.setdefault(PHASES, Phases())
     phases.watched = True
-    with recording() as verdicts, asked_of(item):
+    with recording() as verdicts, accept_deviations(item):
         try:
             yield
         except (pytest.skip.Exception, pytest.xfail.Exception) as left:
-            raise left_by(left) from None
+            raise to_no_verdict(left) from None
         finally:
             phases.verdicts = tuple(verdicts)
             # A failed verdict counts even if the test caught its exception.
@@ -124,7 +124,7 @@ def held_to_a_verdict(item: pytest.Item) -> Iterator[None]:
         )
 
 
-def left_by(left: BaseException) -> NoVerdict:
+def to_no_verdict(left: BaseException) -> NoVerdict:
     """Return the error for a scenario that ended with a skip or an xfail."""
     return NoVerdict(
         f"the scenario ended as {type(left).__name__.lower()} ({left}). Use rmq_requires or rmq_profile to deselect "
@@ -133,12 +133,12 @@ def left_by(left: BaseException) -> NoVerdict:
 
 
 def refuse_unwatched(item: pytest.Item) -> None:
-    """Raise NoVerdict for a test whose call did not go through ``held_to_a_verdict``."""
+    """Raise NoVerdict for a test whose call did not go through ``require_verdict``."""
     if not item.stash.setdefault(PHASES, Phases()).watched:
         raise NoVerdict("the verdicts of this test could not be recorded: write it as a plain function")
 
 
-def is_red(item: pytest.Item) -> bool:
+def is_unsuccessful(item: pytest.Item) -> bool:
     return worst(item.stash[PHASES].outcomes) not in SUCCESSFUL
 
 
@@ -194,7 +194,7 @@ def build_manifest(config: pytest.Config, selected: Sequence[str], exit_status: 
     return manifest.build(config.stash[RUN], config.stash[SETTINGS], records, left_out, selected, exit_status)
 
 
-def note(config: pytest.Config, selected: Sequence[str]) -> None:
+def write_progress(config: pytest.Config, selected: Sequence[str]) -> None:
     """Write the unfinished manifest. A write error is ignored here and reported at the end of the session."""
     with contextlib.suppress(OSError):
         manifest.write_running(config.stash[RUN].folder, build_manifest(config, selected, None).as_dict())

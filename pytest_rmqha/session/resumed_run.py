@@ -57,11 +57,11 @@ def refuse_another_stack(config: pytest.Config) -> None:
         raise
 
 
-def is_asked(config: pytest.Config) -> bool:
+def is_requested(config: pytest.Config) -> bool:
     return config.stash[EARLIER] is not None
 
 
-def refuse_nothing(config: pytest.Config) -> None:
+def refuse_empty_selection(config: pytest.Config) -> None:
     """Raise UserInputError for a resuming session without scenarios, whose success would hide the earlier result."""
     earlier = config.stash[EARLIER]
     assert earlier is not None
@@ -74,7 +74,7 @@ def has_failed(config: pytest.Config) -> bool:
     return RESUMED in config.stash and bool(config.stash[RESUMED].failed)
 
 
-def refuse_less(config: pytest.Config, runs: Sequence[pytest.Item]) -> None:
+def refuse_partial_selection(config: pytest.Config, runs: Sequence[pytest.Item]) -> None:
     """Raise UserInputError if this session omits a test that the earlier run left without a verdict."""
     found = config.stash[RESUMED]
     if omitted := sorted(found.pending - {item.nodeid for item in runs}):

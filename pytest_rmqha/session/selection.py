@@ -18,10 +18,10 @@ from pytest_rmqha.expectations.line import REFERENCE
 from pytest_rmqha.results.model import Reason
 from pytest_rmqha.runs import shards
 from pytest_rmqha.runs.parsers import Shard
-from pytest_rmqha.runs.records import NOT_CHOSEN, LeftOut, left_to_profile
+from pytest_rmqha.runs.records import NOT_CHOSEN, Deselected, requires_profile
 from pytest_rmqha.runs.settings import PROFILES, Settings
 from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, lacking
-from pytest_rmqha.session.experiments import plays_of
+from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS, Marks, read
 from pytest_rmqha.topology import Services
 
@@ -79,12 +79,14 @@ def _ini(config: pytest.Config, name: str) -> object:
         return None
 
 
-def why_left_out(marks: Marks, settings: Settings, files: Configuration, more: Mapping[str, Lack]) -> Reason | str:
+def explain_deselection(
+    marks: Marks, settings: Settings, files: Configuration, more: Mapping[str, Lack]
+) -> Reason | str:
     """Return why the test is deselected, or "" if it runs."""
     if "upgrade" in marks.requires and settings.upgrade_to is None:
         return "requires --rmq-upgrade-to"
     if PROFILES.index(marks.profile) > PROFILES.index(settings.profile):
-        return left_to_profile(marks.profile)
+        return requires_profile(marks.profile)
     if marks.kind == catalogue.DEMONSTRATION and not settings.is_reference:
         return Reason("demonstrations run only on the reference stack", "demonstration")
     if "reference" in marks.requires and not settings.is_reference:
@@ -111,12 +113,12 @@ def _check_vip_services(marks: Marks, services: Services) -> str:
     return f"requires {' and '.join(missing)} behind the VIP, which no haproxy.cfg provides" if missing else ""
 
 
-def why_anyway(
-    one: LeftOut, marks: Marks, settings: Settings, files: Configuration, more: Mapping[str, Lack]
-) -> LeftOut:
+def refine_reason(
+    one: Deselected, marks: Marks, settings: Settings, files: Configuration, more: Mapping[str, Lack]
+) -> Deselected:
     """Prefer a reason from the stack or profile to "deselected on the command line", because it is more informative."""
-    reason = why_left_out(marks, settings, files, more) if one.code == NOT_CHOSEN.code else ""
-    return LeftOut.because(reason, one.nodeid, one.ids, one.kind) if reason else one
+    reason = explain_deselection(marks, settings, files, more) if one.code == NOT_CHOSEN.code else ""
+    return Deselected.because(reason, one.nodeid, one.ids, one.kind) if reason else one
 
 
 @dataclass
@@ -125,7 +127,7 @@ class Selection:
 
     runs: list[pytest.Item]
     out: list[pytest.Item] = field(default_factory=list)
-    reasons: list[LeftOut] = field(default_factory=list)
+    reasons: list[Deselected] = field(default_factory=list)
     all_shards: tuple[str, ...] = ()
 
     def leave_out(self, why: Callable[[pytest.Item], Reason | str]) -> None:
@@ -136,7 +138,7 @@ class Selection:
             if reason:
                 self.out.append(item)
                 marks = item.stash[MARKS]
-                self.reasons.append(LeftOut.because(reason, item.nodeid, marks.ids, marks.kind))
+                self.reasons.append(Deselected.because(reason, item.nodeid, marks.ids, marks.kind))
             else:
                 kept.append(item)
         self.runs = kept
@@ -154,7 +156,7 @@ def select(
     Sharding comes before resuming, so that a resumed shard keeps the same tests.
     """
     selection = Selection(list(items))
-    selection.leave_out(lambda item: why_left_out(item.stash[MARKS], settings, files, more))
+    selection.leave_out(lambda item: explain_deselection(item.stash[MARKS], settings, files, more))
     selection.all_shards = tuple(item.nodeid for item in selection.runs)
     if settings.shard is not None and selection.runs:
         selection.leave_out(_build_shard_filter(in_order(selection.runs), settings.shard))
@@ -168,12 +170,12 @@ def _build_shard_filter(items: Sequence[pytest.Item], shard: Shard) -> Callable[
     Raise UserInputError if a shard would be empty. Tests of ``shards.ON_EVERY_STACK`` are not assigned to one shard.
     """
     assignable = [item for item in items if not set(item.stash[MARKS].ids) <= shards.ON_EVERY_STACK] or list(items)
-    experiments = plays_of(assignable)
+    experiments = group_by_experiment(assignable)
     if len(experiments) < shard.count:
         expected = f"at most {format_count(len(experiments), 'shard')}, one per selected experiment"
         raise UserInputError("--rmq-shard", shard, expected, "use fewer shards")
     costs = {experiment.nodeids[0]: experiment.estimate.seconds for experiment in experiments}
-    parts = shards.dealt(costs, shard.count)
+    parts = shards.assign_shards(costs, shard.count)
     shard_of = {nodeid: parts[experiment.nodeids[0]] for experiment in experiments for nodeid in experiment.nodeids}
     position = {item.nodeid: number for number, item in enumerate(items)}
     with_faults = {
@@ -184,7 +186,7 @@ def _build_shard_filter(items: Sequence[pytest.Item], shard: Shard) -> Callable[
         if item.nodeid in shard_of:
             return (shard_of[item.nodeid],)
         before = [part for number, part in with_faults.items() if number < position[item.nodeid]]
-        return shards.asked_in(shard.count, before, after_faults="G11" in item.stash[MARKS].ids)
+        return shards.find_shards_for_check(shard.count, before, after_faults="G11" in item.stash[MARKS].ids)
 
     def why(item: pytest.Item) -> Reason | str:
         own_shards = asked_in(item)
@@ -214,9 +216,9 @@ def put_back(items: list[pytest.Item], scenarios: Sequence[pytest.Item], ordered
     items[:] = [item for item in placed if item is not None]
 
 
-def refuse_mixed_plays(items: Sequence[pytest.Item]) -> None:
+def refuse_conflicting_markers(items: Sequence[pytest.Item]) -> None:
     """Raise UsageError if tests that share an experiment, which runs only once, have conflicting markers."""
-    for experiment in plays_of(items):
+    for experiment in group_by_experiment(items):
         markers = {
             (m.fresh_cluster, frozenset(log.pattern.pattern for log in m.allowed_logs))
             for m in (item.stash[MARKS] for item in experiment.items)

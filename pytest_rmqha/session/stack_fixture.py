@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 import pytest
 
 from pytest_rmqha.adapters import allure
-from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding
 from pytest_rmqha.errors import BudgetSpent, HarnessError, InvariantNotUpheld, NoVerdict, StackNotUp, UserInputError
 from pytest_rmqha.location import Diagnosis, Location
@@ -22,7 +22,14 @@ from pytest_rmqha.session.overload import CpuMonitor, explain_overload
 from pytest_rmqha.session.stash import CONFIGURATION, RUN
 from pytest_rmqha.session.status import LoadRates
 from pytest_rmqha.stack import kept, variants, versions
-from pytest_rmqha.stack.from_settings import checked, configuration, facts_of, facts_of_files, make_stack, stand_up
+from pytest_rmqha.stack.from_settings import (
+    configuration,
+    describe_files,
+    describe_stack,
+    make_stack,
+    run_preflight,
+    start_stack,
+)
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.timeline import Journal
 from pytest_rmqha.topology import Topology
@@ -53,11 +60,11 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         rates = LoadRates()
         stack.load_client.on_load = rates.counted
         live.rates_from(request.config, rates)
-        run.facts |= facts_of_files(stack)
-        run.facts["preflight"] = checked(stack, rmq_settings)
-        stand_up(stack, rmq_settings)
+        run.facts |= describe_files(stack)
+        run.facts["preflight"] = run_preflight(stack, rmq_settings)
+        start_stack(stack, rmq_settings)
         run.facts["bring_up_seconds"] = round(time.monotonic() - began, 1)
-        run.facts |= {**facts_of(stack), "stack": (programs := versions.of_the_stack(stack))}
+        run.facts |= {**describe_stack(stack), "stack": (programs := versions.read_versions(stack))}
         resumed_run.refuse_another_stack(request.config)
         allure.write_environment(allure_folder, programs)
         request.config.stash[STACK] = stack
@@ -65,10 +72,10 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
     except UserInputError as error:
         lines = [f"{one.position}: error: {one.text}" for one in error.locations]
         run.facts |= {"refused": lines, "refused_locations": error.locations}
-        failure_evidence.of_bring_up(stack, run.folder, error)
+        failure_evidence.save_for_start_up(stack, run.folder, error)
         pytest.exit(f"{error}", returncode=pytest.ExitCode.USAGE_ERROR)
     except HarnessError as error:
-        failure_evidence.of_bring_up(stack, run.folder, error)
+        failure_evidence.save_for_start_up(stack, run.folder, error)
         # A program that exits ends bring-up at once, however busy the machine is.
         timed_out = isinstance(error, StackNotUp) and isinstance(error.__context__, BudgetSpent)
         if timed_out and (overload := cpu.describe_overload()):
@@ -81,12 +88,12 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         raise
     except BaseException as error:
         if STACK not in request.config.stash:
-            failure_evidence.of_bring_up(stack, run.folder, error)
+            failure_evidence.save_for_start_up(stack, run.folder, error)
         raise
     finally:
         if interrupts is not None:
             interrupts.forget_deadline()
-        journal.become(run.folder / "timeline.jsonl")
+        journal.finalise(run.folder / "timeline.jsonl")
         is_up, failed = STACK in request.config.stash, request.session.testsfailed > 0
         leave_or_keep(stack, rmq_settings, run, is_up=is_up, failed=failed)
         if interrupts is not None:
@@ -146,4 +153,4 @@ def _lint(stack: Stack, version: str) -> list[Finding]:
     addresses = {b.service: b.address for b in topology.balancers}
     hosts = {b.service: b.hostname for b in topology.balancers}
     by_hand = topology.is_joined_by_hand
-    return across(brokers, balancers, addresses, version, hosts, imported=stack.imported, by_hand=by_hand)
+    return check_members(brokers, balancers, addresses, version, hosts, imported=stack.imported, by_hand=by_hand)

@@ -25,7 +25,7 @@ from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, MEASURED, RUN, 
 from pytest_rmqha.stack import variants
 from pytest_rmqha.stack.stack import Stack
 
-MOST_REBUILDS = 2
+MAX_REBUILDS = 2
 
 STAGE: pytest.StashKey[Stage] = pytest.StashKey()
 LEFT: pytest.StashKey[bool] = pytest.StashKey()
@@ -75,7 +75,9 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, o
             if OBSERVED in pyfuncitem.stash:
                 seen = pyfuncitem.stash[OBSERVED]
                 stack = pyfuncitem.config.stash[STACK]
-                known = failure_evidence.of_play(stack, run.folder, seen.name, error, seen.began, seen.ended)
+                known = failure_evidence.save_for_experiment(
+                    stack, run.folder, seen.name, error, seen.began, seen.ended
+                )
                 if known and isinstance(error, InvariantNotUpheld):
                     raise blame_version(error, known) from error
             raise
@@ -141,9 +143,9 @@ def rmq_observe(
 
 def make_ready(stack: Stack, marks: Marks) -> None:
     """Rebuild the cluster if it is dirty or the test requires a fresh one, and switch to the variant of the test."""
-    if stack.failed_rebuilds >= MOST_REBUILDS:
+    if stack.failed_rebuilds >= MAX_REBUILDS:
         pytest.exit(
-            f"rebuilding the stack failed {MOST_REBUILDS} times in a row; the remaining scenarios cannot run",
+            f"rebuilding the stack failed {MAX_REBUILDS} times in a row; the remaining scenarios cannot run",
             returncode=pytest.ExitCode.TESTS_FAILED,
         )
     if stack.worn or (marks.fresh_cluster and stack.leases):

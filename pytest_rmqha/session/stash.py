@@ -7,7 +7,7 @@ import pytest
 from pytest_rmqha.agreement.terms import Agreement
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.runs.records import LeftOut, Measured, Run, ScenarioRecord
+from pytest_rmqha.runs.records import Deselected, Measured, Run, ScenarioRecord
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.markers import Marks
 from pytest_rmqha.topology import Topology
@@ -20,7 +20,7 @@ ENGINE: pytest.StashKey[str] = pytest.StashKey()
 AGREEMENT: pytest.StashKey[Agreement] = pytest.StashKey()
 RUN: pytest.StashKey[Run] = pytest.StashKey()
 RECORDS: pytest.StashKey[list[ScenarioRecord]] = pytest.StashKey()
-LEFT_OUT: pytest.StashKey[list[LeftOut]] = pytest.StashKey()
+LEFT_OUT: pytest.StashKey[list[Deselected]] = pytest.StashKey()
 MANIFEST: pytest.StashKey[Manifest] = pytest.StashKey()
 """The final manifest; not set after a usage error."""
 MEASURED: pytest.StashKey[Measured] = pytest.StashKey()
@@ -32,6 +32,6 @@ NOT_CHOSEN: pytest.StashKey[dict[str, Marks]] = pytest.StashKey()
 PARALLEL: pytest.StashKey[bool] = pytest.StashKey()
 
 
-def only_looking(config: pytest.Config) -> bool:
+def is_dry_run(config: pytest.Config) -> bool:
     """Return whether the session only plans or collects."""
     return config.stash[SETTINGS].plan or bool(config.getoption("collectonly"))

@@ -10,7 +10,7 @@ from threading import Lock
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.clock import now
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.waiting import Wait, awaited
+from pytest_rmqha.waiting import Wait, get_current_wait
 
 BRING_UP = "bring-up: "
 FAULT_PHASES = {
@@ -70,7 +70,7 @@ class Status:
         bring_up: float,
         *,
         rates: Callable[[], str] = lambda: "",
-        awaits: Callable[[], Wait | None] = awaited,
+        awaits: Callable[[], Wait | None] = get_current_wait,
         clock: Callable[[], float] = now,
     ) -> None:
         self.rates = rates

@@ -22,7 +22,7 @@ from pytest_rmqha.results.model import (
     SKIPPED,
     UNDECIDED,
     WORST_FIRST,
-    LeftOut,
+    Deselected,
     Manifest,
     ScenarioRecord,
     worst,
@@ -144,9 +144,9 @@ def total_lines(records: Sequence[ScenarioRecord]) -> list[str]:
     return lines
 
 
-def left_out_lines(left_out: Sequence[LeftOut], most: int = 30) -> list[str]:
+def left_out_lines(left_out: Sequence[Deselected], most: int = 30) -> list[str]:
     """Grouped by reason, so that a reason is read once; of what another profile has the number says enough."""
-    reasons: dict[str, list[LeftOut]] = {}
+    reasons: dict[str, list[Deselected]] = {}
     for one in left_out:
         reasons.setdefault(one.reason, []).append(one)
     lines = []
@@ -165,8 +165,8 @@ def left_out_lines(left_out: Sequence[LeftOut], most: int = 30) -> list[str]:
 
 def summary(
     records: Sequence[ScenarioRecord],
-    left_out: Sequence[LeftOut],
-    not_reached: Sequence[LeftOut],
+    left_out: Sequence[Deselected],
+    not_reached: Sequence[Deselected],
     run: Run,
     manifest: Manifest | None = None,
 ) -> list[str]:
@@ -176,7 +176,7 @@ def summary(
 
 
 def details(
-    records: Sequence[ScenarioRecord], left_out: Sequence[LeftOut], not_reached: Sequence[LeftOut], run: Run
+    records: Sequence[ScenarioRecord], left_out: Sequence[Deselected], not_reached: Sequence[Deselected], run: Run
 ) -> list[str]:
     """All but the last sentence."""
     lines = [*play_lines(records), "", *chapter_lines(records), "", *total_lines(records)] if records else []

@@ -6,7 +6,7 @@ from collections.abc import Generator
 
 import pytest
 
-from pytest_rmqha.results.exit_code import NO_VERDICT, code_of, without_a_run
+from pytest_rmqha.results.exit_code import NO_VERDICT, get_exit_code, get_exit_code_without_run
 from pytest_rmqha.session.stash import MANIFEST, RUN, SETTINGS
 from pytest_rmqha.session.uncollected import not_collected
 
@@ -33,5 +33,5 @@ def _code(config: pytest.Config, status: int) -> int:
         return status
     manifest = config.stash.get(MANIFEST, None)
     if manifest is not None:
-        return code_of(manifest)
-    return NO_VERDICT if not_collected(config) else without_a_run(status)
+        return get_exit_code(manifest)
+    return NO_VERDICT if not_collected(config) else get_exit_code_without_run(status)

@@ -9,14 +9,14 @@ from typing import Any, TypeVar
 from urllib.parse import quote
 
 from pytest_rmqha.adapters.archives import FileToPut
-from pytest_rmqha.adapters.haproxy import OWN_FILE, own_page
-from pytest_rmqha.adapters.route import refuse_unreachable
+from pytest_rmqha.adapters.haproxy import STATS_FILE, render_stats_config
+from pytest_rmqha.adapters.route import require_reachable
 from pytest_rmqha.config.keepalived.parser import read
-from pytest_rmqha.config.loading.origin import CONF, is_own
-from pytest_rmqha.config.rabbitmq.definitions import definitions_of
-from pytest_rmqha.config.source.config_file import ConfigFile, further_files, named
+from pytest_rmqha.config.loading.origin import CONF, is_user_supplied
+from pytest_rmqha.config.rabbitmq.definitions import read_definitions
+from pytest_rmqha.config.source.config_file import ConfigFile, build_drop_in_options, find_file
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp, ToolFailed, UserInputError
-from pytest_rmqha.expectations.line import KHEPRI, KHEPRI_FLAG, LINES, MNESIA, Line, stretches
+from pytest_rmqha.expectations.line import KHEPRI, KHEPRI_FLAG, MNESIA, SERIES, Line, format_series
 from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.faults import membership
 from pytest_rmqha.stack.accounts import ADMIN, CHECK_USER
@@ -26,7 +26,7 @@ from pytest_rmqha.stack.network import require_isolation
 from pytest_rmqha.stack.override import DATA, TOXIPROXY_HOST, host_of, proxies_for
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.topology import Topology
-from pytest_rmqha.waiting import Budget, await_match, format_value, seconds, shortened
+from pytest_rmqha.waiting import Budget, await_match, format_value, seconds, truncate
 
 T = TypeVar("T")
 RAM, DISC = "ram", "disc"
@@ -70,14 +70,14 @@ def copy_files(stack: Parts, only: Collection[str] | None = None) -> None:
                 "STATS_USER": "stats",
                 "STATS_PASSWORD": stack.secrets.statistics,
                 "BROKER_CHECK": stack.secrets.basic_check,
-                "EXTRAOPTS": f"'{' '.join([*further_files(stack.config_files[balancer.service]), '-f', OWN_FILE])}'",
+                "EXTRAOPTS": f"'{' '.join([*build_drop_in_options(stack.config_files[balancer.service]), '-f', STATS_FILE])}'",
             }
             statistics = "".join(f"{name}={value}\n" for name, value in known.items())
-            page = own_page("stats", stack.secrets.statistics)
+            page = render_stats_config("stats", stack.secrets.statistics)
             secrets = [
                 FileToPut("/etc/keepalived/auth_pass.conf", f"auth_pass {stack.secrets.vrrp}\n".encode(), 0o600),
                 FileToPut("/etc/default/haproxy", statistics.encode(), 0o600),
-                FileToPut(OWN_FILE, page.encode(), 0o600),
+                FileToPut(STATS_FILE, page.encode(), 0o600),
             ]
             _copy(stack, balancer, secrets, stack.config_files[balancer.service])
 
@@ -116,7 +116,7 @@ def _copy(stack: Parts, member: Member, secrets: Sequence[FileToPut], files: Seq
 def start_links(stack: Parts) -> None:
     assert stack.proxies is not None
     stack.project.start("rmqha-toxiproxy")
-    refuse_unreachable(stack.engine, "rmqha-toxiproxy", host_of(stack.topology, TOXIPROXY_HOST), 8474)
+    require_reachable(stack.engine, "rmqha-toxiproxy", host_of(stack.topology, TOXIPROXY_HOST), 8474)
     prefix = stack.topology.subnet.split("/")[1]
     # The gateway forwards nothing, but it answers: check scripts ping it.
     addresses = [*(link.address for link in stack.link_map), stack.topology.gateway]
@@ -125,7 +125,7 @@ def start_links(stack: Parts) -> None:
     missing = [address for address in addresses if f"{address}/" not in result.out]
     if result.code != 0 or missing:
         raise ToolFailed(
-            f"could not assign the link proxies' addresses (missing: {format_value(missing)}): {shortened(result.err.strip(), 300)}"
+            f"could not assign the link proxies' addresses (missing: {format_value(missing)}): {truncate(result.err.strip(), 300)}"
         )
     version, what = stack.proxies.version, "the Toxiproxy API"
     await_match(version, bool, what=what, within=seconds(10), every=0.05, error=ToolFailed, ignore=(ToolFailed,))
@@ -137,7 +137,7 @@ def refuse_ram_nodes(topology: Topology, line: Line) -> None:
     ram = [broker.service for broker in topology.brokers if broker.node_type == RAM]
     if not ram or line.has_ram_nodes:
         return
-    supported = stretches([name for name in LINES if Line(name).has_ram_nodes])
+    supported = format_series([name for name in SERIES if Line(name).has_ram_nodes])
     raise UserInputError(
         f"node types of topology {topology.name}",
         f"RAM nodes ({', '.join(ram)}) with RabbitMQ {line}",
@@ -232,7 +232,7 @@ def import_topology(stack: Parts, check: Callable[[], None] = lambda: None) -> N
         import_file(api, stack.configuration.export, stack.timeline)
         _await_vhosts(stack, all_nodes)
     if stack.imported is not None:
-        entries = (entry for section in definitions_of(stack.imported).values() for entry in section)
+        entries = (entry for section in read_definitions(stack.imported).values() for entry in section)
         if any(entry.get("vhost") == "/" for entry in entries) and "/" not in {v["name"] for v in api.get("vhosts")}:
             api.put_vhost("/")  # a broker that loads definitions at boot creates no default vhost
         import_file(api, stack.imported, stack.timeline)
@@ -242,8 +242,8 @@ def import_topology(stack: Parts, check: Callable[[], None] = lambda: None) -> N
 
 def _delete_default_guest(stack: Parts) -> None:
     """Delete the guest user that the reference rabbitmq.conf creates: the export decides whether it exists."""
-    settings = named(stack.config_files[stack.nodes[0].service], CONF)
-    if (own := stack.configuration.own) is not None and settings is not None and not is_own(settings, own):
+    settings = find_file(stack.config_files[stack.nodes[0].service], CONF)
+    if (own := stack.configuration.own) is not None and settings is not None and not is_user_supplied(settings, own):
         with contextlib.suppress(KeyError):
             stack.nodes[0].api.ask("DELETE", "users/guest", timeout=15)
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from pytest_rmqha.adapters.management import NoAnswer
-from pytest_rmqha.config.rabbitmq.definitions import parsed
+from pytest_rmqha.config.rabbitmq.definitions import parse_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import NoVerdict, ToolFailed, UserInputError
 from pytest_rmqha.outside import BrokerApi
@@ -33,7 +33,7 @@ def refuse_too_many_queues(count: int) -> None:
 def import_file(api: BrokerApi, file: ConfigFile, timeline: Timeline) -> None:
     """Import one file. Raise UserInputError if the broker rejects it, and NoVerdict if the import times out."""
     __tracebackhide__ = True  # definitions hold passwords
-    for progress, body in batches(parsed(file)):
+    for progress, body in batches(parse_definitions(file)):
         with timeline.waiting(f"bring-up: importing {file.name}: {progress}"):
             try:
                 api.ask("POST", "definitions", body, timeout=BATCH_WITHIN.seconds)

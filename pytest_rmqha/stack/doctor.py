@@ -14,9 +14,9 @@ import docker
 from pytest_rmqha.adapters import endpoint, engine_check
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations import line
-from pytest_rmqha.images.spec import wanted
-from pytest_rmqha.images.store import missing
-from pytest_rmqha.waiting import shortened
+from pytest_rmqha.images.spec import image_specs
+from pytest_rmqha.images.store import find_missing
+from pytest_rmqha.waiting import truncate
 
 MEMORY, DISK = 4.0, 5.0
 POOL = ipaddress.IPv4Network("198.18.0.0/15")
@@ -45,7 +45,7 @@ def run(check: Check) -> CheckResult:
     except UserInputError as error:
         return None, f"could not be checked ({error.what}: {error.got})"
     except Exception as error:
-        return None, f"could not be checked ({type(error).__name__}: {shortened(' '.join(str(error).split()), 120)})"
+        return None, f"could not be checked ({type(error).__name__}: {truncate(' '.join(str(error).split()), 120)})"
 
 
 def _engine() -> CheckResult:
@@ -58,9 +58,9 @@ def _engine() -> CheckResult:
 
 def _permission() -> CheckResult:
     user = f"user id {os.geteuid()}"
-    if not engine_check.where().startswith("unix://"):
-        return True, f"{user}, engine at {engine_check.where()}"
-    path = engine_check.where().removeprefix("unix://")
+    if not engine_check.engine_address().startswith("unix://"):
+        return True, f"{user}, engine at {engine_check.engine_address()}"
+    path = engine_check.engine_address().removeprefix("unix://")
     if not Path(path).exists():
         return False, f"{path} does not exist"
     return os.access(path, os.R_OK | os.W_OK), f"{user}, {path}"
@@ -82,13 +82,13 @@ def _same_engine() -> CheckResult:
 
 
 def _client() -> docker.DockerClient:
-    return engine_check.client(engine_check.PATIENCE)
+    return engine_check.client(engine_check.CHECK_TIMEOUT)
 
 
 def _nftables() -> CheckResult:
     """Create an nftables chain in a container's network namespace, as network faults do."""
-    balancer = next(spec for spec in wanted(line.REFERENCE, {}) if spec.role == "balancer")
-    if missing([balancer]):
+    balancer = next(spec for spec in image_specs(line.REFERENCE, {}) if spec.role == "balancer")
+    if find_missing([balancer]):
         return None, "cannot be checked until the images are built (make images)"
     container = endpoint.connect(timeout=30).containers.create(
         balancer.tag, entrypoint=["sh"], command=["-c", NFT], network_mode="none", cap_add=["NET_ADMIN"], init=True
@@ -96,7 +96,7 @@ def _nftables() -> CheckResult:
     try:
         container.start()
         passed = container.wait(timeout=30)["StatusCode"] == 0
-        output = shortened(" ".join(bytes(container.logs()).decode(errors="replace").split()), 120)
+        output = truncate(" ".join(bytes(container.logs()).decode(errors="replace").split()), 120)
         return passed, f"a chain can be created in a container: {output}" if passed else output
     finally:
         container.remove(force=True, v=True)
@@ -122,7 +122,7 @@ def free_subnets(taken: Iterable[str]) -> list[ipaddress.IPv4Network]:
     return [net for net in POOL.subnets(new_prefix=24) if not any(net.overlaps(each) for each in ipv4)]
 
 
-def routed(table: str) -> list[str]:
+def parse_routes(table: str) -> list[str]:
     """Return the networks listed in the text of ``/proc/net/route``."""
     found = []
     for row in table.splitlines()[1:]:
@@ -138,7 +138,7 @@ def _subnets() -> CheckResult:
         for pool in ((network.attrs or {}).get("IPAM") or {}).get("Config") or []:
             owners[str(pool.get("Subnet"))] = f"network {network.name}"
     routes = Path("/proc/net/route")
-    for net in routed(routes.read_text()) if routes.exists() else []:
+    for net in parse_routes(routes.read_text()) if routes.exists() else []:
         owners.setdefault(str(ipaddress.ip_network(net, strict=False)), "a route of this host")
     free = free_subnets(owners)
     text = f"{len(free)} of 512 free in {POOL}"

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import StackNotUp, ToolFailed
-from pytest_rmqha.expectations.problems import Problem, Symptom, blaming, hosts_of
+from pytest_rmqha.expectations.problems import Problem, Symptom, blaming, find_misbehaving_hosts
 from pytest_rmqha.node import Node
 from pytest_rmqha.waiting import seconds
 
@@ -39,7 +39,7 @@ class ExitMonitor:
             absent = list(self._find_absent())
             self._absent_since = {problem: self._absent_since.get(problem, at) for problem in absent}
             if at - min(self._absent_since.values(), default=at) >= GRACE.seconds:
-                with blaming((problem.measure for problem in absent), hosts_of(absent)):
+                with blaming((problem.measure for problem in absent), find_misbehaving_hosts(absent)):
                     raise StackNotUp("; ".join(absent))
 
     def _find_absent(self) -> Iterator[Problem]:

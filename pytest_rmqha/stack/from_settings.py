@@ -11,35 +11,35 @@ from typing import Any
 import yaml
 
 from pytest_rmqha.adapters import engine_check, leftovers
-from pytest_rmqha.adapters.commit import commit_of
+from pytest_rmqha.adapters.commit import read_commit
 from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.config.compose import reader
-from pytest_rmqha.config.compose.env_files import PROJECT, known_variables, project_name
-from pytest_rmqha.config.compose.interpolation import interpolated
-from pytest_rmqha.config.compose.secrets import learn_project
-from pytest_rmqha.config.compose.services import as_composed
-from pytest_rmqha.config.lint.consistency import refuse_another_port
-from pytest_rmqha.config.lint.definitions import importable
-from pytest_rmqha.config.lint.logins import refuse_without_passwords
+from pytest_rmqha.config.compose.env_files import PROJECT, derive_project_name, load_variables
+from pytest_rmqha.config.compose.interpolation import interpolate_tree
+from pytest_rmqha.config.compose.secrets import register_project_secrets
+from pytest_rmqha.config.compose.services import resolve_services
+from pytest_rmqha.config.lint.consistency import require_distribution_port
+from pytest_rmqha.config.lint.definitions import check_importable
+from pytest_rmqha.config.lint.logins import require_password_login
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.folder import check_folder, digests
-from pytest_rmqha.config.loading.passwords import passwords_of
-from pytest_rmqha.config.rabbitmq.broker_environment import refuse_same_node
-from pytest_rmqha.config.rabbitmq.plugins import refuse_without_management
+from pytest_rmqha.config.loading.folder import check_folder, compute_digests
+from pytest_rmqha.config.loading.passwords import extract_secrets
+from pytest_rmqha.config.rabbitmq.broker_environment import reject_duplicate_node_names
+from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.findings import refuse
 from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import line_for
+from pytest_rmqha.expectations.line import find_series
 from pytest_rmqha.images import store as image_store
-from pytest_rmqha.images.spec import wanted
+from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.masking.known import learn
-from pytest_rmqha.masking.words import stated_under
+from pytest_rmqha.masking.words import find_secrets_in_data
 from pytest_rmqha.runs.folder import refuse_unwritable
 from pytest_rmqha.runs.settings import DEFAULT, OF_IMAGE, Settings, configuration_folders, image_overrides
 from pytest_rmqha.stack import bring_up, kept, next_version
 from pytest_rmqha.stack.accounts import Secrets
 from pytest_rmqha.stack.definitions import refuse_too_many_queues
-from pytest_rmqha.stack.override import DISTRIBUTION_PORTS, refuse_without_room
+from pytest_rmqha.stack.override import DISTRIBUTION_PORTS, require_free_addresses
 from pytest_rmqha.stack.preflight import preflight
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.stack.versions import check_running_version, image_tags
@@ -58,22 +58,22 @@ def unchecked_configuration(settings: Settings, topology: Topology) -> Configura
     """Load the run's configuration without checking it, and register its secrets for masking."""
     found = Configuration.read(topology, configuration_folders(settings), settings.config)
     read = [file for files in found.members.values() for file in files]
-    learn(passwords_of(read if found.imported is None else [*read, found.imported]))
+    learn(extract_secrets(read if found.imported is None else [*read, found.imported]))
     return found
 
 
-def on_its_line(settings: Settings, topology: Topology) -> Settings:
+def resolve_series(settings: Settings, topology: Topology) -> Settings:
     """Return the settings with the release series of the broker image and of the upgrade target resolved.
 
     Raise UserInputError if they conflict with the selected version, metadata store or upgrade path.
     """
     image = image_overrides(settings, topology).get("broker")
-    version = image_store.version_in(image) if image else ""
+    version = image_store.detect_version(image) if image else ""
     if image and version:
-        fitting = line_for(version)
+        fitting = find_series(version)
         is_stated = settings.sources["version"] != DEFAULT
         if is_stated or fitting is None:
-            image_store.refuse_another_line(image, version, settings.version)
+            image_store.require_series(image, version, settings.version)
         sources = settings.sources if is_stated else {**settings.sources, "version": f"{OF_IMAGE}{image}"}
         settings = replace(settings, version=fitting or settings.version, sources=sources)
     settings.refuse_other_store()
@@ -89,8 +89,8 @@ def make_stack(
     With ``--rmq-reuse``, return the kept stack, with the secrets read from its containers.
     """
     topology = files.topology
-    images = image_store.present(wanted(settings.version, image_overrides(settings, topology)))
-    image_store.check_line(images["broker"], settings.version)
+    images = image_store.require_present(image_specs(settings.version, image_overrides(settings, topology)))
+    image_store.check_series(images["broker"], settings.version)
     leftovers.sweep(say)
     name, secrets = run, Secrets()
     if settings.reuse:
@@ -113,7 +113,7 @@ def make_stack(
     )
 
 
-def checked(stack: Stack, settings: Settings) -> list[str]:
+def run_preflight(stack: Stack, settings: Settings) -> list[str]:
     """Run the preflight on the user's files (about 3 s). Return its warnings, or raise UserInputError on errors."""
     if settings.config is None or settings.reuse:
         return []
@@ -122,24 +122,24 @@ def checked(stack: Stack, settings: Settings) -> list[str]:
     found = preflight(
         stack.topology, stack.images, stack.config_files, labels, settings.version, imported=stack.imported
     )
-    found += importable(stack.imported, settings.version) if stack.imported is not None else []
+    found += check_importable(stack.imported, settings.version) if stack.imported is not None else []
     refuse(found)
     return [str(finding) for finding in found]
 
 
-def facts_of_files(stack: Stack) -> dict[str, object]:
+def describe_files(stack: Stack) -> dict[str, object]:
     """Return the manifest entries that need no running stack: file digests and the commit of the user's folder."""
     files = stack.config_files
-    facts: dict[str, object] = {"config_sha256": {member: digests(files[member]) for member in files}}
+    facts: dict[str, object] = {"config_sha256": {member: compute_digests(files[member]) for member in files}}
     if stack.imported is not None:
         facts["imported_sha256"] = {stack.imported.name: stack.imported.sha256}
     own = stack.configuration.own
-    if own is not None and (commit := commit_of(own)) is not None:
+    if own is not None and (commit := read_commit(own)) is not None:
         facts["config_commit"] = commit
     return facts
 
 
-def facts_of(stack: Stack) -> dict[str, object]:
+def describe_stack(stack: Stack) -> dict[str, object]:
     """Return the manifest entries of a running stack: bring-up times and images."""
     return {
         "bring_up": {label: round(took, 1) for label, took in stack.took.items()},
@@ -149,7 +149,7 @@ def facts_of(stack: Stack) -> dict[str, object]:
     }
 
 
-def stand_up(stack: Stack, settings: Settings) -> None:
+def start_stack(stack: Stack, settings: Settings) -> None:
     """Start the stack, or attach to the kept one. Its files are saved first, in case it never becomes healthy."""
     stack.keep_files()
     if settings.reuse:
@@ -159,27 +159,27 @@ def stand_up(stack: Stack, settings: Settings) -> None:
     check_running_version(stack, settings)
 
 
-def refuse_files(files: Configuration) -> None:
+def validate_files(files: Configuration) -> None:
     """Raise UserInputError for a configuration that cannot be tested, as far as the files alone show."""
-    refuse_without_room(files.topology)
+    require_free_addresses(files.topology)
     refuse_too_many_queues(files.queue_count)
-    refuse_same_node(files.node_names)
+    reject_duplicate_node_names(files.node_names)
     for broker_files in files.brokers.values():
-        refuse_without_passwords(broker_files)
-        refuse_without_management(broker_files)
+        require_password_login(broker_files)
+        require_management_plugin(broker_files)
     _ = files.services
     if files.topology.links:
         for broker_files in files.brokers.values():
-            refuse_another_port(broker_files, DISTRIBUTION_PORTS["dist"])
+            require_distribution_port(broker_files, DISTRIBUTION_PORTS["dist"])
 
 
-def refuse_machine(settings: Settings, topology: Topology) -> None:
+def validate_machine(settings: Settings, topology: Topology) -> None:
     """Raise UserInputError unless the reports folder, the engine and the images are usable. Nothing is changed."""
     refuse_unwritable(settings.reports)
     engine_check.require_engine()
-    found = image_store.present(wanted(settings.version, image_overrides(settings, topology)))
-    image_store.check_line(found["broker"], settings.version)
-    next_version.refuse_without_image(settings)
+    found = image_store.require_present(image_specs(settings.version, image_overrides(settings, topology)))
+    image_store.check_series(found["broker"], settings.version)
+    next_version.require_upgrade_image(settings)
 
 
 def declared_topology(settings: Settings, *, with_docker: bool) -> Topology:
@@ -189,7 +189,7 @@ def declared_topology(settings: Settings, *, with_docker: bool) -> Topology:
         from pytest_rmqha.adapters.compose import read_config
 
         return reader.from_compose(read_config(file, {}), settings.topology_name)
-    learn_project(file)
+    register_project_secrets(file)
     try:
         config = yaml.load(file.read_bytes(), TabTolerantLoader)  # noqa: S506 - a SafeLoader
     except (OSError, ValueError, yaml.YAMLError) as error:
@@ -199,7 +199,7 @@ def declared_topology(settings: Settings, *, with_docker: bool) -> Topology:
             "compose file", str(file), "a mapping with services and networks", "specify a Compose file"
         )
     config = _resolve_compose(config, file)
-    learn(stated_under(config))
+    learn(find_secrets_in_data(config))
     services = config.get("services")
     bodies = services.values() if isinstance(services, dict) else ()
     if "include" in config or any(isinstance(body, dict) and "extends" in body for body in bodies):
@@ -214,8 +214,8 @@ def declared_topology(settings: Settings, *, with_docker: bool) -> Topology:
 
 def _resolve_compose(config: dict[str, Any], file: Path) -> dict[str, Any]:
     """Interpolate variables and resolve the services as Compose would."""
-    known = known_variables(file, os.environ, Path.cwd())
-    name = interpolated(config.get("name"), known, file, "name")
-    known.setdefault(PROJECT, project_name(file, name))
-    filled = {key: interpolated(value, known, file, str(key)) for key, value in config.items()}
-    return as_composed(filled, file, known)
+    known = load_variables(file, os.environ, Path.cwd())
+    name = interpolate_tree(config.get("name"), known, file, "name")
+    known.setdefault(PROJECT, derive_project_name(file, name))
+    filled = {key: interpolate_tree(value, known, file, str(key)) for key, value in config.items()}
+    return resolve_services(filled, file, known)

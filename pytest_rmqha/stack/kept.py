@@ -14,13 +14,13 @@ import docker.errors
 
 from pytest_rmqha.adapters import leftovers
 from pytest_rmqha.adapters.engine import RUN_LABEL, Engine
-from pytest_rmqha.adapters.haproxy import OWN_PORT, OWN_URI
+from pytest_rmqha.adapters.haproxy import STATS_PORT, STATS_URI
 from pytest_rmqha.errors import HarnessError, StackNotUp, ToolFailed, UserInputError
 from pytest_rmqha.expectations.line import REFERENCE
 from pytest_rmqha.stack import bring_up, listening
 from pytest_rmqha.stack.accounts import Secrets, decode_password
 from pytest_rmqha.stack.parts import DIGEST, Parts, digest
-from pytest_rmqha.steady import OURS
+from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.topology import Topology
 from pytest_rmqha.waiting import seconds
 
@@ -48,7 +48,7 @@ def format_access_instructions(stack: Parts) -> list[str]:
         f"  its password: docker exec {name}-{broker}-1 cat /run/rmqha/admin",
     ]
     lines += [
-        f"HAProxy on {b.service}: http://{b.address}:{OWN_PORT}{OWN_URI}, user and password: "
+        f"HAProxy on {b.service}: http://{b.address}:{STATS_PORT}{STATS_URI}, user and password: "
         f"docker exec {name}-{b.service}-1 cat /etc/default/haproxy"
         for b in stack.balancers
     ]
@@ -62,7 +62,7 @@ def format_access_instructions(stack: Parts) -> list[str]:
 
 
 def kept_runs() -> tuple[str, ...]:
-    return tuple(run.name for run in leftovers.found() if run.kept and run.has_containers)
+    return tuple(run.name for run in leftovers.find_runs() if run.kept and run.has_containers)
 
 
 def is_dirty(stack: Parts) -> bool:
@@ -121,7 +121,7 @@ def attach(stack: Parts) -> None:
         stack.join_network()
         # Any existing scenario vhost was left by a run that was killed.
         with contextlib.suppress(HarnessError):  # the wait below reports unresponsive brokers
-            stack.cluster.delete_vhosts(OURS)
+            stack.cluster.delete_vhosts(VHOST_PREFIX)
         _start_client(stack)
         listening.require_reachable_client(stack)
         stack.steady.wait(within=seconds(60), error=StackNotUp, what=f"the kept stack {stack.run} in steady state")

@@ -6,8 +6,8 @@ import itertools
 import socket
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from pytest_rmqha.adapters.route import refuse_unreachable
-from pytest_rmqha.checkers.logs import failed_boots
+from pytest_rmqha.adapters.route import require_reachable
+from pytest_rmqha.checkers.logs import find_failed_boots
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.errors import BudgetSpent, StackNotUp, UserInputError
 from pytest_rmqha.expectations.problems import Measure, blaming
@@ -23,7 +23,7 @@ LOGS_EVERY = 15
 
 def require_reachable_client(stack: Parts) -> None:
     """Check that the load client's container is reachable. It has no listener, so a refused connection suffices."""
-    refuse_unreachable(stack.engine, "rmqha-client", host_of(stack.topology, CLIENT_HOST), 8474)
+    require_reachable(stack.engine, "rmqha-client", host_of(stack.topology, CLIENT_HOST), 8474)
 
 
 def await_listeners(stack: Parts, check: Callable[[], None] = lambda: None) -> None:
@@ -71,7 +71,7 @@ def await_listeners(stack: Parts, check: Callable[[], None] = lambda: None) -> N
 def _refuse_failing_boots(stack: Parts, nodes: Iterable[Node]) -> None:
     """Raise StackNotUp for a broker that keeps failing to boot. The restart loop keeps its container running."""
     for node in nodes:
-        failed = failed_boots(stack.engine.logs(node.service))
+        failed = find_failed_boots(stack.engine.logs(node.service))
         with blaming([Measure.FORMED], [node.service]):
             if len(failed) > 1 and failed[-1] == failed[-2]:
                 raise StackNotUp(f"{node} failed to boot twice with the same error: {failed[-1]}")

@@ -8,8 +8,8 @@ from collections.abc import Callable, Sequence
 from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.images.spec import wanted
-from pytest_rmqha.images.store import ensure, missing
+from pytest_rmqha.images.spec import image_specs
+from pytest_rmqha.images.store import ensure, find_missing
 from pytest_rmqha.runs.settings import Settings, image_overrides
 from pytest_rmqha.stack import doctor, from_settings
 from pytest_rmqha.stack.doctor import Check
@@ -60,9 +60,9 @@ def check_requirements(checks: Sequence[Check], say: Say) -> list[Check]:
 
 def get_images(settings: Settings, *, registry: str | None, say: Say) -> None:
     topology = from_settings.declared_topology(settings, with_docker=True)
-    settings = from_settings.on_its_line(settings, topology)
-    specs = [*wanted(settings.version, image_overrides(settings, topology)), *image_of(settings)]
-    for spec in missing(specs):
+    settings = from_settings.resolve_series(settings, topology)
+    specs = [*image_specs(settings.version, image_overrides(settings, topology)), *image_of(settings)]
+    for spec in find_missing(specs):
         try:
             ensure([spec], registry=registry, say=say)
         except UserInputError as error:

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 
 from pytest_rmqha import clock
 from pytest_rmqha.adapters.engine import Engine
-from pytest_rmqha.checkers.logs import AllowedLog, diagnoses, told, unexpected
+from pytest_rmqha.checkers.logs import AllowedLog, find_known_bugs, find_unexpected_lines, format_log_lines
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import Topology
 
@@ -54,14 +54,14 @@ class MemberLogs:
         logs = self._read([member.service for member, _ in roles], began)
         self.audited.clear()
         self.audited[since] = {broker.service: logs[broker.service] for broker in self.topology.brokers}
-        unexplained = {m.service: unexpected(role, logs[m.service], allowed) for m, role in roles}
-        return tuple(told(service, lines) for service, lines in unexplained.items() if lines)
+        unexplained = {m.service: find_unexpected_lines(role, logs[m.service], allowed) for m, role in roles}
+        return tuple(format_log_lines(service, lines) for service, lines in unexplained.items() if lines)
 
     def diagnosed(self, since: float, until: float | None = None) -> tuple[str, ...]:
         """Return a message for each broker whose log shows a known problem in that period."""
         end = clock.utc(until) if until is not None else None
         logs = self._read([broker.service for broker in self.topology.brokers], clock.utc(since), end)
-        known = {service: diagnoses(log) for service, log in logs.items()}
+        known = {service: find_known_bugs(log) for service, log in logs.items()}
         return tuple(f"{service}: {'; '.join(found)}" for service, found in known.items() if found)
 
     def record_changes(self, since: float, vhost: str) -> None:

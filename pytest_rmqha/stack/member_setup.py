@@ -11,12 +11,12 @@ from typing import Any
 import docker
 import requests
 
-from pytest_rmqha.adapters.archives import FileToPut, packed
-from pytest_rmqha.adapters.certificate import made
-from pytest_rmqha.adapters.engine import holds
+from pytest_rmqha.adapters.archives import FileToPut, pack_files
+from pytest_rmqha.adapters.certificate import generate_pem
+from pytest_rmqha.adapters.engine import has_file
 from pytest_rmqha.adapters.open_files import granted_limits
-from pytest_rmqha.config.loading.certificates import Lacking, lacking
-from pytest_rmqha.config.rabbitmq.broker_environment import node_names
+from pytest_rmqha.config.loading.certificates import MissingCertificate, find_missing_certificates
+from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_names
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.stack.hosts import assign_names
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
@@ -27,19 +27,19 @@ Member = BrokerSpec | BalancerSpec
 
 def generate_certificates(
     member: Member, files: Sequence[ConfigFile], has: Callable[[str], bool], put: Callable[[list[FileToPut]], object]
-) -> tuple[Lacking, ...]:
+) -> tuple[MissingCertificate, ...]:
     """Generate each certificate that the configuration names but nothing provides, and return those paths."""
     known = {"HOSTNAME": member.hostname, **dict(member.environment)}
-    named = lacking(files, [target for _, target in member.mounts], known)
+    named = find_missing_certificates(files, [target for _, target in member.mounts], known)
     missing = tuple(one for one in named if not has(one.path))
     if missing:
-        put([FileToPut(one.place, made()) for one in missing])
+        put([FileToPut(one.place, generate_pem()) for one in missing])
     return missing
 
 
 def hosts_file(topology: Topology, files: Mapping[str, Sequence[ConfigFile]]) -> str:
     """Return ``/etc/hosts`` lines for all members, with their real addresses instead of the link proxies'."""
-    names = assign_names(topology, node_names(topology, files))
+    names = assign_names(topology, resolve_node_names(topology, files))
     return "".join(f"{m.address} {' '.join(names[m.service])}\n" for m in topology.members)
 
 
@@ -56,7 +56,9 @@ class PreflightContainer:
     labels: Mapping[str, str]
     environment: Mapping[str, str]
 
-    def run(self, text: str, put: Sequence[FileToPut], files: Sequence[ConfigFile]) -> tuple[str, tuple[Lacking, ...]]:
+    def run(
+        self, text: str, put: Sequence[FileToPut], files: Sequence[ConfigFile]
+    ) -> tuple[str, tuple[MissingCertificate, ...]]:
         """Run a script and remove the container. Return the output and the certificates generated for it."""
         nofile = self.member.nofile if isinstance(self.member, BalancerSpec) else None
         if nofile is None and isinstance(self.member, BalancerSpec):
@@ -77,9 +79,12 @@ class PreflightContainer:
             labels={**self.labels, "rmqha.role": "preflight"},
         )
         try:
-            container.put_archive("/", packed(put))
+            container.put_archive("/", pack_files(put))
             generated = generate_certificates(
-                self.member, files, partial(holds, container), lambda more: container.put_archive("/", packed(more))
+                self.member,
+                files,
+                partial(has_file, container),
+                lambda more: container.put_archive("/", pack_files(more)),
             )
             container.start()
             with contextlib.suppress(requests.exceptions.RequestException):

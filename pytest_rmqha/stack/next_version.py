@@ -8,10 +8,10 @@ from dataclasses import dataclass, replace
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import LINES, Line, line_for
+from pytest_rmqha.expectations.line import SERIES, Line, find_series
 from pytest_rmqha.expectations.upgrades import refuse_upgrade
 from pytest_rmqha.images import store as image_store
-from pytest_rmqha.images.spec import ImageSpec, wanted
+from pytest_rmqha.images.spec import ImageSpec, image_specs
 from pytest_rmqha.runs.settings import Settings, configuration_folders
 from pytest_rmqha.topology import Topology
 
@@ -44,23 +44,23 @@ def resolve_upgrade(settings: Settings, running: str) -> Settings:
         )
     if target in (settings.version, settings.image):
         raise UserInputError(OPTION, target, "a version other than the initial one", "specify a later version")
-    version = target if target in LINES else image_store.version_in(target)
+    version = target if target in SERIES else image_store.detect_version(target)
     if version:
         refuse_upgrade(running, version)
-    return replace(settings, upgrade_line=line_for(version) or "")
+    return replace(settings, upgrade_line=find_series(version) or "")
 
 
 def image_of(settings: Settings) -> tuple[ImageSpec, ...]:
     if settings.upgrade_to is None:
         return ()
-    own = {} if settings.upgrade_to in LINES else {"broker": settings.upgrade_to}
-    return tuple(spec for spec in wanted(settings.upgrade_line or settings.version, own) if spec.role == "broker")
+    own = {} if settings.upgrade_to in SERIES else {"broker": settings.upgrade_to}
+    return tuple(spec for spec in image_specs(settings.upgrade_line or settings.version, own) if spec.role == "broker")
 
 
-def refuse_without_image(settings: Settings) -> None:
+def require_upgrade_image(settings: Settings) -> None:
     """Raise UserInputError if the target image is missing or does not declare its RabbitMQ version."""
     for spec in image_of(settings):
-        image_store.present([spec])
+        image_store.require_present([spec])
         if not settings.upgrade_line:
             raise UserInputError(
                 OPTION,

@@ -38,7 +38,7 @@ def link_addresses(topology: Topology) -> tuple[LinkAddress, ...]:
     )
 
 
-def refuse_without_room(topology: Topology, more_vips: Sequence[str] = ()) -> None:
+def require_free_addresses(topology: Topology, more_vips: Sequence[str] = ()) -> None:
     """Raise UserInputError if the harness's addresses do not fit into the subnet or are already in use."""
     last = LINK_FIRST + len(topology.links) - 1 if topology.links else CLIENT_HOST
     network = ipaddress.ip_network(topology.subnet)
@@ -90,7 +90,7 @@ def flags_at_first_boot(line: Line) -> dict[str, str]:
     return {"RABBITMQ_FEATURE_FLAGS": f"-{KHEPRI_FLAG}"} if keeps_off else {}
 
 
-def usual_distribution_port(topology: Topology, files: Mapping[str, Sequence[ConfigFile]]) -> dict[str, str]:
+def pin_distribution_port(topology: Topology, files: Mapping[str, Sequence[ConfigFile]]) -> dict[str, str]:
     """Pin the distribution port to the link proxies' port; it defaults to NODE_PORT + 20000 (rabbit_env.erl)."""
     stated = (
         may_be_set(name, files[broker.service], dict(broker.environment))

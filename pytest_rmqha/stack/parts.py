@@ -9,18 +9,18 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from pytest_rmqha.adapters import own_container
-from pytest_rmqha.adapters.compose import ComposeProject, digest_of, image_variables, read_config
+from pytest_rmqha.adapters.compose import ComposeProject, hash_services, image_variables, read_config
 from pytest_rmqha.adapters.engine import Engine
-from pytest_rmqha.adapters.haproxy import OWN_PORT, OWN_URI, StatisticsPage
+from pytest_rmqha.adapters.haproxy import STATS_PORT, STATS_URI, StatisticsPage
 from pytest_rmqha.adapters.load_client import LoadClient
 from pytest_rmqha.adapters.management import Management
 from pytest_rmqha.adapters.netfilter import NetworkRedirect, PacketFilter
 from pytest_rmqha.adapters.open_files import granted_limits
-from pytest_rmqha.adapters.placeholders import StandIns
+from pytest_rmqha.adapters.placeholders import Placeholders
 from pytest_rmqha.adapters.toxiproxy import Proxies
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.config.keepalived.vrrp import vips_beside
+from pytest_rmqha.config.keepalived.vrrp import find_other_vips
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -44,8 +44,8 @@ from pytest_rmqha.stack.override import (
     host_of,
     link_addresses,
     override,
-    refuse_without_room,
-    usual_distribution_port,
+    pin_distribution_port,
+    require_free_addresses,
 )
 from pytest_rmqha.stack.preflight import owner_labels
 from pytest_rmqha.stack.watchers import Watchers
@@ -85,11 +85,11 @@ class Parts:
     def __post_init__(self) -> None:
         self.engine = Engine(self.run)
         compose = read_config(self.compose_file, image_variables(self.images))
-        self.compose_digest = digest_of(compose)
+        self.compose_digest = hash_services(compose)
         self._read: dict[str | None, Configuration] = {None: self.configuration}
         self.config_files = self.files_of_members()
         self.imported = self.configuration.imported
-        refuse_without_room(self.topology, self._vips_beside())
+        require_free_addresses(self.topology, self._vips_beside())
         self.link_map = link_addresses(self.topology)
         labels = {**owner_labels(self.run), DIGEST: digest(self)}
         self.engine.helper_labels = labels
@@ -97,7 +97,7 @@ class Parts:
         self.override_file = self.reports / "compose.override.json"
         variables = {
             **flags_at_first_boot(self.line),
-            **usual_distribution_port(self.topology, self.configuration.members),
+            **pin_distribution_port(self.topology, self.configuration.members),
             **cookie_variable(self.topology),
         }
         data = data_volumes(self.topology, compose) if self.next_version is not None else {}
@@ -137,7 +137,7 @@ class Parts:
         return self._read[self.variant].members
 
     def _make_handles(self) -> None:
-        hosts = StandIns(self.engine, self.images["balancer"], witness="rmqha-client")
+        hosts = Placeholders(self.engine, self.images["balancer"], witness="rmqha-client")
         self.nodes = tuple(self._make_node(spec, hosts) for spec in self.topology.brokers)
         self.cluster = Cluster(self.nodes, self.timeline)
         self.balancers = tuple(self._make_balancer(spec, hosts) for spec in self.topology.balancers)
@@ -151,13 +151,13 @@ class Parts:
         self.watchers = Watchers(self.timeline, self.balancers, self.vip, other_vips=self.other_vips)
         self.logs = MemberLogs(self.topology, self.engine, self.timeline)
 
-    def _make_node(self, spec: BrokerSpec, hosts: StandIns) -> Node:
+    def _make_node(self, spec: BrokerSpec, hosts: Placeholders) -> Node:
         name, services = self.configuration.node_names[spec.service], self.services
         api = Management(spec.address, ADMIN, self.secrets.admin, way=services.management, amqp=services.amqp)
         return Node(spec.service, spec.hostname, spec.address, api, self.engine, hosts, name, services)
 
-    def _make_balancer(self, spec: BalancerSpec, hosts: StandIns) -> Balancer:
-        page = StatisticsPage(spec.address, "stats", self.secrets.statistics, OWN_PORT, OWN_URI)
+    def _make_balancer(self, spec: BalancerSpec, hosts: Placeholders) -> Balancer:
+        page = StatisticsPage(spec.address, "stats", self.secrets.statistics, STATS_PORT, STATS_URI)
         packet_filter, elsewhere = self.filter_on(spec.service), self.configuration.servers_elsewhere(spec.service)
         return Balancer(spec.service, spec.hostname, spec.address, self.engine, page, packet_filter, elsewhere, hosts)
 
@@ -167,7 +167,9 @@ class Parts:
 
     def _vips_beside(self) -> tuple[str, ...]:
         balancers = {b.service: self.configuration.members[b.service] for b in self.topology.balancers}
-        return vips_beside(self.topology.vip or "", balancers, {b.service: b.hostname for b in self.topology.balancers})
+        return find_other_vips(
+            self.topology.vip or "", balancers, {b.service: b.hostname for b in self.topology.balancers}
+        )
 
     @property
     def wire(self) -> ClientWire | None:

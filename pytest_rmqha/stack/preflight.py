@@ -11,18 +11,18 @@ from collections.abc import Mapping
 from typing import Any
 
 from pytest_rmqha.adapters import endpoint, own_container
-from pytest_rmqha.adapters.engine import RUN_LABEL, TROUBLE
+from pytest_rmqha.adapters.engine import ENGINE_ERRORS, RUN_LABEL
 from pytest_rmqha.config.keepalived.parser import read as read_keepalived
-from pytest_rmqha.config.lint.checker_output import broker_said, haproxy_said, keepalived_said
-from pytest_rmqha.config.lint.consistency import across
-from pytest_rmqha.config.lint.image_files import files_said, missing_paths, script_said, with_carriage_returns
+from pytest_rmqha.config.lint.checker_output import parse_broker_output, parse_haproxy_output, parse_keepalived_output
+from pytest_rmqha.config.lint.consistency import check_members
+from pytest_rmqha.config.lint.image_files import check_file_limit, check_paths, check_shebangs, parse_shell_output
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding
 from pytest_rmqha.stack.member_setup import Member, PreflightContainer, hosts_file
 from pytest_rmqha.stack.preflight_script import CHECKS, MARK, list_files, script, sections
 from pytest_rmqha.topology import Topology
-from pytest_rmqha.waiting import shortened
+from pytest_rmqha.waiting import truncate
 
 
 def owner_labels(run: str) -> dict[str, str]:
@@ -60,9 +60,9 @@ def preflight(
             )
             try:
                 output, certificates = container.run(script(role, own_files), list_files(role, own_files), own_files)
-            except TROUBLE as error:
+            except ENGINE_ERRORS as error:
                 found.append(
-                    Finding(member.service, 0, UNCHECKED, f"Docker failed: {shortened(str(error), 300)}", "docker")
+                    Finding(member.service, 0, UNCHECKED, f"Docker failed: {truncate(str(error), 300)}", "docker")
                 )
             else:
                 found += [*read(role, member.service, output, own_files), *(one.finding for one in certificates)]
@@ -71,7 +71,7 @@ def preflight(
     addresses = {m.service: m.address for m in topology.balancers}
     named = {m.service: m.hostname for m in topology.balancers}
     by_hand = topology.is_joined_by_hand
-    across_hosts = across(brokers, balancers, addresses, line, named, topology.vip or "", imported, by_hand)
+    across_hosts = check_members(brokers, balancers, addresses, line, named, topology.vip or "", imported, by_hand)
     return [*dict.fromkeys(found), *across_hosts]
 
 
@@ -102,18 +102,20 @@ def read(role: str, member: str, output: str, files: Files) -> list[Finding]:
         if code is None or code >= 126 or (name == "broker" and code != 0):
             last = text.strip().splitlines()[-1:] or ["no output"]
             outcome = "did not finish" if code is None else f"exited with code {code}"
-            found.append(Finding(member, 0, UNCHECKED, f"the {name} check {outcome}: {shortened(last[0], 200)}", name))
+            found.append(Finding(member, 0, UNCHECKED, f"the {name} check {outcome}: {truncate(last[0], 200)}", name))
         if code is None or name == "paths":
-            found += missing_paths(files, {row[1]: row[0] for row in rows if len(row) == 2})
+            found += check_paths(files, {row[1]: row[0] for row in rows if len(row) == 2})
         elif name == "scripts":
-            found += script_said(text) + with_carriage_returns(files)
+            found += parse_shell_output(text) + check_shebangs(files)
         elif name == "files":
-            found += files_said(text.strip(), files)
+            found += check_file_limit(text.strip(), files)
         elif name == "broker":
-            found += broker_said(rows, files)
+            found += parse_broker_output(rows, files)
         elif code < 126:
             version = parts.get("version", (0, ""))[1]
-            found += haproxy_said(code, text) if name == "haproxy" else keepalived_said(code, text, version)
+            found += (
+                parse_haproxy_output(code, text) if name == "haproxy" else parse_keepalived_output(code, text, version)
+            )
     places = {f.target: f for f in files}
     return [_relocate(finding, places) for finding in found]
 

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 
 from pytest_rmqha.adapters.archives import FileToPut
 from pytest_rmqha.config.loading.origin import Files
-from pytest_rmqha.config.source.config_file import further_files
-from pytest_rmqha.config.source.references import paths_wanted
+from pytest_rmqha.config.source.config_file import build_drop_in_options
+from pytest_rmqha.config.source.references import find_required_paths
 
 MARK = "@@rmqha"
 """This prefixes the script's own output: ``MARK begin NAME``, ``MARK end NAME CODE``, or a tab-separated row."""
@@ -139,14 +139,14 @@ say(Severity, File, Line, Text) ->
 
 def script(role: str, files: Files) -> str:
     """Return the shell script for a role. It fills in /etc/hosts, because HAProxy resolves names while parsing."""
-    wanted = " ".join(shlex.quote(path) for path in dict.fromkeys(path for _, _, path in paths_wanted(files)))
+    wanted = " ".join(shlex.quote(path) for path in dict.fromkeys(path for _, _, path in find_required_paths(files)))
     functions = f'look() {{ for at in {wanted}; do if [ ! -e "$at" ]; then printf "@@rmqha\\tabsent\\t%s\\n" "$at"; '
     functions += 'elif [ ! -x "$at" ]; then printf "@@rmqha\\tplain\\t%s\\n" "$at"; fi; done; }\n'
     scripts = " ".join(shlex.quote(file.target) for file in files if file.content.startswith(b"#!"))
     functions += f'parse() {{ for at in {scripts}; do case "$(head -n1 "$at")" in */bash*|*\\ bash*) bash -n "$at";; '
     functions += '*/sh|*/sh\\ *|*/dash*|*\\ sh) sh -n "$at";; esac; done; true; }\n'
     known = 'printf "%s" "$RMQHA_HOSTS" >> /etc/hosts 2>/dev/null\n'
-    known += f"further='{' '.join(further_files(files))}'\n"
+    known += f"further='{' '.join(build_drop_in_options(files))}'\n"
     return (
         STEP + known + functions + "step paths look\nstep scripts parse\n" + (BROKER if role == "broker" else BALANCER)
     )

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from pytest_rmqha.adapters.compose import image_variables, read_config
-from pytest_rmqha.adapters.engine import TROUBLE
+from pytest_rmqha.adapters.engine import ENGINE_ERRORS
 from pytest_rmqha.checkers.logs import ENDED
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.stack.parts import Parts
@@ -82,5 +82,5 @@ def record_restarts(stack: Parts) -> None:
 def _inspect(stack: Parts, tag: str) -> Mapping[str, Any]:
     try:
         return dict(stack.engine.client.images.get(tag).attrs["Config"])
-    except TROUBLE as error:
+    except ENGINE_ERRORS as error:
         raise ToolFailed(f"could not inspect image {tag}: {error}") from error

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pytest_rmqha.adapters import leftovers
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
-from pytest_rmqha.config.loading.passwords import passwords_of
+from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.location import Diagnosis, Location
@@ -43,7 +43,7 @@ class Stack(Parts):
             imported = {saved_config.IMPORTED: [self.imported]} if self.imported is not None else {}
             saved_config.keep(self.reports, {**self.config_files, **imported}, _mask(self))
 
-    def blind_watches(self) -> tuple[str, ...]:
+    def replace_stalled_watchers(self) -> tuple[str, ...]:
         return self.watchers.replace_stalled()
 
     def suspects(self, measures: Iterable[str]) -> list[Location]:
@@ -138,5 +138,5 @@ class Stack(Parts):
 
 def _mask(stack: Stack) -> Callable[[str], str]:
     """Return a function that masks the run's secrets, the files' passwords and all other known secrets."""
-    stated = passwords_of(file for files in stack.config_files.values() for file in files)
+    stated = extract_secrets(file for files in stack.config_files.values() for file in files)
     return lambda text: clean(stack.secrets.mask(text, stated))

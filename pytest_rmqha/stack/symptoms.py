@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.checkers.logs import failed_boots
+from pytest_rmqha.checkers.logs import find_failed_boots
 from pytest_rmqha.errors import HarnessError
 
 Quote = tuple[str, str]
@@ -120,5 +120,5 @@ def quote_broker(log: str, healthy_log: str) -> Sequence[Quote]:
         if (key not in shared or "alarm set" in key) and not _ROUTINE.search(key)
     ]
     lines = ([text for level, text in found if level != "warn"] or [text for _, text in found])[:2]
-    lines += [reason for reason in failed_boots(log)[-1:] if not any(reason in line for line in lines)]
+    lines += [reason for reason in find_failed_boots(log)[-1:] if not any(reason in line for line in lines)]
     return [("RabbitMQ logged", " | ".join(lines))] if lines else []

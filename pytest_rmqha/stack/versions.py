@@ -6,10 +6,10 @@ import contextlib
 import re
 from collections.abc import Mapping
 
-from pytest_rmqha.adapters.engine import TROUBLE, Engine
+from pytest_rmqha.adapters.engine import ENGINE_ERRORS, Engine
 from pytest_rmqha.adapters.engine_check import require_compose
 from pytest_rmqha.errors import HarnessError, UserInputError
-from pytest_rmqha.expectations.line import LINES, line_for, newest_of
+from pytest_rmqha.expectations.line import SERIES, find_newest_series, find_series
 from pytest_rmqha.images.spec import PACKAGED
 from pytest_rmqha.runs.settings import Settings, image_overrides
 from pytest_rmqha.stack.parts import Parts
@@ -27,10 +27,10 @@ def check_running_version(stack: Parts, settings: Settings) -> None:
         if series == expected:
             continue
         if "broker" in image_overrides(settings, stack.topology):
-            nearest = line_for(series)
-            if expected in (nearest, newest_of(PACKAGED, series)):
+            nearest = find_series(series)
+            if expected in (nearest, find_newest_series(PACKAGED, series)):
                 continue
-            remedy = f"set --rmq-version={nearest}" if nearest else f"use an image of RabbitMQ {LINES[0]} or later"
+            remedy = f"set --rmq-version={nearest}" if nearest else f"use an image of RabbitMQ {SERIES[0]} or later"
         else:
             down = f"'rmqha down {settings.reuse}', " if settings.reuse else ""
             remedy = f"run {down}'docker image rm {image}' and 'rmqha images build --version {expected}'"
@@ -42,7 +42,7 @@ def image_tags(engine: Engine) -> Mapping[str, str]:
     return {service: str(c.attrs["Config"]["Image"]) for service, c in engine.members().items()}
 
 
-def of_the_stack(stack: Parts) -> dict[str, str]:
+def read_versions(stack: Parts) -> dict[str, str]:
     """Return the versions of the stack's programs, Docker and Compose, with the names of the topology and run."""
     found = {"topology": stack.topology.name, "run": stack.run, "vip": stack.topology.vip or "none"}
     for node in stack.nodes[:1]:
@@ -60,7 +60,7 @@ def of_the_stack(stack: Parts) -> dict[str, str]:
 def read_docker_versions(engine: Engine) -> dict[str, str]:
     """Return the versions of Docker and Compose, omitting any that cannot be determined."""
     found: dict[str, str] = {}
-    with contextlib.suppress(*TROUBLE, KeyError):
+    with contextlib.suppress(*ENGINE_ERRORS, KeyError):
         found["engine"] = str(engine.client.version()["Version"])
     with contextlib.suppress(HarnessError, UserInputError, OSError):
         found["compose"] = require_compose()

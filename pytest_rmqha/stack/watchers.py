@@ -42,7 +42,7 @@ class Watchers:
         """Replace the watchers that have died or hung, and return their names."""
         if self.balancers and not self.running:
             return ("the balancers: no watcher was started",)
-        stalled = [watch for watch in self.running if watch.is_blind]
+        stalled = [watch for watch in self.running if watch.is_stalled]
         self.running = [watch.restart() if watch in stalled else watch for watch in self.running]
         return tuple(watch.name for watch in stalled)
 
@@ -110,7 +110,7 @@ class Watch:
         return fresh
 
     @property
-    def is_blind(self) -> bool:
+    def is_stalled(self) -> bool:
         """Return whether the thread has died or hung without being stopped, so that its last state is stale."""
         since = self._probing_since
         hangs = since is not None and now() - since > STUCK

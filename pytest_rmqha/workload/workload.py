@@ -17,7 +17,7 @@ from pytest_rmqha.clock import now
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.outside import ClientWire
 from pytest_rmqha.timeline import Event, Timeline
-from pytest_rmqha.topology import Way
+from pytest_rmqha.topology import ServiceEndpoint
 from pytest_rmqha.waiting import Budget, await_match, seconds, with_grace
 from pytest_rmqha.workload.failed_connections import find_unserved_clients
 from pytest_rmqha.workload.history import HELD, IDLE, PROBER, History, Interval
@@ -39,7 +39,7 @@ class Access:
     port: int = 5672
     heartbeat: int = 20
     tls: bool = False
-    direct: Way | None = None
+    direct: ServiceEndpoint | None = None
 
 
 @dataclass

@@ -17,7 +17,7 @@ from pathlib import Path
 from pytest_rmqha.adapters.compose import read_config
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.stack.from_settings import configuration, make_stack, on_its_line, stand_up
+from pytest_rmqha.stack.from_settings import configuration, make_stack, resolve_series, start_stack
 from pytest_rmqha.stack.stack import Stack
 from scripts.bench.bare_stack import BareStack
 from scripts.bench.row import AT_MOST, Row
@@ -28,7 +28,7 @@ MOST = 1.1
 def new_stack(settings: Settings, reports: Path) -> Stack:
     """A run of its own, not yet up."""
     topology = from_compose(read_config(settings.topology_file, {}), settings.topology_name)
-    settings = on_its_line(settings, topology)
+    settings = resolve_series(settings, topology)
     name = f"{datetime.now(UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
     return make_stack(settings, configuration(settings, topology), name, reports / name)
 
@@ -39,7 +39,7 @@ def standing(settings: Settings, reports: Path) -> Iterator[tuple[Stack, float]]
     began = time.monotonic()
     stack = new_stack(settings, reports)
     try:
-        stand_up(stack, settings)
+        start_stack(stack, settings)
         yield stack, time.monotonic() - began
     finally:
         stack.down()

@@ -12,14 +12,14 @@ import pytest
 from docker.types import IPAMConfig, IPAMPool
 
 from pytest_rmqha.adapters.engine import RUN_LABEL, Engine
-from pytest_rmqha.images.spec import wanted
-from pytest_rmqha.images.store import present
+from pytest_rmqha.images.spec import image_specs
+from pytest_rmqha.images.store import require_present
 from tests.contract.small_run import SmallRun, free_subnet, owned
 
 
 @pytest.fixture(scope="session")
 def small_run() -> Iterator[SmallRun]:
-    images = present(wanted("3.10", {}))
+    images = require_present(image_specs("3.10", {}))
     engine = Engine(f"contract-{secrets.token_hex(3)}")
     engine.helper_labels = owned(engine.run)
     subnet = free_subnet(engine)

@@ -13,10 +13,10 @@ import pytest
 from pytest_rmqha.adapters.engine import FileToPut
 from pytest_rmqha.adapters.management import Management
 from pytest_rmqha.clock import now
-from pytest_rmqha.config.loading.member_files import layered
+from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.node import connected
+from pytest_rmqha.node import list_connections
 from pytest_rmqha.outside import BrokerApi
 from pytest_rmqha.stack.accounts import ADMIN
 from pytest_rmqha.stack.bring_up import ADD_ADMIN
@@ -53,7 +53,7 @@ def broker(small_run: SmallRun) -> Iterator[Side]:
     """As a run's single broker is brought up: the reference's files, our cookie, our administrator."""
     password = secrets.token_urlsafe(12)
     folders = [shipped.compose_folder() / "reference", shipped.compose_folder() / "1node"]
-    files = [FileToPut(f.target, f.content, f.mode) for f in layered(folders, IT, "broker").values()]
+    files = [FileToPut(f.target, f.content, f.mode) for f in load_member_files(folders, IT, "broker").values()]
     files.append(FileToPut("/var/lib/rabbitmq/.erlang.cookie", secrets.token_hex(16).encode(), 0o400))
     files.append(FileToPut("/run/rmqha/admin", password.encode(), 0o444))
     engine = small_run.engine
@@ -267,4 +267,4 @@ def test_a_client_in_the_middle_of_its_handshake_has_no_name_yet(broker: Side, s
         client.sendall(b"AMQP\x00\x00\x09\x01")
         assert client.recv(1) == b"\x01", "the broker has not begun the handshake"
         assert evaluate("length(rabbit_networking:local_connections()).").strip() == "1"
-        assert connected(evaluate) == {}
+        assert list_connections(evaluate) == {}

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.compose.env_files import known_variables
-from pytest_rmqha.config.compose.interpolation import filled_in
+from pytest_rmqha.config.compose.env_files import load_variables
+from pytest_rmqha.config.compose.interpolation import interpolate
 from tests.unit.config.compose.test_interpolation import ENV_FILES, SHELL, TEMPLATES, WRONG, WRONG_ENV_FILES
 
 PIECES = ("$IP", "${IP}", "$$", "$NONE", "${EMPTY}", "x", " ", ":", "-", "+", "?", "#", "a.b", "'", '"', "\\", "é")
@@ -49,7 +49,7 @@ def test_templates_are_filled_in_as_compose_does(tmp_path: Path) -> None:
     chance = random.Random(1)
     texts = [*TEMPLATES, *("".join(drawn(chance) for _ in range(chance.randint(1, 4))) for _ in range(1000))]
 
-    assert by_compose(tmp_path, texts) == [filled_in(text, SHELL) for text in texts]
+    assert by_compose(tmp_path, texts) == [interpolate(text, SHELL) for text in texts]
 
 
 @pytest.mark.parametrize("text", WRONG)
@@ -60,7 +60,7 @@ def test_what_we_refuse_compose_refuses(tmp_path: Path, text: str) -> None:
 @pytest.mark.parametrize("text", ENV_FILES)
 def test_env_files_are_read_as_compose_does(tmp_path: Path, text: str) -> None:
     (tmp_path / ".env").write_bytes(text.encode())
-    known = known_variables(tmp_path / "compose.yaml", SHELL, tmp_path)
+    known = load_variables(tmp_path / "compose.yaml", SHELL, tmp_path)
 
     assert by_compose(tmp_path, [f"${{{name}-unset}}" for name in "ABC"]) == [
         known.get(name, "unset") for name in "ABC"

@@ -10,8 +10,8 @@ import pytest
 
 from pytest_rmqha.adapters.toxiproxy import Proxies
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.images.spec import wanted
-from pytest_rmqha.images.store import present
+from pytest_rmqha.images.spec import image_specs
+from pytest_rmqha.images.store import require_present
 from pytest_rmqha.outside import LinkProxies
 from pytest_rmqha.waiting import await_match, seconds
 
@@ -60,7 +60,7 @@ class FakeProxies:
 
 @pytest.fixture(scope="module")
 def server() -> Iterator[Proxies]:
-    image = present(wanted("3.10", {}))["toxiproxy"]
+    image = require_present(image_specs("3.10", {}))["toxiproxy"]
     container = docker.from_env().containers.run(
         image, ["-host=0.0.0.0"], detach=True, labels={"rmqha.test": "contract"}
     )

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from pytest_rmqha.adapters.placeholders import StandIns
+from pytest_rmqha.adapters.placeholders import Placeholders
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.outside import Containers, Hosts
 from tests.contract.small_run import SmallRun
@@ -30,7 +30,7 @@ def broker(request: pytest.FixtureRequest) -> Iterator[Node]:
     run.member(WITNESS, "client", "600", entrypoint=["sleep"])
     listens = "import socket, time; s = socket.create_server(('', 25672)); time.sleep(600)"
     address = run.member(IT, "client", "-c", listens, entrypoint=["python3"])
-    yield node(address, run.engine, StandIns(run.engine, run.images["balancer"], WITNESS))
+    yield node(address, run.engine, Placeholders(run.engine, run.images["balancer"], WITNESS))
     for service in (IT, WITNESS):
         run.remove(service)
 

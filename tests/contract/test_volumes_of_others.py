@@ -63,7 +63,7 @@ def project(small_run: SmallRun, theirs: str, tmp_path: Path) -> Iterator[tuple[
         body.pop("extra_hosts", None)
     (tmp_path / "override.yaml").write_text(yaml.safe_dump(added))
     yield run, ComposeProject(f"rmqha-{run}", [file, tmp_path / "override.yaml"], {})
-    for left in leftovers.found(run):
+    for left in leftovers.find_runs(run):
         leftovers.remove(left, lambda _: None)
 
 
@@ -93,6 +93,6 @@ def test_clean_up_takes_the_runs_own_disks_and_leaves_theirs(
     end(run)
 
     assert not volumes_of(client, run)
-    assert not leftovers.found(run)
+    assert not leftovers.find_runs(run)
     assert not {v.name for v in client.volumes.list()} & set(anonymous)
     assert in_it(small_run, theirs, "cat /there/file") == CONTENT

@@ -14,8 +14,8 @@ from pathlib import Path
 import docker
 
 from pytest_rmqha.images.building import build
-from pytest_rmqha.images.spec import ImageSpec, wanted
-from pytest_rmqha.images.store import present, programs
+from pytest_rmqha.images.spec import ImageSpec, image_specs
+from pytest_rmqha.images.store import check_programs, require_present
 
 OFFICIAL = Path(__file__).parent / "official"
 OURS = "3.10"
@@ -34,10 +34,10 @@ def management(line: str) -> str:
 
 def imitate(client: docker.DockerClient, line: str) -> None:
     """Both variants on the engine, made of the broker image that is here; layers of an earlier run are taken."""
-    packages = next(spec for spec in wanted(OURS, {}) if spec.role == "broker")
-    present([packages])
+    packages = next(spec for spec in image_specs(OURS, {}) if spec.role == "broker")
+    require_present([packages])
     if line == OURS:
-        tag, version = packages.tag, programs([packages])["broker"].split()[0]
+        tag, version = packages.tag, check_programs([packages])["broker"].split()[0]
     else:
         tag, version = f"rmqha/packages:{line}", OTHERS[line]
         _put_another_broker_in(client, packages.tag, tag, version)

@@ -20,8 +20,8 @@ import pytest
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.images import store as image_store
 from pytest_rmqha.images.pulling import Puller
-from pytest_rmqha.images.spec import TOXIPROXY, ImageSpec, wanted
-from pytest_rmqha.images.store import ensure, present
+from pytest_rmqha.images.spec import TOXIPROXY, ImageSpec, image_specs
+from pytest_rmqha.images.store import ensure, require_present
 from pytest_rmqha.waiting import await_match, seconds
 
 DOCKER = "application/vnd.docker"
@@ -40,8 +40,8 @@ def client() -> docker.DockerClient:
 
 @pytest.fixture(scope="module")
 def link_proxy() -> ImageSpec:
-    spec = next(each for each in wanted("3.10", {}) if each.role == "toxiproxy")
-    present([spec])
+    spec = next(each for each in image_specs("3.10", {}) if each.role == "toxiproxy")
+    require_present([spec])
     return spec
 
 
@@ -200,7 +200,7 @@ def test_somebodys_own_image_comes_through_the_prefix_under_its_own_name(
     own = replace(link_proxy, tag="team/own:1", override="team/own:1")
     try:
         ensure([own], registry=None, say=print, puller=Puller(registry, print, failed_registries={}))
-        assert present([own]) == {"toxiproxy": "team/own:1"}
+        assert require_present([own]) == {"toxiproxy": "team/own:1"}
     finally:
         _forget(client, "team/own:1", f"{registry}/team/own:1")
 
@@ -230,7 +230,7 @@ def test_a_registry_that_never_answers_costs_its_limit_once_and_the_image_is_bui
     assert puller.pull("debian:trixie-slim") is None
     second = time.monotonic() - began - first
 
-    assert present([wanted_image])
+    assert require_present([wanted_image])
     assert first < 25
     assert "no progress for 20 s" in puller.failed_registries[mute]
     assert second < 1
@@ -255,11 +255,11 @@ def test_a_registry_that_refuses_costs_nothing(
 
     ensure([wanted_image], registry=None, say=print, puller=Puller("127.0.0.1:9", print, failed_registries={}))
 
-    assert present([wanted_image])
+    assert require_present([wanted_image])
     assert time.monotonic() - began < 10
 
 
 def test_looking_never_pulls(registry: str, link_proxy: ImageSpec) -> None:
     own = replace(link_proxy, tag=f"{registry}/team/own:1", override=f"{registry}/team/own:1")
     with pytest.raises(UserInputError, match=r"got no .* on the engine"):
-        present([own])
+        require_present([own])

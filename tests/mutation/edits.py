@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from pytest_rmqha.adapters.certificate import made
+from pytest_rmqha.adapters.certificate import generate_pem
 
 
 class EditFailed(Exception):
@@ -149,7 +149,7 @@ class Certificate:
         if place.exists():
             raise EditFailed(f"{self.file}: is there already")
         place.parent.mkdir(exist_ok=True)
-        place.write_bytes(made())
+        place.write_bytes(generate_pem())
 
 
 def _tidy(folder: Path) -> None:

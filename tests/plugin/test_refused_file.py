@@ -18,9 +18,9 @@ def checked(stack, settings):
     refuse([Finding(f"{settings.config}/haproxy.cfg", 3, "error", "unknown keyword 'blance'", "haproxy"),
             Finding(f"{settings.config}/haproxy.cfg", 1, "warning", "no time-out")])
 
-from_settings.refuse_machine = lambda settings, topology: None
-stack_fixture.checked = checked
-stack_fixture.facts_of_files = lambda stack: {}
+from_settings.validate_machine = lambda settings, topology: None
+stack_fixture.run_preflight = checked
+stack_fixture.describe_files = lambda stack: {}
 stack_fixture.leave_or_keep = lambda *_, **__: None
 stack_fixture.failure_evidence = SimpleNamespace(of_bring_up=lambda *_: None)
 stack_fixture.make_stack = lambda settings, *_: SimpleNamespace(timeline=Timeline(), load_client=SimpleNamespace())

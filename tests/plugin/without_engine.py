@@ -16,8 +16,8 @@ import pytest
 import yaml
 
 from pytest_rmqha.adapters import compose
-from pytest_rmqha.config.compose.env_files import known_variables
-from pytest_rmqha.config.compose.interpolation import interpolated
+from pytest_rmqha.config.compose.env_files import load_variables
+from pytest_rmqha.config.compose.interpolation import interpolate_tree
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.session import stack_fixture
@@ -77,8 +77,8 @@ class WithoutEngine(Stack):
 def compose_config(command: list[str], **_: Any) -> Any:
     """``docker compose config``, as far as our file needs it."""
     file = Path(command[command.index("-f") + 1])
-    known = known_variables(file, os.environ, Path.cwd())
-    found: Any = interpolated(yaml.safe_load(file.read_text()), known, file, "")
+    known = load_variables(file, os.environ, Path.cwd())
+    found: Any = interpolate_tree(yaml.safe_load(file.read_text()), known, file, "")
     for service in found["services"].values():
         for name in service.pop("env_file", []):
             lines = (file.parent / name).read_text().splitlines()
@@ -103,7 +103,7 @@ def take_away_the_engine() -> None:
     compose.require_client = nothing  # type: ignore[assignment]
     compose.subprocess = SimpleNamespace(run=compose_config)  # type: ignore[assignment]
     from_settings.Stack = WithoutEngine  # type: ignore[misc]
-    from_settings.refuse_machine = nothing
+    from_settings.validate_machine = nothing
     from_settings.check_running_version = nothing
     from_settings.preflight = findings
     from_settings.bring_up = SimpleNamespace(refuse_clash=nothing)  # type: ignore[assignment]
@@ -114,8 +114,8 @@ def take_away_the_engine() -> None:
         version_in=lambda _: "",
         refuse_another_line=nothing,
     )
-    stack_fixture.facts_of = nothing
-    stack_fixture.versions = SimpleNamespace(of_the_stack=lambda _: {"rabbitmq": "3.10.8"})  # type: ignore[assignment]
+    stack_fixture.describe_stack = nothing
+    stack_fixture.versions = SimpleNamespace(read_versions=lambda _: {"rabbitmq": "3.10.8"})  # type: ignore[assignment]
 
 
 def for_commands() -> None:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.adapters.deferred_signals import put_off
+from pytest_rmqha.adapters.deferred_signals import defer_signals
 
 GRACE = 120.0
 
@@ -28,7 +28,7 @@ def ended(command: Sequence[str], *, cwd: Path, output: Path, within: float, gra
     file: children that outlive it and hold a pipe would keep us waiting.
     """
     gave_up = ""
-    with output.open("wb") as said, put_off() as obey_signals:
+    with output.open("wb") as said, defer_signals() as obey_signals:
         process = subprocess.Popen(
             command, cwd=cwd, stdin=subprocess.DEVNULL, stdout=said, stderr=subprocess.STDOUT, start_new_session=True
         )

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import unquote
 
-from pytest_rmqha.errors import NobodyListens, ToolFailed
+from pytest_rmqha.errors import PortRefused, ToolFailed
 
 
 @dataclass
@@ -41,7 +41,7 @@ class FakeApi:
 
     def _asked(self) -> None:
         if self.refuses:
-            raise NobodyListens("refused")
+            raise PortRefused("refused")
         if self.mute:
             raise ToolFailed("no answer")
 

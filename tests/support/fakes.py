@@ -11,7 +11,7 @@ import pytest
 
 from pytest_rmqha import waiting
 from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.checkers.logs import AllowedLog, diagnoses, told, unexpected
+from pytest_rmqha.checkers.logs import AllowedLog, find_known_bugs, find_unexpected_lines, format_log_lines
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.expectations.line import Line
@@ -304,18 +304,18 @@ class FakeStack:
         self.diagnosed_hosts = tuple(hosts)
         return Diagnosis(tuple(self.suspects(measures)))
 
-    def blind_watches(self) -> tuple[str, ...]:
+    def replace_stalled_watchers(self) -> tuple[str, ...]:
         return self.blind
 
     def detour(self, source: str, target: str) -> Detour:
         return Detour(source, target, "192.0.2.200:21000", (f"{source}>{target}",), FakeProxies(), FakeRedirect())
 
     def unexpected_logs(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]:
-        found = {member: unexpected(role, text, allowed) for member, (role, text) in self.logged.items()}
-        return tuple(told(member, lines) for member, lines in found.items() if lines)
+        found = {member: find_unexpected_lines(role, text, allowed) for member, (role, text) in self.logged.items()}
+        return tuple(format_log_lines(member, lines) for member, lines in found.items() if lines)
 
     def diagnoses(self, since: float, until: float | None = None) -> tuple[str, ...]:
-        brokers = {member: diagnoses(text) for member, (role, text) in self.logged.items() if role == "broker"}
+        brokers = {member: find_known_bugs(text) for member, (role, text) in self.logged.items() if role == "broker"}
         return tuple(f"{member}: {'; '.join(found)}" for member, found in brokers.items() if found)
 
     def dump(self, name: str, error: str) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from pytest_rmqha.config.diagnosis.suspects import find_suspects, suspects
-from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.location import Location
@@ -30,7 +30,7 @@ def said(folder: Path, topology: str = "3node", line: str = "3.10") -> str:
     declared, files = read(folder, topology, line)
     balancers = declared.balancers
     addresses, hosts = {b.service: b.address for b in balancers}, {b.service: b.hostname for b in balancers}
-    found = across(files.brokers, files.balancers, addresses, line, hosts, declared.vip or "", files.imported)
+    found = check_members(files.brokers, files.balancers, addresses, line, hosts, declared.vip or "", files.imported)
     return "\n".join(str(finding) for finding in found)
 
 

@@ -55,7 +55,7 @@ def reject_unsafe_mounts(name: str, config: Mapping[str, Any], members: Collecti
                 )
 
 
-def read_only_of_host(config: Mapping[str, Any], service: str) -> tuple[tuple[str, str], ...]:
+def list_read_only_mounts(config: Mapping[str, Any], service: str) -> tuple[tuple[str, str], ...]:
     """Return (source, target) for a service's read-only bind mounts and its ``configs`` and ``secrets`` files."""
     found = []
     for mount in _list_mounts(config.get("services") or {}, service, frozenset()):
@@ -203,7 +203,7 @@ def read_container_settings(config: Mapping[str, Any], service: str, dns: Pairs 
     pairs = declared.items() if isinstance(declared, Mapping) else split
     known = ((str(name), str(address).strip("[]")) for name, address in pairs)
     hosts = tuple(one for one in known if one[1] != "host-gateway")
-    return read_environment(body), read_only_of_host(config, service), (*hosts, *dns)
+    return read_environment(body), list_read_only_mounts(config, service), (*hosts, *dns)
 
 
 def list_dns_names(config: Mapping[str, Any], network: str, members: Collection[str]) -> Pairs:

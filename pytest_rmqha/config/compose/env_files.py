@@ -11,7 +11,7 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
-from pytest_rmqha.config.compose.interpolation import InterpolationError, filled_in
+from pytest_rmqha.config.compose.interpolation import InterpolationError, interpolate
 from pytest_rmqha.errors import UserInputError
 
 FILES, DISABLED, PROJECT = "COMPOSE_ENV_FILES", "COMPOSE_DISABLE_ENV_FILE", "COMPOSE_PROJECT_NAME"
@@ -25,7 +25,7 @@ ESCAPE = re.compile(r'\\(?:([abfnrtv$"\\])|0([0-3][0-7]{2}))')
 ESCAPED = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "$": "$$"}
 
 
-def env_files(compose_file: Path, environment: Mapping[str, str], here: Path) -> tuple[Path, ...]:
+def find_env_files(compose_file: Path, environment: Mapping[str, str], here: Path) -> tuple[Path, ...]:
     """Return the files in COMPOSE_ENV_FILES, relative to ``here``, or else the ``.env`` beside the Compose file."""
     if named := environment.get(FILES):
         return tuple(Path(os.path.normpath(here / name)) for name in named.split(","))
@@ -33,10 +33,10 @@ def env_files(compose_file: Path, environment: Mapping[str, str], here: Path) ->
     return (beside,) if environment.get(DISABLED) not in TRUE and beside.is_file() else ()
 
 
-def known_variables(compose_file: Path, environment: Mapping[str, str], here: Path) -> dict[str, str]:
+def load_variables(compose_file: Path, environment: Mapping[str, str], here: Path) -> dict[str, str]:
     """Return all variables. The environment overrides the files, and a later file overrides an earlier one."""
     known: dict[str, str] = {}
-    for file in env_files(compose_file, environment, here):
+    for file in find_env_files(compose_file, environment, here):
         known = read_env_file(file, known, environment)
     return {**known, **environment}
 
@@ -53,7 +53,7 @@ def read_env_file(file: Path, before: Mapping[str, str], environment: Mapping[st
     return known
 
 
-def project_name(compose_file: Path, declared: object) -> str:
+def derive_project_name(compose_file: Path, declared: object) -> str:
     """Return the default of COMPOSE_PROJECT_NAME: the normalised ``name`` of the file, or else of its folder."""
     for name in (str(declared or ""), compose_file.absolute().parent.name):
         if allowed := re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-"):
@@ -91,13 +91,13 @@ def _parse_value(text: str, at: int, known: Mapping[str, str]) -> tuple[str, int
     """Return the value that starts at ``at``, and the position of its end."""
     if text[at : at + 1] not in ("'", '"'):
         line = text[at:].partition("\n")[0]
-        return filled_in(line.partition(" #")[0].rstrip(), known), at + len(line)
+        return interpolate(line.partition(" #")[0].rstrip(), known), at + len(line)
     found = QUOTED.match(text, at)
     if found is None:
         raise InterpolationError("an unterminated quote", "a closing quote at the end of the value", "add it")
     quote = found["quote"]
     value = found["text"].replace("\\" + quote, quote) if quote == "'" else found["text"]
-    return (value if quote == "'" else filled_in(_unescape(value), known)), found.end()
+    return (value if quote == "'" else interpolate(_unescape(value), known)), found.end()
 
 
 def _unescape(text: str) -> str:

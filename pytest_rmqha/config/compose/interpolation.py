@@ -24,22 +24,22 @@ class InterpolationError(Exception):
         self.found, self.expected, self.remedy = found, expected, remedy
 
 
-def interpolated(value: object, environment: Mapping[str, str], file: object, at: str = "") -> object:
+def interpolate_tree(value: object, environment: Mapping[str, str], file: object, at: str = "") -> object:
     """Interpolate every string in a YAML tree. A UserInputError names ``file`` and the path of the value."""
     if isinstance(value, dict):
         prefix = f"{at}." if at else ""
-        return {key: interpolated(one, environment, file, f"{prefix}{key}") for key, one in value.items()}
+        return {key: interpolate_tree(one, environment, file, f"{prefix}{key}") for key, one in value.items()}
     if isinstance(value, list):
-        return [interpolated(one, environment, file, f"{at}[{number}]") for number, one in enumerate(value)]
+        return [interpolate_tree(one, environment, file, f"{at}[{number}]") for number, one in enumerate(value)]
     if not isinstance(value, str):
         return value
     try:
-        return filled_in(value, environment)
+        return interpolate(value, environment)
     except InterpolationError as why:
         raise UserInputError(f"{at} in Compose file {file}", why.found, why.expected, why.remedy) from None
 
 
-def filled_in(text: str, environment: Mapping[str, str]) -> str:
+def interpolate(text: str, environment: Mapping[str, str]) -> str:
     """Replace the variables in ``text``. An unset variable is empty."""
     done, rest = "", text
     while found := VARIABLE.search(rest):
@@ -65,12 +65,12 @@ def _expand_braced(text: str, environment: Mapping[str, str]) -> tuple[str, str]
     value = environment.get(name)
     is_set = bool(value) if sign.startswith(":") else value is not None
     if sign.endswith("?") and not is_set:
-        reason = filled_in(word, environment)
+        reason = interpolate(word, environment)
         got = f"no value for the variable {name}" + (f" ({reason})" if reason else "")
         remedy = f"set {name} in the environment, or in the .env file beside the Compose file"
         raise InterpolationError(got, "a value, because the file marks it as required", remedy)
     if (sign.endswith("-") and not is_set) or (sign.endswith("+") and is_set):
-        value = filled_in(word, environment)
+        value = interpolate(word, environment)
     return value or "", text[found.end() :]
 
 

@@ -6,13 +6,13 @@ import contextlib
 import os
 from pathlib import Path
 
-from pytest_rmqha.config.compose.env_files import env_files
+from pytest_rmqha.config.compose.env_files import find_env_files
 from pytest_rmqha.masking.known import learn
-from pytest_rmqha.masking.words import stated_under
+from pytest_rmqha.masking.words import find_secrets_in_data
 
 
-def learn_project(file: Path) -> None:
+def register_project_secrets(file: Path) -> None:
     """Register the secrets in the Compose file and its env files. Read errors are reported later, by the parser."""
-    for path in (file, *env_files(file, os.environ, Path.cwd())):
+    for path in (file, *find_env_files(file, os.environ, Path.cwd())):
         with contextlib.suppress(OSError):
-            learn(stated_under(path.read_text(encoding="utf-8", errors="replace").splitlines()))
+            learn(find_secrets_in_data(path.read_text(encoding="utf-8", errors="replace").splitlines()))

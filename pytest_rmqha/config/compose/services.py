@@ -12,7 +12,7 @@ from pytest_rmqha.errors import UserInputError
 PROFILES = "COMPOSE_PROFILES"
 
 
-def as_composed(config: Mapping[str, Any], file: Path, known: Mapping[str, str]) -> dict[str, Any]:
+def resolve_services(config: Mapping[str, Any], file: Path, known: Mapping[str, str]) -> dict[str, Any]:
     """Return ``config`` with only the active services, and with their env files merged into their environment.
 
     ``known`` holds the variables available to the Compose file. Malformed entries are left unchanged. Raise

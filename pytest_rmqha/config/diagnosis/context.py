@@ -8,32 +8,38 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from pytest_rmqha.config.haproxy.binds import EVERYWHERE, binds, bound_by, is_open
+from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS, binds, is_open, read_binds
 from pytest_rmqha.config.haproxy.parser import (
     PROXIES,
     Lines,
     Section,
     Server,
-    backends_of,
-    idle_limits,
-    lines_for,
-    of_amqp,
-    sections_in,
-    serving_amqp,
-    typed,
+    find_amqp_sections,
+    find_idle_timeouts,
+    join_words,
+    list_backends,
+    read_sections,
+    select_amqp_lines,
+    select_effective_lines,
+    split_words,
     words_by_line,
-    words_of,
 )
-from pytest_rmqha.config.keepalived.parser import ReadLine, read, statements
-from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance, vrrp_of
-from pytest_rmqha.config.loading.endpoints import servers_elsewhere, services_of
-from pytest_rmqha.config.loading.origin import Files, imported_definitions
+from pytest_rmqha.config.keepalived.parser import ReadLine, parse_statements, read
+from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance, read_vrrp
+from pytest_rmqha.config.loading.endpoints import find_services, find_unrelated_servers
+from pytest_rmqha.config.loading.origin import Files, find_imported_definitions
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
-from pytest_rmqha.config.rabbitmq.broker_environment import node_name, variable_of
-from pytest_rmqha.config.rabbitmq.broker_settings import Settings, settings_of
-from pytest_rmqha.config.rabbitmq.definitions import Defined, definitions_of
+from pytest_rmqha.config.rabbitmq.broker_environment import get_variable, resolve_node_name
+from pytest_rmqha.config.rabbitmq.broker_settings import Settings, read_settings
+from pytest_rmqha.config.rabbitmq.definitions import Definitions, read_definitions
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
-from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, haproxy_text, haproxy_texts, member_of
+from pytest_rmqha.config.source.config_file import (
+    ConfigFile,
+    MemberFiles,
+    find_haproxy_config,
+    get_member,
+    join_haproxy_configs,
+)
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.objectives import HEARTBEAT
 
@@ -48,7 +54,7 @@ class StackContext:
 
     @cached_property
     def _settings(self) -> list[tuple[MemberFiles, Settings]]:
-        found = [(member_of(files), settings_of(files)) for files in self.members]
+        found = [(get_member(files), read_settings(files)) for files in self.members]
         return [(files, settings) for files, settings in found if settings.files]
 
     @cached_property
@@ -84,31 +90,31 @@ class StackContext:
     @cached_property
     def idle_limit(self) -> float:
         """The shortest time after which an HAProxy disconnects an idle client, in seconds."""
-        texts = [(cfg, member_of(files).environment) for files in self.members for cfg in haproxy_texts(files)]
-        limits = [limit for cfg, known in texts for _, _, limit in idle_limits(cfg, self.amqp, known)]
+        texts = [(cfg, get_member(files).environment) for files in self.members for cfg in join_haproxy_configs(files)]
+        limits = [limit for cfg, known in texts for _, _, limit in find_idle_timeouts(cfg, self.amqp, known)]
         return min(limits, default=math.inf)
 
     @cached_property
     def amqp_at_vip(self) -> int | None:
         """The port of the VIP on which the test clients reach AMQP, if any."""
-        known = {str(n): member_of(files) for n, files in enumerate(self.members)}
-        brokers = {name: files for name, files in known.items() if settings_of(files).files} or {"": MemberFiles()}
-        balancers = {name: files for name, files in known.items() if haproxy_texts(files)}
+        known = {str(n): get_member(files) for n, files in enumerate(self.members)}
+        brokers = {name: files for name, files in known.items() if read_settings(files).files} or {"": MemberFiles()}
+        balancers = {name: files for name, files in known.items() if join_haproxy_configs(files)}
         environments = {name: files.environment for name, files in known.items()}
-        bound = {one.host for name, files in balancers.items() for one in bound_by(files, environments[name])}
+        bound = {one.host for name, files in balancers.items() for one in read_binds(files, environments[name])}
         vip = next((vip for one, _ in self.instances for vip in sorted(one.vips) if vip in bound), None)
         try:
-            found = services_of(brokers, balancers, vip, environments).amqp_at_vip
+            found = find_services(brokers, balancers, vip, environments).amqp_at_vip
         except UserInputError:
             return None
         return found.port if found else None
 
     def amqp_lines(self, files: Files) -> list[list[str]]:
         """Return the words of each line with which a member's HAProxy serves AMQP."""
-        known, found = member_of(files).environment, []
-        for cfg in haproxy_texts(files):
-            read_as = words_by_line(sections_in(cfg, known))
-            found += [read_as[number] for number, _ in of_amqp(cfg.bare_lines, self.amqp, known)]
+        known, found = get_member(files).environment, []
+        for cfg in join_haproxy_configs(files):
+            read_as = words_by_line(read_sections(cfg, known))
+            found += [read_as[number] for number, _ in select_amqp_lines(cfg.bare_lines, self.amqp, known)]
         return [words for words in found if words]
 
     @cached_property
@@ -129,7 +135,7 @@ class StackContext:
     @cached_property
     def balancers(self) -> list[tuple[Vrrp, Files]]:
         """Each balancer's VRRP configuration, with its files."""
-        read = [(vrrp_of(files, member_of(files).host), files) for files in self.members]
+        read = [(read_vrrp(files, get_member(files).host), files) for files in self.members]
         return [(vrrp, files) for vrrp, files in read if vrrp is not None]
 
     @cached_property
@@ -142,7 +148,9 @@ class StackContext:
         found = set()
         for files in (files for files, _ in self._settings if files.host):
             try:
-                found.add(node_name(files, files.environment.get("HOSTNAME", files.host or ""), files.environment))
+                found.add(
+                    resolve_node_name(files, files.environment.get("HOSTNAME", files.host or ""), files.environment)
+                )
             except UserInputError:
                 continue
         return frozenset(found)
@@ -158,21 +166,21 @@ class StackContext:
             if "load_definitions" in settings.values:
                 continue
             values = settings.values.get("default_user")
-            variable = variable_of("DEFAULT_USER", files, files.environment)[0]  # takes precedence (rabbit.erl)
+            variable = get_variable("DEFAULT_USER", files, files.environment)[0]  # takes precedence (rabbit.erl)
             names.add(variable or (values.value if values else GUEST))
         return GUEST in names
 
     @cached_property
-    def defined(self) -> Defined:
+    def defined(self) -> Definitions:
         """All definitions. The default queue type counts only if the brokers agree on it, as any of them may import."""
         files = {
             file
             for of_member in self.members
-            for file in (*imported_definitions(of_member), *(f for f in of_member if f.name == TOPOLOGY_FILE))
+            for file in (*find_imported_definitions(of_member), *(f for f in of_member if f.name == TOPOLOGY_FILE))
         }
         values = [one.values.get("default_queue_type") for one in self.brokers]
         types = {one.value if one else None for one in values}
-        return Defined([definitions_of(file) for file in files], types.pop() if len(types) == 1 else None)
+        return Definitions([read_definitions(file) for file in files], types.pop() if len(types) == 1 else None)
 
 
 def _has_send_proxy(words: Sequence[str]) -> bool:
@@ -188,35 +196,35 @@ class Context:
 
     @cached_property
     def settings(self) -> Settings:
-        return settings_of(self.own)
+        return read_settings(self.own)
 
     @cached_property
     def sections(self) -> list[Section]:
-        cfg = haproxy_text(self.own)
-        return sections_in(cfg, member_of(self.own).environment) if cfg else []
+        cfg = find_haproxy_config(self.own)
+        return read_sections(cfg, get_member(self.own).environment) if cfg else []
 
     @cached_property
     def client_sections(self) -> list[Section]:
         """The HAProxy sections that the test clients pass through. They connect by address, to one port of the VIP."""
         fronts = [section for section in self.sections if section.kind in PROXIES and is_open(section)]
         entry = [section for section in fronts if binds(section, self.stack.amqp_at_vip)]
-        used = {name for section in entry for name in backends_of(section)}
+        used = {name for section in entry for name in list_backends(section)}
         others = [section for section in fronts if section not in entry and section.name not in used]
-        elsewhere = {name for section in others for name in backends_of(section)} - used
+        elsewhere = {name for section in others for name in list_backends(section)} - used
         return [s for s in self.sections if not entry or (s not in others and s.name not in elsewhere)]
 
     @cached_property
     def _serving(self) -> list[Section]:
         """The sections that serve AMQP to the test clients."""
-        serving = serving_amqp(self.sections, self.stack.amqp)
+        serving = find_amqp_sections(self.sections, self.stack.amqp)
         return [section for section in serving if section in self.client_sections] or serving
 
     @cached_property
     def haproxy(self) -> Sequence[tuple[ConfigFile, Lines, Lines]]:
         """HAProxy's configuration, all its normalised lines, and those of them that serve AMQP."""
-        cfg = haproxy_text(self.own)
-        read_as = {number: typed(words) for number, words in words_by_line(self.sections).items() if words}
-        serving = lines_for(self._serving, self.sections) if self._serving else [*read_as.items()]
+        cfg = find_haproxy_config(self.own)
+        read_as = {number: join_words(words) for number, words in words_by_line(self.sections).items() if words}
+        serving = select_effective_lines(self._serving, self.sections) if self._serving else [*read_as.items()]
         lines = [(number, read_as[number]) for number, _ in serving if number in read_as]
         return [(cfg, [*read_as.items()], lines)] if cfg else []
 
@@ -236,18 +244,18 @@ class Context:
         """The ``backend/server`` names of HAProxy's servers for services other than RabbitMQ."""
         stack = self.stack
         ports = {*stack.amqp, *stack.management}
-        return servers_elsewhere(self.own, member_of(self.own).environment, stack.hosts, ports, stack.other_ports)
+        return find_unrelated_servers(self.own, get_member(self.own).environment, stack.hosts, ports, stack.other_ports)
 
     def find_server(self, line: str) -> Server | None:
-        words = words_of(line)
+        words = split_words(line)
         return next((server for server in self.amqp_servers if server.words == words), None)
 
     @cached_property
     def vip_ports(self) -> frozenset[int | None]:
         """The ports on which HAProxy accepts clients of a VIP."""
         vips = {vip for one, _ in self.stack.instances for vip in one.vips}
-        bound = bound_by(self.own, member_of(self.own).environment)
-        return frozenset(one.port for one in bound if one.host.strip("[]") in {*EVERYWHERE, "::", *vips})
+        bound = read_binds(self.own, get_member(self.own).environment)
+        return frozenset(one.port for one in bound if one.host.strip("[]") in {*WILDCARD_HOSTS, "::", *vips})
 
     @cached_property
     def instances(self) -> tuple[VrrpInstance, ...]:
@@ -256,7 +264,7 @@ class Context:
     @cached_property
     def keepalived(self) -> tuple[Sequence[ConfigFile], Sequence[ReadLine]]:
         """The files that keepalived reads, and their lines, except those of untracked checks."""
-        reading = read(self.own, member_of(self.own).host)
+        reading = read(self.own, get_member(self.own).host)
         unused = {line for vrrp, files in self.stack.balancers if files is self.own for line in vrrp.unused}
         return reading.files, [line for line in reading.lines if line not in unused]
 
@@ -264,14 +272,14 @@ class Context:
     def detection_times(self) -> list[tuple[frozenset[str], float]]:
         """The lines of each keepalived check, and the seconds that it can take to detect a failure."""
         found: dict[str, dict[str, tuple[str, str]]] = {}
-        for one in statements(self.keepalived[1]):
+        for one in parse_statements(self.keepalived[1]):
             if one.block and one.block[0].startswith("vrrp_script") and len(one.words) > 1:
                 found.setdefault(one.block[0], {})[one.words[0]] = (one.line.text, one.words[1])
         return [(frozenset(text for text, _ in values.values()), _detection_time(values)) for values in found.values()]
 
     def partners(self, instance: VrrpInstance) -> list[tuple[VrrpInstance, MemberFiles]]:
         """Return the instances of other balancers that share a VIP with it, or its name if it has no VIP."""
-        others = [(one, member_of(files)) for one, files in self.stack.instances if files is not self.own]
+        others = [(one, get_member(files)) for one, files in self.stack.instances if files is not self.own]
         return [
             (one, files)
             for one, files in others

@@ -9,8 +9,8 @@ from difflib import SequenceMatcher, get_close_matches
 
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.keepalived.parser import read
-from pytest_rmqha.config.loading.passwords import passwords_of
-from pytest_rmqha.config.source.config_file import ConfigFile, member_of
+from pytest_rmqha.config.loading.passwords import extract_secrets
+from pytest_rmqha.config.source.config_file import ConfigFile, get_member
 from pytest_rmqha.location import Location
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.masking.values import Values
@@ -52,7 +52,7 @@ def find_outlier(members: Members) -> list[Difference]:
 
 class _Comparison:
     def __init__(self, members: Members, host: str, partner: str) -> None:
-        self.own, self.other, self.partner = member_of(members[host]), member_of(members[partner]), partner
+        self.own, self.other, self.partner = get_member(members[host]), get_member(members[partner]), partner
         pairs = ((host, partner), (self.own.host, self.other.host), (self.own.address, self.other.address))
         self.swapped = {a: b for pair in pairs for a, b in (pair, pair[::-1]) if a and b}
 
@@ -109,7 +109,7 @@ class _Comparison:
         return re.sub(rf"(?<![^\W_])(?:{names})(?![^\W_])", lambda found: self.swapped[found[0]], text)
 
     def _quote(self, *lines: str) -> str:
-        secrets = Values(passwords_of([*self.own, *self.other]))
+        secrets = Values(extract_secrets([*self.own, *self.other]))
         text = " ".join(secrets.masked(clean(line.removesuffix(" {"))) for line in lines)
         return text if len(text) <= MAX_QUOTE else f"{text[:MAX_QUOTE]}…"
 
@@ -120,7 +120,7 @@ def _select(files: Sequence[ConfigFile]) -> dict[str, ConfigFile]:
 
 def _read(file: ConfigFile, files: Sequence[ConfigFile]) -> list[tuple[int, str]]:
     """Return the numbered lines that are in force on the host that has ``files``."""
-    keepalived = read(files, member_of(files).host)
+    keepalived = read(files, get_member(files).host)
     lines = file.bare_lines
     if file in keepalived.files:
         lines = [(line.number, line.text) for line in (*keepalived.lines, *keepalived.elsewhere) if line.file == file]

@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.config.diagnosis.suspects import locate
-from pytest_rmqha.config.rabbitmq.definitions import Entry, definitions_of, line_of, reaches
+from pytest_rmqha.config.rabbitmq.definitions import Entry, find_entry_line, matches_queue, read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.location import Location
 from pytest_rmqha.queues.queue import Queue
@@ -18,7 +18,7 @@ def locate_settings(
     """Return the location of each key: a field of the queue such as ``name``, or a policy key without ``x-``."""
     sources = [(file, *source) for file in files for source in _sources(file, queue)]
     return [
-        locate(file, line_of(file, section, entry, spelling), _quote(spelling, settings), why, fix)
+        locate(file, find_entry_line(file, section, entry, spelling), _quote(spelling, settings), why, fix)
         for key in keys
         for file, section, entry, settings in sources
         for spelling in (key, f"x-{key}")
@@ -30,9 +30,9 @@ def _quote(key: str, settings: Entry) -> str:
     return json.dumps({key: settings[key]}, ensure_ascii=False)[1:-1]
 
 
-def policies_in(file: ConfigFile) -> Iterator[tuple[str, Entry, Entry]]:
+def iter_policies(file: ConfigFile) -> Iterator[tuple[str, Entry, Entry]]:
     """Yield section, entry and policy. An operator policy is the value of a runtime parameter."""
-    definitions = definitions_of(file)
+    definitions = read_definitions(file)
     found = [("policies", entry, entry) for entry in definitions.get("policies", [])]
     for entry in definitions.get("parameters", []):
         if entry.get("component") == "operator_policy" and isinstance(entry.get("value"), dict):
@@ -41,10 +41,10 @@ def policies_in(file: ConfigFile) -> Iterator[tuple[str, Entry, Entry]]:
 
 
 def _sources(file: ConfigFile, queue: Queue) -> Iterator[tuple[str, Entry, Entry]]:
-    for entry in definitions_of(file).get("queues", []):
+    for entry in read_definitions(file).get("queues", []):
         if (entry.get("vhost"), entry.get("name")) == (queue.vhost, queue.name):
             yield "queues", entry, {**entry, **(entry.get("arguments") or {})}
-    for section, entry, policy in policies_in(file):
+    for section, entry, policy in iter_policies(file):
         is_applied = section == "parameters" or policy.get("name") == queue.policy
-        if is_applied and reaches(policy, {"vhost": queue.vhost, "name": queue.name}):
+        if is_applied and matches_queue(policy, {"vhost": queue.vhost, "name": queue.name}):
             yield section, entry, {k: v for k, v in policy["definition"].items() if queue.effective_policy.get(k) == v}

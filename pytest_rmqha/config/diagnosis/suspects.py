@@ -14,12 +14,12 @@ from pathlib import PurePosixPath
 from pytest_rmqha.config.diagnosis.context import Context, StackContext
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS, NOTIFY_SCRIPTS, Rule
 from pytest_rmqha.config.diagnosis.rules import RULES
-from pytest_rmqha.config.haproxy.parser import USUAL_AMQP, Lines, typed, words_of
+from pytest_rmqha.config.haproxy.parser import DEFAULT_AMQP_PORTS, Lines, join_words, split_words
 from pytest_rmqha.config.keepalived.parser import ReadLine, read
-from pytest_rmqha.config.loading.origin import Files, imported_definitions
-from pytest_rmqha.config.rabbitmq.definitions import definitions_of, line_of
-from pytest_rmqha.config.source.comments import without_comment
-from pytest_rmqha.config.source.config_file import TARGETS, ConfigFile, haproxy_texts, member_of
+from pytest_rmqha.config.loading.origin import Files, find_imported_definitions
+from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, read_definitions
+from pytest_rmqha.config.source.comments import strip_comment
+from pytest_rmqha.config.source.config_file import TARGETS, ConfigFile, get_member, join_haproxy_configs
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.location import MAX_SHOWN, Location, format_locations
 
@@ -67,7 +67,7 @@ def _lines_of(rule: Rule, context: Context) -> Mapping[ConfigFile, Lines]:
         names, loaded = context.keepalived
         return {file: _with_addresses([line for line in loaded if line.file == file]) for file in names}
     if rule.file == "definitions.json":
-        return {file: _definition_lines(file, rule, context) for file in imported_definitions(files)}
+        return {file: _definition_lines(file, rule, context) for file in find_imported_definitions(files)}
     if rule.file == "rabbitmq.conf":
         settings = [(one.file, (one.line, f"{one.key} = {one.value}")) for one in context.settings.values.values()]
         return {file: [line for source, line in settings if source == file] for file in context.settings.files}
@@ -86,8 +86,8 @@ def _definition_lines(file: ConfigFile, rule: Rule, context: Context) -> Lines:
         return _code_lines(file)
     section, is_selected = rule.entries
     return [
-        (line_of(file, section, entry, key), json.dumps({key: value}, ensure_ascii=False))
-        for entry in definitions_of(file).get(section, [])
+        (find_entry_line(file, section, entry, key), json.dumps({key: value}, ensure_ascii=False))
+        for entry in read_definitions(file).get(section, [])
         if is_selected(entry, context)
         for key, value in entry.items()
     ]
@@ -114,7 +114,7 @@ def _path_pattern(script: ConfigFile) -> re.Pattern[str]:
 def _find_calls(script: ConfigFile, context: Context) -> list[str] | None:
     """Return the keywords with which keepalived calls the script, except in untracked checks; None if no line names it."""
     name = _path_pattern(script)
-    if not any(name.search(line.text) for line in read(context.own, member_of(context.own).host).lines):
+    if not any(name.search(line.text) for line in read(context.own, get_member(context.own).host).lines):
         return None
     return [line.text.split()[0] for line in context.keepalived[1] if name.search(line.text)]
 
@@ -125,7 +125,7 @@ def _is_check_script(script: ConfigFile, context: Context) -> bool:
     if calls is not None:
         return not all(word.startswith("notify") for word in calls)
     return not any(
-        _path_pattern(script).search(line) for cfg in haproxy_texts(context.own) for _, line in cfg.bare_lines
+        _path_pattern(script).search(line) for cfg in join_haproxy_configs(context.own) for _, line in cfg.bare_lines
     )
 
 
@@ -193,7 +193,7 @@ def _quote_matches(rule: Rule, file: ConfigFile, number: int, line: str, context
 def find_symptoms(name: str, line: str) -> frozenset[str]:
     """Return the symptoms that a line can affect, whatever its value and context. ``name`` is its file's name or path."""
     file = PurePosixPath(name).name
-    text = typed(words_of(line)) if file.endswith(".cfg") else without_comment(name, line)
+    text = join_words(split_words(line)) if file.endswith(".cfg") else strip_comment(name, line)
     return frozenset(
         symptom
         for symptom, rules in RULES.items()
@@ -208,5 +208,5 @@ def _searches(rule: Rule, name: str) -> bool:
 
 
 def _line_matches(rule: Rule, text: str) -> bool:
-    usual = rule.with_ports(USUAL_AMQP)
+    usual = rule.with_ports(DEFAULT_AMQP_PORTS)
     return rule.entries is None and any(re.match(one, text) for one in (usual.pattern, usual.required) if one)

@@ -8,12 +8,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.config.haproxy.conditions import Client, is_met
-from pytest_rmqha.config.haproxy.parser import Section, backends_of, sections_in
+from pytest_rmqha.config.haproxy.parser import Section, list_backends, read_sections
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
-from pytest_rmqha.config.source.config_file import ConfigFile, haproxy_text, haproxy_texts
-from pytest_rmqha.topology import AMQP, MANAGEMENT, Way
+from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config, join_haproxy_configs
+from pytest_rmqha.topology import AMQP, MANAGEMENT, ServiceEndpoint
 
-EVERYWHERE = ("", "*", "0.0.0.0", "::", "[::]")  # noqa: S104 - only compared, never bound
+WILDCARD_HOSTS = ("", "*", "0.0.0.0", "::", "[::]")  # noqa: S104 - only compared, never bound
 DEFAULT_AMQP_PORTS, DEFAULT_MANAGEMENT_PORTS = (AMQP.port, 5671), (MANAGEMENT.port, 15671)
 _TO_TLS = re.compile(r"\bredirect\s+(?:scheme\s+https\b|(?:prefix|location)\s+https://)")
 _SOCKET = re.compile(r"(?:stream\+)?(?:(abnsz?@)|unix@|uxst@|(?=/))(.+)")
@@ -63,7 +63,7 @@ class Bind:
         """Return whether the PROXY protocol is required. Upstream proxies send it, but clients do not."""
         return "accept-proxy" in self.options
 
-    def find_route(self, ways: Sequence[Way], default_ports: Sequence[int]) -> Way | None:
+    def find_route(self, ways: Sequence[ServiceEndpoint], default_ports: Sequence[int]) -> ServiceEndpoint | None:
         """Return how a client reaches a broker service through this address, or None if it leads elsewhere.
 
         A default port counts for its service even if no broker listens on it, so that the scenarios find the mistake.
@@ -73,11 +73,11 @@ class Bind:
         ends = {way.port: way for way in ways}
         for port, uses_tls in self.servers:
             if (end := ends.get(port if port is not None else self.port)) is not None:
-                return Way(self.port, "ssl" in self.options or (end.tls and not uses_tls), end.prefix)
+                return ServiceEndpoint(self.port, "ssl" in self.options or (end.tls and not uses_tls), end.prefix)
         others = {*DEFAULT_AMQP_PORTS, *DEFAULT_MANAGEMENT_PORTS} - {*default_ports}
         known = {self.port, *(port for port, _ in self.servers)}
         if not known.isdisjoint(default_ports) and not any(port in others for port, _ in self.servers):
-            return Way(self.port, "ssl" in self.options, ways[0].prefix)
+            return ServiceEndpoint(self.port, "ssl" in self.options, ways[0].prefix)
         return None
 
 
@@ -98,12 +98,12 @@ class _Chain:
     redirects: bool
 
 
-def bound_by(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[Bind]:
+def read_binds(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[Bind]:
     """Yield every TCP address that one balancer's HAProxy binds."""
-    haproxy = haproxy_text(files)
+    haproxy = find_haproxy_config(files)
     if haproxy is None:
         return
-    sections = sections_in(haproxy, environment)
+    sections = read_sections(haproxy, environment)
     for bind in (bind for bind in _list_bind_lines(sections) if not NO_TCP_PORT.match(bind.address)):
         host, port = bind.address.rpartition(":")[0], _parse_port(bind.address)
         chain = _follow_chain(bind.section, port, sections)
@@ -135,7 +135,7 @@ def _follow_chain(front: Section, port: int | None, sections: Sequence[Section])
     """Collect the servers behind a frontend, following those that point to another bind of the same HAProxy."""
     reachable = _find_reachable_backends(front, port)
     ends = [front, *(s for s in sections if s.kind in ("backend", "listen") and s.name in reachable)]
-    found = _Chain([], reachable != {*backends_of(front)}, any(end.is_http and _redirects(end, port) for end in ends))
+    found = _Chain([], reachable != {*list_backends(front)}, any(end.is_http and _redirects(end, port) for end in ends))
     rest = [section for section in sections if section is not front]  # prevents endless loops
     for server in (server for end in ends for server in end.servers):
         uses_tls = server.find_last("ssl", "no-ssl") == "ssl"
@@ -170,7 +170,9 @@ def _find_link(server: str, sections: Sequence[Section]) -> _BindLine | None:
 def _list_bind_lines(sections: Sequence[Section]) -> Iterator[_BindLine]:
     for section in (s for s in sections if s.kind in ("frontend", "listen") and not s.is_disabled):
         words = {number: tuple(line_words[1:]) for number, _, line_words in section.lines}
-        yield from (_BindLine(section, number, address, words[number]) for number, _, address in addresses_of(section))
+        yield from (
+            _BindLine(section, number, address, words[number]) for number, _, address in list_bind_addresses(section)
+        )
 
 
 def _leads_to(server: str, bound: str) -> bool:
@@ -178,7 +180,7 @@ def _leads_to(server: str, bound: str) -> bool:
     if socket := _SOCKET.fullmatch(server):
         return (other := _SOCKET.fullmatch(bound)) is not None and socket.groups() == other.groups()
     host, _, port = FAMILY.sub("", server).rpartition(":")
-    return bound in (f"{at}:{port}" for at in (host, *EVERYWHERE))
+    return bound in (f"{at}:{port}" for at in (host, *WILDCARD_HOSTS))
 
 
 def _parse_port(address: str) -> int | None:
@@ -213,9 +215,9 @@ def listens(files: Iterable[ConfigFile], environment: Mapping[str, str] | None =
     """
     ranges: list[tuple[int, int]] = []
     unread: list[str] = []
-    for file in haproxy_texts(list(files)):
-        for section in (section for section in sections_in(file, environment) if not section.is_disabled):
-            for number, text, address in addresses_of(section):
+    for file in join_haproxy_configs(list(files)):
+        for section in (section for section in read_sections(file, environment) if not section.is_disabled):
+            for number, text, address in list_bind_addresses(section):
                 if NO_TCP_PORT.match(address):
                     continue
                 if port := PORT.fullmatch(address):
@@ -229,13 +231,15 @@ def listens(files: Iterable[ConfigFile], environment: Mapping[str, str] | None =
 
 def is_open(section: Section) -> bool:
     """Return whether other hosts can reach the section, unlike an inner proxy of a chain."""
-    addresses = (address for _, _, address in addresses_of(section))
+    addresses = (address for _, _, address in list_bind_addresses(section))
     return any(not (address.startswith(LOOPBACK) or NO_TCP_PORT.match(address)) for address in addresses)
 
 
 def binds(section: Section, port: int | None) -> bool:
     """Return whether the section certainly listens on this TCP port."""
-    found = [PORT.fullmatch(address) for _, _, address in addresses_of(section) if not NO_TCP_PORT.match(address)]
+    found = [
+        PORT.fullmatch(address) for _, _, address in list_bind_addresses(section) if not NO_TCP_PORT.match(address)
+    ]
     return port is not None and any(one and int(one[1]) <= port <= int(one[2] or one[1]) for one in found)
 
 
@@ -244,7 +248,7 @@ def _is_legacy_bind(words: Sequence[str]) -> bool:
     return words[:1] in (["listen"], ["frontend"]) and words[2:3] != ["from"]
 
 
-def addresses_of(section: Section) -> Iterator[tuple[int, str, str]]:
+def list_bind_addresses(section: Section) -> Iterator[tuple[int, str, str]]:
     """Yield (line, text, address) for each address that the section binds, without a TCP family prefix."""
     for number, text, words in section.lines:
         at = 1 if words[:1] == ["bind"] else 2 if _is_legacy_bind(words) else 0

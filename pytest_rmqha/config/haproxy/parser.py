@@ -36,7 +36,7 @@ _OLD_NAMES: Mapping[str, tuple[str, ...]] = {
 """Legacy keywords that HAProxy accepts before 2.1."""
 Lines = Sequence[tuple[int, str]]
 SECONDS = {"us": 1e-6, "ms": 1e-3, "": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
-USUAL_AMQP = (5671, 5672)
+DEFAULT_AMQP_PORTS = (5671, 5672)
 PROXIES = ("frontend", "backend", "listen")
 _HEADING = re.compile(
     r"global|defaults|frontend|backend|listen|userlist|peers|resolvers|mailers|cache|program|ring|http-errors"
@@ -58,7 +58,7 @@ _IGNORED_BY: Mapping[tuple[str, ...], str] = {
 """The side of a proxy that ignores each of these defaults (HAProxy manual, 4.1)."""
 
 
-def words_of(line: str) -> list[str]:
+def split_words(line: str) -> list[str]:
     """Split a line into words, removing quotes, escapes and the comment, and translating legacy keywords."""
     return [word.replace(_PLAIN_DOLLAR, "$") for word in _split(line)]
 
@@ -86,7 +86,7 @@ def _decode_escape(escaped: re.Match[str]) -> str:
     return _PLAIN_DOLLAR if code == "$" else _CONTROL.get(code, code)
 
 
-def typed(words: Iterable[str]) -> str:
+def join_words(words: Iterable[str]) -> str:
     """Join words into a normalised line for pattern matching, with quotes only where needed."""
     escapes = str.maketrans(_ESCAPES)
     return " ".join(f'"{word.translate(escapes)}"' if _NEEDS_QUOTES.search(word) else word for word in words)
@@ -125,7 +125,7 @@ def _is_address(words: Sequence[str], at: int) -> bool:
     return at == _ADDRESS_AT.get(words[0]) or words[max(at - 1, 0)] in _BEFORE_AN_ADDRESS
 
 
-def seconds_of(word: str) -> float | None:
+def parse_duration(word: str) -> float | None:
     """Convert an HAProxy duration to seconds, or return None if it is invalid."""
     found = _DURATION.fullmatch(word)
     return int(found[1]) * SECONDS[found[2]] if found else None
@@ -219,7 +219,7 @@ class Section:
         return off is not None and (on is None or on[0] < off[0])
 
 
-def sections_of(lines: Lines, environment: Mapping[str, str] | None = None) -> list[Section]:
+def parse_sections(lines: Lines, environment: Mapping[str, str] | None = None) -> list[Section]:
     """Return the sections in file order. The first one holds any lines before the first heading.
 
     A section inherits from the defaults that it names with ``from``; a proxy otherwise inherits from the preceding
@@ -256,28 +256,28 @@ def _set_variables(words: Sequence[str], known: dict[str, str]) -> None:
                 del known[name]
 
 
-def sections_in(file: ConfigFile, environment: Mapping[str, str] | None = None) -> list[Section]:
-    return sections_of(list(enumerate(file.lines, 1)), environment)
+def read_sections(file: ConfigFile, environment: Mapping[str, str] | None = None) -> list[Section]:
+    return parse_sections(list(enumerate(file.lines, 1)), environment)
 
 
 def words_by_line(sections: Iterable[Section]) -> Mapping[int, list[str]]:
     return {number: words for section in sections for number, _, words in section.lines}
 
 
-def serving_amqp(sections: Iterable[Section], ports: Collection[int] = USUAL_AMQP) -> list[Section]:
+def find_amqp_sections(sections: Iterable[Section], ports: Collection[int] = DEFAULT_AMQP_PORTS) -> list[Section]:
     """Return the proxies with an AMQP port, their backends and their frontends.
 
     ``ports`` holds the brokers' ports; the default AMQP ports always count.
     """
-    everything, port = list(sections), re.compile(rf"\b({'|'.join(map(str, {*ports, *USUAL_AMQP}))})\b")
-    idle = {id(section) for section in unused_backends(everything)}
+    everything, port = list(sections), re.compile(rf"\b({'|'.join(map(str, {*ports, *DEFAULT_AMQP_PORTS}))})\b")
+    idle = {id(section) for section in find_unused_backends(everything)}
     known = [section for section in everything if id(section) not in idle]
     serving = [
         s for s in known if s.kind != "defaults" and any(port.search(" ".join(words)) for _, _, words in s.lines)
     ]
     names = {section.name for section in serving if section.kind in ("backend", "listen")}
     # If one frontend serves both AMQP and the management API, keep only its backends with an AMQP port.
-    leads_to = [backends_of(section) for section in serving]
+    leads_to = [list_backends(section) for section in serving]
     used = {name for backends in leads_to for name in names.intersection(backends) or backends}
     checks = {other for section in serving for other in _list_health_checks(section)}
     return [
@@ -286,14 +286,14 @@ def serving_amqp(sections: Iterable[Section], ports: Collection[int] = USUAL_AMQ
         if section in serving
         or (section.kind == "backend" and section.name in used)
         or (section.kind == "healthcheck" and section.name in checks)
-        or (section.kind in ("frontend", "listen") and not names.isdisjoint(backends_of(section)))
+        or (section.kind in ("frontend", "listen") and not names.isdisjoint(list_backends(section)))
     ]
 
 
-def unused_backends(sections: Sequence[Section]) -> list[Section]:
+def find_unused_backends(sections: Sequence[Section]) -> list[Section]:
     """Return the backends that no frontend refers to, or nothing if a backend is chosen dynamically."""
     fronts = [section for section in sections if section.kind in ("frontend", "listen")]
-    named = {name for section in fronts for name in backends_of(section)}
+    named = {name for section in fronts for name in list_backends(section)}
     if not fronts or any(name.startswith(("%[", "$")) for name in named):
         return []
     return [section for section in sections if section.kind == "backend" and section.name not in named]
@@ -305,21 +305,23 @@ def _list_health_checks(section: Section) -> Iterator[str]:
         yield from (name for key, name in itertools.pairwise(words) if key == "healthcheck")
 
 
-def backends_of(section: Section) -> list[str]:
+def list_backends(section: Section) -> list[str]:
     """Return the backends to which a frontend may send a client."""
     default = section.stated("default_backend")
     chosen = [words for _, words in section.all_stated("use_backend")] + ([default[1]] if default else [])
     return [words[1] for words in chosen if len(words) > 1]
 
 
-def of_amqp(lines: Lines, ports: Collection[int] = USUAL_AMQP, environment: Mapping[str, str] | None = None) -> Lines:
+def select_amqp_lines(
+    lines: Lines, ports: Collection[int] = DEFAULT_AMQP_PORTS, environment: Mapping[str, str] | None = None
+) -> Lines:
     """Return the lines that apply to AMQP, or all lines if no section has an AMQP port."""
-    sections = sections_of(lines, environment)
-    serving = serving_amqp(sections, ports)
-    return lines_for(serving, sections) if serving else lines
+    sections = parse_sections(lines, environment)
+    serving = find_amqp_sections(sections, ports)
+    return select_effective_lines(serving, sections) if serving else lines
 
 
-def lines_for(serving: Sequence[Section], sections: Iterable[Section]) -> Lines:
+def select_effective_lines(serving: Sequence[Section], sections: Iterable[Section]) -> Lines:
     """Return the lines of the ``serving`` sections and of their defaults, except defaults that all of them override."""
     kept = [(number, text) for section in serving for number, text, _ in section.lines]
     for defaults in (section for section in sections if section.kind == "defaults"):
@@ -348,32 +350,32 @@ def _get_setting_key(words: Sequence[str]) -> tuple[str, ...]:
     return tuple(bare[:1]) if bare[:1] and bare[0] in ("mode", "balance", "retries", "maxconn", "fullconn") else ()
 
 
-def idle_limits(
-    haproxy: ConfigFile, ports: Collection[int] = USUAL_AMQP, environment: Mapping[str, str] | None = None
+def find_idle_timeouts(
+    haproxy: ConfigFile, ports: Collection[int] = DEFAULT_AMQP_PORTS, environment: Mapping[str, str] | None = None
 ) -> list[tuple[int, str, float]]:
     """Return (line, "client", "server" or "tunnel", seconds) for each timeout that closes an idle AMQP connection.
 
     ``timeout tunnel`` replaces the other two on an established TCP connection, and 0 means no limit (HAProxy manual).
     """
-    sections = sections_in(haproxy, environment)
+    sections = read_sections(haproxy, environment)
     proxies = [section for section in sections if section.kind in PROXIES]
-    relevant = [s for s in serving_amqp(sections, ports) if s.kind in PROXIES] or proxies
+    relevant = [s for s in find_amqp_sections(sections, ports) if s.kind in PROXIES] or proxies
     relevant = relevant or [section for section in sections if section.kind == "defaults"]
     found: dict[int, tuple[int, str, float]] = {}
     for section in (section for section in relevant if not section.is_http):
-        backends = [s for s in relevant if s.kind in ("backend", "listen") and s.name in backends_of(section)]
+        backends = [s for s in relevant if s.kind in ("backend", "listen") and s.name in list_backends(section)]
         ends = backends if section.side == "frontend" and backends else [section]
         is_tunnel = all(end.stated("timeout", "tunnel") for end in ends)
         sides = {"frontend": ("client",), "backend": ("server",)}.get(section.side, ("client", "server"))
         for end, side in [(e, "tunnel") for e in ends] if is_tunnel else [(section, side) for side in sides]:
             directive = end.stated("timeout", side)
-            limit = seconds_of(directive[1][2]) if directive and len(directive[1]) > 2 else None
+            limit = parse_duration(directive[1][2]) if directive and len(directive[1]) > 2 else None
             if directive and limit:
                 found[directive[0]] = (directive[0], side, limit)
     return [found[number] for number in sorted(found)]
 
 
-def waiting_servers(haproxy: ConfigFile) -> frozenset[str]:
+def find_backup_servers(haproxy: ConfigFile) -> frozenset[str]:
     """Return "backend/server" for each backup server."""
-    backups = ((section, server) for section in sections_in(haproxy) for server in section.servers if server.waits)
+    backups = ((section, server) for section in read_sections(haproxy) for server in section.servers if server.waits)
     return frozenset(f"{section.name}/{name}" for section, server in backups for name in server.names)

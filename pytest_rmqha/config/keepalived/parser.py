@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from pytest_rmqha.config.source.comments import strip_keepalived_comment
-from pytest_rmqha.config.source.config_file import ConfigFile, named
+from pytest_rmqha.config.source.config_file import ConfigFile, find_file
 from pytest_rmqha.config.source.patterns import WILDCARD, expand_braces, matches
 from pytest_rmqha.config.source.references import KEEPALIVED_INCLUDE, WITH_PARAMETER, find_paths, resolve_path
 
@@ -71,7 +71,7 @@ def read(files: Sequence[ConfigFile], host: str | None = None) -> Reading:
     ``@host`` conditions are compared with the short name ``host``. Without a host, all of them match.
     """
     reader = _Reader({file.target: file for file in files}, host)
-    if main := named(files, "keepalived.conf"):
+    if main := find_file(files, "keepalived.conf"):
         reader.read(main)
     return reader.found
 
@@ -164,7 +164,7 @@ class _Reader:
         return self.parameters.get(use[1] or use[2], use[0])
 
 
-def statements(lines: Iterable[ReadLine]) -> Iterator[Statement]:
+def parse_statements(lines: Iterable[ReadLine]) -> Iterator[Statement]:
     """Yield each statement with its enclosing blocks. An opening brace may be on the line after its heading."""
     block: list[str] = []
     heading: ReadLine | None = None

@@ -9,7 +9,7 @@ import ipaddress
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from pytest_rmqha.config.keepalived.parser import ReadLine, Statement, read, statements
+from pytest_rmqha.config.keepalived.parser import ReadLine, Statement, parse_statements, read
 from pytest_rmqha.config.source.config_file import ConfigFile
 
 MASTER = "MASTER"
@@ -60,7 +60,7 @@ class VrrpInstance:
     @property
     def source(self) -> str:
         """Return the ``unicast_src_ip``, if set."""
-        return address_of(self.values["unicast_src_ip"][1]) if "unicast_src_ip" in self.values else ""
+        return normalise_address(self.values["unicast_src_ip"][1]) if "unicast_src_ip" in self.values else ""
 
     def speaks_from(self, own: str, others: Collection[str]) -> str:
         """Return the source address that peers should expect: ``own``, unless one outside ``others`` is configured."""
@@ -96,12 +96,12 @@ class Vrrp:
     unused: frozenset[ReadLine] = frozenset()
 
 
-def vrrp_of(files: Sequence[ConfigFile], host: str | None = None) -> Vrrp | None:
+def read_vrrp(files: Sequence[ConfigFile], host: str | None = None) -> Vrrp | None:
     """Return a balancer's VRRP configuration on this host, or None if it has no keepalived.conf."""
     reading = read(files, host)
     if not reading.files:
         return None
-    known = list(statements(reading.lines))
+    known = list(parse_statements(reading.lines))
     security = next((s.line for s in known if s.words[0] == "enable_script_security"), None)
     user = any(
         s.words[0] == "script_user" or (s.words[0] == "user" and s.block and s.block[0].startswith("vrrp_script"))
@@ -122,11 +122,11 @@ def vrrp_of(files: Sequence[ConfigFile], host: str | None = None) -> Vrrp | None
     return Vrrp(reading.files[0], security, user, tuple(instances), unread, skipped, unused)
 
 
-def vips_beside(
+def find_other_vips(
     vip: str, balancers: Mapping[str, Sequence[ConfigFile]], hosts: Mapping[str, str] | None = None
 ) -> tuple[str, ...]:
     """Return the other IPv4 addresses that keepalived manages. A host name missing from ``hosts`` is the service name."""
-    configs = (vrrp_of(files, (hosts or {}).get(name, name).partition(".")[0]) for name, files in balancers.items())
+    configs = (read_vrrp(files, (hosts or {}).get(name, name).partition(".")[0]) for name, files in balancers.items())
     found = {address for vrrp in configs if vrrp for instance in vrrp.instances for address in instance.vips}
     return tuple(sorted(address for address in found - {vip} if is_ipv4(address)))
 
@@ -158,16 +158,18 @@ def _build_instance(
 ) -> VrrpInstance:
     own = [s for s in inside if s.block[1:] in ((), ("authentication",))]
     values = {s.words[0]: (s.line, s.words[1] if len(s.words) > 1 else "") for s in own}
-    listed = [address_of(s.words[0]) for s in inside if s.block[1:] == ("virtual_ipaddress",)]
+    listed = [normalise_address(s.words[0]) for s in inside if s.block[1:] == ("virtual_ipaddress",)]
     is_v6 = ":" in "".join(listed[:1])  # the first address sets the family; others are ignored
     advertised = frozenset(address for address in listed if (":" in address) is is_v6)
-    excluded = frozenset(address_of(s.words[0]) for s in inside if s.block[1:] == ("virtual_ipaddress_excluded",))
+    excluded = frozenset(
+        normalise_address(s.words[0]) for s in inside if s.block[1:] == ("virtual_ipaddress_excluded",)
+    )
     version = values["version"][1] if "version" in values else version or ("3" if is_v6 else "2")  # IPv6 needs 3
     return VrrpInstance(
         name.partition(" ")[2],
         heading,
         values,
-        frozenset(address_of(s.words[0]) for s in inside if s.block[1:] == ("unicast_peer",)),
+        frozenset(normalise_address(s.words[0]) for s in inside if s.block[1:] == ("unicast_peer",)),
         advertised | excluded,
         tracked,
         version,
@@ -191,7 +193,7 @@ def _find_no_accept(
     return values["no_accept"][0] if "no_accept" in values else None
 
 
-def address_of(word: str) -> str:
+def normalise_address(word: str) -> str:
     """Strip the prefix length, and normalise an IPv6 address."""
     host = word.partition("/")[0]
     try:

@@ -9,9 +9,9 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_rmqha.config.rabbitmq.rabbitmq_conf import find_quoted_values
 from pytest_rmqha.config.source.comments import is_cuttlefish
-from pytest_rmqha.config.source.config_file import ConfigFile, named
-from pytest_rmqha.config.source.findings import Finding, about
-from pytest_rmqha.expectations.line import numbered
+from pytest_rmqha.config.source.config_file import ConfigFile, find_file
+from pytest_rmqha.config.source.findings import Finding, make_finding
+from pytest_rmqha.expectations.line import parse_version
 
 INSPECTION = "file inspection"
 SOURCE = "conf_parse.peg"
@@ -37,16 +37,16 @@ def check_characters(files: Sequence[ConfigFile]) -> Iterator[Finding]:
     for file in (file for file in files if file.name.endswith((".conf", ".cfg", ".config", ".json"))):
         if number := next((number for number, line in file.bare_lines if _TEMPLATE.search(line)), 0):
             text = "the file is an unrendered template, starting at this line; supply the rendered file"
-            yield about(file, number, text, INSPECTION)
+            yield make_finding(file, number, text, INSPECTION)
     for file in (file for file in files if not file.name.endswith(".json")):
         if encoding := ENCODINGS.get(file.content[:2]) or ENCODINGS.get(file.content[:3]):
             text = f"{encoding}, so the program misreads the first word; save it as UTF-8 without BOM"
-            yield about(file, 1, text, INSPECTION)
+            yield make_finding(file, 1, text, INSPECTION)
         for number, line in file.bare_lines if file.name.endswith((".conf", ".cfg", ".sh")) else ():
             if found := _PASTED.search(line):
                 name = unicodedata.name(found[0]).lower()
                 text = f"{name} (U+{ord(found[0]):04X}) is read as part of a word; replace it with its ASCII equivalent"
-                yield about(file, number, text, INSPECTION)
+                yield make_finding(file, number, text, INSPECTION)
 
 
 def check_quotes(broker: Sequence[ConfigFile], series: str) -> Iterator[Finding]:
@@ -54,13 +54,13 @@ def check_quotes(broker: Sequence[ConfigFile], series: str) -> Iterator[Finding]
     for file in (file for file in broker if is_cuttlefish(file.target)):
         for number, quote in find_quoted_values(file):
             if quote == '"':
-                yield about(file, number, "the double quotes become part of the value; remove them", SOURCE)
-            elif () < numbered(series) < STRIPS_QUOTES_SINCE:
+                yield make_finding(file, number, "the double quotes become part of the value; remove them", SOURCE)
+            elif () < parse_version(series) < STRIPS_QUOTES_SINCE:
                 text = "before RabbitMQ 3.13.7, single quotes become part of the value and # ends it; remove them"
-                yield about(file, number, text, SOURCE)
-    environment = named(broker, "rabbitmq-env.conf")
+                yield make_finding(file, number, text, SOURCE)
+    environment = find_file(broker, "rabbitmq-env.conf")
     ends = environment.content.split(b"\n") if environment else []
     number = next((n for n, text in enumerate(ends, 1) if text.strip() and text[-1:] == b"\r"), 0)
     if environment and number:
         text = "the line ends with a carriage return, which becomes part of the value; use Unix line endings"
-        yield about(environment, number, text, INSPECTION)
+        yield make_finding(environment, number, text, INSPECTION)

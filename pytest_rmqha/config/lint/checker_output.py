@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterable, Sequence
 
 from pytest_rmqha.config.loading.origin import Files
-from pytest_rmqha.config.rabbitmq.broker_settings import settings_of
-from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, errors
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, select_errors
 
 _HAPROXY = re.compile(r"\[(ALERT|WARNING)\][^:]*?\(\d+\) : (?:config : )?(.*)")
 _HAPROXY_PLACE = re.compile(r"(?:parsing )?\[(/[^\]]*?):(\d+)\]\s*:?\s*")
@@ -18,7 +18,7 @@ _TRANSLATED = re.compile(r"[Tt]ranslation for '?\w+\.(\w+(?:\.\w+)*)")
 _SUMMARIES = re.compile(r"(Fatal errors found in configuration|Error\(s\) found in configuration file)\b")
 
 
-def haproxy_said(code: int, output: str) -> list[Finding]:
+def parse_haproxy_output(code: int, output: str) -> list[Finding]:
     """Parse ``haproxy -c``. An ALERT is an error. Exit codes 0 and 2 (no listener) may come without a message."""
     found = []
     for line in output.splitlines():
@@ -28,13 +28,13 @@ def haproxy_said(code: int, output: str) -> list[Finding]:
             text = (_HAPROXY_PLACE.sub("", match[2], count=1) if place else match[2]).strip()
             file, number = (place[1], int(place[2])) if place else ("/etc/haproxy/haproxy.cfg", 0)
             found.append(Finding(file, number, ERROR if match[1] == "ALERT" else WARNING, text, "haproxy -c"))
-    if code != 0 and not errors(found):
+    if code != 0 and not select_errors(found):
         last = output.strip().splitlines()[-1:] or ["no output"]
         found.append(Finding("/etc/haproxy/haproxy.cfg", 0, ERROR, f"exited with code {code}: {last[0]}", "haproxy -c"))
     return found
 
 
-def keepalived_said(code: int, output: str, version: str) -> list[Finding]:
+def parse_keepalived_output(code: int, output: str, version: str) -> list[Finding]:
     """Parse ``keepalived -t``. Only problems that prevent keepalived from starting are errors.
 
     The exit codes for "cannot run", "runs with errors" and "script security" are 3, 4 and 5 up to 2.1.5, and 4, 5 and 6
@@ -57,7 +57,7 @@ def keepalived_said(code: int, output: str, version: str) -> list[Finding]:
     return [Finding("/etc/keepalived/keepalived.conf", 0, severity, f"exited with code {code}", "keepalived -t")]
 
 
-def broker_said(rows: Iterable[Sequence[str]], files: Files) -> list[Finding]:
+def parse_broker_output(rows: Iterable[Sequence[str]], files: Files) -> list[Finding]:
     """Parse the broker's rows of severity, file, line (0 if unknown) and text.
 
     cuttlefish names only the key that it rejects, so its position is looked up in the files.
@@ -75,7 +75,7 @@ def broker_said(rows: Iterable[Sequence[str]], files: Files) -> list[Finding]:
 def _locate_key(text: str, target: str, files: Files) -> tuple[str, int]:
     """Return the position of the rejected setting. ``.config`` files are skipped, as cuttlefish applies them later."""
     words, quoted = set(re.findall(r"[\w.$-]+", text)), set(re.findall(r'"([^"]+)"', text))
-    read = settings_of([file for file in files if not file.name.endswith(".config")]).values.values()
+    read = read_settings([file for file in files if not file.name.endswith(".config")]).values.values()
     translated = _TRANSLATED.findall(text)
     found = (one for one in read if one.key in words or one.value in quoted or _translates_to(one.key, translated))
     return next(((one.file.target, one.line) for one in found), (target, 0))

@@ -5,20 +5,20 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
-from pytest_rmqha.config.haproxy.parser import has_unexpanded_variable, idle_limits, sections_in
+from pytest_rmqha.config.haproxy.parser import find_idle_timeouts, has_unexpanded_variable, read_sections
 from pytest_rmqha.config.keepalived.parser import ReadLine
-from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance, is_ipv4, vrrp_of
+from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance, is_ipv4, read_vrrp
 from pytest_rmqha.config.lint.characters import check_characters, check_quotes
 from pytest_rmqha.config.lint.definitions import check_definitions, check_policies, check_replicas, check_transient
 from pytest_rmqha.config.lint.health_checks import check_httpchk_credentials, check_httpchk_port
 from pytest_rmqha.config.lint.peers import check_peers, check_preferred_nodes
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.rabbitmq.broker_environment import find_unevaluated
-from pytest_rmqha.config.rabbitmq.broker_settings import settings_of
-from pytest_rmqha.config.rabbitmq.env_conf import env_conf_of
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports
-from pytest_rmqha.config.source.config_file import ConfigFile, haproxy_text, member_of, named
-from pytest_rmqha.config.source.findings import UNCHECKED, Finding, about
+from pytest_rmqha.config.source.config_file import ConfigFile, find_file, find_haproxy_config, get_member
+from pytest_rmqha.config.source.findings import UNCHECKED, Finding, make_finding
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import KHEPRI, Line
 
@@ -40,45 +40,45 @@ VRRP_2_ONLY = ("advert_int", "auth_type", "auth_pass")
 def check_heartbeats(broker: Files, balancer: Files, series: str) -> list[Finding]:
     """Compare the heartbeat with HAProxy's idle timeouts, and report RAM nodes on release series with Khepri."""
     found = []
-    settings, haproxy = settings_of(broker), haproxy_text(balancer)
+    settings, haproxy = read_settings(broker), find_haproxy_config(balancer)
     setting = settings.values.get("heartbeat")
     text = setting.value if setting else "60"
     heartbeat = int(text) if text.isdecimal() else None
     if setting and heartbeat == 0:
         text = "heartbeat is 0, so dead connections are not detected"
-        found.append(about(setting.file, setting.line, text, HEARTBEATS))
+        found.append(make_finding(setting.file, setting.line, text, HEARTBEATS))
     if haproxy and heartbeat:
-        for number, which, limit in idle_limits(haproxy, amqp_ports([broker]), member_of(balancer).environment):
+        for number, which, limit in find_idle_timeouts(haproxy, amqp_ports([broker]), get_member(balancer).environment):
             if limit < 2 * heartbeat:
                 text = f"timeout {which} of {limit:g} s is shorter than two heartbeats of {heartbeat} s"
                 text += ", so a late heartbeat disconnects an idle client"
-                found.append(about(haproxy, number, text, HEARTBEATS))
+                found.append(make_finding(haproxy, number, text, HEARTBEATS))
     kind = settings.values.get("cluster_formation.node_type")
     if kind and kind.value == "ram" and KHEPRI in Line(series).stores:
         text = "RAM nodes are deprecated, and Khepri does not support them"
-        found.append(about(kind.file, kind.line, text, "rabbitmq.com/docs/clustering"))
+        found.append(make_finding(kind.file, kind.line, text, "rabbitmq.com/docs/clustering"))
     return found
 
 
 def check_settings(broker: Files) -> Iterator[Finding]:
     """Report settings that could not be checked, and files that RabbitMQ ignores."""
-    settings = settings_of(broker)
+    settings = read_settings(broker)
     for file, number, reason in (*settings.unread, *find_unevaluated(broker)):
-        yield about(file, number, reason, "", UNCHECKED)
+        yield make_finding(file, number, reason, "", UNCHECKED)
     for file, number, reason in settings.skipped:
-        yield about(file, number, reason, "cuttlefish_conf.erl")
+        yield make_finding(file, number, reason, "cuttlefish_conf.erl")
     if address := settings.values.get("definitions.https.url"):
         text = "remote definitions are not checked and may be unreachable in a run; use load_definitions with a file"
-        yield about(address.file, address.line, text, "", UNCHECKED)
-    for environment in env_conf_of(broker, member_of(broker).environment).files.values():
+        yield make_finding(address.file, address.line, text, "", UNCHECKED)
+    for environment in read_env_conf(broker, get_member(broker).environment).files.values():
         for number, line in environment.bare_lines:
             for place in _SETTINGS_ELSEWHERE.findall(line):
                 text = f"the settings in {place} are not checked; use the standard file name in /etc/rabbitmq"
-                yield about(environment, number, text, "", UNCHECKED)
-    if classic := named(broker, "rabbitmq.config"):
-        for other in filter(None, (named(broker, name) for name in ("rabbitmq.conf", "advanced.config"))):
+                yield make_finding(environment, number, text, "", UNCHECKED)
+    if classic := find_file(broker, "rabbitmq.config"):
+        for other in filter(None, (find_file(broker, name) for name in ("rabbitmq.conf", "advanced.config"))):
             text = f"RabbitMQ ignores this file because {classic.name} exists"
-            yield about(other, 0, text, "rabbit_prelaunch_conf.erl")
+            yield make_finding(other, 0, text, "rabbit_prelaunch_conf.erl")
 
 
 def check_vrrp(
@@ -90,7 +90,7 @@ def check_vrrp(
     """
     found: list[Finding] = []
     names = {name: hosts.get(name, name).partition(".")[0] for name in balancers}
-    read = {name: vrrp for name, files in balancers.items() if (vrrp := vrrp_of(files, names[name])) is not None}
+    read = {name: vrrp for name, files in balancers.items() if (vrrp := read_vrrp(files, names[name])) is not None}
     for name, vrrp in read.items():
         found += _check_balancer(vrrp, vip, [one for other in read if other != name for one in read[other].instances])
         is_read = vrrp.instances and not vrrp.unread
@@ -118,7 +118,7 @@ def _check_balancer(vrrp: Vrrp, vip: str, peer_instances: list[VrrpInstance]) ->
         text = "enable_script_security is set without script_user, so scripts run as keepalived_script or not at all"
         yield _warn_at(vrrp.security, text)
     for line in vrrp.unread:
-        yield about(line.file, line.number, f"could not be parsed: {line.text}", "", UNCHECKED)
+        yield make_finding(line.file, line.number, f"could not be parsed: {line.text}", "", UNCHECKED)
     for line, reason in vrrp.skipped:
         yield _warn_at(line, reason)
     for instance in vrrp.instances:
@@ -137,7 +137,7 @@ def _check_balancer(vrrp: Vrrp, vip: str, peer_instances: list[VrrpInstance]) ->
             yield _warn_at(instance.deaf, text)
         if vip and (others := sorted(address for address in instance.vips if not is_ipv4(address))):
             text = f"{', '.join(others)} of {instance.name} is not monitored, because only IPv4 is supported"
-            yield about(instance.line.file, instance.line.number, text, "", UNCHECKED)
+            yield make_finding(instance.line.file, instance.line.number, text, "", UNCHECKED)
 
 
 def _compare_settings(local: VrrpInstance, peer: VrrpInstance, other: str) -> Iterator[Finding]:
@@ -179,25 +179,25 @@ def _normalise_number(text: str) -> float | str:
 
 
 def _warn_at(line: ReadLine, text: str) -> Finding:
-    return about(line.file, line.number, text, KEEPALIVED)
+    return make_finding(line.file, line.number, text, KEEPALIVED)
 
 
 def check_ignored_text(haproxy: ConfigFile) -> Iterator[Finding]:
     """Report text that HAProxy silently ignores, and conditional blocks, which are not evaluated here."""
-    for section in sections_in(haproxy):
+    for section in read_sections(haproxy):
         for number, text, words in section.lines:
             if words[:1] == [".if"]:
                 reason = "is not evaluated; all lines up to its .endif are assumed to apply"
-                yield about(haproxy, number, f"{text.strip()} {reason}", "", UNCHECKED)
+                yield make_finding(haproxy, number, f"{text.strip()} {reason}", "", UNCHECKED)
             if has_unexpanded_variable(text):
                 reason = "a variable outside double quotes is not expanded; put the word in double quotes"
-                yield about(haproxy, number, reason, "HAProxy manual, 2.3")
+                yield make_finding(haproxy, number, reason, "HAProxy manual, 2.3")
             if words[:2] == ["stats", "uri"] and len(words) > 3:
                 text = f"the stats URI is {words[2]}, and HAProxy ignores {' '.join(words[3:])}; remove the space"
-                yield about(haproxy, number, text, "cfgparse-listen.c")
+                yield make_finding(haproxy, number, text, "cfgparse-listen.c")
 
 
-def across(
+def check_members(
     brokers: Mapping[str, Files],
     balancers: Mapping[str, Files],
     addresses: Mapping[str, str],
@@ -224,17 +224,17 @@ def across(
     found += [] if by_hand else check_peers(brokers, series)
     found += check_preferred_nodes(brokers, series)
     ports = management_ports(brokers.values())
-    for cfg in filter(None, map(haproxy_text, balancers.values())):
+    for cfg in filter(None, map(find_haproxy_config, balancers.values())):
         found += [*check_httpchk_credentials(cfg, ports), *check_httpchk_port(cfg, amqp_ports(brokers.values()))]
         found += check_ignored_text(cfg)
     return list(dict.fromkeys(found + check_vrrp(balancers, addresses, hosts or {}, vip)))
 
 
-def refuse_another_port(files: Files, port: int) -> None:
+def require_distribution_port(files: Files, port: int) -> None:
     """Raise UserInputError if a broker sets a distribution port other than ``port``, which no proxy would forward."""
-    values = settings_of(files).values
+    values = read_settings(files).values
     configured = [(values[key].file, values[key].line, values[key].value) for key in _PORT_KEYS if key in values]
-    for environment in env_conf_of(files, member_of(files).environment).files.values():
+    for environment in read_env_conf(files, get_member(files).environment).files.values():
         ports = ((number, _PORT_IN_ENVIRONMENT.findall(line)) for number, line in environment.bare_lines)
         configured += [(environment, number, found) for number, line_ports in ports for found in line_ports]
     for file, number, found in configured:

@@ -6,13 +6,20 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.config.loading.origin import Files, boot_definitions, imported_definitions
-from pytest_rmqha.config.rabbitmq.broker_settings import Settings, settings_of
-from pytest_rmqha.config.rabbitmq.definitions import Defined, check_json, definitions_of, line_of, parsed, reaches
+from pytest_rmqha.config.loading.origin import Files, find_boot_definitions, find_imported_definitions
+from pytest_rmqha.config.rabbitmq.broker_settings import Settings, read_settings
+from pytest_rmqha.config.rabbitmq.definitions import (
+    Definitions,
+    check_json,
+    find_entry_line,
+    matches_queue,
+    parse_definitions,
+    read_definitions,
+)
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, about, errors
+from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, make_finding, select_errors
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
-from pytest_rmqha.expectations.line import Line, numbered
+from pytest_rmqha.expectations.line import Line, parse_version
 
 DEFINITIONS = "rabbit_definitions.erl"
 REQUIRED_KEYS: Mapping[str, tuple[str, ...]] = {
@@ -40,26 +47,26 @@ _ONE_VHOST = "have no vhost, as in an export of a single vhost"
 
 def check_definitions(files: Files, series: str = "") -> list[Finding]:
     """Report what prevents a broker of this release series from importing its definitions."""
-    found = [finding for file in imported_definitions(files) for finding in importable(file, series)]
-    return found if errors(found) else [*found, *_check_permissions(files, series)]
+    found = [finding for file in find_imported_definitions(files) for finding in check_importable(file, series)]
+    return found if select_errors(found) else [*found, *_check_permissions(files, series)]
 
 
-def importable(file: ConfigFile, series: str = "") -> list[Finding]:
+def check_importable(file: ConfigFile, series: str = "") -> list[Finding]:
     """Report what prevents this release series from importing a definitions file.
 
     RabbitMQ reads a missing key as ``undefined``, which is fatal only in some sections (rabbit_definitions.erl).
     """
     found = list(check_json(file, series))
-    if errors(found):
+    if select_errors(found):
         return found
-    body = parsed(file)
+    body = parse_definitions(file)
     if not isinstance(body, dict):
-        return [*found, about(file, 0, "expected a JSON object at the top level", DEFINITIONS, ERROR)]
+        return [*found, make_finding(file, 0, "expected a JSON object at the top level", DEFINITIONS, ERROR)]
     for section, needed in REQUIRED_KEYS.items():
-        optional = ["durable", "auto_delete"] if numbered(series) >= DEFAULTS_SINCE.get(section, (99, 0)) else []
+        optional = ["durable", "auto_delete"] if parse_version(series) >= DEFAULTS_SINCE.get(section, (99, 0)) else []
         entries = body.get(section, [])
         if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
-            found.append(about(file, 0, f"{section}: expected a list of objects", DEFINITIONS, ERROR))
+            found.append(make_finding(file, 0, f"{section}: expected a list of objects", DEFINITIONS, ERROR))
             continue
         if section in VHOST_SECTIONS and any("vhost" not in entry for entry in entries):
             found += [] if any(_ONE_VHOST in one.text for one in found) else [_report_single_vhost_export(file, series)]
@@ -69,25 +76,25 @@ def importable(file: ConfigFile, series: str = "") -> list[Finding]:
             if missing := [key for key in needed if key not in entry and key not in optional]:
                 name = entry.get("name", entry.get("user", "an entry"))
                 text = f"{section}: {name} lacks {', '.join(missing)}"
-                found.append(about(file, line_of(file, section, entry), text, DEFINITIONS, severity))
+                found.append(make_finding(file, find_entry_line(file, section, entry), text, DEFINITIONS, severity))
     users = body.get("users", [])
     return [*found, *(one for user in users if isinstance(user, dict) for one in _check_user(file, user))]
 
 
 def _report_single_vhost_export(file: ConfigFile, series: str) -> Finding:
-    is_refused = not numbered(series) or numbered(series) >= REFUSED_WITHOUT_VHOST
+    is_refused = not parse_version(series) or parse_version(series) >= REFUSED_WITHOUT_VHOST
     text = f"queues, exchanges or bindings {_ONE_VHOST}, which cannot be imported at boot; export all vhosts"
-    return about(file, 0, text, DEFINITIONS, ERROR if is_refused else WARNING)
+    return make_finding(file, 0, text, DEFINITIONS, ERROR if is_refused else WARNING)
 
 
 def _check_user(file: ConfigFile, user: Mapping[str, Any]) -> Iterator[Finding]:
     """Report users that ``put_user`` in rabbit_auth_backend_internal.erl rejects. A password is optional."""
     if "tags" not in user and "administrator" not in user:
         text = f'users: {user.get("name")} lacks tags; add "tags": "" for a user without any'
-        yield about(file, line_of(file, "users", user), text, DEFINITIONS, ERROR)
+        yield make_finding(file, find_entry_line(file, "users", user), text, DEFINITIONS, ERROR)
     if "password" in user and "password_hash" in user:
         text = f"users: {user.get('name')} has both password and password_hash; remove one"
-        yield about(file, line_of(file, "users", user), text, DEFINITIONS, ERROR)
+        yield make_finding(file, find_entry_line(file, "users", user), text, DEFINITIONS, ERROR)
 
 
 def _check_permissions(files: Files, series: str) -> Iterator[Finding]:
@@ -96,9 +103,9 @@ def _check_permissions(files: Files, series: str) -> Iterator[Finding]:
     Up to 3.9 it did create them if the management plugin loaded the definitions (``has_configured_definitions_to_load``
     in rabbit_definitions.erl).
     """
-    if () < numbered(series) < (3, 10) and "load_definitions" not in settings_of(files).values:
+    if () < parse_version(series) < (3, 10) and "load_definitions" not in read_settings(files).values:
         return
-    bodies = {file: definitions_of(file) for file in boot_definitions(files)}
+    bodies = {file: read_definitions(file) for file in find_boot_definitions(files)}
     known = {s: {one.get("name") for body in bodies.values() for one in body.get(s, [])} for s in ("users", "vhosts")}
     for file, body in bodies.items():
         for section in ("permissions", "topic_permissions"):
@@ -106,7 +113,7 @@ def _check_permissions(files: Files, series: str) -> Iterator[Finding]:
                 named = {"user": entry.get("user"), "vhost": entry.get("vhost")}
                 for key in (key for key, name in named.items() if name is not None and name not in known[f"{key}s"]):
                     text = f"{section}: {key} {named[key]} is not defined under {key}s, so the import fails"
-                    yield about(file, line_of(file, section, entry, key), text, DEFINITIONS, ERROR)
+                    yield make_finding(file, find_entry_line(file, section, entry, key), text, DEFINITIONS, ERROR)
 
 
 def declares_alone(settings: Settings, brokers: int) -> bool:
@@ -117,23 +124,25 @@ def declares_alone(settings: Settings, brokers: int) -> bool:
 
 def check_replicas(files: Files, brokers: int) -> Iterator[Finding]:
     """Report quorum queues and streams that are declared before the other brokers join, and so get one replica."""
-    for file in boot_definitions(files) if declares_alone(settings_of(files), brokers) else ():
-        queues = [q for q in definitions_of(file).get("queues", []) if _get_queue_type(q) in RAFT]
+    for file in find_boot_definitions(files) if declares_alone(read_settings(files), brokers) else ():
+        queues = [q for q in read_definitions(file).get("queues", []) if _get_queue_type(q) in RAFT]
         if queues:
             names = format_list([queue.get("name") for queue in queues], MAX_SHOWN)
             text = f"{names}: declared by the first broker before the others join, and so left with a single replica"
-            number = line_of(file, "queues", queues[0], "x-queue-type")
-            yield about(file, number, f"{text}; set {SIZE_HINT} = {brokers} to wait for all brokers", DEFINITIONS)
+            number = find_entry_line(file, "queues", queues[0], "x-queue-type")
+            yield make_finding(
+                file, number, f"{text}; set {SIZE_HINT} = {brokers} to wait for all brokers", DEFINITIONS
+            )
 
 
 def check_transient(files: Files) -> Iterator[Finding]:
     """Report queues that are neither durable nor auto-delete."""
-    for file in imported_definitions(files):
-        for queue in definitions_of(file).get("queues", []):
+    for file in find_imported_definitions(files):
+        for queue in read_definitions(file).get("queues", []):
             if queue.get("durable") is False and queue.get("auto_delete") is not True:
-                number = line_of(file, "queues", queue, "durable")
+                number = find_entry_line(file, "queues", queue, "durable")
                 text = f"queue {queue.get('name')} is not durable, so its messages are lost when its broker stops"
-                yield about(file, number, text, "rabbitmq.com/docs/queues")
+                yield make_finding(file, number, text, "rabbitmq.com/docs/queues")
 
 
 def _get_queue_type(queue: Mapping[str, object]) -> object:
@@ -148,10 +157,10 @@ def check_policies(files: Files, series: str, imported: ConfigFile | None = None
     queues that clients declare, so it is reported only if a queue elsewhere has no policy.
     """
     later = [imported] if imported is not None else []
-    bodies = {file: definitions_of(file) for file in (*imported_definitions(files), *later)}
+    bodies = {file: read_definitions(file) for file in (*find_imported_definitions(files), *later)}
     queues = [(str(q.get("vhost")), str(q.get("name"))) for body in bodies.values() for q in body.get("queues", [])]
-    defined = Defined(list(bodies.values()), None)
-    is_each_reached = all(any(reaches(p, q) for p in defined.policies) for q in defined.every("queues"))
+    defined = Definitions(list(bodies.values()), None)
+    is_each_reached = all(any(matches_queue(p, q) for p in defined.policies) for q in defined.every("queues"))
     found: list[Finding] = []
     for file, policy in ((file, policy) for file, body in bodies.items() for policy in body.get("policies", [])):
         name, vhost, pattern = (str(policy.get(key, "")) for key in ("name", "vhost", "pattern"))
@@ -159,7 +168,11 @@ def check_policies(files: Files, series: str, imported: ConfigFile | None = None
         removed = sorted(key for key in definition if key.startswith("ha-")) if isinstance(definition, dict) else []
         if removed and not Line(series).has_mirrors:
             text = f"policy {name} sets {', '.join(removed)}, but mirroring was removed in 4.0: queues are not replicated, and 4.3 does not boot"
-            found.append(about(file, line_of(file, "policies", policy, removed[0]), text, "RabbitMQ 4.0 release notes"))
+            found.append(
+                make_finding(
+                    file, find_entry_line(file, "policies", policy, removed[0]), text, "RabbitMQ 4.0 release notes"
+                )
+            )
         if not queues or policy.get("apply-to") == "exchanges":
             continue
         if is_each_reached and vhost not in (queue_vhost for queue_vhost, _ in queues):
@@ -170,6 +183,6 @@ def check_policies(files: Files, series: str, imported: ConfigFile | None = None
         if vhost not in reached:
             other = f"; it would match in vhost {', '.join(dict.fromkeys(reached))}" if reached else ""
             text = f"policy {name}: {pattern} matches no queue defined in vhost {vhost}{other}"
-            number = line_of(file, "policies", policy, "vhost" if reached else "pattern")
-            found.append(about(file, number, text, "rabbitmq.com/docs/parameters"))
+            number = find_entry_line(file, "policies", policy, "vhost" if reached else "pattern")
+            found.append(make_finding(file, number, text, "rabbitmq.com/docs/parameters"))
     return found

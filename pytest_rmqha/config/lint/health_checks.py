@@ -7,9 +7,9 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 
 from pytest_rmqha.config.haproxy.binds import DEFAULT_MANAGEMENT_PORTS
-from pytest_rmqha.config.haproxy.parser import USUAL_AMQP, Section, sections_in
+from pytest_rmqha.config.haproxy.parser import DEFAULT_AMQP_PORTS, Section, read_sections
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.config.source.findings import Finding, about
+from pytest_rmqha.config.source.findings import Finding, make_finding
 
 _API_PATH = re.compile(r"(/[^/?]+)*?/api/")
 _PUBLIC_PATH = re.compile(
@@ -27,7 +27,7 @@ def check_httpchk_credentials(haproxy: ConfigFile, management: Iterable[int] = (
     ``management`` holds the brokers' management ports, since other services also have an ``/api/``.
     """
     port = re.compile(rf"\b({'|'.join(map(str, {*DEFAULT_MANAGEMENT_PORTS, *management}))})\b")
-    for section in (section for section in sections_in(haproxy) if section.kind in ("backend", "listen")):
+    for section in (section for section in read_sections(haproxy) if section.kind in ("backend", "listen")):
         httpchk = _find_httpchk(section)
         servers = [server.words for server in section.servers]
         if httpchk is None or not servers:
@@ -43,13 +43,13 @@ def check_httpchk_credentials(haproxy: ConfigFile, management: Iterable[int] = (
             number, path = paths[-1]
             if not _PUBLIC_PATH.search(path):
                 text = f"httpchk requests {path} without credentials, so RabbitMQ answers 401 and every server is DOWN"
-                yield about(haproxy, number, text, "HAProxy manual, option httpchk")
+                yield make_finding(haproxy, number, text, "HAProxy manual, option httpchk")
 
 
 def check_httpchk_port(haproxy: ConfigFile, amqp: Iterable[int] = ()) -> Iterator[Finding]:
     """Report an ``option httpchk`` that is sent to a default AMQP port or to one of the ports in ``amqp``."""
-    amqp_ports = {*USUAL_AMQP, *amqp}
-    for section in (section for section in sections_in(haproxy) if section.kind in ("backend", "listen")):
+    amqp_ports = {*DEFAULT_AMQP_PORTS, *amqp}
+    for section in (section for section in read_sections(haproxy) if section.kind in ("backend", "listen")):
         httpchk = _find_httpchk(section)
         connects = [word for _, line in section.all_stated("http-check", "connect") for word in line]
         for server in section.servers:
@@ -59,7 +59,7 @@ def check_httpchk_port(haproxy: ConfigFile, amqp: Iterable[int] = ()) -> Iterato
             if httpchk and port.isdecimal() and int(port) in amqp_ports:
                 text = f"httpchk sends HTTP to the AMQP port {port}, so every server is DOWN"
                 remedy = "set 'check port' to the management port"
-                yield about(haproxy, httpchk[0], f"{text}; {remedy}", "HAProxy manual, option httpchk")
+                yield make_finding(haproxy, httpchk[0], f"{text}; {remedy}", "HAProxy manual, option httpchk")
                 break
 
 

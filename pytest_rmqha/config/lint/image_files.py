@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from pytest_rmqha.config.haproxy.parser import sections_in
+from pytest_rmqha.config.haproxy.parser import read_sections
 from pytest_rmqha.config.loading.origin import Files
-from pytest_rmqha.config.source.config_file import ConfigFile, haproxy_text
-from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding, about
-from pytest_rmqha.config.source.references import paths_wanted
+from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config
+from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding, make_finding
+from pytest_rmqha.config.source.references import find_required_paths
 
 EXTRA_FILES = 100
 """Files that HAProxy opens besides connections: listeners, checks, logs and pipes (38 with three listeners)."""
@@ -19,20 +19,20 @@ _NO_SHELL = re.compile(r"\b(bash): (?:command )?not found")
 _SCRIPT_PLACE = re.compile(r"(?:\w+: )?(/[^:]+): (?:line )?(\d+): (.*)")
 
 
-def missing_paths(files: Files, states: Mapping[str, str]) -> list[Finding]:
+def check_paths(files: Files, states: Mapping[str, str]) -> list[Finding]:
     """Report unusable paths. ``states`` maps a path in the image to "absent" or "plain" (present, not executable)."""
     found = []
-    for file, number, path in paths_wanted(files):
+    for file, number, path in find_required_paths(files):
         if states.get(path) == "absent":
             text = f"{path} is in neither the folder nor the image"
-            found.append(about(file, number, text, "image inspection"))
+            found.append(make_finding(file, number, text, "image inspection"))
         elif states.get(path) == "plain" and _RUNS.match(file.lines[number - 1]):
             text = f"{path} is not executable, so keepalived logs a message and ignores it"
-            found.append(about(file, number, text, "image inspection"))
+            found.append(make_finding(file, number, text, "image inspection"))
     return found
 
 
-def script_said(output: str) -> list[Finding]:
+def parse_shell_output(output: str) -> list[Finding]:
     """Parse ``sh -n`` and ``bash -n``. Programs start despite a broken script, so these are warnings."""
     places = (match for line in output.splitlines() if (match := _SCRIPT_PLACE.match(line)))
     found = {(m[1], m[2]): Finding(m[1], int(m[2]), WARNING, m[3], "sh -n") for m in reversed([*places])}
@@ -44,38 +44,40 @@ def _report_missing_shells(output: str) -> list[Finding]:
     return [Finding("scripts", 0, UNCHECKED, f"the image has no {shell}", "sh -n") for shell in shells]
 
 
-def with_carriage_returns(files: Files) -> list[Finding]:
+def check_shebangs(files: Files) -> list[Finding]:
     """Report scripts whose ``#!`` line ends with a carriage return."""
     text = "the first line ends with a carriage return, so the interpreter is not found; use Unix line endings"
     scripts = (file for file in files if file.content.startswith(b"#!"))
-    return [about(f, 1, text, "execve(2)") for f in scripts if f.content.split(b"\n", 1)[0].endswith(b"\r")]
+    return [make_finding(f, 1, text, "execve(2)") for f in scripts if f.content.split(b"\n", 1)[0].endswith(b"\r")]
 
 
-def files_said(most: str, files: Files) -> list[Finding]:
+def check_file_limit(most: str, files: Files) -> list[Finding]:
     """Report a ``maxconn`` that needs more than ``most`` open files (``ulimit -Hn``), at two per connection.
 
     On a real host root raises the limit, so this is reported before the run instead of failing a scenario. See "Cannot
     raise FD limit" and compute_ideal_maxconn in src/haproxy.c.
     """
-    haproxy = haproxy_text(files)
+    haproxy = find_haproxy_config(files)
     line, maxconn = _find_maxconn(haproxy) if haproxy else (0, 0)
     if haproxy is None or not line or not most.isdigit() or 2 * maxconn + EXTRA_FILES <= int(most):
         return []
     text = f"maxconn {maxconn} needs about {2 * maxconn + EXTRA_FILES} open files, but the container allows {most}"
     if not _has_strict_limits(haproxy):
-        return [about(haproxy, line, f"{text}; HAProxy still starts because of 'no strict-limits'", "ulimit -Hn")]
+        return [
+            make_finding(haproxy, line, f"{text}; HAProxy still starts because of 'no strict-limits'", "ulimit -Hn")
+        ]
     remedy = "raise ulimits in the Compose file or LimitNOFILE of docker.service, or lower maxconn"
-    return [about(haproxy, line, f"{text}; {remedy}", "ulimit -Hn", ERROR)]
+    return [make_finding(haproxy, line, f"{text}; {remedy}", "ulimit -Hn", ERROR)]
 
 
 def _has_strict_limits(haproxy: ConfigFile) -> bool:
     """Return whether ``strict-limits`` applies, as it does by default since 2.3. The last directive wins."""
-    directives = [words for s in sections_in(haproxy) if s.kind == "global" for _, _, words in s.lines]
+    directives = [words for s in read_sections(haproxy) if s.kind == "global" for _, _, words in s.lines]
     return [words for words in directives if "strict-limits" in words[:2]][-1:] != [["no", "strict-limits"]]
 
 
 def _find_maxconn(haproxy: ConfigFile) -> tuple[int, int]:
     """Return (line, value) of the global ``maxconn``, or (0, 0) if HAProxy derives it from the limit."""
-    directives = [s.stated("maxconn") for s in sections_in(haproxy) if s.kind == "global"]
+    directives = [s.stated("maxconn") for s in read_sections(haproxy) if s.kind == "global"]
     found = [(n, int(words[1])) for n, words in filter(None, directives) if words[1:2] and words[1].isdecimal()]
     return found[-1] if found else (0, 0)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from pytest_rmqha.config.rabbitmq.broker_settings import Setting, settings_of
+from pytest_rmqha.config.rabbitmq.broker_settings import Setting, read_settings
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
 
@@ -12,9 +12,9 @@ INTERNAL = ("internal", "rabbit_auth_backend_internal")
 CACHE = ("cache", "rabbit_auth_backend_cache")
 
 
-def refuse_without_passwords(files: Sequence[ConfigFile]) -> None:
+def require_password_login(files: Sequence[ConfigFile]) -> None:
     """Raise UserInputError if every login needs an external backend (LDAP, HTTP, OAuth) or a certificate."""
-    values = settings_of(files).values
+    values = read_settings(files).values
     backends = [one for key, one in values.items() if key.startswith("auth_backends.")]
     cached = [one.value in INTERNAL for key, one in values.items() if key.endswith(".cached_backend")]
     known = (*INTERNAL, *(CACHE if all(cached) else ()))

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from pytest_rmqha.config.loading.origin import Files
-from pytest_rmqha.config.rabbitmq.broker_environment import node_name
-from pytest_rmqha.config.rabbitmq.broker_settings import Setting, settings_of
-from pytest_rmqha.config.source.config_file import member_of
-from pytest_rmqha.config.source.findings import Finding, about
+from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_name
+from pytest_rmqha.config.rabbitmq.broker_settings import Setting, read_settings
+from pytest_rmqha.config.source.config_file import get_member
+from pytest_rmqha.config.source.findings import Finding, make_finding
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import MNESIA, Line, numbered
+from pytest_rmqha.expectations.line import MNESIA, Line, parse_version
 from pytest_rmqha.expectations.partitions import STRATEGIES, PartitionOutcome, expect_partition
 
 BACKEND, NODES = "cluster_formation.peer_discovery_backend", "cluster_formation.classic_config.nodes."
@@ -43,27 +43,27 @@ def check_peers(brokers: Mapping[str, Files], series: str) -> Iterator[Finding]:
     for backend in filter(None, backends.values()):
         name = backend.value.removeprefix("rabbit_peer_discovery_")
         platform = PLATFORMS.get(name, "")
-        if platform and (platform != "Kubernetes" or () < numbered(series) < KUBERNETES_API_UNTIL):
+        if platform and (platform != "Kubernetes" or () < parse_version(series) < KUBERNETES_API_UNTIL):
             text = f"peer discovery by {name} needs {platform}, which a run lacks, so each broker boots alone"
             remedy = f"list the brokers for this run, starting with {NODES}1 = {next(iter(nodes.values()))}"
-            yield about(backend.file, backend.line, f"{text}; {remedy}", FORMATION)
+            yield make_finding(backend.file, backend.line, f"{text}; {remedy}", FORMATION)
     if len(nodes) < 2 or "" in nodes.values() or any(one and _is_a_service(one.value) for one in backends.values()):
         return
     listed = {service: _list_peers(files) for service, files in brokers.items()}
     groups = _group_nodes({nodes[s]: {one.value for one in peers} & {*nodes.values()} for s, peers in listed.items()})
     first = max(groups, key=len)
     for service, files in brokers.items():
-        settings = settings_of(files).files
+        settings = read_settings(files).files
         if (nodes[service] in first and len(first) > 1) or not settings:
             continue
         unknown = [one for one in listed[service] if one.value not in nodes.values()]
         if unknown:
             text = f"{unknown[0].value} is not a broker of this stack, so a node with this list finds no peer"
             text += f" and boots alone; the brokers are {', '.join(nodes.values())}"
-            yield about(unknown[0].file, unknown[0].line, text, FORMATION)
+            yield make_finding(unknown[0].file, unknown[0].line, text, FORMATION)
         else:
             text = "no peers are configured, so a broker boots alone unless its image joins it to the cluster"
-            yield about(settings[0], 0, f"{text}; list them as {NODES}1 and so on", FORMATION)
+            yield make_finding(settings[0], 0, f"{text}; list them as {NODES}1 and so on", FORMATION)
 
 
 def check_preferred_nodes(brokers: Mapping[str, Files], series: str) -> Iterator[Finding]:
@@ -78,24 +78,24 @@ def check_preferred_nodes(brokers: Mapping[str, Files], series: str) -> Iterator
     if "" in nodes or MNESIA not in Line(series).stores:
         return
     for files in brokers.values():
-        listed = [one for key, one in settings_of(files).values.items() if key.startswith(PREFERRED)]
+        listed = [one for key, one in read_settings(files).values.items() if key.startswith(PREFERRED)]
         unknown = [one for one in listed if one.value not in nodes]
         for one in unknown:
             effect = " and no node ever pauses" if len(unknown) == len(listed) else ""
             text = f"{one.value} is not a broker of this stack, so pause_if_all_down ignores it{effect}"
             text += f"; the brokers are {', '.join(nodes)}"
-            yield about(one.file, one.line, text, "rabbitmq.com/docs/partitions")
+            yield make_finding(one.file, one.line, text, "rabbitmq.com/docs/partitions")
 
 
 def _get_node_name(files: Files) -> str:
     """Return the broker's node name, or "" if its host is unknown."""
-    member = member_of(files)
+    member = get_member(files)
     host = member.environment.get("HOSTNAME", member.host or "")
-    return node_name(files, host, member.environment) if host else ""
+    return resolve_node_name(files, host, member.environment) if host else ""
 
 
 def _get_backend(files: Files) -> Setting | None:
-    return settings_of(files).values.get(BACKEND)
+    return read_settings(files).values.get(BACKEND)
 
 
 def _is_a_service(backend: str) -> bool:
@@ -103,7 +103,7 @@ def _is_a_service(backend: str) -> bool:
 
 
 def _list_peers(files: Files) -> list[Setting]:
-    return [one for key, one in settings_of(files).values.items() if key.startswith(NODES)]
+    return [one for key, one in read_settings(files).values.items() if key.startswith(NODES)]
 
 
 def _group_nodes(known: Mapping[str, set[str]]) -> list[set[str]]:
@@ -116,11 +116,11 @@ def _group_nodes(known: Mapping[str, set[str]]) -> list[set[str]]:
     return groups
 
 
-def of_two_said(brokers: Mapping[str, Files], series: Line) -> list[str]:
+def describe_two_node_cluster(brokers: Mapping[str, Files], series: Line) -> list[str]:
     """Return a header line on what happens when one of exactly two brokers is down."""
     if len(brokers) != 2:
         return []
-    setting = next((one for files in brokers.values() if (one := settings_of(files).values.get(KEY))), None)
+    setting = next((one for files in brokers.values() if (one := read_settings(files).values.get(KEY))), None)
     handling = setting.value if setting else DEFAULT_STRATEGY
     if handling not in STRATEGIES:
         return []  # the broker's own check reports the invalid value

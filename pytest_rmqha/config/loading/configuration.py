@@ -7,20 +7,20 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
-from pytest_rmqha.config.keepalived.vrrp import vips_beside
-from pytest_rmqha.config.loading.endpoints import format_header_lines, servers_elsewhere, services_of
+from pytest_rmqha.config.keepalived.vrrp import find_other_vips
+from pytest_rmqha.config.loading.endpoints import find_services, find_unrelated_servers, format_header_lines
 from pytest_rmqha.config.loading.folder import load_members
 from pytest_rmqha.config.loading.origin import (
     defer_export,
     describe_omitted_files,
     describe_origins,
     describe_untested_files,
-    imported_definitions,
-    imported_file,
-    is_own,
+    find_imported_definitions,
+    is_user_supplied,
+    read_topology_to_import,
 )
-from pytest_rmqha.config.rabbitmq.broker_environment import node_names
-from pytest_rmqha.config.rabbitmq.definitions import definitions_of
+from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_names
+from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
 from pytest_rmqha.config.source.config_file import ConfigFile, Export
 from pytest_rmqha.topology import Services, Topology
@@ -49,7 +49,7 @@ class Configuration:
         brokers = [members[broker.service] for broker in topology.brokers]
         if own is not None:
             defer_export(brokers, own)
-        return cls(topology, tuple(folders), own, members, imported_file(folders, own, brokers))
+        return cls(topology, tuple(folders), own, members, read_topology_to_import(folders, own, brokers))
 
     def with_folder(self, folder: Path) -> Configuration:
         """Return this configuration with a variant folder layered on top."""
@@ -66,12 +66,12 @@ class Configuration:
     @property
     def definitions(self) -> list[ConfigFile]:
         """Return each definitions file that reaches the cluster, in import order."""
-        files = {file.origin: file for broker in self.brokers.values() for file in imported_definitions(broker)}
+        files = {file.origin: file for broker in self.brokers.values() for file in find_imported_definitions(broker)}
         return [*files.values(), *([self.imported] if self.imported is not None else [])]
 
     @cached_property
     def queue_count(self) -> int:
-        queues = (queue for file in self.definitions for queue in definitions_of(file).get("queues", ()))
+        queues = (queue for file in self.definitions for queue in read_definitions(file).get("queues", ()))
         return len({(str(queue.get("vhost")), str(queue.get("name"))) for queue in queues})
 
     @property
@@ -83,8 +83,8 @@ class Configuration:
         """Return the AMQP and management endpoints. Raise UserInputError if the test clients cannot use them."""
         environments = {b.service: dict(b.environment) for b in self.topology.members}
         vip, balancers = self.topology.vip, self.topology.balancers
-        moved = vips_beside(vip or "", self.balancers, {b.service: b.hostname for b in balancers})
-        return services_of(self.brokers, self.balancers, vip, environments, {*moved} - {b.address for b in balancers})
+        moved = find_other_vips(vip or "", self.balancers, {b.service: b.hostname for b in balancers})
+        return find_services(self.brokers, self.balancers, vip, environments, {*moved} - {b.address for b in balancers})
 
     def servers_elsewhere(self, balancer: str) -> frozenset[str]:
         """Return "backend/server" for a balancer's HAProxy servers that do not stand for a broker."""
@@ -93,17 +93,21 @@ class Configuration:
         ports = {*amqp_ports(self.brokers.values()), *management_ports(self.brokers.values())}
         environment = dict(self.topology.member(balancer).environment)
         others = plugin_ports(self.brokers.values())
-        return servers_elsewhere(self.members[balancer], environment, hosts, ports, others)
+        return find_unrelated_servers(self.members[balancer], environment, hosts, ports, others)
 
     @cached_property
     def node_names(self) -> Mapping[str, str]:
-        return node_names(self.topology, self.members)
+        return resolve_node_names(self.topology, self.members)
 
     def origin(self) -> list[str]:
         """Return the header lines: where each file comes from, non-default endpoints, and what is not tested."""
         if self.own is None:
             return []
-        later = {"cluster": [self.imported]} if self.imported is not None and is_own(self.imported, self.own) else {}
+        later = (
+            {"cluster": [self.imported]}
+            if self.imported is not None and is_user_supplied(self.imported, self.own)
+            else {}
+        )
         lines = describe_origins(self.own, {**self.members, **later})
         lines += describe_omitted_files(self.folders, self.own, self.brokers)
         if self.export is not None:

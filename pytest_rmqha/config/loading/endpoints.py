@@ -9,23 +9,23 @@ from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.haproxy.binds import (
     DEFAULT_AMQP_PORTS,
     DEFAULT_MANAGEMENT_PORTS,
-    EVERYWHERE,
     FAMILY,
+    WILDCARD_HOSTS,
     Bind,
-    bound_by,
     find_unchecked_links,
+    read_binds,
 )
-from pytest_rmqha.config.haproxy.parser import sections_in, serving_amqp, unused_backends
+from pytest_rmqha.config.haproxy.parser import find_amqp_sections, find_unused_backends, read_sections
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, PLUGIN_PORTS, read_listeners, reject_loopback_only
-from pytest_rmqha.config.source.config_file import ConfigFile, haproxy_text
+from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import AMQP, MANAGEMENT, Services, Way
+from pytest_rmqha.topology import AMQP, MANAGEMENT, ServiceEndpoint, Services
 
 MAX_SHOWN = 4
 Files = Mapping[str, Sequence[ConfigFile]]
 
 
-def services_of(
+def find_services(
     brokers: Files,
     balancers: Files,
     vip: str | None,
@@ -43,7 +43,7 @@ def services_of(
     management = _choose_most_common([one.management for one in each])
     if not balancers:
         return Services(amqp[0], management[0], None, None)
-    bound = [list(bound_by(files, known.get(name, {}))) for name, files in balancers.items()]
+    bound = [list(read_binds(files, known.get(name, {}))) for name, files in balancers.items()]
     aside = [one for binds in bound for one in binds if one.host in other_vips]
     amqp_at_vip = _choose_vip_endpoint(bound, amqp, DEFAULT_AMQP_PORTS, vip or "", aside)
     management_at_vip = _choose_vip_endpoint(bound, management, DEFAULT_MANAGEMENT_PORTS, vip or "", aside)
@@ -74,12 +74,12 @@ def format_header_lines(services: Services) -> list[str]:
     return found
 
 
-def _choose_most_common(ways: Sequence[tuple[Way, ...]]) -> tuple[Way, ...]:
+def _choose_most_common(ways: Sequence[tuple[ServiceEndpoint, ...]]) -> tuple[ServiceEndpoint, ...]:
     """Return the listeners that most brokers have. A broker that differs is misconfigured and will be unreachable."""
     return Counter(ways).most_common(1)[0][0]
 
 
-def servers_elsewhere(
+def find_unrelated_servers(
     files: Sequence[ConfigFile],
     environment: Mapping[str, str],
     hosts: Collection[str],
@@ -92,11 +92,11 @@ def servers_elsewhere(
     address in a backend of brokers is a mistake and is not returned, unless it is a ``backup``. ``hosts`` holds the
     brokers' names and addresses, ``ports`` their AMQP and management ports, and ``of_plugins`` their other ports.
     """
-    haproxy, found = haproxy_text(files), set()
+    haproxy, found = find_haproxy_config(files), set()
     known = {*ports, *DEFAULT_AMQP_PORTS, *DEFAULT_MANAGEMENT_PORTS}
-    sections = sections_in(haproxy, environment) if haproxy else []
-    serving = serving_amqp(sections, known)
-    for section in (idle := unused_backends(sections)):
+    sections = read_sections(haproxy, environment) if haproxy else []
+    serving = find_amqp_sections(sections, known)
+    for section in (idle := find_unused_backends(sections)):
         found |= {f"{section.name}/{name}" for server in section.servers for name in server.names}
     for section in (section for section in sections if section not in idle):
         more = None if section in serving else of_plugins
@@ -124,8 +124,12 @@ def _is_broker_address(
 
 
 def _choose_vip_endpoint(
-    balancers: Sequence[Sequence[Bind]], ways: Sequence[Way], default: Sequence[int], vip: str, aside: Sequence[Bind]
-) -> Way | None:
+    balancers: Sequence[Sequence[Bind]],
+    ways: Sequence[ServiceEndpoint],
+    default: Sequence[int],
+    vip: str,
+    aside: Sequence[Bind],
+) -> ServiceEndpoint | None:
     """Return the endpoint at the VIP, preferring one that all balancers have, without TLS and on the default port.
 
     If a bind cannot be parsed, the default port is assumed. ``aside`` holds the binds on other VIPs. Any other address
@@ -138,12 +142,12 @@ def _choose_vip_endpoint(
     everywhere = [way for way in found[0] if all(way in other for other in found)] or offered
     if not everywhere:
         unread = any(one.port is None for binds in balancers for one in binds)
-        return Way(default[0], prefix=ways[0].prefix) if unread else None
+        return ServiceEndpoint(default[0], prefix=ways[0].prefix) if unread else None
     places = {way: one for binds in reversed(found) for way, one in binds.items()}
 
-    def rank(way: Way) -> tuple[bool, ...]:
+    def rank(way: ServiceEndpoint) -> tuple[bool, ...]:
         bind = places[way]
-        misses_vip = bind.host not in (*EVERYWHERE, vip)
+        misses_vip = bind.host not in (*WILDCARD_HOSTS, vip)
         return bind.expects_proxy, bind.requires_certificate, misses_vip, way.tls, way.port not in default
 
     best = min(everywhere, key=rank)

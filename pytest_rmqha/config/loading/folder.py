@@ -13,8 +13,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.config.loading.member_files import layered, select_member_files
-from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE, files_below
+from pytest_rmqha.config.loading.member_files import load_member_files, select_member_files
+from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE, list_files
 from pytest_rmqha.config.source.config_file import (
     BALANCER_TARGETS,
     DROP_INS,
@@ -31,22 +31,22 @@ MAX_MEMBERS = 30
 NOT_CONFIGURATION = re.compile(r"\..*|README.*|LICEN[CS]E.*|.*\.md", re.IGNORECASE)
 
 
-def digests(files: Iterable[ConfigFile]) -> dict[str, str]:
+def compute_digests(files: Iterable[ConfigFile]) -> dict[str, str]:
     """Return the SHA-256 of a member's files by name, or by container path where names collide."""
     known = list(files)
     names = Counter(file.name for file in known)
     return {file.name if names[file.name] == 1 else file.target: file.sha256 for file in known}
 
 
-def configuration_in(folder: Path) -> list[Path]:
+def list_config_files(folder: Path) -> list[Path]:
     """Return all files in and below the folder, except hidden files and documentation."""
-    return [path for path in files_below(folder).values() if not NOT_CONFIGURATION.fullmatch(path.name)]
+    return [path for path in list_files(folder).values() if not NOT_CONFIGURATION.fullmatch(path.name)]
 
 
-def unread(folder: Path) -> list[Path]:
+def find_unused_files(folder: Path) -> list[Path]:
     """Return the files that no member of any topology would read, and that would therefore go untested."""
-    files = files_below(folder)
-    left = {*configuration_in(folder)} - {folder / TOPOLOGY_FILE} - {*_list_used_files(folder, files)}
+    files = list_files(folder)
+    left = {*list_config_files(folder)} - {folder / TOPOLOGY_FILE} - {*_list_used_files(folder, files)}
     places = sorted({path.relative_to(folder).parts[0] for path in left if path.parent != folder})
     for place in places[:MAX_MEMBERS]:  # a sub-folder may belong to a member
         left -= {*_list_used_files(folder, files, place)}
@@ -70,12 +70,12 @@ def check_folder(folder: Path, topology: Topology) -> None:
     owners = _map_member_folders(folder, topology)
     files = load_members(topology, [folder], None)
     read = {file.origin for member_files in files.values() for file in member_files}
-    below, names = files_below(folder), _list_member_names(topology)
+    below, names = list_files(folder), _list_member_names(topology)
     used = read.union(_list_used_files(folder, below, members=names))
     _reject_unused_folders(folder, topology, {*owners.values()}, used)
     for member, place in ((m, owners[m.service]) for m in topology.members if m.service in owners):
         role = "broker" if member in topology.brokers else "balancer"
-        unused = [path for path in configuration_in(place) if path not in read]
+        unused = [path for path in list_config_files(place) if path not in read]
         if unused:
             raise UserInputError(
                 f"configuration {folder}",
@@ -107,7 +107,7 @@ def _reject_unused_folders(folder: Path, topology: Topology, owned: Collection[P
     hosts = (m.service if m.service == m.hostname else f"{m.service} ({m.hostname})" for m in topology.members)
     members = ", ".join(hosts)
     for place in (place for place in _list_folders(folder) if place not in owned):
-        unused = [path for path in configuration_in(place) if path not in read]
+        unused = [path for path in list_config_files(place) if path not in read]
         if unused:
             is_read = any(path.is_relative_to(place) for path in read)
             raise UserInputError(
@@ -158,6 +158,6 @@ def load_members(topology: Topology, folders: Sequence[Path], own: Path | None) 
     found: dict[str, list[ConfigFile]] = {}
     for member, role in roles:
         known = {"HOSTNAME": member.hostname, **dict(member.environment)}
-        files = layered(folders, member.service, role, member.hostname, own, names, known).values()
+        files = load_member_files(folders, member.service, role, member.hostname, own, names, known).values()
         found[member.service] = MemberFiles(files, member.hostname.partition(".")[0], member.address, known)
     return found

@@ -8,8 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from pytest_rmqha.config.haproxy.parser import Section, sections_in
-from pytest_rmqha.config.source.config_file import ConfigFile, haproxy_texts
+from pytest_rmqha.config.haproxy.parser import Section, read_sections
+from pytest_rmqha.config.source.config_file import ConfigFile, join_haproxy_configs
 
 _EXTRA_SUFFIXES = (".key", ".ocsp", ".issuer", ".sctl", ".rsa", ".ecdsa", ".dsa")
 """The suffixes that HAProxy tries beside ``crt FILE`` (HAProxy manual, ssl-load-extra-files)."""
@@ -40,8 +40,8 @@ def find_haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, st
     lists: set[str] = set()
     certificates: list[tuple[ConfigFile, int, str]] = []
     crt_base, drops_crt = "/", False
-    for cfg in haproxy_texts(files):
-        sections = sections_in(cfg, environment)
+    for cfg in join_haproxy_configs(files):
+        sections = read_sections(cfg, environment)
         global_sections = [section for section in sections if section.kind == "global"]
         workdir = _find_workdir(cfg, global_sections)
         drops_crt = any(section.stated("ssl-load-extra-del-ext") for section in global_sections)

@@ -7,8 +7,8 @@ from pathlib import Path, PurePosixPath
 
 from pytest_rmqha.config.keepalived.parser import find_expanded_paths
 from pytest_rmqha.config.loading.haproxy_paths import HaproxyPaths, expand_crt_list, find_haproxy_paths
-from pytest_rmqha.config.loading.tree import Tree, files_below
-from pytest_rmqha.config.rabbitmq.env_conf import env_conf_of
+from pytest_rmqha.config.loading.tree import Tree, list_files
+from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, DROP_INS, TARGETS, ConfigFile, read_file
 from pytest_rmqha.config.source.patterns import WILDCARD
 from pytest_rmqha.config.source.references import detect_language, find_references
@@ -18,7 +18,7 @@ SHARED = "conf.d"
 """RabbitMQ and keepalived both have a folder of this name."""
 
 
-def layered(
+def load_member_files(
     folders: Sequence[Path],
     member: str,
     role: str,
@@ -35,7 +35,7 @@ def layered(
     Broker settings in the user's folder ``own`` are never mixed with the reference's, which could hide slow failure
     detection or a missing setting. Other reference files fill gaps, but never satisfy a path in a user's file.
     """
-    listed = {folder: files_below(folder) for folder in folders}
+    listed = {folder: list_files(folder) for folder in folders}
     return select_member_files(listed, member, role, hostname, own, members, environment)
 
 
@@ -113,7 +113,7 @@ class _Collector:
         """Add the files of the next path that depends on parameters or variables. They may affect later paths."""
         files = list(self.found.values())
         is_broker = self.role == "broker"
-        paths = env_conf_of(files, self.environment).sourced if is_broker else find_expanded_paths(files, host)
+        paths = read_env_conf(files, self.environment).sourced if is_broker else find_expanded_paths(files, host)
         added = (self._add_path(path, self._is_user_supplied(file.origin)) for file, path in paths)
         return next(filter(None, added), [])
 

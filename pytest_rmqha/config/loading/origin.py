@@ -8,10 +8,10 @@ from pathlib import Path, PurePosixPath
 
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.haproxy.parser import SECONDS as SECONDS
-from pytest_rmqha.config.loading.member_files import layered
+from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
-from pytest_rmqha.config.rabbitmq.broker_settings import is_settings_file, settings_of
-from pytest_rmqha.config.source.config_file import TARGETS, ConfigFile, Export, named, read_file
+from pytest_rmqha.config.rabbitmq.broker_settings import is_settings_file, read_settings
+from pytest_rmqha.config.source.config_file import TARGETS, ConfigFile, Export, find_file, read_file
 from pytest_rmqha.topology import Topology
 
 Files = Sequence[ConfigFile]
@@ -20,7 +20,7 @@ MAX_SHOWN = 20
 LOAD_KEYS = ("load_definitions", "management.load_definitions", "definitions.local.path")
 
 
-def is_own(file: ConfigFile, folder: Path) -> bool:
+def is_user_supplied(file: ConfigFile, folder: Path) -> bool:
     return file.origin.is_relative_to(folder)
 
 
@@ -33,7 +33,7 @@ def describe_origins(folder: Path, files: Mapping[str, Files]) -> list[str]:
     for member, member_files in files.items():
         for file in member_files:
             sides = names.setdefault(file.name, ([], []))
-            side = sides[0 if is_own(file, folder) else 1]
+            side = sides[0 if is_user_supplied(file, folder) else 1]
             if member not in side:
                 side.append(member)
     yours = _format_files({name: user if default else [] for name, (user, default) in names.items() if user})
@@ -46,7 +46,7 @@ def describe_untested_files(own: Path, topology: Topology) -> list[str]:
     """Return a header line for the user's balancer files if the topology has no balancer."""
     if topology.balancers:
         return []
-    names = sorted(layered([own], "", "balancer").keys() & TARGETS["balancer"].keys())
+    names = sorted(load_member_files([own], "", "balancer").keys() & TARGETS["balancer"].keys())
     return [f"not tested: {', '.join(names)} (topology {topology.name} has no balancer)"] if names else []
 
 
@@ -54,11 +54,13 @@ def describe_omitted_files(folders: Sequence[Path], own: Path, files: Mapping[st
     """Return a header line for reference files that are omitted although the user has no file of that name."""
     reference = [folder for folder in folders if folder != own]
     found = []
-    customised = [broker for broker in files.values() if any(is_own(f, own) and is_settings_file(f) for f in broker)]
+    customised = [
+        broker for broker in files.values() if any(is_user_supplied(f, own) and is_settings_file(f) for f in broker)
+    ]
     reasons = {CONF: "your settings are in other files", ADVANCED: "used only with the reference rabbitmq.conf"}
     for name, reason in reasons.items():
         is_shipped = any((folder / name).is_file() for folder in reference)
-        if is_shipped and any(named(broker, name) is None for broker in customised):
+        if is_shipped and any(find_file(broker, name) is None for broker in customised):
             found.append(f"{name} ({reason})")
     if topology_to_import(reference, None, []) is not None and topology_to_import(folders, own, files.values()) is None:
         found.append(f"{TOPOLOGY_FILE} (used only with the reference definitions)")
@@ -77,12 +79,12 @@ def defer_export(brokers: Sequence[list[ConfigFile]], own: Path) -> None:
     The reference's rabbitmq.conf then loses its ``load_definitions``: the first broker would import the file alone, and leave
     each quorum queue with one member.
     """
-    loading = [[one for key, one in settings_of(files).values.items() if key in LOAD_KEYS] for files in brokers]
-    if any(is_own(setting.file, own) for settings in loading for setting in settings):
+    loading = [[one for key, one in read_settings(files).values.items() if key in LOAD_KEYS] for files in brokers]
+    if any(is_user_supplied(setting.file, own) for settings in loading for setting in settings):
         return
     for files, settings in zip(brokers, loading, strict=True):
         found = next((file for file in files if file.target == TARGETS["broker"]["definitions.json"]), None)
-        if found is None or not is_own(found, own):
+        if found is None or not is_user_supplied(found, own):
             continue
         files[files.index(found)] = Export(found.name, found.origin, found.target, found.content, found.mode)
         for setting in settings:
@@ -91,17 +93,17 @@ def defer_export(brokers: Sequence[list[ConfigFile]], own: Path) -> None:
             files[files.index(setting.file)] = replace(setting.file, content=b"".join(lines))
 
 
-def imported_definitions(files: Files) -> list[ConfigFile]:
+def find_imported_definitions(files: Files) -> list[ConfigFile]:
     """Return the definitions among a broker's files that reach the cluster, at boot or as an export."""
-    return boot_definitions(files) or [file for file in files if isinstance(file, Export)]
+    return find_boot_definitions(files) or [file for file in files if isinstance(file, Export)]
 
 
-def boot_definitions(files: Files) -> list[ConfigFile]:
+def find_boot_definitions(files: Files) -> list[ConfigFile]:
     """Return the definitions that a broker imports at boot: one file, or a folder's files in name order.
 
     See rabbit_definitions_import_local_filesystem.erl.
     """
-    values = settings_of(files).values
+    values = read_settings(files).values
     for place in (PurePosixPath(values[key].value) for key in LOAD_KEYS if key in values):
         found = [file for file in files if place in (PurePosixPath(file.target), PurePosixPath(file.target).parent)]
         if found:
@@ -111,7 +113,7 @@ def boot_definitions(files: Files) -> list[ConfigFile]:
 
 def loaded_definitions(files: Files) -> ConfigFile | None:
     """Return the first definitions file that a broker imports at boot, or None."""
-    return next(iter(boot_definitions(files)), None)
+    return next(iter(find_boot_definitions(files)), None)
 
 
 def topology_to_import(folders: Sequence[Path], own: Path | None, brokers: Iterable[Files]) -> Path | None:
@@ -124,12 +126,12 @@ def topology_to_import(folders: Sequence[Path], own: Path | None, brokers: Itera
         return own / TOPOLOGY_FILE
     if own is not None:
         loaded = [loaded_definitions(files) for files in brokers]
-        if any(file is None or is_own(file, own) for file in loaded):
+        if any(file is None or is_user_supplied(file, own) for file in loaded):
             return None
     found = [folder / TOPOLOGY_FILE for folder in folders if (folder / TOPOLOGY_FILE).is_file()]
     return found[-1] if found else None
 
 
-def imported_file(folders: Sequence[Path], own: Path | None, brokers: Iterable[Files]) -> ConfigFile | None:
+def read_topology_to_import(folders: Sequence[Path], own: Path | None, brokers: Iterable[Files]) -> ConfigFile | None:
     path = topology_to_import(folders, own, brokers)
     return read_file(path, "") if path is not None else None

@@ -14,12 +14,12 @@ from pytest_rmqha.config.rabbitmq.erlang_settings import parse_erlang_settings
 from pytest_rmqha.config.rabbitmq.erlang_terms import ErlangSyntaxError
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.references import VALUE_IN_A_FILE, resolve_path
-from pytest_rmqha.masking.words import stated_in, stated_under
+from pytest_rmqha.masking.words import find_secrets, find_secrets_in_data
 
 _KEY_BODY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----(.*?)-----END", re.DOTALL)
 
 
-def passwords_of(files: Iterable[ConfigFile]) -> frozenset[str]:
+def extract_secrets(files: Iterable[ConfigFile]) -> frozenset[str]:
     """Return the secrets outside comments, the lines of private keys, and the content of files that hold a secret."""
     known = set(files)
     found = {(file, password) for file in known for password in _extract_from_file(file)}
@@ -36,20 +36,20 @@ def _scan_file(file: ConfigFile) -> Iterator[str]:
     lines = [line for line in file.lines if not line.lstrip().startswith(("#", "%", "!"))]
     text = "\n".join(lines)
     for line in lines:
-        yield from stated_in(line)
+        yield from find_secrets(line)
     for filled in read([file]).lines:  # auth_pass $SECRET: the value is in a parameter
-        yield from stated_in(filled.text)
+        yield from find_secrets(filled.text)
     for body in _KEY_BODY.findall(text):
         yield from (line.strip() for line in body.splitlines())
     if file.name == ".erlang.cookie":
         yield text.strip()
     suffix = PurePosixPath(file.name).suffix
     if suffix == ".config":  # a term may continue on the next line
-        yield from stated_in(" ".join(line.strip() for _, line in file.bare_lines))
+        yield from find_secrets(" ".join(line.strip() for _, line in file.bare_lines))
         with contextlib.suppress(ErlangSyntaxError):
             for _, settings in parse_erlang_settings(file.text):
                 for key, value, _ in settings:
-                    yield from stated_in(f"{key} = {value}")
+                    yield from find_secrets(f"{key} = {value}")
     if suffix == ".json":  # also the values with escapes decoded
         with contextlib.suppress(ValueError, RecursionError):
-            yield from stated_under(json.loads(text))
+            yield from find_secrets_in_data(json.loads(text))

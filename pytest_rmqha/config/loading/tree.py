@@ -24,7 +24,7 @@ PROGRAM_FOLDERS = frozenset(str(PurePosixPath(path).parent) for known in TARGETS
 _NEVER_BY_PATTERN = {TOPOLOGY_FILE, *(name for known in TARGETS.values() for name in known)}
 
 
-def files_below(folder: Path) -> dict[str, Path]:
+def list_files(folder: Path) -> dict[str, Path]:
     """Return the non-hidden files by relative path, including broken links, which are reported when they are read.
 
     Raise UserInputError if the folder is too large or too deep, as with a link loop.

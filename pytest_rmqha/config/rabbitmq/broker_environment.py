@@ -11,8 +11,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.config.rabbitmq.env_conf import Assignment, env_conf_of
-from pytest_rmqha.config.source.config_file import ConfigFile, member_of
+from pytest_rmqha.config.rabbitmq.env_conf import Assignment, read_env_conf
+from pytest_rmqha.config.source.config_file import ConfigFile, get_member
 from pytest_rmqha.config.source.shell_words import LITERAL
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import Topology
@@ -41,9 +41,9 @@ _FULL_HOSTNAME = re.compile(
 )
 
 
-def node_name(files: Sequence[ConfigFile], hostname: str, environment: Mapping[str, str]) -> str:
+def resolve_node_name(files: Sequence[ConfigFile], hostname: str, environment: Mapping[str, str]) -> str:
     """Return ``NAME@HOST``. Raise UserInputError if the name needs a shell to evaluate, or cannot join a cluster."""
-    is_long = variable_of("USE_LONGNAME", files, environment)[0].strip().lower() in YES
+    is_long = get_variable("USE_LONGNAME", files, environment)[0].strip().lower() in YES
     host = hostname if is_long else hostname.partition(".")[0]
     value, place = _get_raw_variable("NODENAME", files, environment)
     name = _FULL_HOSTNAME.sub(hostname, _SHORT_HOSTNAME.sub(hostname.partition(".")[0], value))
@@ -69,12 +69,12 @@ def _validate_name_form(name: str, is_long: bool, place: str) -> None:
         raise UserInputError(f"node name from {place}", name, expected, remedy)
 
 
-def node_names(topology: Topology, files: Mapping[str, Sequence[ConfigFile]]) -> dict[str, str]:
+def resolve_node_names(topology: Topology, files: Mapping[str, Sequence[ConfigFile]]) -> dict[str, str]:
     """Return the node name of each broker, by service."""
-    return {b.service: node_name(files[b.service], b.hostname, dict(b.environment)) for b in topology.brokers}
+    return {b.service: resolve_node_name(files[b.service], b.hostname, dict(b.environment)) for b in topology.brokers}
 
 
-def refuse_same_node(names: Mapping[str, str]) -> None:
+def reject_duplicate_node_names(names: Mapping[str, str]) -> None:
     """Raise UserInputError if two services have the same node name."""
     taken: dict[str, str] = {}
     for service, name in names.items():
@@ -98,9 +98,9 @@ class Variables(ConfigFile):
 
 def read_compose_arguments(files: Sequence[ConfigFile]) -> ConfigFile | None:
     """Return the Erlang arguments from the Compose file that rabbitmq-env.conf does not override, as a virtual file."""
-    made = env_conf_of(files, member_of(files).environment).made
+    made = read_env_conf(files, get_member(files).environment).made
     replaced = {one.name for one in made if one.value == one.added}
-    given = {name: text for name, text in member_of(files).environment.items() if ARGUMENTS.fullmatch(name) and text}
+    given = {name: text for name, text in get_member(files).environment.items() if ARGUMENTS.fullmatch(name) and text}
     lines = [f"{name}={' '.join(text.split())}" for name, text in given.items() if name not in replaced]
     return _make_virtual_file(lines) if lines else None
 
@@ -109,7 +109,7 @@ def _make_virtual_file(lines: Sequence[str]) -> Variables:
     return Variables("environment", Path("the Compose file's environment"), "", "\n".join(lines).encode(), 0o644)
 
 
-def variable_of(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> tuple[str, str]:
+def get_variable(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> tuple[str, str]:
     """Return a variable's effective value and where it is set. Both are empty if it is unset."""
     text, place = _get_raw_variable(name, files, environment)
     return text.replace(LITERAL, "$"), place
@@ -128,20 +128,20 @@ def find_effective_assignment(
     name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]
 ) -> Assignment | None:
     """Return the effective assignment of a variable. ``name`` has no ``RABBITMQ_`` prefix."""
-    last, text = env_conf_of(files, environment).last, environment.get(PREFIX + name, "")
+    last, text = read_env_conf(files, environment).last, environment.get(PREFIX + name, "")
     given = Assignment(PREFIX + name, text, text, _make_virtual_file([f"{PREFIX}{name}={text}"]), 1)
     return next((one for one in (last.get(PREFIX + name), given, last.get(name)) if one and one.value), None)
 
 
 def may_be_set(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> bool:
     """Return whether a variable is set, even if only under a condition that needs a shell to evaluate."""
-    conditional = {one.name.removeprefix(PREFIX) for one in env_conf_of(files, environment).conditional}
+    conditional = {one.name.removeprefix(PREFIX) for one in read_env_conf(files, environment).conditional}
     return name in conditional or find_effective_assignment(name, files, environment) is not None
 
 
 def find_unevaluated(files: Sequence[ConfigFile]) -> Iterator[tuple[ConfigFile, int, str]]:
     """Yield (file, line, reason) for relevant values that need a shell. Node names are validated separately."""
-    conf = env_conf_of(files, member_of(files).environment)
+    conf = read_env_conf(files, get_member(files).environment)
     yield from conf.unread
     for one in filter(_is_relevant, conf.conditional):
         yield one.file, one.line, f"cannot determine without a shell whether {one.name} is set; assuming it is not"

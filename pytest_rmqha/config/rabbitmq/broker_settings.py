@@ -14,11 +14,11 @@ from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
 from pytest_rmqha.config.rabbitmq.broker_environment import PREFIX, find_effective_assignment, read_compose_arguments
-from pytest_rmqha.config.rabbitmq.env_conf import env_conf_of
+from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
 from pytest_rmqha.config.rabbitmq.erlang_settings import get_erlang_variable, parse_erlang_settings
 from pytest_rmqha.config.rabbitmq.erlang_terms import ErlangSyntaxError
 from pytest_rmqha.config.rabbitmq.rabbitmq_conf import parse_settings
-from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, is_drop_in, member_of, named
+from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, find_file, get_member, is_drop_in
 from pytest_rmqha.config.source.patterns import matches
 from pytest_rmqha.config.source.references import (
     CUTTLEFISH_INCLUDE,
@@ -140,7 +140,7 @@ def _parse_arguments(files: MemberFiles) -> Iterator[Setting]:
     given = read_compose_arguments(files)
     texts = [(given, number, line) for number, line in enumerate(given.lines, 1)] if given else []
     taken = {line.partition("=")[0].removeprefix(PREFIX) for _, _, line in texts}
-    made = [one for one in env_conf_of(files, files.environment).made if "CTL_ERL_ARGS" not in one.name]
+    made = [one for one in read_env_conf(files, files.environment).made if "CTL_ERL_ARGS" not in one.name]
     texts += [(one.file, one.line, one.added) for one in made if one.name not in taken]
     for file, number, line in texts:
         for application, arguments in _ARGUMENTS.findall(line.replace('\\"', '"')):
@@ -167,9 +167,9 @@ def is_settings_file(file: ConfigFile) -> bool:
     return file.name in ("rabbitmq.conf", "rabbitmq.config") or is_drop_in(file, "broker")
 
 
-def settings_of(files: Sequence[ConfigFile]) -> Settings:
+def read_settings(files: Sequence[ConfigFile]) -> Settings:
     """Return the effective settings of one broker. The result is cached."""
-    return _read_settings(tuple(files), tuple(member_of(files).environment.items()))
+    return _read_settings(tuple(files), tuple(get_member(files).environment.items()))
 
 
 @lru_cache(maxsize=CACHE_SIZE)
@@ -177,13 +177,13 @@ def _read_settings(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, st
     files = MemberFiles(own, environment=dict(environment))
     arguments = {one.key: one for one in _parse_arguments(files)}
     reading = _Reader(files, values=dict(arguments))
-    classic = named(files, "rabbitmq.config")
-    main = None if classic else named(files, "rabbitmq.conf")
+    classic = find_file(files, "rabbitmq.config")
+    main = None if classic else find_file(files, "rabbitmq.conf")
     drop_ins = sorted((file for file in files if is_drop_in(file, "broker")), key=lambda file: file.target)
     for file in (*([main] if main else []), *drop_ins):
         reading.read_conf(file)
     reading.expand_references(files.environment)
-    if terms := classic or named(files, "advanced.config"):
+    if terms := classic or find_file(files, "advanced.config"):
         reading.read_terms(terms)
     if not any(key.startswith("listeners.tcp") for key in reading.values) and (one := _find_variable_listener(files)):
         reading.values[one.key] = arguments[one.key] = one

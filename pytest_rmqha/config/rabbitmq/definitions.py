@@ -17,9 +17,9 @@ from functools import cached_property, lru_cache
 from typing import Any
 
 from pytest_rmqha.config.source.config_file import ConfigFile, convert_to_utf8
-from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, about
+from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, make_finding
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
-from pytest_rmqha.expectations.line import numbered
+from pytest_rmqha.expectations.line import parse_version
 
 STRICT_JSON_SINCE, ACCEPTS_BOM_SINCE = (3, 11), (4, 3)
 SOURCE = "rabbit_json.erl"
@@ -36,22 +36,22 @@ Keys = dict[str, int]
 """The line of each key in an entry, including nested keys. The empty key marks the start of the entry."""
 
 
-def parsed(file: ConfigFile) -> Any:
+def parse_definitions(file: ConfigFile) -> Any:
     """Parse the file as the most lenient RabbitMQ does. Raise ValueError if no version accepts it."""
-    return from_text(convert_to_utf8(file.content).decode(errors="replace"))
+    return parse_lenient_json(convert_to_utf8(file.content).decode(errors="replace"))
 
 
-def from_text(text: str) -> Any:
+def parse_lenient_json(text: str) -> Any:
     try:
         return json.loads(text)
     except ValueError:
         return json.loads(_normalise_like_jsx(text), strict=False)
 
 
-def definitions_of(file: ConfigFile) -> Mapping[str, list[Mapping[str, Any]]]:
+def read_definitions(file: ConfigFile) -> Mapping[str, list[Mapping[str, Any]]]:
     """Return the sections of a definitions file as lists of objects, or nothing if the file is malformed."""
     try:
-        body = parsed(file)
+        body = parse_definitions(file)
     except ValueError:
         return {}
     if not isinstance(body, dict):
@@ -61,31 +61,31 @@ def definitions_of(file: ConfigFile) -> Mapping[str, list[Mapping[str, Any]]]:
 
 def check_json(file: ConfigFile, series: str) -> Iterator[Finding]:
     """Report encoding and JSON problems for a release series. An unknown series is treated as a recent one."""
-    is_lenient = () < numbered(series) < STRICT_JSON_SINCE
+    is_lenient = () < parse_version(series) < STRICT_JSON_SINCE
     severity = WARNING if is_lenient else ERROR
     note = "RabbitMQ up to 3.10 still imports it, but 3.11 and later do not"
     encoding = json.detect_encoding(file.content)
     if encoding not in ("utf-8", "utf-8-sig"):
         text = f"the file is encoded in {encoding.upper()}, but RabbitMQ reads only UTF-8; save it as UTF-8"
-        yield about(file, 1, text, SOURCE, ERROR)
+        yield make_finding(file, 1, text, SOURCE, ERROR)
         return
-    if encoding == "utf-8-sig" and () < numbered(series) < ACCEPTS_BOM_SINCE:
+    if encoding == "utf-8-sig" and () < parse_version(series) < ACCEPTS_BOM_SINCE:
         text = "begins with a byte order mark (BOM), which RabbitMQ 3.11 to 4.2.4 reject; save it as UTF-8 without BOM"
-        yield about(file, 1, text, SOURCE, WARNING if numbered(series) == (4, 2) else severity)
+        yield make_finding(file, 1, text, SOURCE, WARNING if parse_version(series) == (4, 2) else severity)
     try:
         file.content.decode()
     except UnicodeDecodeError as error:
         at = file.content.count(b"\n", 0, error.start) + 1
         reason = f"invalid UTF-8: {error.reason} at byte {error.start}"
         text = f"{reason}; RabbitMQ up to 3.10 substitutes �, and later versions reject the file"
-        yield about(file, at, text, SOURCE, severity)
+        yield make_finding(file, at, text, SOURCE, severity)
     text = convert_to_utf8(file.content).decode(errors="replace")
     try:
         json.loads(text)
     except json.JSONDecodeError as error:
         is_read = is_lenient and _is_json(_normalise_like_jsx(text))
         reason = f"invalid JSON: {error.msg} (column {error.colno})" + (f"; {note}" if is_read else "")
-        yield about(file, error.lineno, reason, SOURCE if is_read else "JSON", WARNING if is_read else ERROR)
+        yield make_finding(file, error.lineno, reason, SOURCE if is_read else "JSON", WARNING if is_read else ERROR)
 
 
 def _normalise_like_jsx(text: str) -> str:
@@ -103,7 +103,7 @@ def _is_json(text: str) -> bool:
     return True
 
 
-def line_of(file: ConfigFile, section: str, entry: Mapping[str, Any], key: str = "name") -> int:
+def find_entry_line(file: ConfigFile, section: str, entry: Mapping[str, Any], key: str = "name") -> int:
     """Return the line of the entry's key, or else of the entry's start, or 0 if the entry is not in the file."""
     keys = _index_entries(file).get((section, json.dumps(entry)), {})
     return keys.get(key, keys.get("", 0))
@@ -114,7 +114,7 @@ def _index_entries(file: ConfigFile) -> Mapping[tuple[str, str], Keys]:
     found = _scan_sections("\n".join(file.lines))
     return {
         (section, json.dumps(entry)): keys
-        for section, entries in definitions_of(file).items()
+        for section, entries in read_definitions(file).items()
         for entry, keys in zip(entries, found.get(section, ()), strict=False)
     }
 
@@ -143,7 +143,7 @@ def _scan_sections(text: str) -> Mapping[str, list[Keys]]:
 
 
 @dataclass(frozen=True)
-class Defined:
+class Definitions:
     """A stack's definitions. ``bodies`` has the sections of each file; ``usual_type`` is the default queue type."""
 
     bodies: Sequence[Mapping[str, list[Entry]]]
@@ -164,8 +164,8 @@ class Defined:
         types = [(queue, default.get(str(queue.get("vhost"))) or self.usual_type) for queue in self.every("queues")]
         queues = [queue for queue, default_type in types if _is_classic(queue, default_type)]
         policies = [policy for policy in self.policies if applies_to_queues(policy)]
-        reached = [(queue, next((p for p in policies if reaches(p, queue)), None)) for queue in queues]
-        return [(q, p) for q, p in reached if p is None or not mirrors(p)] if types else None
+        reached = [(queue, next((p for p in policies if matches_queue(p, queue)), None)) for queue in queues]
+        return [(q, p) for q, p in reached if p is None or not is_mirroring_policy(p)] if types else None
 
     def policies_with(self, key: str, value: object) -> list[Entry]:
         """Return the policies with this value. Operator policies are parameters, so they are not included."""
@@ -176,7 +176,7 @@ def applies_to_queues(policy: Entry) -> bool:
     return policy.get("apply-to", "all") in ("all", "queues", "classic_queues")
 
 
-def reaches(policy: Entry, queue: Entry) -> bool:
+def matches_queue(policy: Entry, queue: Entry) -> bool:
     """Return whether the policy matches the queue. A pattern that cannot be compiled is assumed to match."""
     if policy.get("vhost") != queue.get("vhost"):
         return False
@@ -184,7 +184,7 @@ def reaches(policy: Entry, queue: Entry) -> bool:
     return pattern is None or pattern.search(str(queue.get("name"))) is not None
 
 
-def mirrors(policy: Entry) -> bool:
+def is_mirroring_policy(policy: Entry) -> bool:
     definition = policy.get("definition")
     return isinstance(definition, dict) and "ha-mode" in definition
 

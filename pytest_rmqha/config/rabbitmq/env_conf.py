@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from pytest_rmqha.config.source.config_file import ConfigFile, named
+from pytest_rmqha.config.source.config_file import ConfigFile, find_file
 from pytest_rmqha.config.source.shell_words import join_logical_lines, split_commands
 
 _ASSIGNS = re.compile(r"([A-Za-z_]\w*)=(.*)", re.DOTALL)
@@ -51,10 +51,10 @@ class EnvConf:
         return {one.name: one for one in self.made}
 
 
-def env_conf_of(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> EnvConf:
+def read_env_conf(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> EnvConf:
     """Read one broker's rabbitmq-env.conf, given the variables of its container."""
     reader = _Reader({file.target: file for file in files}, dict(environment))
-    if conf := named(files, "rabbitmq-env.conf"):
+    if conf := find_file(files, "rabbitmq-env.conf"):
         reader.read(conf)
     return reader.found
 

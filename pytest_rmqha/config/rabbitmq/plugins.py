@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pytest_rmqha.config.rabbitmq.broker_environment import variable_of
+from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.config.rabbitmq.erlang_terms import LIST, ErlangSyntaxError, parse_terms
-from pytest_rmqha.config.source.config_file import ConfigFile, member_of, named
+from pytest_rmqha.config.source.config_file import ConfigFile, find_file, get_member
 from pytest_rmqha.errors import UserInputError
 
 WITH_MANAGEMENT = {
@@ -20,12 +20,12 @@ WITH_MANAGEMENT = {
 """The management plugin and the plugins that depend on it (DEPS in their Makefiles)."""
 
 
-def refuse_without_management(files: Sequence[ConfigFile]) -> None:
+def require_management_plugin(files: Sequence[ConfigFile]) -> None:
     """Raise UserInputError if the management plugin is disabled. Syntax errors are left to the broker's own check."""
-    value, place = variable_of("ENABLED_PLUGINS", files, member_of(files).environment)
+    value, place = get_variable("ENABLED_PLUGINS", files, get_member(files).environment)
     plugins = {name.strip() for name in value.split(",")}
     if not value:
-        file = named(files, "enabled_plugins")
+        file = find_file(files, "enabled_plugins")
         try:
             found = parse_terms(file.text) if file else []
         except ErlangSyntaxError:

@@ -36,7 +36,7 @@ def get_comment_stripper(name: str) -> Callable[[str], str]:
     return partial(_cut, _ERLANG if path.suffix == ".config" or path.name == "enabled_plugins" else _SHELL)
 
 
-def without_comment(name: str, line: str) -> str:
+def strip_comment(name: str, line: str) -> str:
     return get_comment_stripper(name)(line)
 
 

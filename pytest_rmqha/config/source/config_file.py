@@ -109,7 +109,7 @@ class MemberFiles(list[ConfigFile]):
         self.host, self.address, self.environment = host, address, environment or {}
 
 
-def member_of(files: Sequence[ConfigFile]) -> MemberFiles:
+def get_member(files: Sequence[ConfigFile]) -> MemberFiles:
     """Return the files as ``MemberFiles``. A plain sequence gets no host, address or variables."""
     return files if isinstance(files, MemberFiles) else MemberFiles(files)
 
@@ -139,13 +139,13 @@ def read_file(path: Path, target: str) -> ConfigFile:
     return ConfigFile(path.name, path, target, content, 0o755 if path.stat().st_mode & 0o100 else 0o644)
 
 
-def named(files: Sequence[ConfigFile], name: str) -> ConfigFile | None:
+def find_file(files: Sequence[ConfigFile], name: str) -> ConfigFile | None:
     """Return the file of this name, preferring the one at the standard path."""
     usual = next((targets[name] for targets in TARGETS.values() if name in targets), "")
     return min((file for file in files if file.name == name), key=lambda file: file.target != usual, default=None)
 
 
-def haproxy_texts(files: Sequence[ConfigFile]) -> list[ConfigFile]:
+def join_haproxy_configs(files: Sequence[ConfigFile]) -> list[ConfigFile]:
     """Return one text per haproxy.cfg in ``files``, joined with the drop-in files that follow it.
 
     Defaults carry over from one file to the next (``curr_defproxy`` in HAProxy's src/cfgparse-listen.c).
@@ -164,12 +164,12 @@ def is_drop_in(file: ConfigFile, role: str) -> bool:
     return file.target.startswith(f"{folder}/") and file.target.endswith(ending)
 
 
-def haproxy_text(files: Sequence[ConfigFile]) -> ConfigFile | None:
+def find_haproxy_config(files: Sequence[ConfigFile]) -> ConfigFile | None:
     """Return one balancer's haproxy.cfg, joined with its drop-in files."""
-    return next(iter(haproxy_texts(files)), None)
+    return next(iter(join_haproxy_configs(files)), None)
 
 
-def further_files(files: Sequence[ConfigFile]) -> list[str]:
+def build_drop_in_options(files: Sequence[ConfigFile]) -> list[str]:
     """Return the options that make HAProxy read the balancer's drop-in folder, if it has one."""
     folder = DROP_INS["balancer"].rpartition("/")[0]
     return ["-f", folder] if any(is_drop_in(file, "balancer") for file in files) else []

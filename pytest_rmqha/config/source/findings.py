@@ -36,16 +36,16 @@ class Finding:
         return f"{self.place}: {self.severity}: {clean(self.text)}" + (f" [{self.source}]" if self.source else "")
 
 
-def about(file: ConfigFile, line: int, text: str, source: str, severity: str = WARNING) -> Finding:
+def make_finding(file: ConfigFile, line: int, text: str, source: str, severity: str = WARNING) -> Finding:
     its, number = file.place(line)
     return Finding(str(its.origin), number, severity, text, source)
 
 
-def errors(findings: Iterable[Finding]) -> list[Finding]:
+def select_errors(findings: Iterable[Finding]) -> list[Finding]:
     return [finding for finding in findings if finding.severity == ERROR]
 
 
-def lines(findings: Sequence[Finding], most: int = MOST) -> list[str]:
+def format_findings(findings: Sequence[Finding], most: int = MOST) -> list[str]:
     """Format up to ``most`` distinct findings: errors first, then unchecked items, then warnings."""
     order = (ERROR, UNCHECKED, WARNING)
     shown = [str(f) for f in sorted(dict.fromkeys(findings), key=lambda f: (order.index(f.severity), f.file, f.line))]
@@ -54,11 +54,11 @@ def lines(findings: Sequence[Finding], most: int = MOST) -> list[str]:
 
 def refuse(findings: Sequence[Finding]) -> None:
     """Raise UserInputError with all findings if any of them is an error."""
-    if wrong := errors(findings):
+    if wrong := select_errors(findings):
         error = UserInputError(
             "configuration",
             f"{len(wrong)} {'error' if len(wrong) == 1 else 'errors'} before anything was started:\n  "
-            + "\n  ".join(lines(findings, most=200))
+            + "\n  ".join(format_findings(findings, most=200))
             + "\n",
             "files that RabbitMQ, HAProxy and keepalived accept",
             "correct the errors, and check the files again with 'rmqha config check'",

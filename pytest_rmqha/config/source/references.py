@@ -47,7 +47,7 @@ def find_paths(line: str) -> Iterator[str]:
     return (match[0].rstrip(".") for match in _PATH.finditer(line) if _NO_PATTERN.match(line, match.end()))
 
 
-def paths_wanted(files: Iterable[ConfigFile]) -> Iterator[tuple[ConfigFile, int, str]]:
+def find_required_paths(files: Iterable[ConfigFile]) -> Iterator[tuple[ConfigFile, int, str]]:
     """Yield (file, line number, path) for each path that a configuration file, not a script, needs at startup."""
     for file in files:
         if PurePosixPath(file.target).suffix in (".conf", ".cfg", ".config"):

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pytest_rmqha.expectations.scenarios import sentence
+from pytest_rmqha.expectations.scenarios import describe_test
 from pytest_rmqha.report.html.cover import ids_of
 from pytest_rmqha.report.html.markup import Html, join, table, tag
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.document import Document
-from pytest_rmqha.results.model import LeftOut
+from pytest_rmqha.results.model import Deselected
 
 REASONS: Mapping[str, str] = {
     "profile": "why_profile",
@@ -42,14 +42,14 @@ def not_tested(doc: Document) -> Html:
         reasons.setdefault(reason_in(words, one), []).extend(one.ids)
     rows: list[tuple[str, str]] = [(reason, ids_of(doc, tuple(ids))) for reason, ids in reasons.items()]
     if not_reached := doc.manifest.not_reached:
-        tests = join(tag("span", sentence(str(nodeid)), class_="id", lang="en") for nodeid in not_reached)
+        tests = join(tag("span", describe_test(str(nodeid)), class_="id", lang="en") for nodeid in not_reached)
         rows.insert(0, (words("why_not_reached"), tests))
     found = table([words("reason"), words("which")], rows, "reasons") if rows else tag("p", words("not_tested_none"))
     limits = tag("ul", [tag("li", words(key)) for key in ("limit_host", "limit_power")])
     return tag("section", tag("h2", words("not_tested")), found, tag("h3", words("limits")), limits)
 
 
-def reason_in(words: Words, one: LeftOut) -> str:
+def reason_in(words: Words, one: Deselected) -> str:
     key = REASONS.get(one.code)
     return words(key, needs=one.profile, part=one.shard, run=one.run) if key else one.reason
 

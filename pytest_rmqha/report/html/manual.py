@@ -8,7 +8,7 @@ from functools import cache
 from importlib import metadata
 from pathlib import Path
 
-from pytest_rmqha.adapters.commit import origin_of
+from pytest_rmqha.adapters.commit import read_origin
 
 ROOT = Path(__file__).resolve().parents[2]
 _SSH = re.compile(r"(?:ssh://)?[\w.-]+@([\w.-]+)[:/](?!\d+/)(.+)")
@@ -38,4 +38,4 @@ def _source() -> tuple[str, str]:
         noted = {}
     if commit := noted.get("vcs_info", {}).get("commit_id"):
         return repository_page(str(noted.get("url", ""))), str(commit)
-    return repository_page(origin_of(ROOT)), "HEAD"
+    return repository_page(read_origin(ROOT)), "HEAD"

@@ -15,7 +15,7 @@ from pytest_rmqha.results.compare.matrix import Column, Matrix
 from pytest_rmqha.results.compare.outcomes import BROKEN, KEPT, NOT_ASKED, NOT_JUDGED
 from pytest_rmqha.results.model import ACCEPTED
 from pytest_rmqha.runs.manifest import DOCUMENT
-from pytest_rmqha.waiting import shortened
+from pytest_rmqha.waiting import truncate
 
 TITLE, WORDS = "RabbitMQ high availability: promises by line", LANGUAGES["en"]
 STYLE = Path(__file__).with_name("matrix.css")
@@ -93,7 +93,7 @@ def _cell(column: Column, name: str, documents: Documents, place: Path) -> Html:
     if run is not None:
         anchor = f"#{name}" if answer.is_asked else ""
         mark = tag("a", mark, href=_link(documents[run.folder], place) + anchor)
-    return join([mark, tag("small", shortened(answer.reason, LONGEST))]) if answer.reason else mark
+    return join([mark, tag("small", truncate(answer.reason, LONGEST))]) if answer.reason else mark
 
 
 def _link(document: Path, place: Path) -> str:

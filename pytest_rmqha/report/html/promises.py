@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from difflib import SequenceMatcher
 
 from pytest_rmqha import catalogue
-from pytest_rmqha.expectations.scenarios import sentence
+from pytest_rmqha.expectations.scenarios import describe_test
 from pytest_rmqha.report.html.markup import Html, join, table, tag
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.document import Document
@@ -46,7 +46,7 @@ def _anchors(doc: Document, record: ScenarioRecord) -> list[Html]:
 def name_of(doc: Document, record: ScenarioRecord) -> Html:
     """Its ids with their titles, and the test's own sentence."""
     titles = [tag("p", tag("b", name), f" {doc.title(name)}") for name in record.ids]
-    said = sentence(record.nodeid)
+    said = describe_test(record.nodeid)
     if any(SequenceMatcher(None, doc.title(name), said).ratio() > ALIKE for name in record.ids):
         return join(titles)
     return join([*titles, tag("p", said, class_="sentence", lang="en")])

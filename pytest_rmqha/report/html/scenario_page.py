@@ -9,7 +9,7 @@ from base64 import b64encode
 from collections.abc import Mapping, Sequence
 
 from pytest_rmqha.catalogue import DEMONSTRATION
-from pytest_rmqha.expectations.scenarios import sentence
+from pytest_rmqha.expectations.scenarios import describe_test
 from pytest_rmqha.report.html import manual
 from pytest_rmqha.report.html.failures import done, happened
 from pytest_rmqha.report.html.markup import Html, join, tag
@@ -24,7 +24,7 @@ UNSAFE = "Something unsafe is done on purpose. What must be seen: "
 
 def title_of(record: ScenarioRecord) -> str:
     """Its ids and its question, as one line of the list."""
-    return f"{' '.join(record.ids)}: {sentence(record.nodeid)}"
+    return f"{' '.join(record.ids)}: {describe_test(record.nodeid)}"
 
 
 def page_of(
@@ -34,7 +34,7 @@ def page_of(
     asked = UNSAFE if record.kind == DEMONSTRATION else ASKED
     parts = [
         *(tag("p", _id(name), f" {titles.get(name, '')}") for name in record.ids),
-        tag("p", asked + sentence(record.nodeid)),
+        tag("p", asked + describe_test(record.nodeid)),
         _list("what_was_done", done(WORDS, faults)),
     ]
     if record.outcome not in SUCCESSFUL:

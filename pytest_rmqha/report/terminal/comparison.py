@@ -16,7 +16,7 @@ from pytest_rmqha.results.compare.matrix import Column, Matrix
 from pytest_rmqha.results.compare.outcomes import BROKEN, KEPT, NOT_ASKED, NOT_JUDGED
 from pytest_rmqha.results.compare.times import RULE, Time
 from pytest_rmqha.results.model import ACCEPTED
-from pytest_rmqha.waiting import shortened
+from pytest_rmqha.waiting import truncate
 
 LONGEST = 200
 MOST_LINES = 20
@@ -37,7 +37,7 @@ def format_comparison(found: Comparison) -> list[str]:
     )
     said = [f"before: {_run(found.before)}", f"now:    {_run(found.now)}"]
     for head, rows in sections:
-        if known := [shortened(sanitise(row), LONGEST) for row in rows]:
+        if known := [truncate(sanitise(row), LONGEST) for row in rows]:
             said += ["", f"{head}:", *(f"  {row}" for row in known)]
     if len(said) == 2:
         said += ["", "nothing has changed beyond noise"]
@@ -121,7 +121,7 @@ def format_matrix(matrix: Matrix) -> list[str]:
         f"{head:<{TITLE}}  {'  '.join(cell.ljust(width) for cell, width in zip(cells, widths, strict=True))}".rstrip()
         for head, cells in rows
     ]
-    said = [shortened(line, LONGEST_REASON) for column in columns for line in _reasons(column, matrix)]
+    said = [truncate(line, LONGEST_REASON) for column in columns for line in _reasons(column, matrix)]
     nowhere = [f"  {reason}: {' '.join(ids)}" for reason, ids in matrix.nowhere.items()]
     return [sanitise(line) for line in (*table, "", *said, *(["asked of no line:", *nowhere] if nowhere else []))]
 

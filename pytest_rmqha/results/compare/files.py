@@ -11,10 +11,10 @@ from itertools import islice
 from pathlib import Path
 
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.folder import digests
-from pytest_rmqha.config.source.comments import without_comment
+from pytest_rmqha.config.loading.folder import compute_digests
+from pytest_rmqha.config.source.comments import strip_comment
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.masking.words import veiled
+from pytest_rmqha.masking.words import redact
 from pytest_rmqha.results.model import FileChange, Manifest
 from pytest_rmqha.runs.saved_config import IMPORTED, masked, text_of
 
@@ -74,7 +74,7 @@ def _lines(name: str, text: str) -> list[str]:
     if name.endswith(".json"):
         with contextlib.suppress(ValueError):
             text = json.dumps(json.loads(text), indent=1, sort_keys=True, ensure_ascii=False)
-    lines = (veiled(without_comment(name, line)).rstrip() for line in text.splitlines())
+    lines = (redact(strip_comment(name, line)).rstrip() for line in text.splitlines())
     return [line for line in lines if line]
 
 
@@ -102,12 +102,12 @@ def _configuration_digests(files: Files) -> Sums:
 
 
 def _files(configuration: Configuration) -> Files:
-    """Return the files by member and by the name that ``digests`` gives them."""
+    """Return the files by member and by the name that ``compute_digests`` gives them."""
     members = dict(configuration.members)
     if configuration.imported is not None:
         members[IMPORTED] = [configuration.imported]
     return {
         (member, name): file
         for member, files in members.items()
-        for name, file in zip(digests(files), files, strict=True)
+        for name, file in zip(compute_digests(files), files, strict=True)
     }

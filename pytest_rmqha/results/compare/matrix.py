@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from pytest_rmqha import catalogue
-from pytest_rmqha.expectations.line import LINES, Line, numbered
+from pytest_rmqha.expectations.line import SERIES, Line, parse_version
 from pytest_rmqha.results.compare.comparison import RunFolder
 from pytest_rmqha.results.compare.outcomes import NOT_JUDGED, UNKNOWN, Answer, Ids, answers_of, ids_of
 from pytest_rmqha.results.model import Manifest
@@ -71,7 +71,7 @@ def matrix(runs: Sequence[RunFolder], missing: Mapping[str, str] | None = None) 
     known = ids_of(manifests)
     columns = [_column(group, known) for group in _grouped(runs)]
     columns += [Column(name, missing=why) for name, why in (missing or {}).items()]
-    columns.sort(key=lambda column: (numbered(column.name.partition(" ")[0]), column.name))
+    columns.sort(key=lambda column: (parse_version(column.name.partition(" ")[0]), column.name))
     ids = sorted({name for column in columns for name in column.answers}, key=catalogue.place)
     of_runs = [column for column in columns if column.runs]
     asked = tuple(name for name in ids if any(column.answer(name).is_asked for column in of_runs))
@@ -89,7 +89,7 @@ def matrix(runs: Sequence[RunFolder], missing: Mapping[str, str] | None = None) 
 def line_of(manifest: Manifest) -> str:
     """Return the name of the column, such as ``4.0 khepri`` or ``3.10``."""
     version, store = str(manifest.setting("version")), str(manifest.setting("store") or "")
-    return line_name(Line(version, store)) if version in LINES else version
+    return line_name(Line(version, store)) if version in SERIES else version
 
 
 def line_name(line: Line) -> str:

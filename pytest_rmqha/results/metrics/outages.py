@@ -9,7 +9,7 @@ from pytest_rmqha.results.metrics.phases import Outage
 from pytest_rmqha.results.model import FaultOutage, Phase
 
 
-def noted(outages: Sequence[Outage]) -> list[FaultOutage]:
+def to_fault_outages(outages: Sequence[Outage]) -> list[FaultOutage]:
     return [
         FaultOutage(
             fault=one.fault,

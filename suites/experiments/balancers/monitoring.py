@@ -41,8 +41,8 @@ from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
-DEALT = 24
-FAIR = DEALT // 6  # half of a broker's fair share
+NEW_CONNECTIONS = 24
+MINIMUM_SHARE = NEW_CONNECTIONS // 6  # half of a broker's fair share
 BEFORE, DEAD, BACK, MOVED, AFTER = "before", "a broker is dead", "the broker is back", "HAProxy is dead", "after"
 REPORTED_WITHIN = seconds(15)  # as long as V11 gives a balancer to mark a dead broker DOWN
 LONGEST_RAMP = 90.0
@@ -68,9 +68,9 @@ class MonitoringResult:
     victim: str
     victims_node: str
     cluster_names: frozenset[str]
-    struck_holder: str
+    old_holder: str
     new_holder: str
-    looks: dict[str, Snapshot]
+    snapshots: dict[str, Snapshot]
     shares: dict[str, dict[str, int]]  # step -> node name -> new connections that it received
     lasting: dict[str, int]  # node name -> connections from before the kill, counted after the restart
     notified: dict[str, tuple[Notice, ...]]
@@ -177,13 +177,13 @@ def _await_pages(stage: Stage, balancers: Sequence[Balancer]) -> tuple[Pages, di
 
     return poll_until(
         ask,
-        lambda seen: all(page == told(seen[1]) for page in seen[0].values()),
+        lambda seen: all(page == expected_page(seen[1]) for page in seen[0].values()),
         what="the statistics pages to show the state of each broker",
         within=REPORTED_WITHIN,
     )
 
 
-def told(serving: dict[str, bool]) -> dict[str, frozenset[str]]:
+def expected_page(serving: dict[str, bool]) -> dict[str, frozenset[str]]:
     """Return the states that a statistics page should show for these brokers."""
     return {broker: frozenset({"UP" if serves else "DOWN"}) for broker, serves in serving.items()}
 
@@ -200,12 +200,12 @@ def _serves(node: Node) -> bool:
 
 def _open_connections(stage: Stage, workload: Workload, when: str) -> dict[str, int]:
     """Open ``NEW_CONNECTIONS`` connections through the VIP in sequence. Return how many each node received."""
-    for number in range(DEALT):
+    for number in range(NEW_CONNECTIONS):
         workload.idle(f"{when}.{number}")
     return await_match(
         lambda: _count_connections(stage, when),
-        lambda found: sum(found.values()) == DEALT,
-        what=f"{DEALT} new connections in the API",
+        lambda found: sum(found.values()) == NEW_CONNECTIONS,
+        what=f"{NEW_CONNECTIONS} new connections in the API",
         within=seconds(20),
         ignore=(ToolFailed,),
     )
@@ -218,7 +218,7 @@ def _count_connections(stage: Stage, when: str) -> dict[str, int]:
     return dict(found)
 
 
-def unevenly(shares: dict[str, int], lasting: dict[str, int], back: str) -> str:
+def describe_imbalance(shares: dict[str, int], lasting: dict[str, int], back: str) -> str:
     """Describe how connections are unbalanced after the node ``back`` has restarted, or return "".
 
     ``roundrobin`` balances the new connections, and ``leastconn`` the old and new ones together. Both are accepted,
@@ -227,9 +227,11 @@ def unevenly(shares: dict[str, int], lasting: dict[str, int], back: str) -> str:
     total = {node: shares[node] + lasting[node] for node in shares}
     if unused := [node for node, count in shares.items() if not count]:
         return f"{', '.join(unused)} received none of the new connections"
-    if shares[back] < FAIR:
-        return f"the restarted node {back} received {shares[back]} of the new connections; the minimum is {FAIR}"
-    if min(shares.values()) < FAIR and min(total.values()) < sum(total.values()) // 6:
+    if shares[back] < MINIMUM_SHARE:
+        return (
+            f"the restarted node {back} received {shares[back]} of the new connections; the minimum is {MINIMUM_SHARE}"
+        )
+    if min(shares.values()) < MINIMUM_SHARE and min(total.values()) < sum(total.values()) // 6:
         return "neither the new connections nor the total are evenly distributed"
     return ""
 

@@ -44,9 +44,9 @@ COMMENT = re.compile(r"(?:^|\s)[#!].*")
 class Takeover:
     """One VIP takeover."""
 
-    struck: str
+    failed: str
     how: str
-    heir: str
+    successor: str
     taken_after: float | None  # seconds until the successor alone held the VIP; None on a timeout
     served: bool  # whether clients were then served
     others: Mapping[str, float | None] = field(default_factory=dict)  # taken_after for the host's other VIPs
@@ -156,7 +156,7 @@ def _interrupted_by_return(stage: Stage, turn: Takeover, watched: float) -> tupl
     address = stage.vip.address
     injected_at = max(e.at for e in stage.events if e.kind == "fault.injected")
     held = stretches(stage.timeline.events, address, (injected_at, clock.now()))
-    own = next((n for n, stretch in enumerate(held) if stretch.sole == turn.heir), len(held))
+    own = next((n for n, stretch in enumerate(held) if stretch.sole == turn.successor), len(held))
     if own == len(held) or (held[-1].sole is None and held[-1].unknown):
         history = "; ".join(stretch.describe(injected_at) for stretch in held)
         return 0, f"the holder of {address} after the restart is unknown: {history}"

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.config.diagnosis.queue_settings import policies_in
-from pytest_rmqha.config.rabbitmq.definitions import definitions_of, line_of, reaches
+from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
+from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, matches_queue, read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, Export
 from pytest_rmqha.queues.queue import LossyQueues
 
@@ -29,23 +29,23 @@ KEYS: Mapping[str, tuple[str, ...]] = {
 
 
 @dataclass(frozen=True)
-class Whole:
+class DeclaredResources:
     """The declared resources and the cluster membership, as the nodes report them."""
 
     declared: int
     missing: tuple[str, ...]  # one message per resource and node, with the location of the declaration
-    able: frozenset[str]  # the configuration's users that have permissions in some vhost
+    permitted_users: frozenset[str]  # the configuration's users that have permissions in some vhost
     members: Mapping[str, frozenset[str]]  # node -> its running peers
     declares_users: bool
 
 
-def looked_at(stack: Any, lossy: Sequence[LossyQueues] = ()) -> Whole:
+def inspect_resources(stack: Any, lossy: Sequence[LossyQueues] = ()) -> DeclaredResources:
     cluster: Cluster = stack.cluster
     files = stack.configuration.definitions
     expected = [*expected_entries(files, lossy)]
     missing = [f"{resource} on {node}" for node in cluster.nodes for resource in missing_on(node, expected)]
     export = cluster.nodes[0].api.definitions()
-    return Whole(
+    return DeclaredResources(
         len(expected),
         tuple(missing),
         frozenset({p["user"] for p in export["permissions"]} - {*HARNESS_USERS, DEFAULT_USER}),
@@ -56,20 +56,20 @@ def looked_at(stack: Any, lossy: Sequence[LossyQueues] = ()) -> Whole:
 
 def self_deleting_queues(files: Sequence[ConfigFile]) -> set[tuple[str, str]]:
     """Return the vhost and name of each declared queue that the broker deletes when unused. G12 judges those."""
-    expiring = [policy for file in files for _, _, policy in policies_in(file) if "expires" in policy["definition"]]
+    expiring = [policy for file in files for _, _, policy in iter_policies(file) if "expires" in policy["definition"]]
     return {
         (queue.get("vhost"), queue.get("name"))
         for file in files
-        for queue in definitions_of(file).get("queues", ())
+        for queue in read_definitions(file).get("queues", ())
         if queue.get("auto_delete")
         or "x-expires" in (queue.get("arguments") or {})
-        or any(reaches(policy, queue) for policy in expiring)
+        or any(matches_queue(policy, queue) for policy in expiring)
     }
 
 
 def expected_entries(files: Sequence[ConfigFile], lossy: Sequence[LossyQueues]) -> Iterator[Declared]:
     """Yield the entries that must always exist: all but self-deleting and lossy ones, and their bindings."""
-    entries = [(file, name, one) for file in files for name, group in definitions_of(file).items() for one in group]
+    entries = [(file, name, one) for file in files for name, group in read_definitions(file).items() for one in group]
     optional = {("queues", *key) for key in self_deleting_queues(files)}
     for file, section, entry in entries:
         key = str(entry.get("vhost")), str(entry.get("name"))
@@ -94,4 +94,4 @@ def missing_on(node: Node, expected: Iterable[Declared]) -> Iterator[str]:
         declared = {key: entry[key] for key in KEYS[section] if key in entry}
         if json.dumps([*declared.values()]) not in existing(section, tuple(declared)):
             what = ", ".join(f"{key} {value}" for key, value in declared.items())
-            yield f"{section}: {what} ({file.where(line_of(file, section, entry, KEYS[section][0]))})"
+            yield f"{section}: {what} ({file.where(find_entry_line(file, section, entry, KEYS[section][0]))})"

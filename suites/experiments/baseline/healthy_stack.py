@@ -13,8 +13,8 @@ from experiments.probes.polling import poll_until
 from experiments.workloads.user_queues import is_judged, user_queues
 from pytest_rmqha.checkers.notes import Note, format_count
 from pytest_rmqha.config.haproxy.binds import Listens, listens
-from pytest_rmqha.config.haproxy.parser import words_of
-from pytest_rmqha.config.source.config_file import haproxy_texts
+from pytest_rmqha.config.haproxy.parser import split_words
+from pytest_rmqha.config.source.config_file import join_haproxy_configs
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.lease import Stage
@@ -69,8 +69,8 @@ class HealthyStack:
     served: int  # connections opened through the VIP, out of CONNECTIONS
     direct: bool  # whether any connection succeeded, through the VIP or directly
     by_broker: Mapping[str, int]
-    open_doors: tuple[str, ...]  # one message per endpoint that needs no valid login
-    knocked: int  # endpoints that answered
+    open_endpoints: tuple[str, ...]  # one message per endpoint that needs no valid login
+    endpoints_answered: int  # endpoints that answered
     guest_by_amqp: str  # "in", "out" or "unknown"
     unread: tuple[str, ...]  # haproxy.cfg lines whose port could not be determined
     waiting: tuple[str, ...] = ()  # backup brokers
@@ -82,7 +82,7 @@ class HealthyStack:
     def brokers(self) -> int:
         return len(self.nodes)
 
-    def not_spread(self, busiest_share: int) -> tuple[str, ...]:
+    def describe_imbalance(self, busiest_share: int) -> tuple[str, ...]:
         """Describe each broker with too few or too many connections. ``busiest_share`` is the limit in per cent."""
         serving = [node for node in self.nodes if node not in self.waiting]
         found = [f"{node} received no connections" for node in serving if not self.by_broker.get(node)]
@@ -184,7 +184,7 @@ def _describe_open_endpoint(url: str, user: str, code: int, is_statistics: bool)
 def _statistics_urls(stage: Stage, vip: str) -> Iterable[tuple[str, str]]:
     """Return the URLs to probe: each non-AMQP HAProxy port, over HTTP and HTTPS, with configured and common paths."""
     files = [file for member in stage.stack.config_files.values() for file in member]
-    known = [words_of(line) for file in haproxy_texts(files) for line in file.lines]
+    known = [split_words(line) for file in join_haproxy_configs(files) for line in file.lines]
     ports = _read_listeners(stage).ports - {stage.services.front.port}
     paths = dict.fromkeys((*(words[2] for words in known if words[:2] == ["stats", "uri"] and words[2:]), *STATS_PATHS))
     schemes = ("http", "https")  # the certificate is not verified

@@ -9,7 +9,7 @@ from typing import Any
 from experiments.probes.polling import poll_until
 from pytest_rmqha import clock
 from pytest_rmqha.adapters.engine import FileToPut
-from pytest_rmqha.checkers.patience import Spell, Wait, spells
+from pytest_rmqha.checkers.patience import FaultInterval, Wait, find_fault_intervals
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.lease import LOAD_USER
@@ -20,10 +20,10 @@ REQUEST_FILE, RESULT_FILE = "/run/rmqha/patience.json", "/run/rmqha/patience.jso
 IDLE, SILENT = 3, 1  # one idle client per broker; few, because autoheal counts connections
 GRACE = 20.0  # seconds that a silent client waits beyond its limit
 PROGRAM = f"python3 -m rmqha_client.patience {REQUEST_FILE} {RESULT_FILE} </dev/null >/dev/null 2>&1 &"
-Check = Callable[[Sequence[Wait], Sequence[Spell], float, Budget], Verdict]
+Check = Callable[[Sequence[Wait], Sequence[FaultInterval], float, Budget], Verdict]
 
 
-class Patience:
+class IdleClients:
     """The idle and silent clients of one session. They run in a separate process in the load client's container."""
 
     def __init__(self, stack: Any, *, silent_for: Budget) -> None:
@@ -65,11 +65,11 @@ class Patience:
         last = {line["name"]: Wait(**line) for line in map(json.loads, output.out.splitlines()) if line}
         return tuple(last.values())
 
-    def decided(self, check: Check, budget: Budget) -> Verdict:
+    def await_verdict(self, check: Check, budget: Budget) -> Verdict:
         """Return the verdict of ``check``, waiting if no connection has yet lasted long enough without a fault."""
 
         def ask() -> Verdict:
-            return check(self.waits(), spells(self._stack.timeline.events), clock.now(), budget)
+            return check(self.waits(), find_fault_intervals(self._stack.timeline.events), clock.now(), budget)
 
         return poll_until(
             ask,

@@ -28,7 +28,7 @@ class StaleSessions:
     """Subscription counts, as reported by the brokers, around a VIP move."""
 
     history: History
-    everybody: int  # consumers in the workload
+    consumers: int  # consumers in the workload
     before: int  # subscriptions before the fault
     again: tuple[str, ...]  # consumers that reconnected
     most: int  # subscriptions after the fault, including stale ones

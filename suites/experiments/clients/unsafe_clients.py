@@ -31,7 +31,7 @@ CAREFUL, UNCONFIRMED, AUTO_ACKED, TRANSIENT = "careful", "unconfirmed", "auto-ac
 PERSISTENT, BESIDE = "persistent, beside the transient ones", 50
 BACKLOG, BODY = 12_000, 4_000
 TRANSIENT_MESSAGES = 300
-SENT_INTO_THE_VOID = 200
+SENT_WHILE_FROZEN = 200
 
 
 @dataclass(frozen=True)
@@ -73,7 +73,7 @@ class UnsafeClients:
     transient: Stream
     beside: Stream  # persistent messages in the same queue as the transient ones
     left: int  # messages remaining in all queues at the end
-    nowhere: UnroutableResult
+    unroutable: UnroutableResult
 
 
 @experiment(seconds=22)
@@ -88,7 +88,7 @@ def unsafe_clients_share_a_broker_that_dies(stage: Stage) -> UnsafeClients:
     with stage.chaos.inject(frozen(stage.cluster, victim)):
         taken = _count(workload, AUTO_ACKED, "delivered")
         already = _count(workload, UNCONFIRMED, "attempted")
-        _await(workload, UNCONFIRMED, "attempted", already + SENT_INTO_THE_VOID)
+        _await(workload, UNCONFIRMED, "attempted", already + SENT_WHILE_FROZEN)
         with stage.chaos.inject(killed(stage.cluster, victim)):
             sent = _count(workload, UNCONFIRMED, "attempted") - already
     for queue in (UNCONFIRMED, TRANSIENT):

@@ -33,7 +33,7 @@ COUNT_MESSAGES = "{ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<VHOST>>, queu
 
 
 @dataclass(frozen=True)
-class Moved:
+class Migration:
     """Observations of the migration."""
 
     history: History
@@ -47,7 +47,7 @@ class Moved:
 
 
 @experiment(seconds=90)
-def a_mirrored_queue_is_moved_to_a_quorum_queue(stage: Stage) -> Moved:
+def a_mirrored_queue_is_moved_to_a_quorum_queue(stage: Stage) -> Migration:
     cluster = stage.cluster
     home, other, *_ = cluster.nodes
     stage.mirrored(OLD, home=home)
@@ -76,7 +76,7 @@ def a_mirrored_queue_is_moved_to_a_quorum_queue(stage: Stage) -> Moved:
         )
     held = stretches(stage.timeline.events, stage.vip.address, (stage.started, clock.now()))
     holders = (holder, str(stage.vip.holder()))
-    return Moved(workload.history, switched_on, before, after, left, remains, holders, interruptions(held))
+    return Migration(workload.history, switched_on, before, after, left, remains, holders, interruptions(held))
 
 
 @contextlib.contextmanager

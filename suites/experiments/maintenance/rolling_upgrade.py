@@ -18,7 +18,7 @@ from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.upgrade import upgraded
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.steady import OURS
+from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 
@@ -27,19 +27,19 @@ MESSAGES = 500
 
 
 @dataclass(frozen=True)
-class Upgraded:
+class UpgradeResult:
     """Observations of a rolling upgrade."""
 
     history: History
     versions: dict[str, tuple[str, str]]  # broker -> the version that it reported before and after
-    wished: str  # the target release series
+    target: str  # the target release series
     parked: int  # messages left in an unreplicated queue after the upgrade
     holders: tuple[str, str]  # of the VIP, at the start and at the end
     vip_moves: int
 
 
 @experiment(seconds=180)
-def every_broker_is_upgraded_in_turn(stage: Stage) -> Upgraded:
+def every_broker_is_upgraded_in_turn(stage: Stage) -> UpgradeResult:
     cluster, target = stage.cluster, stage.upgrade_line
     home, other, *_ = cluster.nodes
     if stage.line.has_mirrors and not target.has_mirrors:
@@ -68,12 +68,12 @@ def every_broker_is_upgraded_in_turn(stage: Stage) -> Upgraded:
     held = stretches(stage.timeline.events, stage.vip.address, (stage.started, clock.now()))
     versions = {name: (version, after[name]) for name, version in before.items()}
     holders = (holder, str(stage.vip.holder()))
-    return Upgraded(workload.history, versions, target.name, parked, holders, interruptions(held))
+    return UpgradeResult(workload.history, versions, target.name, parked, holders, interruptions(held))
 
 
 def refuse_mirrors(stage: Stage) -> None:
     """Raise InvariantNotUpheld if a user queue is mirrored: the upgrade would leave it with a single replica."""
-    queues = with_policies(stage.cluster, lambda queue: not queue["vhost"].startswith(OURS))
+    queues = with_policies(stage.cluster, lambda queue: not queue["vhost"].startswith(VHOST_PREFIX))
     if unknown := [queue["name"] for queue in queues if EFFECTIVE_POLICY not in queue]:
         raise NoVerdict(
             f"cannot determine whether queues are mirrored: no broker reported the policies of {format_list(unknown)}"

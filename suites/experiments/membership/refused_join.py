@@ -49,7 +49,7 @@ class RefusedJoins:
     admitted: int  # the CLI's exit code with the correct cookie and name
     refused: tuple[int, str]  # with the wrong cookie
     misdirected: tuple[int, str]  # with the wrong address in /etc/hosts
-    nobody: str  # a node name whose host does not exist
+    unknown_node: str  # a node name whose host does not exist
     misspelt: tuple[int, str]  # join_cluster with that name
 
 

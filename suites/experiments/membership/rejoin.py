@@ -37,7 +37,7 @@ class Rejoined:
 
     history: History
     leaver: str
-    everybody: Names
+    all_nodes: Names
     members_before: dict[str, Names]  # node -> the members that it lists
     members_while_out: dict[str, Names]
     alone: Names  # the running nodes that the leaver listed after reset and start_app
@@ -53,10 +53,10 @@ class WrongCookie:
     """Observations of a broker that restarted with the wrong cookie."""
 
     history: History
-    stranger: str
-    said: dict[str, str]  # peer -> the log line with which it refused the broker
+    outsider: str
+    refusals: dict[str, str]  # peer -> the log line with which it refused the broker
     running: dict[str, Names]  # peer -> the running nodes that it listed
-    kept_out: Exclusion
+    exclusion: Exclusion
 
 
 @dataclass(frozen=True)
@@ -64,13 +64,13 @@ class Exclusion:
     """Evidence that a refused broker served no clients."""
 
     served: frozenset[int] = frozenset()  # client ports that it listened on at any poll
-    looks: int = 0
+    polls: int = 0
     waits_for: float | None = None  # seconds since it first reported waiting; None if it did not
     lasted: float = 0.0  # seconds from its start to the last poll
 
     @property
     def is_certain(self) -> bool:
-        return self.looks > 0 and ((self.waits_for or 0.0) >= MIN_REPORTED_WAIT or self.lasted >= EXCLUDED_FOR)
+        return self.polls > 0 and ((self.waits_for or 0.0) >= MIN_REPORTED_WAIT or self.lasted >= EXCLUDED_FOR)
 
 
 @experiment(seconds=31)
@@ -134,7 +134,7 @@ def watch_excluded(node: Node, since: float, line: Line | None = None) -> Exclus
         if not waiting_since and reports_waiting(node, since, line):
             waiting_since.append(at)
         waits_for = at - waiting_since[0] if waiting_since else None
-        seen = Exclusion(seen.served | client_ports(ports), seen.looks + 1, waits_for, at - since)
+        seen = Exclusion(seen.served | client_ports(ports), seen.polls + 1, waits_for, at - since)
         return seen
 
     try:

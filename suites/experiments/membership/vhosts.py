@@ -30,7 +30,7 @@ class VhostIsolation:
 
     history: History
     parked: int  # messages published to the other vhost
-    strayed: int  # those that this vhost's consumers received
+    misrouted: int  # those that this vhost's consumers received
     arrived: int  # those that were later consumed in the other vhost
     refused: str  # the broker's response to the load user without permissions
     doomed_attempted: int  # messages sent to the other vhost before it was deleted

@@ -32,8 +32,8 @@ class PolicyMismatch:
     policies_in_vhost: frozenset[str]
     policy_in_force: dict[str, str]  # queue -> policy name, or ""
     copies: dict[str, frozenset[str]]  # queue -> nodes with a replica
-    asked: str = ""  # the response to a passive declaration of the unmatched queue while its node was down
-    twin_led_by: str = ""  # the new leader of the matched queue
+    passive_response: str = ""  # the response to a passive declaration of the unmatched queue while its node was down
+    matched_queue_leader: str = ""  # the new leader of the matched queue
 
 
 def declare(stage: Stage, home: Node) -> PolicyMismatch:
@@ -59,7 +59,9 @@ def _policy_of(node: Node, vhost: str, queue: str) -> str:
 def probe_during_outage(pair: PolicyMismatch, stage: Stage, workload: Workload, home: Node) -> PolicyMismatch:
     """Add the new leader of the matched queue, and the response to a passive declaration of the other."""
     leader = stage.cluster.await_leader(NAMED, other_than=home, within=seconds(15))
-    return dataclasses.replace(pair, asked=try_declare(workload, MISNAMED, passive=True), twin_led_by=leader.name)
+    return dataclasses.replace(
+        pair, passive_response=try_declare(workload, MISNAMED, passive=True), matched_queue_leader=leader.name
+    )
 
 
 @dataclass(frozen=True)
@@ -84,7 +86,7 @@ class PolicyChanges:
     replicas: Mapping[str, Mapping[str, Replicas]]  # step -> queue -> replicas
     born: Mapping[str, Replicas]  # step -> replicas of a queue declared under that step's policy
     progressed: tuple[str, ...]  # steps after which the load made progress
-    everybody: frozenset[str]
+    all_nodes: frozenset[str]
 
 
 @experiment(seconds=16)

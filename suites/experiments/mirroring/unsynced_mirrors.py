@@ -51,9 +51,9 @@ class Unsynced:
     """Observations of one queue while its leader was down."""
 
     in_sync: frozenset[str]  # synchronised mirrors just before the fault
-    heir: str | None  # the new leader, if any
+    new_leader: str | None  # the new leader, if any
     answer: str  # a broker's response to a query for the queue
-    is_heard: bool  # whether the broker answered for a queue that did have a leader
+    control_answered: bool  # whether the broker answered for a queue that did have a leader
     stream: Stream
 
 

@@ -56,7 +56,7 @@ class FollowerKilled:
     before: Mapping[str, Replicas]
     during: Mapping[str, Replicas]
     after: Mapping[str, Replicas]
-    passages: tuple[Throughput, ...]
+    measurements: tuple[Throughput, ...]
 
 
 @experiment(seconds=20)

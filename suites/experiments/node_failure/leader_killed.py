@@ -57,7 +57,7 @@ class LeaderKilled:
     declared_during: dict[str, frozenset[str]]
     exports_after: dict[str, dict[str, frozenset[str]]]
     unknown_after_kill: int
-    fate: Any
+    flood: Any
     ordinary: DefaultPublisherResult
 
 

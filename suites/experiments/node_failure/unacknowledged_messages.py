@@ -28,7 +28,7 @@ from pytest_rmqha.workload.workload import Workload
 
 HALVED, PURGED = "ha.halved", "ha.purged"
 HALF, TO_PURGE, AFTER = 100, 200, 20
-GONE_FOR_GOOD = ("halved.acked", "purged.before")
+SETTLED_STREAMS = ("halved.acked", "purged.before")
 ONE = ("ha.one", "quorum.one")
 BATCHES = ("ha.batch", "quorum.batch")
 
@@ -82,8 +82,8 @@ def consume_during_outage(workload: Workload) -> tuple[int, int]:
 
 def summarise_settled(workload: Workload, acked: int, while_away: tuple[int, int]) -> Settled:
     """Summarise the finished load, and remove the acknowledged and purged streams from its history."""
-    came_back = {s.name: s.delivered.count() for s in workload.history.streams if s.name in GONE_FOR_GOOD}
-    workload.leave_out(lambda stream: stream in GONE_FOR_GOOD)
+    came_back = {s.name: s.delivered.count() for s in workload.history.streams if s.name in SETTLED_STREAMS}
+    workload.leave_out(lambda stream: stream in SETTLED_STREAMS)
     return Settled(acked, *while_away, came_back)
 
 

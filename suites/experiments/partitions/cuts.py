@@ -16,7 +16,7 @@ from pytest_rmqha.expectations import PartitionOutcome, expect_partial_partition
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.network import isolated, pair_cut
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.node import partition_strategy
+from pytest_rmqha.node import read_partition_strategy
 from pytest_rmqha.objectives import LATEST
 from pytest_rmqha.waiting import Budget, await_match, seconds, with_grace
 from pytest_rmqha.workload.history import History
@@ -113,7 +113,7 @@ def the_link_between_two_mirrors_is_cut(stage: Stage) -> PartialPartition:
 
 def _cut_a_pair(stage: Stage, workload: Workload) -> PartialPartition:
     c, a, b, *_ = stage.cluster.nodes
-    strategy = partition_strategy(c.evaluate)
+    strategy = read_partition_strategy(c.evaluate)
     keeps_serving = expect_partial_partition(stage.line, strategy).outcome == PartitionOutcome.SERVES
 
     with workload.running():

@@ -26,7 +26,7 @@ WATCH_AFTER_PAUSE = seconds(6)
 """After the first pause, the other broker of the pair follows within 5 s. A third must not."""
 LATENCY = 200
 BASELINE_CONFIRMS = 400  # 2.7 s at the load's rate
-LONGER_THAN_ANY_TICK = 1.5  # a silent peer is detected after 0.75 to 1.25 times the tick time
+TICK_TIME_FACTOR = 1.5  # a silent peer is detected after 0.75 to 1.25 times the tick time
 TERM = (
     'lists:max([T || Member <- rabbit_quorum_queue:status(<<"{vhost}">>, <<"{queue}">>), '
     '{{<<"Term">>, T}} <- Member, is_integer(T)]).'
@@ -74,10 +74,10 @@ class OneWayCut:
     """Observations of a link that drops traffic in one direction."""
 
     history: History
-    speaker: str
-    listener: str
+    sender: str
+    receiver: str
     third: str
-    swallowed: Mapping[str, tuple[str, ...]]  # link -> the toxics on its proxies
+    toxics: Mapping[str, tuple[str, ...]]  # link -> the toxics on its proxies
     noticed_after: float  # seconds from the cut until a broker paused, or infinity
     paused: frozenset[str]  # brokers that refused clients at any poll before the heal
     served_again_after: float  # seconds after the heal
@@ -123,7 +123,7 @@ class SlowLinks:
     held_for: float
     confirm_before: float  # median confirm latency in seconds
     confirm_during: float
-    looks: int  # answered polls of the brokers' cluster views
+    polls: int  # answered polls of the brokers' cluster views
     unanswered: int
     missed: tuple[str, ...]  # problems that those views showed
     leaders_before: Mapping[str, str | None]
@@ -138,7 +138,7 @@ def every_link_gets_200_ms_of_latency(stage: Stage) -> SlowLinks:
     workload = stage.workload(*queues)
     before = {queue: stage.cluster.replicas(queue).leader for queue in queues}
     term, tick_time = _read_raft_term(stage, home, "quorum.load"), home.tick_time()
-    longer = tick_time * LONGER_THAN_ANY_TICK
+    longer = tick_time * TICK_TIME_FACTOR
     problems: list[str] = []
     answers = {"answered": 0, "unanswered": 0}
 

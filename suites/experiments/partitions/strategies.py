@@ -72,7 +72,7 @@ def _await_partition_reported(cluster: Cluster) -> dict[str, frozenset[str]]:
 class Healed:
     """Observations of a partition in which both sides kept serving."""
 
-    heir: str
+    new_leader: str
     confirmed_while_cut: int  # by the losing side, while the other side also had a leader for the queue
     pinned: Stream
 

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Node
-from pytest_rmqha.config.haproxy.parser import waiting_servers
-from pytest_rmqha.config.source.config_file import haproxy_texts
+from pytest_rmqha.config.haproxy.parser import find_backup_servers
+from pytest_rmqha.config.source.config_file import join_haproxy_configs
 from pytest_rmqha.lease import Stage
 
 
@@ -36,6 +36,6 @@ def sole_active_broker(stage: Stage) -> Node | None:
 
 def _is_backup(stage: Stage, balancer: Balancer, node: Node) -> bool:
     files = stage.stack.config_files[balancer.service]
-    backups = {server for text in haproxy_texts(files) for server in waiting_servers(text)}
+    backups = {server for text in join_haproxy_configs(files) for server in find_backup_servers(text)}
     servers = balancer.servers_of(node, node.services.amqp.port)
     return bool(servers) and servers <= backups

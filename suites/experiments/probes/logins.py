@@ -10,7 +10,7 @@ from pytest_rmqha import clock
 from pytest_rmqha.client.tls import unverified
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.topology import Way
+from pytest_rmqha.topology import ServiceEndpoint
 from pytest_rmqha.waiting import await_match, seconds
 
 IN_A_ROW = 4  # the first login, and one more per broker
@@ -79,7 +79,7 @@ def _await_page(stage: Stage) -> bool:
         return False
 
 
-def is_management_page(address: str, endpoint: Way) -> bool:
+def is_management_page(address: str, endpoint: ServiceEndpoint) -> bool:
     """Return whether / serves the management UI, which needs no login (3.8 to 4.3). Raise OSError if unreachable."""
     if endpoint.tls:
         connection = http.client.HTTPSConnection(address, endpoint.port, timeout=3, context=unverified())

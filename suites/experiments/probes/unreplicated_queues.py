@@ -17,10 +17,10 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.workload import Workload
 
-DURABLE, FLEETING = "plain.durable", "plain.fleeting"
-PERSISTENT, TRANSIENT, ANEW = 100, 40, 20
-VANISHING = ("durable.transient", "fleeting.persistent", "fleeting.transient")
-STREAMS = ("durable.persistent", *VANISHING, "fleeting.anew")
+DURABLE, NON_DURABLE = "plain.durable", "plain.nondurable"
+PERSISTENT, TRANSIENT, AFTER_REDECLARE = 100, 40, 20
+VANISHING = ("durable.transient", "nondurable.persistent", "nondurable.transient")
+STREAMS = ("durable.persistent", *VANISHING, "nondurable.redeclared")
 ACCEPTED = "accepted"
 BROKER_REFUSAL = re.compile(r"\(4\d\d[,)]")
 UNAVAILABLE = re.compile(r"NOT_FOUND.*(down or inaccessible|process is stopped by supervisor)", re.DOTALL)
@@ -41,10 +41,10 @@ class Parked:
 class DuringOutage:
     """The broker's responses while the hosting node was down."""
 
-    asked: str  # to a passive declaration
+    passive_response: str  # to a passive declaration
     redeclared: str  # to an active declaration
-    fleeting_redeclared: str = ""
-    fleeting_home: str | None = None  # the node of the redeclared non-durable queue
+    non_durable_redeclared: str = ""
+    non_durable_home: str | None = None  # the node of the redeclared non-durable queue
 
 
 @dataclass(frozen=True)
@@ -69,14 +69,14 @@ class Unmirrored:
 def park(stage: Stage, workload: Workload, home: Node) -> Parked:
     """Declare and fill both queues on ``home``, and wait for their counts. The workload must be prepared."""
     cluster = stage.cluster
-    queues = (DURABLE, FLEETING) if stage.line.allows_transient_queues else (DURABLE,)
+    queues = (DURABLE, NON_DURABLE) if stage.line.allows_transient_queues else (DURABLE,)
     for queue in queues:
         cluster.declare(queue, home=home, durable=queue == DURABLE)
     workload.publish_some(DURABLE, PERSISTENT, stream="durable.persistent")
     publish_unconfirmed(workload, DURABLE, TRANSIENT, stream="durable.transient", persistent=False)
-    if FLEETING in queues:
-        publish_unconfirmed(workload, FLEETING, PERSISTENT, stream="fleeting.persistent")
-        publish_unconfirmed(workload, FLEETING, TRANSIENT, stream="fleeting.transient", persistent=False)
+    if NON_DURABLE in queues:
+        publish_unconfirmed(workload, NON_DURABLE, PERSISTENT, stream="nondurable.persistent")
+        publish_unconfirmed(workload, NON_DURABLE, TRANSIENT, stream="nondurable.transient", persistent=False)
     for queue in queues:
         cluster.await_messages(queue, PERSISTENT + TRANSIENT)
     copies = {queue: cluster.replicas(queue).members for queue in queues}
@@ -95,17 +95,17 @@ def probe_during_outage(stage: Stage, workload: Workload, home: Node) -> DuringO
     if not stage.line.allows_transient_queues:
         return DuringOutage(passive_response, redeclared)
     await_match(
-        lambda: _exists(stage, FLEETING, home),
+        lambda: _exists(stage, NON_DURABLE, home),
         lambda exists: not exists,
-        what=f"{FLEETING} to disappear with {home}",
+        what=f"{NON_DURABLE} to disappear with {home}",
         within=seconds(15),
         ignore=(ToolFailed,),
         error=InvariantNotUpheld,
     )
-    again = try_declare(workload, FLEETING, durable=False)
-    new_home = cluster.replicas(FLEETING, cluster.any_answering(excluded=(home,))).leader
-    workload.publish_some(FLEETING, ANEW, stream="fleeting.anew")
-    workload.consume(FLEETING)
+    again = try_declare(workload, NON_DURABLE, durable=False)
+    new_home = cluster.replicas(NON_DURABLE, cluster.any_answering(excluded=(home,))).leader
+    workload.publish_some(NON_DURABLE, AFTER_REDECLARE, stream="nondurable.redeclared")
+    workload.consume(NON_DURABLE)
     return DuringOutage(passive_response, redeclared, again, new_home)
 
 

@@ -25,7 +25,7 @@ from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 
 PERSISTENT, TRANSIENT = 100, 40
-MAY_BE_LOST = ("transient.durable", "persistent.fleeting")
+MAY_BE_LOST = ("transient.durable", "persistent.nondurable")
 
 
 @dataclass(frozen=True)
@@ -33,13 +33,13 @@ class ColdStart:
     """Observations of a simultaneous restart of all brokers."""
 
     history: History
-    whole_after: float  # seconds from the start until the cluster was healthy
+    healthy_after: float  # seconds from the start until the cluster was healthy
     durable: frozenset[str]  # the queues that must survive
     states: dict[str, str]  # queue -> state after the restart, or "" if it reported none
     arrived: dict[str, tuple[int, int]]  # stream -> (confirmed before, delivered after)
     objects_before: dict[str, Objects]  # by node
     objects_after: dict[str, Objects]
-    fleeting_queue: bool = True  # whether non-durable, non-exclusive queues are allowed
+    non_durable_queue: bool = True  # whether non-durable, non-exclusive queues are allowed
 
 
 @dataclass(frozen=True)
@@ -47,8 +47,8 @@ class OneAlone:
     """Observations of a broker that was started before its peers after a power failure."""
 
     history: History
-    lonely: PeerWait
-    whole_after: float
+    peer_wait: PeerWait
+    healthy_after: float
 
 
 @experiment(seconds=27)
@@ -56,13 +56,13 @@ def everything_stops_and_starts_at_once(stage: Stage) -> ColdStart:
     cluster = stage.cluster
     first, allows_non_durable = cluster.nodes[0], stage.line.allows_transient_queues
     workload = load_led_by(stage, first)
-    declare_both_kinds(cluster, first, fleeting_queue=allows_non_durable)
+    declare_both_kinds(cluster, first, non_durable_queue=allows_non_durable)
     parked = stage.quorum("quorum.parked", home=first)
     workload.prepare()
     workload.publish_some("durable.queue", PERSISTENT, stream="persistent.durable")
     workload.publish_some("durable.queue", TRANSIENT, stream="transient.durable", persistent=False)
     if allows_non_durable:
-        workload.publish_some("fleeting.queue", PERSISTENT, stream="persistent.fleeting")
+        workload.publish_some("nondurable.queue", PERSISTENT, stream="persistent.nondurable")
     workload.publish_some(parked, PERSISTENT, stream="persistent.quorum")
     workload.publish_some(parked, TRANSIENT, stream="transient.quorum", persistent=False)
     before = _objects_by_node(cluster)

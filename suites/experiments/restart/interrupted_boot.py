@@ -35,7 +35,7 @@ class InterruptedBoot:
     history: History
     victim: str
     served: tuple[Ports, ...]  # client ports open at each kill; none if it was still booting
-    whole_after: float  # seconds from the last start until all nodes saw each other
+    healthy_after: float  # seconds from the last start until all nodes saw each other
 
 
 @experiment(seconds=55)

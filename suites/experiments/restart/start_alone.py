@@ -21,7 +21,7 @@ from pytest_rmqha import clock
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
 from pytest_rmqha.expectations.line import Line
-from pytest_rmqha.node import asked_how_a_transaction_ended
+from pytest_rmqha.node import find_awaited_peers
 from pytest_rmqha.waiting import Budget, await_match, seconds
 
 WAITING = "Waiting for Mnesia tables"
@@ -63,7 +63,7 @@ class PeerWait:
         return ", ".join(parts)
 
 
-def withheld(budget: Budget, *wait: PeerWait) -> Budget:
+def extend_by_watch_time(budget: Budget, *wait: PeerWait) -> Budget:
     """Return ``budget`` plus the watch time beyond 45 s, during which the experiment itself kept the peers down."""
     return dataclasses.replace(budget, stated=budget.stated + max(0.0, sum(one.lasted for one in wait) - USUAL_WATCH))
 
@@ -168,7 +168,7 @@ def watch_solo_start(node: Node, since: float) -> SoloStart:
                 return SoloStart(after=clock.now() - since)
         if clock.now() - since < NORMAL_BOOT:
             return SoloStart()
-        return SoloStart(in_doubt_with=asked_how_a_transaction_ended(node.evaluate))
+        return SoloStart(in_doubt_with=find_awaited_peers(node.evaluate))
 
     try:
         return await_match(

@@ -25,7 +25,7 @@ from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.cluster import killed_whole, start_in_order, stopped_whole
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.node import partition_strategy
+from pytest_rmqha.node import read_partition_strategy
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
@@ -34,15 +34,15 @@ ERLANG_BINARY = re.compile(r'<<(?:"([A-Za-z0-9+/=]*)")?>>')
 
 
 @dataclass(frozen=True)
-class Seen:
+class ClusterRestart:
     """Observations of a cluster restart."""
 
     history: History
     left: dict[str, int]  # messages by parked queue after the restart
-    owed: dict[str, int]  # messages that each must have
-    whole_after: float  # seconds from the last start until the cluster was healthy
+    expected: dict[str, int]  # messages that each must have
+    healthy_after: float  # seconds from the last start until the cluster was healthy
     alone: SoloStart | None = None  # the broker that was stopped last; None if metadata needs a majority
-    lonely: PeerWait | None = None
+    peer_wait: PeerWait | None = None
     transient_before: int = 0
     names: tuple[str, ...] = ()  # the cluster name set at run time, then each node's, then the VIP's ("" if no login)
     configured_names: frozenset[str] = frozenset()  # from the configuration; RabbitMQ reapplies them at boot
@@ -51,7 +51,7 @@ class Seen:
 
 
 @experiment(seconds=41)
-def the_last_stopped_starts_first(stage: Stage) -> Seen:
+def the_last_stopped_starts_first(stage: Stage) -> ClusterRestart:
     """Restart in the documented order. If metadata needs a majority, start the others without waiting for the first."""
     cluster = stage.cluster
     backwards = cluster.nodes[::-1]
@@ -80,7 +80,7 @@ def the_last_stopped_starts_first(stage: Stage) -> Seen:
         reported = [str(node.api.get("cluster-name")["name"]) for node in cluster.nodes]
         is_behind = stage.services.management_at_vip is not None
         names = (*reported, *(sorted(probe_login(stage, clock.now()).names or {""}) if is_behind else ()))
-    return Seen(
+    return ClusterRestart(
         workload.history,
         left,
         expected,
@@ -100,7 +100,7 @@ def _count_stopped_last(cluster: Cluster) -> int:
     started together.
     """
     minority = len(cluster.nodes) // 2
-    return minority if minority > 1 and partition_strategy(cluster.nodes[0].evaluate) == "pause_minority" else 1
+    return minority if minority > 1 and read_partition_strategy(cluster.nodes[0].evaluate) == "pause_minority" else 1
 
 
 @contextmanager
@@ -122,7 +122,7 @@ def _cluster_renamed(cluster: Cluster, name: str) -> Iterator[None]:
 
 
 @experiment(seconds=44)
-def the_first_stopped_starts_and_the_last_one_joins_in_time(stage: Stage) -> Seen:
+def the_first_stopped_starts_and_the_last_one_joins_in_time(stage: Stage) -> ClusterRestart:
     first, *others = stage.cluster.nodes
     waits: list[PeerWait] = []
     stop_all = stopped_whole(stage.cluster, stop=stage.cluster.nodes, start=stage.cluster.nodes)
@@ -140,15 +140,15 @@ def the_first_stopped_starts_and_the_last_one_joins_in_time(stage: Stage) -> See
     title = f"cluster stopped in the order {', '.join(numbers)}; node 1 started alone, then {then}"
     fault = dataclasses.replace(stop_all, title=title, heal=start_the_first_alone)
     workload, expected, left, healthy_after = restart_under_load(stage, fault)
-    return Seen(workload.history, left, expected, healthy_after, lonely=waits[0])
+    return ClusterRestart(workload.history, left, expected, healthy_after, peer_wait=waits[0])
 
 
 @experiment(seconds=21)
-def everything_is_killed_at_once(stage: Stage) -> Seen:
+def everything_is_killed_at_once(stage: Stage) -> ClusterRestart:
     workload, expected, left, healthy_after = restart_under_load(
         stage, killed_whole(stage.cluster), transient=TRANSIENT, sudden=True
     )
-    return Seen(workload.history, left, expected, healthy_after, transient_before=TRANSIENT)
+    return ClusterRestart(workload.history, left, expected, healthy_after, transient_before=TRANSIENT)
 
 
 def restart_under_load(

@@ -35,13 +35,13 @@ class FailedBoot:
     """Observations of a broker that was started alone until its boot failed."""
 
     tries: int = 0  # how often it logged that it was waiting
-    said: bool = False  # whether it logged the cause and the remedy
+    logged_failure: bool = False  # whether it logged the cause and the remedy
     served: frozenset[int] = frozenset()  # client ports that it listened on at any poll
     lasted: float = 0.0
 
     def __str__(self) -> str:
         ports = ", ".join(map(str, sorted(self.served))) or "no port"
-        outcome = "logged why its boot failed" if self.said else "did not log a boot failure"
+        outcome = "logged why its boot failed" if self.logged_failure else "did not log a boot failure"
         waits = format_count(self.tries, "time")
         return f"started alone for {self.lasted:.0f} s, it waited {waits}, {outcome}, and accepted clients on {ports}"
 
@@ -53,7 +53,7 @@ class WrongOrderRestart:
     history: History
     gave_up: FailedBoot
     left: dict[str, int]
-    owed: dict[str, int]
+    expected: dict[str, int]
 
 
 @dataclass(frozen=True)
@@ -64,8 +64,8 @@ class SequentialRestart:
     waits: tuple[PeerWait, ...]  # for each broker but the last
     served_together: frozenset[int]  # the first broker's client ports once the second had started
     left: dict[str, int]
-    owed: dict[str, int]
-    whole_after: float  # seconds from the last start until the cluster was healthy
+    expected: dict[str, int]
+    healthy_after: float  # seconds from the last start until the cluster was healthy
 
 
 @experiment(seconds=120)
@@ -128,7 +128,7 @@ def watch_failing_boot(node: Node, since: float, *, failed: str = FAILED, remedy
     try:
         return await_match(
             poll,
-            lambda now: now.said or bool(now.served),
+            lambda now: now.logged_failure or bool(now.served),
             what=f"the boot of {node} to fail",
             within=MAX_WATCH,
             every=0.5,

@@ -13,13 +13,13 @@ from experiments.probes.effective_policies import EFFECTIVE_POLICY, fill_in_poli
 from experiments.probes.polling import poll_until
 from pytest_rmqha.checkers.notes import ASSUMPTION, Note
 from pytest_rmqha.cluster import Cluster
-from pytest_rmqha.config.rabbitmq.definitions import definitions_of
+from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.lease import LOAD_USER, Stage
 from pytest_rmqha.queues.assumed import EXPLANATION, assumed_definitions
 from pytest_rmqha.queues.plan import Inventory
 from pytest_rmqha.queues.queue import Queue, describe
-from pytest_rmqha.steady import OURS
+from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.waiting import seconds
 
 REPORTED_WITHIN = seconds(10)
@@ -97,7 +97,7 @@ def restore_deleted(stage: Stage) -> set[tuple[str, str]]:
     temporary = self_deleting_queues(files)
     if not temporary:
         return set()
-    bodies = [definitions_of(file) for file in files]
+    bodies = [read_definitions(file) for file in files]
     queues, exchanges, bindings = (
         [entry for body in bodies for entry in body.get(section, ())] for section in ("queues", "exchanges", "bindings")
     )
@@ -137,7 +137,7 @@ def delete(stage: Stage, *path: str) -> None:
 def _declare_assumed(stage: Stage, queues: Sequence[Queue]) -> Mapping[str, Sequence[Entry]]:
     api = stage.cluster.any_answering().api
     covered = {queue.vhost for queue in queues if is_judged(stage, queue) and queue.type != "stream"}
-    vhosts = [one["name"] for one in api.get("vhosts", TIMEOUT) if not one["name"].startswith(OURS)]
+    vhosts = [one["name"] for one in api.get("vhosts", TIMEOUT) if not one["name"].startswith(VHOST_PREFIX)]
     applied = {(queue.vhost, queue.policy) for queue in queues} if covered else set()
     policies = [
         p for p in _list(stage, "policies") if p["vhost"] not in covered and (p["vhost"], p["name"]) not in applied
@@ -161,4 +161,4 @@ def _list(stage: Stage, section: str) -> list[Entry]:
 
 
 def _is_users(entry: Entry) -> bool:
-    return not entry["vhost"].startswith(OURS) and not entry.get("exclusive")
+    return not entry["vhost"].startswith(VHOST_PREFIX) and not entry.get("exclusive")

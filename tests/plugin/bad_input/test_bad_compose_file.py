@@ -6,7 +6,7 @@ import textwrap
 
 import pytest
 
-from pytest_rmqha.images.spec import wanted
+from pytest_rmqha.images.spec import image_specs
 from tests.plugin.bad_input.conftest import World
 
 GOOD = """
@@ -183,7 +183,7 @@ def test_a_plan_refuses_it_too_without_docker(world: World, text: str, message: 
 
 def test_an_image_that_it_states_is_the_one_that_is_run(world: World) -> None:
     world.write("own.yaml", GOOD.replace("rmqha/broker:3.10", "rabbitmq:3.13"))
-    world.engine.images = {spec.tag: [] for spec in wanted("3.10", {})}
+    world.engine.images = {spec.tag: [] for spec in image_specs("3.10", {})}
 
     said = world.pytest("--rmq-topology=./own.yaml")
 

@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha.adapters import engine_check
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.images.spec import wanted
+from pytest_rmqha.images.spec import image_specs
 from tests.plugin.bad_input import machine
 from tests.plugin.bad_input.conftest import World
 
@@ -166,7 +166,7 @@ def test_an_engine_that_says_nothing(monkeypatch: pytest.MonkeyPatch, place: Pat
 
 
 def test_images_that_are_not_there(world: World) -> None:
-    specs = wanted("4.0", {})
+    specs = image_specs("4.0", {})
     world.engine.images = {spec.tag: [] for spec in specs[2:]}
     world.refuses(
         world.pytest("--rmq-version=4.0"),
@@ -176,7 +176,7 @@ def test_images_that_are_not_there(world: World) -> None:
 
 
 def test_an_image_of_ones_own_that_is_not_there(world: World) -> None:
-    world.engine.images = {spec.tag: [] for spec in wanted("3.10", {})}
+    world.engine.images = {spec.tag: [] for spec in image_specs("3.10", {})}
     world.refuses(
         world.pytest("--rmq-image=team/rabbit:1"),
         "ERROR: images: got no team/rabbit:1 on the engine; expected images that were pulled or built before the run. "
@@ -185,7 +185,7 @@ def test_an_image_of_ones_own_that_is_not_there(world: World) -> None:
 
 
 def test_an_image_of_another_line(world: World) -> None:
-    specs = wanted("3.10", {"broker": "team/rabbit:1"})
+    specs = image_specs("3.10", {"broker": "team/rabbit:1"})
     world.engine.images = {spec.tag: [] for spec in specs} | {"team/rabbit:1": ["RABBITMQ_VERSION=4.2.1"]}
     world.refuses(
         world.pytest("--rmq-image=team/rabbit:1", "--rmq-version=3.10"),
@@ -195,9 +195,9 @@ def test_an_image_of_another_line(world: World) -> None:
 
 
 def test_an_image_whose_line_lacks_its_balancer(world: World) -> None:
-    specs = wanted("3.10", {"broker": "team/rabbit:1"})
+    specs = image_specs("3.10", {"broker": "team/rabbit:1"})
     world.engine.images = {spec.tag: [] for spec in specs} | {"team/rabbit:1": ["RABBITMQ_VERSION=4.2.1"]}
-    balancer = wanted("4.2", {})[1].tag
+    balancer = image_specs("4.2", {})[1].tag
     world.refuses(
         world.pytest("--rmq-image=team/rabbit:1"),
         f"ERROR: images: got no {balancer} on the engine; expected images that were pulled or built before the run. "

@@ -48,7 +48,7 @@ def test_a_process_keeps_its_engine_when_the_context_changes(world: World, other
 
     engine_check.require_engine()
     Engine("run").members()
-    leftovers.found()
+    leftovers.find_runs()
     Puller(None, print, failed_registries={}).pull("image:1")
     with pytest.raises(StackNotUp):
         ComposeProject("run", [world.write("compose.yaml", "services: {a: {image: image}}")], {}).start()
@@ -61,7 +61,7 @@ def test_variables_take_precedence_as_in_the_cli(
     world: World, other: FakeEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("DOCKER_CONTEXT", "other")
-    assert engine_check.where() == other.host
+    assert engine_check.engine_address() == other.host
     monkeypatch.setenv("DOCKER_HOST", world.engine.host)
     engine_check.require_engine()
     assert other.asked == []

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.adapters.commit import commit_of
+from pytest_rmqha.adapters.commit import read_commit
 
 
 def git(folder: Path, *words: str) -> str:
@@ -33,24 +33,24 @@ def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_the_last_commit_of_the_folder_and_no_other(stack: Path) -> None:
-    found = commit_of(stack)
+    found = read_commit(stack)
     first = git(stack, "rev-parse", "HEAD")
     (stack.parent / "other").write_text("b")
     git(stack.parent, "add", "other")
     git(stack.parent, "commit", "-qm", "second")
 
-    assert found == commit_of(stack) == {"commit": first, "changed": False}
+    assert found == read_commit(stack) == {"commit": first, "changed": False}
 
 
 @pytest.mark.parametrize("name", ["haproxy.cfg", "new.sh"])
 def test_what_is_not_committed_is_said(stack: Path, name: str) -> None:
     (stack / name).write_text("changed")
-    found = commit_of(stack)
+    found = read_commit(stack)
     assert found is not None and found["changed"] is True
 
 
 def test_a_folder_that_nobody_committed_has_none(stack: Path, tmp_path: Path) -> None:
     (tmp_path / "untracked").mkdir()
-    assert commit_of(tmp_path / "untracked") is None
-    assert commit_of(tmp_path / "not there") is None
+    assert read_commit(tmp_path / "untracked") is None
+    assert read_commit(tmp_path / "not there") is None
     assert stack.is_dir()

@@ -118,7 +118,7 @@ def runs(child: Path) -> bool:
 def test_the_digest_of_a_compose_file_is_of_its_services_wherever_it_lies() -> None:
     def of(**changes: object) -> str:
         volumes = [{"type": "bind", "source": "/here/tls", "target": "/tls"}]
-        return compose.digest_of(
+        return compose.hash_services(
             {"name": "x", "services": {"a": {"image": "i", "volumes": volumes, **changes}, "b": None}}
         )
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.adapters.leftovers import owner_is_alive, read_start_ticks
-from pytest_rmqha.stack.doctor import REFERENCE, free_subnets, routed
+from pytest_rmqha.stack.doctor import REFERENCE, free_subnets, parse_routes
 
 pytestmark = pytest.mark.skipif(not Path("/proc/self/stat").exists(), reason="owners are looked up in /proc")
 
@@ -77,4 +77,4 @@ def test_routes_are_read_in_the_order_of_the_kernel() -> None:
     table = (
         "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT\nbr 002812C6 0 1 0 0 0 00FFFFFF 0 0 0\n"
     )
-    assert routed(table) == ["198.18.40.0/255.255.255.0"]
+    assert parse_routes(table) == ["198.18.40.0/255.255.255.0"]

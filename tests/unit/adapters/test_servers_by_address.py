@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from pytest_rmqha.adapters.haproxy import own_page, parse
+from pytest_rmqha.adapters.haproxy import parse, render_stats_config
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.errors import ToolFailed
 from tests.support.fakes import FakePage, World
@@ -95,7 +95,7 @@ def test_a_mute_haproxy_sees_nobody_and_its_servers_are_not_known() -> None:
 
 
 def test_our_page_tells_addresses_and_they_are_read() -> None:
-    assert "    stats show-legends\n" in own_page("u", "p")
+    assert "    stats show-legends\n" in render_stats_config("u", "p")
 
     text = "# pxname,svname,status,type,addr,\nb,FRONTEND,OPEN,0,,\nb,s1,UP,2,192.0.2.1:5672,\nb,s2,DOWN 1/2,2,,\n"
     assert parse(text, "addr") == {"b/s1": "192.0.2.1:5672", "b/s2": ""}

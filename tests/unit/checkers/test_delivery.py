@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import pytest
 
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
-from pytest_rmqha.checkers.observed import loss_is_seen, named
+from pytest_rmqha.checkers.observed import format_names, loss_is_seen
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.workload.history import History, Sample, Stream
@@ -171,4 +171,4 @@ def test_repeats_with_and_without_the_flag() -> None:
     ],
 )
 def test_a_verdict_names_what_was_found_in_words(found: Iterable[object], said: str) -> None:
-    assert named(found) == said
+    assert format_names(found) == said

@@ -7,7 +7,13 @@ import re
 
 import pytest
 
-from pytest_rmqha.checkers.logs import AllowedLog, diagnoses, failed_boots, told, unexpected
+from pytest_rmqha.checkers.logs import (
+    AllowedLog,
+    find_failed_boots,
+    find_known_bugs,
+    find_unexpected_lines,
+    format_log_lines,
+)
 from pytest_rmqha.session.markers import rmq_allows_log
 from tests.mutation.scenarios import SUITES
 
@@ -32,7 +38,7 @@ ENDED = (
     ],
 )
 def test_a_program_that_died_by_itself_is_found(role: str, line: str) -> None:
-    assert unexpected(role, f"all is well\n{line}\nall is well again\n") == (line,)
+    assert find_unexpected_lines(role, f"all is well\n{line}\nall is well again\n") == (line,)
 
 
 @pytest.mark.parametrize(
@@ -49,14 +55,14 @@ def test_a_program_that_died_by_itself_is_found(role: str, line: str) -> None:
     ],
 )
 def test_what_faults_make_a_member_say_is_none(role: str, line: str) -> None:
-    assert unexpected(role, line) == ()
+    assert find_unexpected_lines(role, line) == ()
 
 
 def test_what_a_scenario_causes_is_excused_and_nothing_else() -> None:
     allowed = (AllowedLog(re.compile("the broker ended with 1 by itself"), "it gives up, as documented"),)
 
-    assert unexpected("broker", ENDED, allowed) == ()
-    assert len(unexpected("broker", ENDED.replace("with 1", "with 137"), allowed)) == 1
+    assert find_unexpected_lines("broker", ENDED, allowed) == ()
+    assert len(find_unexpected_lines("broker", ENDED.replace("with 1", "with 137"), allowed)) == 1
 
 
 DUMP = "2026-01-01T00:00:00Z Crash dump is being written to: /var/log/rabbitmq/erl_crash.dump...done"
@@ -79,11 +85,11 @@ CHECK_FAILED = [
 
 
 def said_beside(*lines: str) -> tuple[str, ...]:
-    return unexpected("broker", "\n".join(lines), (BOOTED_AGAIN,))
+    return find_unexpected_lines("broker", "\n".join(lines), (BOOTED_AGAIN,))
 
 
 def test_a_failed_boot_carries_its_cause_and_is_excused_by_it() -> None:
-    found = unexpected("broker", "\n".join(BOOT_FAILED))
+    found = find_unexpected_lines("broker", "\n".join(BOOT_FAILED))
 
     assert found == tuple(f"{line} (boot failed: incompatible_feature_flags, time 1)" for line in (DUMP, ENDED))
     assert said_beside("Starting RabbitMQ", *BOOT_FAILED, "Starting RabbitMQ") == ()
@@ -120,8 +126,10 @@ def test_one_failed_boot_is_excused_whichever_race_it_lost_and_not_one_of_each()
 
 
 def test_a_boot_that_fails_at_the_same_place_again_and_again_lost_no_race() -> None:
-    assert failed_boots("\n".join(CHECK_FAILED)) == ()
-    assert failed_boots("\n".join(CHECK_FAILED * 3)) == ("{case_clause,{error,{node_not_running,rabbit@rmq2}}}",) * 2
+    assert find_failed_boots("\n".join(CHECK_FAILED)) == ()
+    assert (
+        find_failed_boots("\n".join(CHECK_FAILED * 3)) == ("{case_clause,{error,{node_not_running,rabbit@rmq2}}}",) * 2
+    )
 
 
 def test_the_suites_excuse_is_the_one_tried_here(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -132,8 +140,8 @@ def test_the_suites_excuse_is_the_one_tried_here(monkeypatch: pytest.MonkeyPatch
 
 
 def test_many_lines_are_told_in_one_bounded_sentence() -> None:
-    assert told("rmq1", ("a", "b", "c", "d", "e")) == "rmq1's log: a | b | c and 2 more"
-    assert len(unexpected("broker", ENDED + "x" * 500)[0]) == 240
+    assert format_log_lines("rmq1", ("a", "b", "c", "d", "e")) == "rmq1's log: a | b | c and 2 more"
+    assert len(find_unexpected_lines("broker", ENDED + "x" * 500)[0]) == 240
 
 
 def declined(candidate: str, index: int, term: int) -> str:
@@ -148,7 +156,7 @@ def declined(candidate: str, index: int, term: int) -> str:
 def test_a_candidate_that_is_refused_again_and_again_with_the_same_log_is_known_to_the_field() -> None:
     log = "".join(declined("rmq2", 141, term) for term in range(5, 10))
 
-    [known] = diagnoses(log)
+    [known] = find_known_bugs(log)
     assert "Ra issue 439" in known
 
 
@@ -191,7 +199,7 @@ NO_FLAGS_YET = (FLAGS, "{badrpc,", "{'EXIT',", "{{badmap,undefined},", "[{maps,g
     ],
 )
 def test_a_defect_is_proved_by_its_own_lines(log: str, known: str) -> None:
-    found = diagnoses(f"Starting RabbitMQ\n{log}\nall is well again\n")
+    found = find_known_bugs(f"Starting RabbitMQ\n{log}\nall is well again\n")
 
     assert len(found) == bool(known)
     assert known in "".join(found)
@@ -207,4 +215,4 @@ def test_a_defect_is_proved_by_its_own_lines(log: str, known: str) -> None:
     ids=["four times", "with a log that grows", "two candidates, four times each"],
 )
 def test_an_ordinary_election_is_no_such_trouble(lines: list[str]) -> None:
-    assert diagnoses("".join(lines)) == ()
+    assert find_known_bugs("".join(lines)) == ()

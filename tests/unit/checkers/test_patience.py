@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.adapters.certificate import made
+from pytest_rmqha.adapters.certificate import generate_pem
 from pytest_rmqha.checkers.patience import Wait, idle_client_survives, silent_client_is_noticed, spells
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client import patience
@@ -157,7 +157,7 @@ def test_the_book_has_a_line_when_a_connection_opens_and_one_when_it_is_cut(tmp_
 
 
 def test_a_connection_by_tls_takes_whatever_certificate_the_other_side_has(tmp_path: Path) -> None:
-    (tmp_path / "made.pem").write_bytes(made())
+    (tmp_path / "made.pem").write_bytes(generate_pem())
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "made.pem")
     broker = Broker(tls=context)

@@ -11,11 +11,11 @@ from pytest_rmqha.checkers.verdict import (
     Checker,
     Outcome,
     Verdict,
-    bounded,
+    format_ranges,
     judge,
     recorded,
     recording,
-    runs,
+    truncate_lines,
     verify,
 )
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
@@ -101,13 +101,13 @@ def test_evidence_is_bounded_when_the_verdict_is_made() -> None:
 
     assert len(verdict.evidence) == 21
     assert verdict.evidence[-1] == "and 30 more"
-    assert bounded(verdict.evidence) == verdict.evidence
+    assert truncate_lines(verdict.evidence) == verdict.evidence
 
 
 def test_runs_of_numbers_are_short() -> None:
-    assert runs([3, 4, 5, 9]) == "3–5, 9"
-    assert runs(range(0, 40, 2), shown=3) == "0, 2, 4, and 17 more"
-    assert runs([]) == ""
+    assert format_ranges([3, 4, 5, 9]) == "3–5, 9"
+    assert format_ranges(range(0, 40, 2), shown=3) == "0, 2, 4, and 17 more"
+    assert format_ranges([]) == ""
 
 
 def test_outcomes_are_ordered_by_how_bad_they_are() -> None:

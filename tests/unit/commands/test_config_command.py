@@ -15,7 +15,7 @@ import yaml
 from pytest_rmqha import cli
 from pytest_rmqha.commands import config
 from pytest_rmqha.config.compose.reader import from_compose
-from pytest_rmqha.config.loading.folder import check_folder, unread
+from pytest_rmqha.config.loading.folder import check_folder, find_unused_files
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding
@@ -39,7 +39,7 @@ def test_the_export_is_a_configuration_that_is_read_whole(tmp_path: Path, capsys
     assert (target / "check_haproxy.sh").stat().st_mode & 0o111
     assert (target / "haproxy.cfg").read_bytes() == (shipped.compose_folder() / "reference/haproxy.cfg").read_bytes()
     check_folder(target, three_nodes())
-    assert unread(target) == []
+    assert find_unused_files(target) == []
     assert "next: rmqha config check" in capsys.readouterr().out
 
 
@@ -85,7 +85,9 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> list[Finding]:
         return found
 
     monkeypatch.setattr(config, "read_config", compose)
-    monkeypatch.setattr("pytest_rmqha.images.store.present", lambda specs: {spec.role: spec.tag for spec in specs})
+    monkeypatch.setattr(
+        "pytest_rmqha.images.store.require_present", lambda specs: {spec.role: spec.tag for spec in specs}
+    )
     monkeypatch.setattr(config, "preflight", looked)
     return found
 
@@ -96,7 +98,7 @@ def test_a_check_with_ones_own_broker_is_of_its_line(
     (tmp_path / "rabbitmq.conf").write_text("heartbeat = 20\n")
     lines = list[object]()
     monkeypatch.setattr(config, "preflight", lambda *asked, **_: lines.append(asked[-1]) or engine)
-    monkeypatch.setattr("pytest_rmqha.images.store.version_in", {"team/rabbit:1": "4.1.8"}.__getitem__)
+    monkeypatch.setattr("pytest_rmqha.images.store.detect_version", {"team/rabbit:1": "4.1.8"}.__getitem__)
     check = ["config", "check", str(tmp_path), "--broker-image", "team/rabbit:1"]
 
     assert cli.main(check) == 0
@@ -309,5 +311,5 @@ def test_every_command_reads_the_version_option_and_variable(
 def test_a_folder_with_only_a_topology_is_imported(tmp_path: Path) -> None:
     (tmp_path / "topology.json").write_bytes((shipped.compose_folder() / "reference/topology.json").read_bytes())
     files = config.configuration(config._resolve_settings(config=str(tmp_path)), three_nodes())
-    config.refuse_files(files)
+    config.validate_files(files)
     assert files.imported is not None and files.imported.origin == tmp_path / "topology.json"

@@ -42,7 +42,7 @@ def jobs(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> list[Any]:
     monkeypatch.setattr(command, "Runner", FakeRunner)
     monkeypatch.setattr(engine_check, "client", lambda _timeout: FakeClient())
     monkeypatch.setattr(leftovers, "sweep", lambda _say: 0)
-    monkeypatch.setattr(command, "missing", lambda _specs: ())
+    monkeypatch.setattr(command, "find_missing", lambda _specs: ())
     monkeypatch.setattr(command, "runner_spec", lambda: ImageSpec("runner", "rmqha/runner:1", "trixie", {}))
     return made
 

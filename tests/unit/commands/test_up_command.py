@@ -42,16 +42,16 @@ def brought_up(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *, strikes: bool
     stack = Stack(strikes)
     said: dict[str, Any] = {
         "make_stack": lambda *_: stack,
-        "checked": stack.checked,
+        "run_preflight": stack.checked,
         "check_running_version": lambda *_: stack.did.append("version"),
         "read_config": lambda *_: {},
         "from_compose": lambda *_: None,
     }
     for name, value in said.items():
         monkeypatch.setattr(up, name, value)
-    for name in ("configuration", "refuse_files", "refuse_machine"):
+    for name in ("configuration", "validate_files", "validate_machine"):
         monkeypatch.setattr(from_settings, name, lambda *_: None)
-    monkeypatch.setattr(from_settings, "on_its_line", lambda settings, _topology: settings)
+    monkeypatch.setattr(from_settings, "resolve_series", lambda settings, _topology: settings)
     monkeypatch.setattr(kept, "keep", stack.keep)
     monkeypatch.chdir(tmp_path)
     try:

@@ -52,7 +52,7 @@ def test_a_timeline_that_can_be_written_takes_the_journals_place(tmp_path: Path)
     journal = Journal(timeline, tmp_path)
     timeline.add("note", "it happened")
 
-    journal.become(tmp_path / "timeline.jsonl")
+    journal.finalise(tmp_path / "timeline.jsonl")
 
     assert "it happened" in (tmp_path / "timeline.jsonl").read_text()
     assert not (tmp_path / JOURNAL).exists()
@@ -63,6 +63,6 @@ def test_where_the_timeline_cannot_be_written_the_journal_stays(tmp_path: Path) 
     journal = Journal(timeline, tmp_path)
     timeline.add("note", "it happened")
 
-    journal.become(tmp_path / "no such folder" / "timeline.jsonl")
+    journal.finalise(tmp_path / "no such folder" / "timeline.jsonl")
 
     assert "it happened" in (tmp_path / JOURNAL).read_text()

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.links import Link, each
+from pytest_rmqha.links import Link, apply_in_parallel
 from tests.support.fakes import World
 from tests.support.waits import GIVE_UP
 
@@ -132,7 +132,7 @@ def test_each_is_at_the_same_time(world: World) -> None:
     def verb(_link: Link) -> None:
         all_there.wait(timeout=GIVE_UP)
 
-    each(iter(world.links.all), verb)
+    apply_in_parallel(iter(world.links.all), verb)
 
 
 def test_each_does_all_before_it_raises(world: World) -> None:
@@ -144,9 +144,9 @@ def test_each_does_all_before_it_raises(world: World) -> None:
         did.append(link)
 
     with pytest.raises(ToolFailed, match="no proxy"):
-        each(world.links.all, verb)
+        apply_in_parallel(world.links.all, verb)
     assert len(did) == 5
 
 
 def test_each_of_none_is_nothing() -> None:
-    each((), Link.close)
+    apply_in_parallel((), Link.close)

@@ -6,7 +6,7 @@ import base64
 
 import pytest
 
-from pytest_rmqha.node import asked_how_a_transaction_ended, connected
+from pytest_rmqha.node import find_awaited_peers, list_connections
 
 CLIENTS = ((b"p.ha load", "rabbit@rmq1"), (b'say "hi"', "rabbit@rmq2"), (b"", "rabbit@rmq3"))
 
@@ -21,7 +21,7 @@ CLIENTS = ((b"p.ha load", "rabbit@rmq1"), (b'say "hi"', "rabbit@rmq2"), (b"", "r
     ],
 )
 def test_peers_that_a_boot_waits_for_are_read_as_erlang_writes_them(said: str, peers: tuple[str, ...]) -> None:
-    assert asked_how_a_transaction_ended(lambda _: said) == peers
+    assert find_awaited_peers(lambda _: said) == peers
 
 
 @pytest.mark.parametrize("between", [",", ",\n ", " , "])
@@ -29,7 +29,7 @@ def test_clients_are_read_however_erlang_breaks_its_lines(between: str) -> None:
     """It breaks them by width: short names stand beside each other."""
     said = between.join(f'"{base64.b64encode(name).decode()} {node}"' for name, node in CLIENTS)
 
-    assert connected(lambda _: f"[{said}]\n") == {
+    assert list_connections(lambda _: f"[{said}]\n") == {
         "p.ha load": "rabbit@rmq1",
         'say "hi"': "rabbit@rmq2",
         "": "rabbit@rmq3",

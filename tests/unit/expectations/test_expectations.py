@@ -13,8 +13,8 @@ from pytest_rmqha.expectations import (
     expect_partition,
     expect_promotion,
 )
-from pytest_rmqha.expectations.line import LINES, line_for
-from pytest_rmqha.expectations.scenarios import on_line
+from pytest_rmqha.expectations.line import SERIES, find_series
+from pytest_rmqha.expectations.scenarios import describe_expectations
 
 ALL = {"ha-mode": "all"}
 
@@ -47,7 +47,7 @@ def test_who_asks_for_a_classic_queue_of_a_dead_broker_may_wait_since_3_11(line:
 
 
 def test_every_fact_of_every_line_has_a_source() -> None:
-    for name in LINES:
+    for name in SERIES:
         for fact, found in Line(name).facts.items():
             assert found.source.startswith(("https://", "inferred", "measured")), (name, fact)
 
@@ -72,11 +72,11 @@ def test_a_full_version_is_of_its_line() -> None:
     ],
 )
 def test_a_version_is_judged_as_its_own_line_or_the_newest_that_is_not_newer(version: str, line: str | None) -> None:
-    assert line_for(version) == line
+    assert find_series(version) == line
 
 
 def test_each_line_on_each_store_has_the_configuration_of_its_kind() -> None:
-    found = {str(line): line.configured_like for name in LINES for line in (Line(name, s) for s in Line(name).stores)}
+    found = {str(line): line.configured_like for name in SERIES for line in (Line(name, s) for s in Line(name).stores)}
 
     assert found == {
         "3.8 (mnesia)": "3.8",
@@ -149,7 +149,7 @@ def test_mirroring_policies_mean_nothing_from_4_0() -> None:
     assert expected.source.endswith("4.0.1.md")
 
 
-@pytest.mark.parametrize("line", LINES)
+@pytest.mark.parametrize("line", SERIES)
 def test_quorum_queues_elect_while_they_have_a_majority(line: str) -> None:
     assert expect_promotion(Line(line), "quorum", {}).outcome == QueueOutcome.ELECTED
     assert expect_promotion(Line(line), "quorum", ALL, majority=False).outcome == QueueOutcome.NO_MAJORITY
@@ -209,4 +209,4 @@ def test_what_is_not_known_about_partitions_is_refused() -> None:
 
 @pytest.mark.parametrize(("line", "told"), [("4.2", ["durable", "not durable"]), ("4.3", ["durable"])])
 def test_nothing_is_expected_of_a_queue_that_the_line_refuses(line: str, told: list[str]) -> None:
-    assert [text.partition(":")[0] for text in on_line("N15", Line(line))] == told
+    assert [text.partition(":")[0] for text in describe_expectations("N15", Line(line))] == told

@@ -11,12 +11,12 @@ import yaml
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.expectations.line import LINES
-from pytest_rmqha.expectations.upgrades import PATHS, refuse_upgrade, way
+from pytest_rmqha.expectations.line import SERIES
+from pytest_rmqha.expectations.upgrades import PATHS, find_upgrade_path, refuse_upgrade
 from pytest_rmqha.images import store
 from pytest_rmqha.runs.settings import Settings, resolve
 from pytest_rmqha.stack import next_version
-from pytest_rmqha.stack.from_settings import on_its_line
+from pytest_rmqha.stack.from_settings import resolve_series
 from pytest_rmqha.topology import Topology
 
 OFFICIAL = "rabbitmq:{}-management"
@@ -33,7 +33,7 @@ def held(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
         return found[image]
 
     monkeypatch.setattr(store, "_engine", lambda _timeout: None)
-    monkeypatch.setattr(store, "_told_version", told)
+    monkeypatch.setattr(store, "_read_declared_version", told)
     monkeypatch.setattr(store, "_exists", lambda _client, tag: tag in found)
     return found
 
@@ -50,9 +50,9 @@ def asked(**given: str) -> Settings:
 
 
 def test_each_line_has_its_followers_and_leads_to_the_newest() -> None:
-    assert tuple(PATHS) == LINES
-    assert way("3.8", "4.3") == ("3.9", "3.10", "3.11", "3.12", "3.13", "4.2", "4.3")
-    assert all(way(line, LINES[-1]) for line in LINES[:-1])
+    assert tuple(PATHS) == SERIES
+    assert find_upgrade_path("3.8", "4.3") == ("3.9", "3.10", "3.11", "3.12", "3.13", "4.2", "4.3")
+    assert all(find_upgrade_path(line, SERIES[-1]) for line in SERIES[:-1])
 
 
 @pytest.mark.parametrize(
@@ -92,31 +92,31 @@ def test_the_option_takes_a_line_or_an_image() -> None:
 def test_the_line_of_the_next_image_is_known_before_anything_starts(held: dict[str, str], three: Topology) -> None:
     held |= {"team/rabbit:old": "3.13.7", "team/rabbit:new": "4.1.3"}
 
-    settings = on_its_line(asked(image="team/rabbit:old", upgrade_to="team/rabbit:new"), three)
+    settings = resolve_series(asked(image="team/rabbit:old", upgrade_to="team/rabbit:new"), three)
 
     assert (settings.version, settings.upgrade_line) == ("3.13", "4.1")
     assert [spec.tag for spec in next_version.image_of(settings)] == ["team/rabbit:new"]
-    next_version.refuse_without_image(settings)
+    next_version.require_upgrade_image(settings)
 
 
 def test_without_the_engine_an_official_name_tells_and_any_other_is_asked_later(
     held: dict[str, str], three: Topology
 ) -> None:
     with pytest.raises(UserInputError, match=r"then 3.13, then 4.2"):
-        on_its_line(asked(version="3.10", upgrade_to=OFFICIAL.format("4.2")), three)
+        resolve_series(asked(version="3.10", upgrade_to=OFFICIAL.format("4.2")), three)
 
-    settings = on_its_line(asked(version="3.10", upgrade_to="team/rabbit:new"), three)
+    settings = resolve_series(asked(version="3.10", upgrade_to="team/rabbit:new"), three)
     assert settings.upgrade_line == ""
     with pytest.raises(UserInputError, match="run 'rmqha images build --broker-image team/rabbit:new' first"):
-        next_version.refuse_without_image(settings)
+        next_version.require_upgrade_image(settings)
 
 
 def test_an_image_that_does_not_say_what_it_holds_is_refused_in_a_run(held: dict[str, str], three: Topology) -> None:
     held["team/rabbit:new"] = ""
-    settings = on_its_line(asked(upgrade_to="team/rabbit:new"), three)
+    settings = resolve_series(asked(upgrade_to="team/rabbit:new"), three)
 
     with pytest.raises(UserInputError, match=r"team/rabbit:new, which does not declare .*ENV RABBITMQ_VERSION"):
-        next_version.refuse_without_image(settings)
+        next_version.require_upgrade_image(settings)
 
 
 @pytest.mark.parametrize(
@@ -131,7 +131,7 @@ def test_the_same_again_and_a_stack_of_another_run_are_refused(
 ) -> None:
     assert not held
     with pytest.raises(UserInputError, match=said):
-        on_its_line(asked(**given), three)
+        resolve_series(asked(**given), three)
 
 
 def files_of(settings: Settings, three: Topology) -> str:
@@ -145,17 +145,17 @@ def test_the_next_version_gets_the_reference_of_its_own_line(held: dict[str, str
     assert not held
     assert next_version.next_version(asked(), three) is None
 
-    mirrored = on_its_line(asked(version="3.12", upgrade_to="3.13"), three)
+    mirrored = resolve_series(asked(version="3.12", upgrade_to="3.13"), three)
     assert mirrored.files_like == "3.10"
     assert '"ha-mode"' in files_of(mirrored, three)
 
-    last = on_its_line(asked(version="3.13", upgrade_to="4.2"), three)
+    last = resolve_series(asked(version="3.13", upgrade_to="4.2"), three)
     assert last.files_like == "4.0", "mirrored queues are moved before the upgrade"
     assert '"ha-mode"' not in files_of(last, three)
     assert "cluster_partition_handling = pause_minority" in files_of(last, three), "it stays on Mnesia"
 
     assert "\ncluster_partition_handling" not in files_of(
-        on_its_line(asked(version="4.2", upgrade_to="4.3"), three), three
+        resolve_series(asked(version="4.2", upgrade_to="4.3"), three), three
     )
 
 
@@ -163,6 +163,6 @@ def test_somebodys_own_files_stay_as_they_are(held: dict[str, str], three: Topol
     assert not held
     (tmp_path / "rabbitmq.conf").write_text("heartbeat = 17\n")
 
-    settings = on_its_line(asked(version="3.13", upgrade_to="4.1", config=str(tmp_path)), three)
+    settings = resolve_series(asked(version="3.13", upgrade_to="4.1", config=str(tmp_path)), three)
 
     assert "heartbeat = 17\n" in files_of(settings, three)

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.balancers import SENT
+from pytest_rmqha.balancers import SIGNAL_SCRIPT
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.faults import Fault, vip
 from tests.support.fakes import Answer, World
@@ -61,7 +61,7 @@ def test_a_killed_balancer_is_dead_and_mute_and_started_once(world: World) -> No
     ("fault_of", "program", "signal", "heal"),
     [
         (vip.haproxy_killed, "haproxy", "KILL", "pkill -USR1 -f ^/bin/sh /usr/local/bin/start-balancer"),
-        (vip.haproxy_frozen, "haproxy", "STOP", f"sh -c {SENT} sh -CONT -x haproxy"),
+        (vip.haproxy_frozen, "haproxy", "STOP", f"sh -c {SIGNAL_SCRIPT} sh -CONT -x haproxy"),
         (vip.keepalived_stopped, "keepalived", "TERM", "pkill -USR2 -f ^/bin/sh /usr/local/bin/start-balancer"),
         (vip.keepalived_killed, "keepalived", "KILL", "pkill -USR2 -f ^/bin/sh /usr/local/bin/start-balancer"),
     ],
@@ -82,7 +82,11 @@ def test_one_program_of_a_balancer_is_hit_and_booted(
 
     fault.heal()
     stopped_first = [f"lb1: pkill -STOP -x {program}"] if signal == "KILL" else []
-    assert world.containers.done == [*stopped_first, f"lb1: sh -c {SENT} sh -{signal} -x {program}", f"lb1: {heal}"]
+    assert world.containers.done == [
+        *stopped_first,
+        f"lb1: sh -c {SIGNAL_SCRIPT} sh -{signal} -x {program}",
+        f"lb1: {heal}",
+    ]
     hit.clear()
     world.pages["lb1"].servers = {"amqp/rmq1": "UP"}
     assert (fault.in_effect(), fault.is_gone()) == (False, True)

@@ -10,7 +10,7 @@ from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.membership import grow_replicas, join_by_hand, left_by_reset, running_by_itself
-from pytest_rmqha.links import Link, each
+from pytest_rmqha.links import Link, apply_in_parallel
 from tests.support.fakes import Answer, Hands, World
 
 GROW = "rmq1: rabbitmq-queues grow rabbit@host3 all"
@@ -119,7 +119,7 @@ def around(world: World) -> tuple[Link, ...]:
 
 
 def test_it_is_joined_through_open_links(world: World, leaver: Node, grow: list[Answer]) -> None:
-    each(around(world), Link.close)
+    apply_in_parallel(around(world), Link.close)
     join_by_hand(world.links, leaver, through=world.nodes[0])
     assert all(link.is_clear() for link in around(world))
 

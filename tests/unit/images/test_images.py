@@ -26,7 +26,7 @@ from pytest_rmqha.images.pulling import (
     registry_of,
     split_tag,
 )
-from pytest_rmqha.images.spec import PACKAGED, ROLES, wanted
+from pytest_rmqha.images.spec import PACKAGED, ROLES, image_specs
 
 NO_HOST = 'Get "https://registry-1.docker.io/v2/": dial tcp: lookup registry-1.docker.io: no such host'
 
@@ -51,7 +51,7 @@ class PullerOf(Puller):
 
 @pytest.mark.parametrize("line", PACKAGED)
 def test_a_line_needs_an_image_for_each_role(line: str) -> None:
-    specs = wanted(line, {})
+    specs = image_specs(line, {})
     assert tuple(each.role for each in specs) == ROLES
     for each in specs:
         name, _, tag = each.tag.partition(":")
@@ -60,18 +60,18 @@ def test_a_line_needs_an_image_for_each_role(line: str) -> None:
 
 
 def test_lines_share_client_and_link_proxy_and_nothing_else() -> None:
-    tags = {line: {each.role: each.tag for each in wanted(line, {})} for line in PACKAGED}
+    tags = {line: {each.role: each.tag for each in image_specs(line, {})} for line in PACKAGED}
     assert len({of["client"] for of in tags.values()}) == len({of["toxiproxy"] for of in tags.values()}) == 1
     assert len({of["broker"] for of in tags.values()}) == len({of["balancer"] for of in tags.values()}) == len(PACKAGED)
 
 
 def test_broker_and_balancer_are_of_one_suite() -> None:
-    assert {each.suite for each in wanted("4.0", {}) if each.role in ("broker", "balancer")} == {"trixie"}
-    assert {each.base for each in wanted("4.0", {})} == {"debian:trixie-slim", "debian:bookworm-slim", None}
+    assert {each.suite for each in image_specs("4.0", {}) if each.role in ("broker", "balancer")} == {"trixie"}
+    assert {each.base for each in image_specs("4.0", {})} == {"debian:trixie-slim", "debian:bookworm-slim", None}
 
 
 def test_only_the_expired_suite_is_excused_from_its_date() -> None:
-    excused = {line for line in PACKAGED if any(each.apt_options for each in wanted(line, {}))}
+    excused = {line for line in PACKAGED if any(each.apt_options for each in image_specs(line, {}))}
     assert excused == {"4.3"}
 
 
@@ -89,18 +89,18 @@ def test_the_digest_changes_with_content_names_and_arguments() -> None:
 
 
 def test_the_client_image_holds_the_program_and_the_installed_library() -> None:
-    context = next(each.context for each in wanted("3.10", {}) if each.role == "client")
+    context = next(each.context for each in image_specs("3.10", {}) if each.role == "client")
     assert {"Dockerfile", "client/__main__.py", "client/ledger.py", "site/pika/__init__.py"} <= set(context)
 
 
 def test_a_library_without_a_list_of_files_is_an_error_not_an_empty_image(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(spec, "files", lambda _name: None)
     with pytest.raises(ToolFailed, match="pika"):
-        wanted("3.10", {})
+        image_specs("3.10", {})
 
 
 def test_an_override_is_exactly_that_image() -> None:
-    broker = wanted("4.0", {"broker": "rabbitmq:4.2-management"})[0]
+    broker = image_specs("4.0", {"broker": "rabbitmq:4.2-management"})[0]
     assert (broker.tag, broker.override, broker.version) == ("rabbitmq:4.2-management", "rabbitmq:4.2-management", None)
 
 
@@ -109,10 +109,10 @@ def test_an_override_is_exactly_that_image() -> None:
     [("3.9", "3.8"), ("3.11", "3.10"), ("3.12", "3.10"), ("3.13", "3.10"), ("4.1", "4.0"), ("4.2", "4.0")],
 )
 def test_a_line_without_packages_has_the_official_image_and_the_nearest_older_balancer(line: str, near: str) -> None:
-    broker, balancer, *others = wanted(line, {})
+    broker, balancer, *others = image_specs(line, {})
 
     assert (broker.tag, broker.is_official, broker.version) == (f"rabbitmq:{line}-management", True, f"{line}.")
-    assert [each.tag for each in (balancer, *others)] == [each.tag for each in wanted(near, {})[1:]]
+    assert [each.tag for each in (balancer, *others)] == [each.tag for each in image_specs(near, {})[1:]]
 
 
 def test_an_official_image_is_pulled_and_called_as_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -127,7 +127,7 @@ def test_an_official_image_is_pulled_and_called_as_it_is(monkeypatch: pytest.Mon
     monkeypatch.setattr(image_store, "_exists", lambda _client, _tag: False)
     registry: Any = Registry()
 
-    made = image_store.ensure(wanted("3.13", {})[:1], registry=None, say=silent, puller=registry)
+    made = image_store.ensure(image_specs("3.13", {})[:1], registry=None, say=silent, puller=registry)
 
     assert (made, asked) == ({"broker": "rabbitmq:3.13-management"}, ["rabbitmq:3.13-management"])
 
@@ -142,7 +142,7 @@ def test_an_official_image_that_can_not_be_had_says_what_to_do(monkeypatch: pyte
     nobody: Any = Nobody()
 
     with pytest.raises(UserInputError) as told:
-        image_store.ensure(wanted("4.1", {}), registry=None, say=silent, puller=nobody)
+        image_store.ensure(image_specs("4.1", {}), registry=None, say=silent, puller=nobody)
 
     assert str(told.value) == (
         "image of RabbitMQ 4.1: got rabbitmq:4.1-management, which could not be pulled; expected the official image, because no "
@@ -152,20 +152,20 @@ def test_an_official_image_that_can_not_be_had_says_what_to_do(monkeypatch: pyte
 
 
 def test_a_line_that_lacks_images_is_named_with_the_command(monkeypatch: pytest.MonkeyPatch) -> None:
-    specs = wanted("4.1", {})
-    monkeypatch.setattr(image_store, "missing", lambda _specs: specs[:1])
+    specs = image_specs("4.1", {})
+    monkeypatch.setattr(image_store, "find_missing", lambda _specs: specs[:1])
 
     with pytest.raises(
         UserInputError, match=r"no rabbitmq:4\.1-management on the engine; .*'rmqha images build --version 4\.1'"
     ):
-        image_store.present(specs)
+        image_store.require_present(specs)
 
 
 def test_an_unknown_line_is_named_with_those_there_are() -> None:
     with pytest.raises(UserInputError, match=r"got 3\.7; expected 3\.8, 3\.9, 3\.10, .*4\.2, 4\.3"):
-        wanted("3.7", {})
+        image_specs("3.7", {})
     with pytest.raises(UserInputError, match=r"got 4\.9; expected"):
-        wanted("4.9", {})
+        image_specs("4.9", {})
 
 
 @pytest.mark.parametrize(
@@ -191,7 +191,7 @@ def test_the_images_that_go_with_ones_own_broker_are_of_its_line(
 
     monkeypatch.setenv("RMQ_VERSION", environment)
     monkeypatch.setattr(image_store, "_engine", nobody)
-    monkeypatch.setattr(images, "missing", lambda _specs: ())
+    monkeypatch.setattr(images, "find_missing", lambda _specs: ())
 
     assert cli.main(["images", "list", *arguments]) == 0
     assert {said.split()[0] for said in capsys.readouterr().out.splitlines()} == {line}
@@ -199,7 +199,7 @@ def test_the_images_that_go_with_ones_own_broker_are_of_its_line(
 
 def test_an_unknown_role_is_named() -> None:
     with pytest.raises(UserInputError, match=r"got proxy; expected broker, balancer, toxiproxy, client"):
-        wanted("3.10", {"proxy": "x"})
+        image_specs("3.10", {"proxy": "x"})
 
 
 @pytest.mark.parametrize(
@@ -313,17 +313,17 @@ def test_an_error_in_the_stream_is_a_refusal() -> None:
 
 
 def test_missing_images_are_named_with_the_command_that_makes_them(monkeypatch: pytest.MonkeyPatch) -> None:
-    specs = wanted("3.10", {})
-    monkeypatch.setattr(image_store, "missing", lambda _specs: specs[:1])
+    specs = image_specs("3.10", {})
+    monkeypatch.setattr(image_store, "find_missing", lambda _specs: specs[:1])
     with pytest.raises(UserInputError, match=r"no rmqha/broker:3\.10-\w{12} on the engine; .*'rmqha images build'"):
-        image_store.present(specs)
+        image_store.require_present(specs)
 
 
 def test_a_missing_override_is_named_with_its_option(monkeypatch: pytest.MonkeyPatch) -> None:
-    specs = wanted("3.10", {"broker": "rabbitmq:4.2"})
-    monkeypatch.setattr(image_store, "missing", lambda _specs: specs[:1])
+    specs = image_specs("3.10", {"broker": "rabbitmq:4.2"})
+    monkeypatch.setattr(image_store, "find_missing", lambda _specs: specs[:1])
     with pytest.raises(UserInputError, match=r"'rmqha images build --broker-image rabbitmq:4\.2'"):
-        image_store.present(specs)
+        image_store.require_present(specs)
 
 
 class Told:
@@ -337,18 +337,18 @@ class Told:
 def test_a_suite_that_moved_on_does_not_pass_for_the_line_it_left(monkeypatch: pytest.MonkeyPatch) -> None:
     Told(monkeypatch, 0, "4.4.0\nErlang 29")
     with pytest.raises(ToolFailed, match=r"expected version 4\.3, found 4\.4\.0"):
-        image_store.programs(wanted("4.3", {})[:1])
+        image_store.check_programs(image_specs("4.3", {})[:1])
 
 
 def test_the_right_version_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     Told(monkeypatch, 0, "3.10.8\nErlang 25")
-    assert image_store.programs(wanted("3.10", {})[:1]) == {"broker": "3.10.8 / Erlang 25"}
+    assert image_store.check_programs(image_specs("3.10", {})[:1]) == {"broker": "3.10.8 / Erlang 25"}
 
 
 def test_programs_that_do_not_start_are_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     Told(monkeypatch, 127, "rabbitmqctl: not found")
     with pytest.raises(ToolFailed, match="exited with code 127: rabbitmqctl: not found"):
-        image_store.programs([replace(wanted("3.10", {})[0], version=None)])
+        image_store.check_programs([replace(image_specs("3.10", {})[0], version=None)])
 
 
 def test_a_build_context_keeps_the_run_bit_of_what_runs() -> None:
@@ -390,7 +390,7 @@ class Debian:
 def test_the_official_image_is_used_if_debian_lacks_the_series(
     monkeypatch: pytest.MonkeyPatch, version: str | None
 ) -> None:
-    debian, broker = Debian(monkeypatch, version), wanted("4.3", {})[0]
+    debian, broker = Debian(monkeypatch, version), image_specs("4.3", {})[0]
     image_store.ensure([broker], registry=None, say=silent, puller=PullerOf("mirror.example", {}))
     origin = b"packages" if version == "4.3.6" else b"FROM mirror.example/rabbitmq:4.3-management\n"
     assert debian.images == {broker.tag: origin}
@@ -399,11 +399,11 @@ def test_the_official_image_is_used_if_debian_lacks_the_series(
 def test_without_a_registry_no_image_of_another_series_remains(monkeypatch: pytest.MonkeyPatch) -> None:
     debian, puller = Debian(monkeypatch, "4.4.0"), PullerOf(None, {"rabbitmq:4.3-management": NO_HOST})
     with pytest.raises(ToolFailed, match=r"(?s)forky.*--registry.*4\.4\.0"):
-        image_store.ensure(wanted("4.3", {})[:1], registry=None, say=silent, puller=puller)
+        image_store.ensure(image_specs("4.3", {})[:1], registry=None, say=silent, puller=puller)
     assert debian.images == {}
 
 
 def test_a_balancer_that_cannot_be_built_names_the_option(monkeypatch: pytest.MonkeyPatch) -> None:
     Debian(monkeypatch, None)
     with pytest.raises(ToolFailed, match=r"(?s)no Release file.*bullseye.*--rmq-balancer-image"):
-        image_store.ensure(wanted("3.8", {})[:2], registry=None, say=silent, puller=PullerOf(None, {}))
+        image_store.ensure(image_specs("3.8", {})[:2], registry=None, say=silent, puller=PullerOf(None, {}))

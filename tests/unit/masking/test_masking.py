@@ -16,7 +16,7 @@ import pytest
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.masking import known
 from pytest_rmqha.masking.values import Values
-from pytest_rmqha.masking.words import stated_under
+from pytest_rmqha.masking.words import find_secrets_in_data
 
 SECRET = """a"b'<é>& \\%/+9z"""
 
@@ -103,7 +103,7 @@ def test_a_private_key_is_masked_whoever_shows_it() -> None:
 def test_surroundings_are_the_environment_and_the_command_line() -> None:
     environment = {"DEPLOY_TOKEN": "tok en-1234", "PASSWORD_FILE": "/run/pass-1234", "URL": "amqp://a:url-1234@b"}
 
-    known.learn_surroundings(environment, ["--api-password", "opt-1234", "--x-token=two words-1"])
+    known.learn_environment(environment, ["--api-password", "opt-1234", "--x-token=two words-1"])
 
     text = "tok en-1234 /run/pass-1234 url-1234 opt-1234 two words-1"
     assert known.masked(text) == "*** /run/pass-1234 *** *** ***"
@@ -136,5 +136,5 @@ def test_data_states_secrets_under_their_names() -> None:
         "pass_file": "/x",
     }
 
-    assert set(stated_under(data)) >= {"p1", "a b", "7"}
-    assert not {"ops", "/x"} & set(stated_under(data))
+    assert set(find_secrets_in_data(data)) >= {"p1", "a b", "7"}
+    assert not {"ops", "/x"} & set(find_secrets_in_data(data))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from itertools import pairwise
 
-from pytest_rmqha.expectations.line import LINES
+from pytest_rmqha.expectations.line import SERIES
 from scripts import claims, scenarios
 
 ROW = re.compile(r"^\| (?:<a id=\"\w+\"></a>)?(\w+) \|.*\| ([^|]+) \|$", re.MULTILINE)
@@ -17,8 +17,8 @@ def lines_by_scenario() -> dict[str, set[str]]:
     for name, told in ROW.findall(scenarios.FILE.read_text(encoding="utf-8")):
         for stretch in told.split(", "):
             first, _, last = stretch.partition(" to ")
-            if first in LINES:
-                found.setdefault(name, set()).update(LINES[LINES.index(first) : LINES.index(last or first) + 1])
+            if first in SERIES:
+                found.setdefault(name, set()).update(SERIES[SERIES.index(first) : SERIES.index(last or first) + 1])
     return found
 
 
@@ -43,4 +43,4 @@ def test_every_answer_is_shown_on_its_lines() -> None:
 def test_no_line_has_two_answers_to_one_claim() -> None:
     for of_title in claims.CLAIMS.values():
         for claim, found in of_title.items():
-            assert all(LINES.index(a.series[1]) < LINES.index(b.series[0]) for a, b in pairwise(found)), claim
+            assert all(SERIES.index(a.series[1]) < SERIES.index(b.series[0]) for a, b in pairwise(found)), claim

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.config.diagnosis.rules import RULES
-from pytest_rmqha.config.keepalived.vrrp import vips_beside
-from pytest_rmqha.config.lint.image_files import missing_paths
+from pytest_rmqha.config.keepalived.vrrp import find_other_vips
+from pytest_rmqha.config.lint.image_files import check_paths
 from tests.mutation.howto import CHECK, ENGINE, EXAMPLE, MENDED, MISTAKES, PRINTED, main
 from tests.mutation.scenarios import answered_by
 from tests.support.read_folders import blamed, read, said
@@ -37,7 +37,7 @@ def test_a_script_that_is_nowhere_is_named_once_the_image_was_looked_into(tmp_pa
     main(["no-such-script", str(tmp_path / "config")])
     _, files = read(tmp_path / "config")
 
-    found = missing_paths(files.balancers["lb1"], {"/etc/keepalived/vip_changed.sh": "absent"})
+    found = check_paths(files.balancers["lb1"], {"/etc/keepalived/vip_changed.sh": "absent"})
 
     assert re.search(MISTAKES["no-such-script"].says, "\n".join(map(str, found)))
 
@@ -57,7 +57,7 @@ def test_of_the_mended_files_nothing_is_said_and_both_vips_are_known() -> None:
     for topology in ("3node", str(EXAMPLE / "compose.yaml")):
         assert said(MENDED, topology) == ""
         declared, files = read(MENDED, topology)
-        assert vips_beside(declared.vip or "", files.balancers) == ("198.18.40.45",)
+        assert find_other_vips(declared.vip or "", files.balancers) == ("198.18.40.45",)
 
 
 def test_nginx_may_read_the_page_of_the_moves_whatever_keepalived_hides(tmp_path: Path) -> None:

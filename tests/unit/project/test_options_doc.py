@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.runs import parsers as values
-from pytest_rmqha.runs.settings import KNOBS, Knob
+from pytest_rmqha.runs.settings import OPTIONS, Option
 from scripts import options
 
-KNOB = Knob("how_much", "1", values.factor, "A|B", "how much it is")
+KNOB = Option("how_much", "1", values.factor, "A|B", "how much it is")
 
 
 def test_the_page_is_up_to_date() -> None:
@@ -18,8 +18,8 @@ def test_the_page_is_up_to_date() -> None:
     assert now == options.page(), "docs/options.md is not what the table says: run python -m scripts.options"
 
 
-@pytest.mark.parametrize("knob", KNOBS, ids=lambda knob: knob.name)
-def test_every_setting_is_there_under_its_three_names(knob: Knob) -> None:
+@pytest.mark.parametrize("knob", OPTIONS, ids=lambda knob: knob.name)
+def test_every_setting_is_there_under_its_three_names(knob: Option) -> None:
     line = next(line for line in options.page().splitlines() if f"`{knob.ini}`" in line)
     assert f"`{knob.environment}`" in line
     assert knob.option in line

@@ -17,7 +17,7 @@ import pytest
 
 from pytest_rmqha import cli
 from pytest_rmqha.results import exit_code
-from pytest_rmqha.runs.settings import KNOBS
+from pytest_rmqha.runs.settings import OPTIONS
 from pytest_rmqha.session import hookspecs
 from pytest_rmqha.session.capabilities import CAPABILITIES
 from pytest_rmqha.session.markers import MARKERS
@@ -144,7 +144,7 @@ def test_hooks_stay() -> None:
 
 
 def test_settings_stay_in_all_three_places() -> None:
-    known = {(knob.option, knob.environment, knob.ini) for knob in KNOBS}
+    known = {(knob.option, knob.environment, knob.ini) for knob in OPTIONS}
 
     for name in SETTINGS.split():
         assert (f"--rmq-{name.replace('_', '-')}", f"RMQ_{name.upper()}", f"rmq_{name}") in known

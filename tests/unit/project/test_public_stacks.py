@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.rabbitmq.broker_settings import settings_of
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.location import Location
 from tests.mutation.blame import ITS_FILE, THE_LINE, changes, first_named
 from tests.mutation.harmless import CONTROLS, HARMLESS
@@ -129,7 +129,7 @@ def test_clients_come_in_where_its_own_do(
 
 def test_erlang_terms_say_what_the_reference_says(tmp_path: Path) -> None:
     terms, reference = (
-        {key: one.value for key, one in settings_of(read(folder)[1].brokers["rmq1"]).values.items()}
+        {key: one.value for key, one in read_settings(read(folder)[1].brokers["rmq1"]).values.items()}
         for folder in (written("erlang-terms", tmp_path), REFERENCE)
     )
 

@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE, promised
 from pytest_rmqha.report.terminal.final_line import last_sentence
-from pytest_rmqha.results.model import FAILED, HARNESS, PASSED, LeftOut, Manifest, Measured, ScenarioRecord
+from pytest_rmqha.results.model import FAILED, HARNESS, PASSED, Deselected, Manifest, Measured, ScenarioRecord
 from pytest_rmqha.runs.records import Run
 from pytest_rmqha.session.terminal_summary import summary
 from tests.support.manifests import NOT_CHOSEN, manifest, parse
@@ -41,7 +41,7 @@ KILL = record("N1", outage=4.25, play="kill")
 SHOWN = record("S1", kind=DEMONSTRATION, outage=90.0, lost=500, play="restarts")
 
 
-def run_of(*records: ScenarioRecord, left_out: tuple[LeftOut, ...] = (), **more: Any) -> Manifest:
+def run_of(*records: ScenarioRecord, left_out: tuple[Deselected, ...] = (), **more: Any) -> Manifest:
     """The manifest of a run whose profile asks for what these tests answer."""
     scenarios, out = [asdict(one) for one in records], [asdict(one) for one in left_out]
     return parse(manifest("run-1", *scenarios, left_out=out, **{"promises": [], "again": "", **more}))
@@ -117,7 +117,7 @@ def test_a_demonstration_never_speaks_against_the_configuration() -> None:
     assert said(SHOWN).startswith("INCOMPLETE: only demonstrations ran.")
 
 
-CHOICE = (LeftOut("a", ("P2", "G1"), NOT_CHOSEN), LeftOut("b", ("S1",), NOT_CHOSEN, DEMONSTRATION))
+CHOICE = (Deselected("a", ("P2", "G1"), NOT_CHOSEN), Deselected("b", ("S1",), NOT_CHOSEN, DEMONSTRATION))
 
 
 @pytest.mark.parametrize(
@@ -127,14 +127,14 @@ CHOICE = (LeftOut("a", ("P2", "G1"), NOT_CHOSEN), LeftOut("b", ("S1",), NOT_CHOS
         (CHOICE, "pytest suites/ --deselect=a -m gate", "2 promises were not asked (-m --deselect): G1 P2"),
         (CHOICE, "pytest suites/", "2 promises were not asked (not chosen): G1 P2"),
         (
-            (LeftOut("a", ("N2",), "belongs to shard 2/3"),),
+            (Deselected("a", ("N2",), "belongs to shard 2/3"),),
             "",
             "1 promise was not asked (left to other shards): N2",
         ),
     ],
 )
 def test_what_was_not_asked_is_named_and_the_run_is_not_safe(
-    left_out: tuple[LeftOut, ...], again: str, holes: str
+    left_out: tuple[Deselected, ...], again: str, holes: str
 ) -> None:
     assert said(KILL, left_out=left_out, again=again) == f"INCOMPLETE: nothing red, but {holes}."
 
@@ -145,14 +145,14 @@ def test_what_was_not_asked_is_named_and_the_run_is_not_safe(
 
 def test_what_the_stack_cannot_have_and_the_profile_does_not_ask_is_no_gap() -> None:
     others = (
-        LeftOut("a", ("N3",), "profile gate has it not, nightly has"),
-        LeftOut("b", ("C2",), "three has disc nodes"),
+        Deselected("a", ("N3",), "profile gate has it not, nightly has"),
+        Deselected("b", ("C2",), "three has disc nodes"),
     )
     assert said(KILL, left_out=others).startswith("SAFE: ")
 
 
 def test_what_an_earlier_run_has_kept_is_whole_only_together_with_it() -> None:
-    settled = LeftOut("c", ("N2",), "passed already in run-0")
+    settled = Deselected("c", ("N2",), "passed already in run-0")
     assert said(KILL, left_out=(settled,)) == (
         "INCOMPLETE: nothing red, but 1 promise was kept in run-0, whose evidence is not here (rmqha report merge): N2."
     )
@@ -185,7 +185,7 @@ def test_somebodys_own_scenarios_alone_prove_no_stack_safe() -> None:
 
 
 def test_a_red_of_an_earlier_run_stays() -> None:
-    red = LeftOut("c", ("N2",), "FAILED already in run-1: a verdict is never retried")
+    red = Deselected("c", ("N2",), "FAILED already in run-1: a verdict is never retried")
     assert said(KILL, left_out=(red,)) == "NOT SAFE: N2 failed already in run-1, and a verdict is never retried."
 
 

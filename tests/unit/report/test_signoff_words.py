@@ -15,12 +15,12 @@ from pytest_rmqha.report.html.markup import text
 from pytest_rmqha.report.locales import texts_en, texts_zh
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.results.metrics.phases import NAMES, NEVER
-from pytest_rmqha.results.model import LeftOut, Reason
+from pytest_rmqha.results.model import Deselected, Reason
 from pytest_rmqha.results.overall import OPEN, STATES
 from pytest_rmqha.runs import records, shards
 from pytest_rmqha.runs.settings import LANGUAGES as SETTING
 from pytest_rmqha.session.markers import Marks
-from pytest_rmqha.session.selection import why_left_out
+from pytest_rmqha.session.selection import explain_deselection
 
 CHINESE = re.compile(r"[\u4e00-\u9fff]")
 
@@ -64,16 +64,16 @@ def test_reasons_of_ours_are_said_in_the_language_of_the_document() -> None:
     gate, own = SimpleNamespace(profile="gate"), SimpleNamespace(profile="gate", is_reference=False)
     nightly, shown = Marks(profile="nightly"), Marks(kind=catalogue.DEMONSTRATION)
     reasons = [
-        why_left_out(nightly, gate, None, {}),  # type: ignore[arg-type]
-        why_left_out(shown, own, None, {}),  # type: ignore[arg-type]
+        explain_deselection(nightly, gate, None, {}),  # type: ignore[arg-type]
+        explain_deselection(shown, own, None, {}),  # type: ignore[arg-type]
         shards.why_elsewhere(2, 3),
         records.NOT_CHOSEN,
         Reason("passed", "passed_earlier", run="run-1"),
         Reason("failed", "failed_earlier", run="run-1"),
     ]
-    said = [reason_in(LANGUAGES["zh"], LeftOut.because(reason, "a", ())) for reason in reasons]
+    said = [reason_in(LANGUAGES["zh"], Deselected.because(reason, "a", ())) for reason in reasons]
     assert [reason for reason, words in zip(reasons, said, strict=True) if not CHINESE.search(words)] == []
-    assert reason_in(LANGUAGES["zh"], LeftOut("a", (), "no haproxy here")) == "no haproxy here"
+    assert reason_in(LANGUAGES["zh"], Deselected("a", (), "no haproxy here")) == "no haproxy here"
 
 
 def test_every_phase_of_an_outage_has_a_name_and_a_colour() -> None:

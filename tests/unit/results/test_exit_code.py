@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN, SAFE, UNSAFE, WRONG_USE, code_of
+from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN, SAFE, UNSAFE, WRONG_USE, get_exit_code
 from tests.support.manifests import NOT_CHOSEN, left_out, merge, parse
 from tests.support.run_folders import measured, older
 
@@ -36,9 +36,11 @@ RED = measured(outcome="failed")
     ],
 )
 def test_a_run_ends_with_its_verdict(found: dict[str, Any], code: int) -> None:
-    assert code_of(parse(found)) == code
+    assert get_exit_code(parse(found)) == code
 
 
 @pytest.mark.parametrize(("outcome", "code"), [("passed", SAFE), ("failed", UNSAFE), ("harness", NO_VERDICT)])
 def test_a_merge_ends_with_the_verdict_of_the_whole(outcome: str, code: int) -> None:
-    assert code_of(parse(merge([older("one"), older("two", measured(("N2",), outcome=outcome))], "whole"))) == code
+    assert (
+        get_exit_code(parse(merge([older("one"), older("two", measured(("N2",), outcome=outcome))], "whole"))) == code
+    )

@@ -10,7 +10,7 @@ import pytest
 from pytest_rmqha.report.terminal.ledger import summary
 from pytest_rmqha.results.legacy import parse_ledger
 from pytest_rmqha.results.metrics.milestones import outages
-from pytest_rmqha.results.metrics.outages import noted
+from pytest_rmqha.results.metrics.outages import to_fault_outages
 from pytest_rmqha.results.model import FaultOutage, Phase
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge
@@ -31,7 +31,7 @@ HISTORY = History((Stream("p.q", "q", 1),), gaps=(Gap("p.q", "publish", 110, 113
 
 def test_the_ledger_tells_what_the_manifest_notes() -> None:
     found = outages(HISTORY, EVENTS)
-    of_manifest = noted(found)
+    of_manifest = to_fault_outages(found)
     of_ledger = parse_ledger(summary(HISTORY, EVENTS))
 
     assert [(one.fault, one.seconds, one.phases, one.lasted) for one in of_manifest] == [

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.adapters.deferred_signals import SignalRecorder, put_off
+from pytest_rmqha.adapters.deferred_signals import SignalRecorder, defer_signals
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.runner.container import SOCKET, Job, Runner, create_archive, find_engine_socket
 from tests.support.fake_runner_engine import FakeContainer, FakeEngine
@@ -117,12 +117,12 @@ def test_signals_are_ours_again_afterwards() -> None:
 
 def test_signals_that_are_put_off_are_obeyed_when_asked_or_at_the_end() -> None:
     reached = []
-    with pytest.raises(KeyboardInterrupt), put_off() as obey:
+    with pytest.raises(KeyboardInterrupt), defer_signals() as obey:
         signal.raise_signal(signal.SIGINT)
         reached.append("the start's end")
         obey()
         reached.append("what follows")
-    with pytest.raises(KeyboardInterrupt), put_off():
+    with pytest.raises(KeyboardInterrupt), defer_signals():
         signal.raise_signal(signal.SIGINT)
         reached.append("the block's end")
     assert reached == ["the start's end", "the block's end"]

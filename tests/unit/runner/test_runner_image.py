@@ -13,7 +13,7 @@ import pytest
 from packaging.requirements import Requirement
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.images.spec import wanted
+from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.runner import image
 from pytest_rmqha.runner.image import plugin_metadata, read_site_files, required_packages, runner_spec
 
@@ -50,8 +50,8 @@ def test_without_compiled_parts_everything_imports_and_the_load_clients_image_ke
     assert not list(tmp_path.glob("site/pydantic*"))
     program = (
         "import importlib.metadata as m, pytest_rmqha.plugin, pytest_rmqha.stack.stack\n"
-        "from pytest_rmqha.images.spec import wanted\n"
-        "print([e.value for e in m.entry_points(group='pytest11') if e.name == 'rmqha'], *(w.tag for w in wanted('3.10', {})))"
+        "from pytest_rmqha.images.spec import image_specs\n"
+        "print([e.value for e in m.entry_points(group='pytest11') if e.name == 'rmqha'], *(w.tag for w in image_specs('3.10', {})))"
     )
     root = Path(image.__file__).parents[2]
     done = subprocess.run(
@@ -62,7 +62,7 @@ def test_without_compiled_parts_everything_imports_and_the_load_clients_image_ke
     )
 
     assert done.returncode == 0, done.stderr
-    assert done.stdout.split() == ["['pytest_rmqha.plugin']", *(spec.tag for spec in wanted("3.10", {}))]
+    assert done.stdout.split() == ["['pytest_rmqha.plugin']", *(spec.tag for spec in image_specs("3.10", {}))]
 
 
 def test_a_package_that_is_missing_here_is_named(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -171,7 +171,7 @@ def test_a_connection_and_a_refusal_are_answers() -> None:
 def test_a_silent_address_of_a_running_container_is_one_message(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(route, "is_reachable", lambda *_: False)
     with pytest.raises(UserInputError) as told:
-        route.refuse_unreachable(InState("running"), "rmqha-toxiproxy", "198.18.40.200", 8474, seconds(0.1))
+        route.require_reachable(InState("running"), "rmqha-toxiproxy", "198.18.40.200", 8474, seconds(0.1))
 
     said = str(told.value)
     assert said.startswith("network of the run: got no route to rmqha-toxiproxy at 198.18.40.200;")
@@ -182,11 +182,11 @@ def test_a_silent_address_of_a_running_container_is_one_message(monkeypatch: pyt
 @pytest.mark.usefixtures("outside")
 def test_a_container_that_does_not_run_is_somebody_elses_to_explain(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(route, "is_reachable", lambda *_: False)
-    route.refuse_unreachable(InState("exited"), "rmqha-toxiproxy", "198.18.40.200", 8474, seconds(0.1))
+    route.require_reachable(InState("exited"), "rmqha-toxiproxy", "198.18.40.200", 8474, seconds(0.1))
 
 
 @pytest.mark.usefixtures("in_runner")
 def test_in_a_runner_the_same_silence_is_ours(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(route, "is_reachable", lambda *_: False)
     with pytest.raises(ToolFailed, match="the runner in its network cannot reach"):
-        route.refuse_unreachable(InState("running"), "rmqha-toxiproxy", "198.18.40.200", 8474, seconds(0.1))
+        route.require_reachable(InState("running"), "rmqha-toxiproxy", "198.18.40.200", 8474, seconds(0.1))

@@ -13,7 +13,7 @@ from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.runs import saved_config
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.stack.accounts import Secrets
-from pytest_rmqha.stack.from_settings import stand_up
+from pytest_rmqha.stack.from_settings import start_stack
 from pytest_rmqha.stack.stack import Stack
 
 
@@ -87,5 +87,5 @@ def test_files_are_kept_even_if_the_stack_never_stands() -> None:
 
     never = cast(Stack, SimpleNamespace(keep_files=lambda: did.append("kept"), up=up))
     with pytest.raises(StackNotUp):
-        stand_up(never, cast(Settings, SimpleNamespace(reuse=None)))
+        start_stack(never, cast(Settings, SimpleNamespace(reuse=None)))
     assert did == ["kept", "up"]

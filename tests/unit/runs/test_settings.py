@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.runs.settings import KNOBS, Settings, configuration_folders, resolve
+from pytest_rmqha.runs.settings import OPTIONS, Settings, configuration_folders, resolve
 
 
 def settled(
@@ -97,9 +97,9 @@ def test_a_line_reads_the_configuration_of_its_kind(options: dict[str, str], fol
 
 
 def test_three_spellings_of_each_setting() -> None:
-    knob = next(knob for knob in KNOBS if knob.name == "budget_scale")
+    knob = next(knob for knob in OPTIONS if knob.name == "budget_scale")
     assert (knob.option, knob.environment, knob.ini) == ("--rmq-budget-scale", "RMQ_BUDGET_SCALE", "rmq_budget_scale")
-    assert all(knob.help for knob in KNOBS)
+    assert all(knob.help for knob in OPTIONS)
 
 
 def test_relative_paths_count_from_where_they_are_written() -> None:

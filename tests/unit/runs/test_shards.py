@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.runs.parsers import BadValue, Shard, read_shard
-from pytest_rmqha.runs.shards import asked_in, dealt, digest, missing, why_elsewhere
+from pytest_rmqha.runs.shards import assign_shards, digest, find_shards_for_check, missing, why_elsewhere
 
 DURATIONS = {f"experiment_{number}": 1.0 + number * 17 % 73 for number in range(50)}
 
@@ -26,7 +26,7 @@ def test_what_is_no_shard_is_refused(text: str) -> None:
 
 @pytest.mark.parametrize("count", [1, 2, 3, 4, 7])
 def test_every_play_is_in_one_part_and_the_parts_are_about_equal(count: int) -> None:
-    parts = dealt(DURATIONS, count)
+    parts = assign_shards(DURATIONS, count)
     loads = [sum(DURATIONS[name] for name, part in parts.items() if part == n) for n in range(1, count + 1)]
 
     assert parts.keys() == DURATIONS.keys()
@@ -36,11 +36,11 @@ def test_every_play_is_in_one_part_and_the_parts_are_about_equal(count: int) -> 
 
 def test_the_parts_do_not_depend_on_the_order() -> None:
     backwards = dict(reversed(list(DURATIONS.items())))
-    assert dealt(backwards, 3) == dealt(DURATIONS, 3)
+    assert assign_shards(backwards, 3) == assign_shards(DURATIONS, 3)
 
 
 def test_equal_costs_are_dealt_by_name() -> None:
-    assert dealt({"c": 1, "a": 1, "b": 1, "d": 1}, 2) == {"a": 1, "b": 2, "c": 1, "d": 2}
+    assert assign_shards({"c": 1, "a": 1, "b": 1, "d": 1}, 2) == {"a": 1, "b": 2, "c": 1, "d": 2}
 
 
 def test_a_reason_is_known_again() -> None:
@@ -64,6 +64,6 @@ def test_the_digest_is_of_the_tests_whatever_their_order() -> None:
 
 
 def test_what_is_asked_of_every_stack_is_asked_where_it_can_be_answered() -> None:
-    assert asked_in(3, [2, 2], after_faults=False) == {1, 2, 3}
-    assert asked_in(3, [2, 2], after_faults=True) == {2}
-    assert asked_in(3, [], after_faults=True) == {1, 2, 3}
+    assert find_shards_for_check(3, [2, 2], after_faults=False) == {1, 2, 3}
+    assert find_shards_for_check(3, [2, 2], after_faults=True) == {2}
+    assert find_shards_for_check(3, [], after_faults=True) == {1, 2, 3}

@@ -17,7 +17,7 @@ from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.session import experiments
-from pytest_rmqha.session.experiments import asked_by, faults_of, injects, is_play, plays_of
+from pytest_rmqha.session.experiments import find_experiments, find_faults, group_by_experiment, injects, is_experiment
 from pytest_rmqha.session.markers import MARKS
 
 SUITES = Path(__file__).resolve().parents[3] / "suites"
@@ -110,13 +110,13 @@ def item(function: Callable[..., object], name: str = "", variant: str | None = 
     ids=lambda value: getattr(value, "__name__", ""),
 )
 def test_a_play_is_found_by_the_names_in_the_code(function: Callable[..., object], asked: list[object]) -> None:
-    assert asked_by(item(function)) == asked
+    assert find_experiments(item(function)) == asked
 
 
 def test_a_play_that_is_a_parameter_is_found() -> None:
     one = item(by_itself)
     one.callspec = types.SimpleNamespace(params={"play": the_node_is_killed, "n": 3})
-    assert asked_by(one) == [the_node_is_killed]
+    assert find_experiments(one) == [the_node_is_killed]
 
 
 def own_fault(node: str) -> Fault:
@@ -134,24 +134,24 @@ def without_a_fault(stage: Stage) -> object:
 def test_a_suites_own_fault_counts_and_a_play_may_have_none() -> None:
     striking: Any = with_a_fault_of_its_own
     peaceful: Any = without_a_fault
-    assert (faults_of(striking), injects(striking)) == ([own_fault], True)
-    assert (faults_of(peaceful), injects(peaceful)) == ([], False)
+    assert (find_faults(striking), injects(striking)) == ([own_fault], True)
+    assert (find_faults(peaceful), injects(peaceful)) == ([], False)
 
 
 def test_what_is_a_play() -> None:
     own: list[Any] = [the_node_is_killed, the_node_is_stopped]
     others: list[Any] = [holds, seen_of_the_kill, _through, killed]
-    assert all(map(is_play, own)) and not any(map(is_play, others))
+    assert all(map(is_experiment, own)) and not any(map(is_experiment, others))
 
 
 def test_faults_are_found_through_helpers_and_modules() -> None:
     own: list[Any] = [the_node_is_killed, the_node_is_stopped]
-    assert [faults_of(play) for play in own] == [[killed], [node_faults.stopped]]
+    assert [find_faults(play) for play in own] == [[killed], [node_faults.stopped]]
 
 
 def test_tests_of_one_play_are_together_in_the_order_of_the_first() -> None:
     a, b, c = item(directly, "a"), item(by_itself, "b"), item(through_a_helper, "c")
-    found = plays_of([a, b, c])
+    found = group_by_experiment([a, b, c])
     assert [(play.name, play.nodeids) for play in found] == [("the_node_is_killed", ("a", "c")), ("b", ("b",))]
     assert [name for name, _ in found[0].faults] == ["killed"]
     assert [name for name, _ in found[1].faults] == ["killed"]
@@ -170,18 +170,18 @@ def test_what_a_fault_does_is_told_to_the_end_of_its_sentence() -> None:
     def strikes() -> object:
         return _cut_in_two()
 
-    assert [play.faults for play in plays_of([item(strikes)])] == [
+    assert [play.faults for play in group_by_experiment([item(strikes)])] == [
         (("_cut_in_two", "Stops a broker, and starts it again."),)
     ]
 
 
 def test_a_test_of_two_plays_ties_them_together() -> None:
-    found = plays_of([item(directly, "a"), item(through_a_module, "b"), item(with_both, "c")])
+    found = group_by_experiment([item(directly, "a"), item(through_a_module, "b"), item(with_both, "c")])
     assert [play.nodeids for play in found] == [("a", "b", "c")]
 
 
 def test_each_variant_is_a_play_of_its_own() -> None:
-    found = plays_of([item(directly, "a"), item(directly, "b", variant="autoheal")])
+    found = group_by_experiment([item(directly, "a"), item(directly, "b", variant="autoheal")])
     assert [play.name for play in found] == ["the_node_is_killed", "the_node_is_killed [autoheal]"]
 
 
@@ -210,11 +210,11 @@ def _flat(value: Any) -> Iterator[Any]:
 def test_every_scenario_that_observes_has_its_play_and_its_fault(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(str(SUITES))
     own = list(scenarios())
-    found = plays_of(own)
+    found = group_by_experiment(own)
 
     assert len(own) > 20
-    assert [one.nodeid for one in own if not asked_by(one)] == []
-    strikes = [play for play in found if any(injects(asked) for item in play.items for asked in asked_by(item))]
+    assert [one.nodeid for one in own if not find_experiments(one)] == []
+    strikes = [play for play in found if any(injects(asked) for item in play.items for asked in find_experiments(item))]
     assert len(strikes) > 10
     assert [play.name for play in strikes if not play.faults] == []
     kill = next(play for play in found if play.name == "the_leaders_node_is_killed")

@@ -12,10 +12,10 @@ from pytest_rmqha.session.failure_evidence import (
     MAX_LINES,
     attach,
     attached,
-    end_of,
-    is_there,
-    of_bring_up,
-    of_play,
+    has_evidence,
+    save_for_experiment,
+    save_for_start_up,
+    take_tail,
 )
 from pytest_rmqha.session.leasing import blame_version
 
@@ -77,17 +77,17 @@ def test_what_was_kept_of_a_green_one_is_not_attached(tmp_path: Path, report: di
     keep(tmp_path, "always", "", "rmq1")
     for name in ("always", "nowhere"):
         attach(tmp_path, name)
-        assert not is_there(tmp_path, name)
+        assert not has_evidence(tmp_path, name)
     assert report == {}
 
 
 def test_a_long_log_is_its_end_and_says_where_the_rest_is() -> None:
     lines = [f"line {number}\n" for number in range(1000)]
-    shown = end_of("".join(lines), "evidence/p/rmq1-log.txt").splitlines(keepends=True)
+    shown = take_tail("".join(lines), "evidence/p/rmq1-log.txt").splitlines(keepends=True)
     assert shown[0] == "(shortened by 800 lines; the full text is in evidence/p/rmq1-log.txt)\n"
     assert shown[1:] == lines[-MAX_LINES:]
-    assert end_of("".join(lines[:MAX_LINES]), "x") == "".join(lines[:MAX_LINES])
-    assert len(end_of("x" * 10 * MAX_CHARACTERS, "x")) < MAX_CHARACTERS + 100
+    assert take_tail("".join(lines[:MAX_LINES]), "x") == "".join(lines[:MAX_LINES])
+    assert len(take_tail("x" * 10 * MAX_CHARACTERS, "x")) < MAX_CHARACTERS + 100
 
 
 def test_only_a_way_out_that_is_red_attaches(tmp_path: Path, report: dict[str, str]) -> None:
@@ -103,7 +103,7 @@ def test_only_a_way_out_that_is_red_attaches(tmp_path: Path, report: dict[str, s
 def test_a_test_that_is_red_on_a_whole_play_has_it_dumped_once(tmp_path: Path, report: dict[str, str]) -> None:
     stack = Kept(tmp_path, "rmq1")
     for _ in range(2):
-        of_play(stack, tmp_path, "p", AssertionError("3 messages are lost"), 0.0)
+        save_for_experiment(stack, tmp_path, "p", AssertionError("3 messages are lost"), 0.0)
     [(name, error, logs_only)] = stack.dumped
     assert (name, logs_only) == ("p", False)
     assert "AssertionError: 3 messages are lost" in error
@@ -112,16 +112,18 @@ def test_a_test_that_is_red_on_a_whole_play_has_it_dumped_once(tmp_path: Path, r
 
 def test_defects_that_logs_of_the_plays_time_prove_are_told_unless_the_red_names_them(tmp_path: Path) -> None:
     stack = Kept(tmp_path, "rmq1")
-    assert of_play(stack, tmp_path, "p", AssertionError("x"), 7.0, 9.0) == ()
+    assert save_for_experiment(stack, tmp_path, "p", AssertionError("x"), 7.0, 9.0) == ()
 
     stack.known = ("rmq1: a hang", "rmq3: no leader")
-    assert of_play(stack, tmp_path, "p", AssertionError("x"), 7.0, 9.0) == stack.known
-    assert of_play(stack, tmp_path, "p", blame_version(InvariantNotUpheld("x"), stack.known), 7.0, 9.0) == ()
+    assert save_for_experiment(stack, tmp_path, "p", AssertionError("x"), 7.0, 9.0) == stack.known
+    assert (
+        save_for_experiment(stack, tmp_path, "p", blame_version(InvariantNotUpheld("x"), stack.known), 7.0, 9.0) == ()
+    )
     assert stack.asked == [(7.0, 9.0)] * 2
 
 
 def test_where_nothing_may_be_kept_nothing_is_attached(tmp_path: Path, report: dict[str, str]) -> None:
-    of_play(Kept(tmp_path, "rmq1", policy="never"), tmp_path, "p", AssertionError("x"), 0.0)
+    save_for_experiment(Kept(tmp_path, "rmq1", policy="never"), tmp_path, "p", AssertionError("x"), 0.0)
     assert report == {}
 
 
@@ -130,13 +132,13 @@ def test_where_nothing_may_be_kept_nothing_is_attached(tmp_path: Path, report: d
 )
 def test_of_an_interrupted_bring_up_logs_alone(tmp_path: Path, error: BaseException, logs_only: bool) -> None:
     stack = Kept(tmp_path, "rmq1")
-    of_bring_up(stack, tmp_path, error)
+    save_for_start_up(stack, tmp_path, error)
     assert stack.dumped == [("bring-up", f"{type(error).__name__}: {error}\n", logs_only)]
 
 
 def test_before_there_are_containers_there_is_nothing_to_keep(tmp_path: Path) -> None:
     stack = Kept(tmp_path)
-    of_bring_up(stack, tmp_path, KeyboardInterrupt())
+    save_for_start_up(stack, tmp_path, KeyboardInterrupt())
     assert stack.dumped == []
 
 
@@ -148,5 +150,5 @@ def test_evidence_that_cannot_be_had_does_not_hide_the_error(tmp_path: Path) -> 
         def dump(self, name: str, error: str, *, logs_only: bool = False) -> None:
             raise OSError("the disk is full")
 
-    of_bring_up(Gone(tmp_path), tmp_path, ValueError())
-    assert of_play(Gone(tmp_path), tmp_path, "p", ValueError(), 0.0) == ()
+    save_for_start_up(Gone(tmp_path), tmp_path, ValueError())
+    assert save_for_experiment(Gone(tmp_path), tmp_path, "p", ValueError(), 0.0) == ()

@@ -11,7 +11,7 @@ import pytest
 from pytest_rmqha.adapters import leftovers
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import StackNotUp
-from pytest_rmqha.session.stage_fixture import MOST_REBUILDS, make_ready
+from pytest_rmqha.session.stage_fixture import MAX_REBUILDS, make_ready
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.topology import BrokerSpec, Topology
 
@@ -30,7 +30,7 @@ class Unbuildable:
 
 def test_after_two_vain_rebuilds_nothing_more_is_judged() -> None:
     stack, marks = Unbuildable(), SimpleNamespace(fresh_cluster=False, variant=None)
-    for _ in range(MOST_REBUILDS):
+    for _ in range(MAX_REBUILDS):
         with pytest.raises(StackNotUp):
             make_ready(cast(Any, stack), cast(Any, marks))
 

@@ -109,6 +109,6 @@ def test_what_an_image_is_built_from_is_known_before_anything_stands(
 
 
 def test_who_resumes_and_has_no_scenario_is_refused() -> None:
-    assert not resumed_run.is_asked(session(None))
+    assert not resumed_run.is_requested(session(None))
     with pytest.raises(UserInputError, match="--rmq-resume: got one, and no scenario is selected; "):
-        resumed_run.refuse_nothing(session(manifest("one")))
+        resumed_run.refuse_empty_selection(session(manifest("one")))

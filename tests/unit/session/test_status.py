@@ -9,7 +9,7 @@ import pytest
 from pytest_rmqha.errors import BudgetSpent
 from pytest_rmqha.session.status import LoadRates, Status, Step
 from pytest_rmqha.timeline import Event, Timeline
-from pytest_rmqha.waiting import Wait, await_match, awaited, seconds
+from pytest_rmqha.waiting import Wait, await_match, get_current_wait, seconds
 
 STEPS = [Step("a", "N1", "kill", 30), Step("b", "N5", "kill", 30), Step("c", "P2", "cut", 60)]
 
@@ -170,7 +170,7 @@ def test_the_innermost_wait_is_what_is_awaited() -> None:
     told: list[tuple[str, float]] = []
 
     def note() -> bool:
-        wait = awaited()
+        wait = get_current_wait()
         assert wait is not None
         told.append((wait.what, round(wait.left)))
         return True
@@ -179,7 +179,7 @@ def test_the_innermost_wait_is_what_is_awaited() -> None:
         await_match(note, bool, what="inner", within=seconds(5), clock=lambda: 100.0)
         return note()
 
-    assert awaited() is None
+    assert get_current_wait() is None
     thread = threading.Thread(
         target=lambda: await_match(outer, bool, what="outer", within=seconds(50), clock=lambda: 100.0)
     )
@@ -188,4 +188,4 @@ def test_the_innermost_wait_is_what_is_awaited() -> None:
     assert told == [("inner", 5), ("outer", 50)]
     with pytest.raises(BudgetSpent):
         await_match(lambda: False, bool, what="nothing", within=seconds(0))
-    assert awaited() is None
+    assert get_current_wait() is None

@@ -9,10 +9,10 @@ import pytest
 
 from pytest_rmqha.adapters.management import NoAnswer
 from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
-from pytest_rmqha.config.loading.origin import boot_definitions
+from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.errors import NoVerdict, ToolFailed, UserInputError
 from pytest_rmqha.stack.definitions import MAX_QUEUES, batches, import_file
-from pytest_rmqha.stack.from_settings import refuse_files
+from pytest_rmqha.stack.from_settings import validate_files
 from pytest_rmqha.timeline import Timeline
 from tests.support.definitions import bind, export, inventory, policy, queue
 from tests.support.read_folders import read, said
@@ -32,7 +32,7 @@ def configured(folder, *entries, settings=None):
 def test_only_the_users_own_settings_load_definitions_at_boot(tmp_path, settings, at_boot):
     files = configured(tmp_path, queue("q"), settings=settings)
 
-    assert [bool(boot_definitions(its)) for its in files.brokers.values()] == [at_boot] * 3
+    assert [bool(find_boot_definitions(its)) for its in files.brokers.values()] == [at_boot] * 3
     assert (files.export is None) == at_boot
     assert [file.origin for file in files.definitions] == [tmp_path / "definitions.json"]
     assert ("single replica" in said(tmp_path, line="4.3")) == at_boot
@@ -63,10 +63,10 @@ def test_a_slow_import_is_undecided_and_a_rejected_one_is_bad_input(tmp_path, fa
 
 def test_more_queues_than_the_limit_are_refused_without_an_engine(tmp_path):
     queues = [queue(f"q{n}") for n in range(MAX_QUEUES + 1)]
-    refuse_files(configured(tmp_path, *queues[1:]))
+    validate_files(configured(tmp_path, *queues[1:]))
 
     with pytest.raises(UserInputError, match="got 2001; expected at most 2000"):
-        refuse_files(configured(tmp_path, *queues))
+        validate_files(configured(tmp_path, *queues))
 
 
 def test_only_the_lines_of_the_failing_queue_and_its_own_policy_are_named(tmp_path):

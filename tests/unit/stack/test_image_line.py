@@ -12,9 +12,9 @@ from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.images import store
-from pytest_rmqha.images.store import refuse_another_line, version_in
+from pytest_rmqha.images.store import detect_version, require_series
 from pytest_rmqha.runs.settings import Settings, resolve
-from pytest_rmqha.stack.from_settings import on_its_line
+from pytest_rmqha.stack.from_settings import resolve_series
 from pytest_rmqha.topology import Topology
 
 
@@ -29,7 +29,7 @@ def held(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
         return found[image]
 
     monkeypatch.setattr(store, "_engine", lambda _timeout: None)
-    monkeypatch.setattr(store, "_told_version", told)
+    monkeypatch.setattr(store, "_read_declared_version", told)
     return found
 
 
@@ -53,7 +53,7 @@ def test_the_line_is_read_off_the_image(
 ) -> None:
     held["team/rabbit:1"] = version
 
-    settings = on_its_line(asked(image="team/rabbit:1"), three)
+    settings = resolve_series(asked(image="team/rabbit:1"), three)
 
     assert (settings.line.name, settings.line.store) == (line, store_of_it)
     assert settings.sources["version"] == "read off team/rabbit:1"
@@ -62,8 +62,8 @@ def test_the_line_is_read_off_the_image(
 def test_an_image_that_says_nothing_is_of_the_line_that_was_asked_for(held: dict[str, str], three: Topology) -> None:
     held["team/rabbit:1"] = ""
 
-    assert on_its_line(asked(image="team/rabbit:1"), three).version == "3.10"
-    assert on_its_line(asked(image="team/rabbit:1", version="4.1"), three).version == "4.1"
+    assert resolve_series(asked(image="team/rabbit:1"), three).version == "3.10"
+    assert resolve_series(asked(image="team/rabbit:1", version="4.1"), three).version == "4.1"
 
 
 def test_what_was_accepted_when_there_were_fewer_lines_is_judged_as_what_it_is(
@@ -71,7 +71,7 @@ def test_what_was_accepted_when_there_were_fewer_lines_is_judged_as_what_it_is(
 ) -> None:
     held["rabbitmq:4.2-management"] = "4.2.8"
 
-    settings = on_its_line(asked(image="rabbitmq:4.2-management", version="4.0"), three)
+    settings = resolve_series(asked(image="rabbitmq:4.2-management", version="4.0"), three)
 
     assert (settings.version, settings.sources["version"]) == ("4.2", "option")
 
@@ -84,7 +84,7 @@ def test_another_line_than_the_images_is_refused(held: dict[str, str], three: To
         UserInputError,
         match=rf"RabbitMQ release series: got {stated}, but rabbitmq:4\.2-management contains 4\.2\.8; .*use --rmq-version=4\.2,",
     ):
-        on_its_line(asked(image="rabbitmq:4.2-management", version=stated), three)
+        resolve_series(asked(image="rabbitmq:4.2-management", version=stated), three)
 
 
 def test_an_image_older_than_every_line_is_refused(held: dict[str, str], three: Topology) -> None:
@@ -93,16 +93,16 @@ def test_an_image_older_than_every_line_is_refused(held: dict[str, str], three: 
     with pytest.raises(
         UserInputError, match=r"older than every supported series.*use an image of one of the series 3\.8, 3\.9"
     ):
-        on_its_line(asked(image="rabbitmq:3.7"), three)
+        resolve_series(asked(image="rabbitmq:3.7"), three)
 
 
 def test_the_store_has_to_be_one_of_the_images_line(held: dict[str, str], three: Topology) -> None:
     held["team/rabbit:1"] = "4.1.8"
 
-    assert str(on_its_line(asked(image="team/rabbit:1", store="khepri"), three).line) == "4.1 (khepri)"
+    assert str(resolve_series(asked(image="team/rabbit:1", store="khepri"), three).line) == "4.1 (khepri)"
     held["team/rabbit:1"] = "3.13.7"
     with pytest.raises(UserInputError, match=r"--rmq-store: got khepri with RabbitMQ 3\.13; expected mnesia, the only"):
-        on_its_line(asked(image="team/rabbit:1", store="khepri"), three)
+        resolve_series(asked(image="team/rabbit:1", store="khepri"), three)
 
 
 @pytest.mark.parametrize(
@@ -116,9 +116,9 @@ def test_the_store_has_to_be_one_of_the_images_line(held: dict[str, str], three:
 )
 def test_without_the_image_its_official_name_tells(held: dict[str, str], image: str, version: str) -> None:
     assert held == {}
-    assert version_in(image) == version
+    assert detect_version(image) == version
 
 
 @pytest.mark.parametrize(("version", "line"), [("3.13.7", "3.13"), ("3.13.7", "3.10"), ("", "3.10"), ("4.2.8", "4.2")])
 def test_a_fitting_image_and_one_that_says_nothing_are_taken(version: str, line: str) -> None:
-    refuse_another_line("rabbitmq:x", version, line)
+    require_series("rabbitmq:x", version, line)

@@ -12,7 +12,7 @@ from pytest_rmqha.stack import kept
 from pytest_rmqha.stack.kept import format_access_instructions
 from pytest_rmqha.stack.parts import DIGEST
 from pytest_rmqha.steady import SteadyState
-from pytest_rmqha.topology import USUAL
+from pytest_rmqha.topology import DEFAULT_SERVICES
 from tests.support.fakes import FakeStack, World
 
 
@@ -24,7 +24,7 @@ def test_amqp_management_statistics_shells_and_the_way_out_are_told() -> None:
     stack = SimpleNamespace(
         run="r7",
         worn=False,
-        services=USUAL,
+        services=DEFAULT_SERVICES,
         line=Line("4.0", "khepri"),
         front="192.0.2.100",
         nodes=brokers,

@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.config.loading.endpoints import services_of
+from pytest_rmqha.config.loading.endpoints import find_services
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
 from pytest_rmqha.errors import StackNotUp, UserInputError
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.expectations.problems import Measure
 from pytest_rmqha.stack import listening
-from pytest_rmqha.topology import USUAL, Services, Way
+from pytest_rmqha.topology import DEFAULT_SERVICES, ServiceEndpoint, Services
 from pytest_rmqha.waiting import await_match
 from tests.support.fakes import Hands
 from tests.support.rewritten import file
@@ -33,7 +33,7 @@ class Brokers:
         patch.setattr(listening, "_is_open", lambda host, port: port in ports[host])
         self.nodes = [Named(name) for name in ports]
         self.link_map = ("a link",)
-        self.services, self.line = USUAL, Line("3.10")
+        self.services, self.line = DEFAULT_SERVICES, Line("3.10")
         self.engine = SimpleNamespace(
             state=lambda _: "running", exec=lambda *_: SimpleNamespace(code=0), logs=lambda _: ""
         )
@@ -107,7 +107,7 @@ def test_brokers_that_listen_are_taken(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_brokers_are_looked_for_where_their_settings_say(monkeypatch: pytest.MonkeyPatch) -> None:
     stack: Any = Brokers(monkeypatch, a={5673, 8080}, b={5673, 8080})
-    stack.services = Services(amqp=Way(5673), management=Way(8080, prefix="/mq"))
+    stack.services = Services(amqp=ServiceEndpoint(5673), management=ServiceEndpoint(8080, prefix="/mq"))
     listening.await_listeners(stack)
 
 
@@ -159,7 +159,7 @@ def test_one_broker_that_a_variable_puts_out_of_reach_is_red_with_its_line(
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={15672}, c={5672, 15672})
     conf = file("rabbitmq-env.conf", text, "/etc/rabbitmq/rabbitmq-env.conf")
     stack.config_files["b"] = MemberFiles([conf], environment=environment)
-    stack.services = services_of(stack.config_files, {}, None)
+    stack.services = find_services(stack.config_files, {}, None)
 
     with pytest.raises(StackNotUp) as told:
         listening.await_listeners(stack)

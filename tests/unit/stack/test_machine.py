@@ -59,26 +59,26 @@ def test_an_image_that_can_not_be_had_is_wrong_use_only_where_somebody_named_it(
         raise UserInputError("image", "gone", "one that there is", "correct it")
 
     monkeypatch.setattr(from_settings, "declared_topology", lambda *_, **__: None)
-    monkeypatch.setattr(from_settings, "on_its_line", lambda settings, _: settings)
+    monkeypatch.setattr(from_settings, "resolve_series", lambda settings, _: settings)
     monkeypatch.setattr(machine, "image_overrides", lambda *_: {})
-    monkeypatch.setattr(machine, "wanted", lambda *_: wanted)
-    monkeypatch.setattr(machine, "missing", lambda specs: [spec for spec in specs if spec.tag == "gone"])
+    monkeypatch.setattr(machine, "image_specs", lambda *_: wanted)
+    monkeypatch.setattr(machine, "find_missing", lambda specs: [spec for spec in specs if spec.tag == "gone"])
     monkeypatch.setattr(machine, "ensure", ensure)
 
     with pytest.raises(error, match="got gone"):
-        machine.get_images(verify.settings_in([]), registry=None, say=print)
+        machine.get_images(verify.parse_settings([]), registry=None, say=print)
     assert asked == ["gone"]
 
 
 def test_the_image_that_is_upgraded_to_is_got_with_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
     got: list[str] = []
     monkeypatch.setattr(from_settings, "declared_topology", lambda *_, **__: None)
-    monkeypatch.setattr(from_settings, "on_its_line", lambda settings, _: replace(settings, upgrade_line="4.2"))
+    monkeypatch.setattr(from_settings, "resolve_series", lambda settings, _: replace(settings, upgrade_line="4.2"))
     monkeypatch.setattr(machine, "image_overrides", lambda *_: {})
-    monkeypatch.setattr(machine, "missing", lambda specs: specs)
+    monkeypatch.setattr(machine, "find_missing", lambda specs: specs)
     monkeypatch.setattr(machine, "ensure", lambda specs, **_: got.extend(spec.tag for spec in specs))
 
-    machine.get_images(verify.settings_in(["--rmq-version=4.1", "--rmq-upgrade-to=4.2"]), registry=None, say=print)
+    machine.get_images(verify.parse_settings(["--rmq-version=4.1", "--rmq-upgrade-to=4.2"]), registry=None, say=print)
 
     assert [tag for tag in got if "rabbitmq" in tag] == ["rabbitmq:4.1-management", "rabbitmq:4.2-management"]
 
@@ -137,14 +137,14 @@ def no_settings(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 @pytest.mark.usefixtures("no_settings")
 def test_settings_are_read_as_pytest_reads_them(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTEST_ADDOPTS", "--rmq-version=4.0 --rmq-seed=1")
-    found = verify.settings_in(["--rmq-version=4.3", "--rmq-version", "3.8", "-k", "x", "--rmq-plan"])
+    found = verify.parse_settings(["--rmq-version=4.3", "--rmq-version", "3.8", "-k", "x", "--rmq-plan"])
     assert (found.version, found.seed, found.plan) == ("3.8", 1, True)
 
 
 @pytest.mark.usefixtures("no_settings")
 def test_reports_go_beside_the_run_unless_somebody_says_where(tmp_path: Path) -> None:
     def reports(*words: str) -> list[str]:
-        line = verify.command_line(words, verify.settings_in(words), reports=True)
+        line = verify.command_line(words, verify.parse_settings(words), reports=True)
         return [word for word in line if word.startswith(("--junitxml", "--alluredir", "--clean"))]
 
     assert reports("--rmq-reports=x") == [

@@ -12,9 +12,9 @@ from typing import Any
 import docker.errors
 import pytest
 
-from pytest_rmqha.adapters.certificate import made
-from pytest_rmqha.config.compose.container_settings import read_only_of_host
-from pytest_rmqha.config.loading.certificates import lacking
+from pytest_rmqha.adapters.certificate import generate_pem
+from pytest_rmqha.config.compose.container_settings import list_read_only_mounts
+from pytest_rmqha.config.loading.certificates import find_missing_certificates
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.stack.member_setup import generate_certificates
 from pytest_rmqha.stack.preflight import preflight
@@ -112,11 +112,11 @@ def test_a_certificate_of_the_image_or_of_a_mount_is_left_alone() -> None:
 def test_the_run_puts_the_same_certificates() -> None:
     put: list[Any] = []
     generate_certificates(BalancerSpec("lb1", "lb1", "192.0.2.11"), [haproxy()], lambda _: False, put.extend)
-    assert [(file.path, file.content) for file in put] == [("/etc/haproxy/tls/mq.pem", made())]
+    assert [(file.path, file.content) for file in put] == [("/etc/haproxy/tls/mq.pem", generate_pem())]
 
 
 def test_what_is_made_is_a_certificate_with_its_key(tmp_path: Path) -> None:
-    (tmp_path / "made.pem").write_bytes(made())
+    (tmp_path / "made.pem").write_bytes(generate_pem())
     ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(tmp_path / "made.pem")
 
 
@@ -126,9 +126,11 @@ def test_certificates_are_named_by_haproxy_and_by_brokers_as_files_and_folders()
     broker = ConfigFile("rabbitmq.conf", Path("c"), "/etc/rabbitmq/rabbitmq.conf", conf.encode(), 0o644)
     brought = ConfigFile("mq.key", Path("k"), "/etc/rabbitmq/mq.key", b"", 0o644)
 
-    assert [one.place for one in lacking([haproxy(text)])] == ["/tls/a.pem", "/certs/rmqha.pem"]
-    assert [one.place for one in lacking([haproxy(VARIABLE)], (), {"NAME": "mq"})] == ["/tls/mq.pem"]
-    assert [(one.place, one.line) for one in lacking([broker, brought])] == [("/etc/rabbitmq/mq.pem", 1)]
+    assert [one.place for one in find_missing_certificates([haproxy(text)])] == ["/tls/a.pem", "/certs/rmqha.pem"]
+    assert [one.place for one in find_missing_certificates([haproxy(VARIABLE)], (), {"NAME": "mq"})] == ["/tls/mq.pem"]
+    assert [(one.place, one.line) for one in find_missing_certificates([broker, brought])] == [
+        ("/etc/rabbitmq/mq.pem", 1)
+    ]
 
 
 def test_what_a_member_reads_of_its_host_is_known() -> None:
@@ -141,7 +143,7 @@ def test_what_a_member_reads_of_its_host_is_known() -> None:
         "configs": [{"source": "ca", "target": "/etc/ca.pem"}],
     }
     config = {"services": {"lb1": body}, "secrets": {"key": {"file": "/srv/k"}}, "configs": {"ca": {"file": "/srv/ca"}}}
-    assert {*read_only_of_host(config, "lb1")} == {
+    assert {*list_read_only_mounts(config, "lb1")} == {
         ("/srv/tls", "/tls"),
         ("/srv/k", "/run/secrets/key"),
         ("/srv/ca", "/etc/ca.pem"),
@@ -151,12 +153,12 @@ def test_what_a_member_reads_of_its_host_is_known() -> None:
 @pytest.fixture(autouse=True)
 def nothing_else_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
     """These containers say nothing, which is a finding of its own for each check."""
-    monkeypatch.setattr("pytest_rmqha.stack.preflight.across", lambda *_: [])
+    monkeypatch.setattr("pytest_rmqha.stack.preflight.check_members", lambda *_: [])
 
 
 @pytest.mark.parametrize("folder", ["/certs.d/", "/certs.d", "/tls/example.org/"])
 def test_a_folder_with_a_dot_in_its_name_gets_a_certificate_inside(folder: str) -> None:
-    (found,) = lacking([haproxy(f"listen a\n  bind :1 ssl crt {folder}\n")])
+    (found,) = find_missing_certificates([haproxy(f"listen a\n  bind :1 ssl crt {folder}\n")])
 
     assert found.place == str(Path(folder) / "rmqha.pem")
 
@@ -166,6 +168,6 @@ def test_what_a_crt_list_names_and_nobody_brings_is_lacking_with_its_line() -> N
     listed = ConfigFile("list", Path("list"), "/list", b"# ours\na.pem mq.org\nb.pem\n@store/c\n/other/mq\n", 0o644)
     brought = ConfigFile("b.pem", Path("b.pem"), "/tls/b.pem", b"", 0o644)
 
-    found = [(one.finding.place, one.place) for one in lacking([cfg, listed, brought])]
+    found = [(one.finding.place, one.place) for one in find_missing_certificates([cfg, listed, brought])]
 
     assert found == [("list:2", "/tls/a.pem"), ("list:5", "/other/mq")]

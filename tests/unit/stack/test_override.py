@@ -17,9 +17,9 @@ from pytest_rmqha.stack.override import (
     host_of,
     link_addresses,
     override,
+    pin_distribution_port,
     proxies_for,
-    refuse_without_room,
-    usual_distribution_port,
+    require_free_addresses,
 )
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
 
@@ -148,7 +148,7 @@ def test_distribution_stays_at_its_port_where_amqp_has_another(
 ) -> None:
     of = dataclasses.replace(topology(1), brokers=(dataclasses.replace(BROKER, environment=environment),))
 
-    assert usual_distribution_port(of, {BROKER.service: []}) == added
+    assert pin_distribution_port(of, {BROKER.service: []}) == added
 
 
 def test_a_stated_cookie_is_replaced_by_the_runs_own_on_every_broker() -> None:
@@ -236,17 +236,17 @@ def test_a_host_is_counted_from_the_subnets_beginning() -> None:
 )
 def test_a_topology_without_room_for_what_is_added_is_refused(change: dict[str, Any], message: str) -> None:
     with pytest.raises(UserInputError, match=message):
-        refuse_without_room(dataclasses.replace(topology(), **change))
+        require_free_addresses(dataclasses.replace(topology(), **change))
 
 
 def test_eight_brokers_have_more_links_than_a_24_has_room_for() -> None:
     with pytest.raises(UserInputError, match=r"with 8 brokers; .*198 to 256"):
-        refuse_without_room(dataclasses.replace(topology(8), vip=None))
+        require_free_addresses(dataclasses.replace(topology(8), vip=None))
 
 
 def test_a_topology_with_room_is_not_refused() -> None:
-    refuse_without_room(topology())
-    refuse_without_room(topology(1))
+    require_free_addresses(topology())
+    require_free_addresses(topology(1))
 
 
 def test_what_the_compose_file_sets_wins_over_our_defaults() -> None:

@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.config.lint.checker_output import broker_said, haproxy_said, keepalived_said
-from pytest_rmqha.config.lint.consistency import across
-from pytest_rmqha.config.lint.definitions import importable
-from pytest_rmqha.config.lint.image_files import files_said, missing_paths, script_said, with_carriage_returns
-from pytest_rmqha.config.loading.origin import imported_file
+from pytest_rmqha.config.lint.checker_output import parse_broker_output, parse_haproxy_output, parse_keepalived_output
+from pytest_rmqha.config.lint.consistency import check_members
+from pytest_rmqha.config.lint.definitions import check_importable
+from pytest_rmqha.config.lint.image_files import check_file_limit, check_paths, check_shebangs, parse_shell_output
+from pytest_rmqha.config.loading.origin import read_topology_to_import
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS, ConfigFile
-from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding, lines, refuse
+from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding, format_findings, refuse
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.stack.preflight import read
 from pytest_rmqha.stack.preflight_script import BALANCER, script
@@ -43,7 +43,7 @@ def test_haproxy_of_2_6() -> None:
 [ALERT]    (9788) : config : Error(s) found in configuration file : /etc/haproxy/haproxy.cfg
 [ALERT]    (9788) : config : Fatal errors found in configuration.
 """
-    found = haproxy_said(1, said)
+    found = parse_haproxy_output(1, said)
     assert shown(found) == [
         ("haproxy.cfg", 0, WARNING),
         ("haproxy.cfg", 3, ERROR),
@@ -57,11 +57,11 @@ def test_haproxy_of_2_2_and_one_without_a_word() -> None:
     said = (
         "[ALERT] 270/103500 (8) : parsing [/etc/haproxy/haproxy.cfg:12] : unknown keyword 'x' in 'defaults' section\n"
     )
-    assert shown(haproxy_said(1, said)) == [("haproxy.cfg", 12, ERROR)]
-    assert haproxy_said(0, "Configuration file is valid\n") == []
-    assert shown(haproxy_said(2, "Configuration file has no error but will not start (no listener) => exit(2).\n")) == [
-        ("haproxy.cfg", 0, ERROR)
-    ]
+    assert shown(parse_haproxy_output(1, said)) == [("haproxy.cfg", 12, ERROR)]
+    assert parse_haproxy_output(0, "Configuration file is valid\n") == []
+    assert shown(
+        parse_haproxy_output(2, "Configuration file has no error but will not start (no listener) => exit(2).\n")
+    ) == [("haproxy.cfg", 0, ERROR)]
 
 
 KEEPALIVED = "(/etc/keepalived/keepalived.conf: Line 8) Truncating auth_pass to 8 characters\n"
@@ -84,8 +84,8 @@ KEEPALIVED = "(/etc/keepalived/keepalived.conf: Line 8) Truncating auth_pass to 
     ],
 )
 def test_what_a_code_of_keepalived_means_depends_on_its_version(version: str, code: int, severity: str) -> None:
-    assert shown(keepalived_said(code, KEEPALIVED, version)) == [("keepalived.conf", 8, severity)]
-    assert shown(keepalived_said(code, "", version)) == [("keepalived.conf", 0, severity)]
+    assert shown(parse_keepalived_output(code, KEEPALIVED, version)) == [("keepalived.conf", 8, severity)]
+    assert shown(parse_keepalived_output(code, "", version)) == [("keepalived.conf", 0, severity)]
 
 
 def test_keepalived_does_not_start_without_its_interface_whatever_its_code_says() -> None:
@@ -93,14 +93,14 @@ def test_keepalived_does_not_start_without_its_interface_whatever_its_code_says(
         "(Line 22) WARNING - interface em1 for vrrp_instance a doesn't exist\n"
         "Non-existent interface specified in configuration\n"
     )
-    found = keepalived_said(5, said, "Keepalived v2.2.7")
+    found = parse_keepalived_output(5, said, "Keepalived v2.2.7")
     assert shown(found) == [("keepalived.conf", 22, WARNING), ("keepalived.conf", 0, ERROR)]
     assert found[0].text.startswith("interface em1")
 
 
 def test_words_of_keepalived_count_even_where_its_code_is_0() -> None:
-    assert keepalived_said(0, "", "Keepalived v2.2.7") == []
-    assert shown(keepalived_said(0, KEEPALIVED, "Keepalived v2.1.5")) == [("keepalived.conf", 8, WARNING)]
+    assert parse_keepalived_output(0, "", "Keepalived v2.2.7") == []
+    assert shown(parse_keepalived_output(0, KEEPALIVED, "Keepalived v2.1.5")) == [("keepalived.conf", 8, WARNING)]
 
 
 def test_the_broker_names_the_key_and_we_find_its_line() -> None:
@@ -113,13 +113,13 @@ def test_the_broker_names_the_key_and_we_find_its_line() -> None:
         ["error", "/etc/rabbitmq/advanced.config", "2", "syntax error before: 2000"],
         ["torn"],
     ]
-    assert [f.line for f in broker_said(rows, [conf])] == [3, 2, 2, 2, 2]
+    assert [f.line for f in parse_broker_output(rows, [conf])] == [3, 2, 2, 2, 2]
 
 
 def test_a_path_that_nobody_has_and_a_script_that_cannot_run() -> None:
     conf = file("keepalived.conf", 'script "/usr/local/bin/a.sh"\nnotify "/usr/local/bin/b.sh"\ninclude /etc/x.inc\n')
     states = {"/usr/local/bin/a.sh": "plain", "/usr/local/bin/b.sh": "absent", "/etc/x.inc": "plain"}
-    found = missing_paths([conf], states)
+    found = check_paths([conf], states)
     assert shown(found) == [("keepalived.conf", 1, WARNING), ("keepalived.conf", 2, WARNING)]
     assert "not executable" in found[0].text
     assert "neither the folder nor the image" in found[1].text
@@ -162,7 +162,7 @@ def vrrp(**others: str) -> ConfigFile:
 )
 def test_what_two_balancers_disagree_on(one: dict[str, str], other: dict[str, str], message: str) -> None:
     both = {"lb1": [vrrp(**one)], "lb2": [vrrp(**{"peer": "198.18.40.43", **other})]}
-    found = across({}, both, ADDRESSES, "3.10")
+    found = check_members({}, both, ADDRESSES, "3.10")
     assert len(found) == 1
     assert message in found[0].text
     assert (found[0].severity, GOOD["secret"] in found[0].text) == (WARNING, False)
@@ -170,7 +170,7 @@ def test_what_two_balancers_disagree_on(one: dict[str, str], other: dict[str, st
 
 def test_two_balancers_that_agree_in_the_eight_characters_that_count() -> None:
     both = {"lb1": [vrrp()], "lb2": [vrrp(peer="198.18.40.43", secret="abcdefgh2")]}
-    assert across({}, both, ADDRESSES, "3.10") == []
+    assert check_members({}, both, ADDRESSES, "3.10") == []
 
 
 def test_what_is_included_counts() -> None:
@@ -179,7 +179,7 @@ def test_what_is_included_counts() -> None:
         included = file("p.inc", f"auth_pass {secret}\n", target="/etc/keepalived/p.inc")
         return [file("keepalived.conf", text), included]
 
-    found = across({}, {"lb1": side("x", "198.18.40.44"), "lb2": side("y", "198.18.40.43")}, ADDRESSES, "3.10")
+    found = check_members({}, {"lb1": side("x", "198.18.40.44"), "lb2": side("y", "198.18.40.43")}, ADDRESSES, "3.10")
     assert ["the passwords differ (auth_pass; instances" in str(f) for f in found] == [True]
 
 
@@ -196,7 +196,7 @@ def test_what_is_included_counts() -> None:
 )
 def test_the_heartbeat_against_the_time_outs(heartbeat: str, haproxy: str, found: list[Any]) -> None:
     brokers = {"rmq1": [file("rabbitmq.conf", f"heartbeat = {heartbeat}\n")]}
-    assert shown(across(brokers, {"lb1": [file("haproxy.cfg", haproxy)]}, ADDRESSES, "3.10")) == found
+    assert shown(check_members(brokers, {"lb1": [file("haproxy.cfg", haproxy)]}, ADDRESSES, "3.10")) == found
 
 
 LOADS = "load_definitions = /etc/rabbitmq/definitions.json\n"
@@ -204,7 +204,7 @@ LOADS = "load_definitions = /etc/rabbitmq/definitions.json\n"
 
 def definitions(text: str, line: str = "3.13") -> list[Finding]:
     brokers = {"rmq1": [file("rabbitmq.conf", LOADS), file("definitions.json", text)]}
-    return across(brokers, {}, {}, line)
+    return check_members(brokers, {}, {}, line)
 
 
 def queue(name: str, vhost: str) -> dict[str, Any]:
@@ -238,16 +238,16 @@ def test_definitions_that_cannot_be_imported(text: str, line: int, severity: str
 
 def test_what_is_imported_once_the_cluster_has_formed_is_read_before_anything_starts(tmp_path: Path) -> None:
     file = tmp_path / "topology.json"
-    assert imported_file([tmp_path], None, []) is None
+    assert read_topology_to_import([tmp_path], None, []) is None
     file.symlink_to(tmp_path / "nowhere")
-    assert imported_file([tmp_path], None, []) is None
+    assert read_topology_to_import([tmp_path], None, []) is None
     file.unlink()
 
     def said(content: bytes) -> list[Finding]:
         file.write_bytes(content)
-        imported = imported_file([tmp_path], None, [])
+        imported = read_topology_to_import([tmp_path], None, [])
         assert imported is not None
-        return importable(imported)
+        return check_importable(imported)
 
     (broken,) = said(b'{"queues": [\n {"name": "a",,}]}')
     assert (broken.file, broken.line, broken.severity) == (str(file), 2, ERROR)
@@ -272,12 +272,12 @@ def test_what_the_shells_say_of_scripts() -> None:
         "/etc/keepalived/bash.sh: line 3: syntax error near unexpected token `fi'\n"
         "/etc/keepalived/bash.sh: line 3: ` fi'\n"
     )
-    assert sorted((f.file, f.line, f.text) for f in script_said(said)) == [
+    assert sorted((f.file, f.line, f.text) for f in parse_shell_output(said)) == [
         ("/etc/keepalived/bash.sh", 3, "syntax error near unexpected token `fi'"),
         ("/etc/keepalived/dash.sh", 4, 'Syntax error: end of file unexpected (expecting "then")'),
     ]
-    assert script_said("") == []
-    (unchecked,) = script_said("sh: 1: bash: not found\nsh: 1: bash: not found\n")
+    assert parse_shell_output("") == []
+    (unchecked,) = parse_shell_output("sh: 1: bash: not found\nsh: 1: bash: not found\n")
     assert (unchecked.severity, unchecked.text) == (UNCHECKED, "the image has no bash")
 
 
@@ -291,7 +291,7 @@ def test_what_the_shells_say_of_scripts() -> None:
     ],
 )
 def test_connections_that_this_engine_has_no_files_for(most: str, lines_: str, found: list[Any]) -> None:
-    seen = files_said(most, [file("haproxy.cfg", lines_)])
+    seen = check_file_limit(most, [file("haproxy.cfg", lines_)])
     assert shown(seen) == found
     assert not seen or "needs about 40100 open files, but the container allows 20000" in seen[0].text
 
@@ -301,7 +301,7 @@ def test_a_script_from_another_system_has_no_interpreter() -> None:
         file("notify.sh", "#!/bin/sh\r\necho\r\n", target="/etc/keepalived/notify.sh"),
         file("check_haproxy.sh", "#!/bin/sh\necho\r\n", target="/etc/keepalived/check_haproxy.sh"),
     ]
-    assert [(f.file, f.line) for f in with_carriage_returns(files)] == [("/mine/notify.sh", 1)]
+    assert [(f.file, f.line) for f in check_shebangs(files)] == [("/mine/notify.sh", 1)]
 
 
 def test_each_script_is_read_by_the_shell_that_it_names(tmp_path: Path) -> None:
@@ -359,7 +359,7 @@ def test_errors_end_the_session_with_everything_that_was_found() -> None:
         UserInputError, match=r"1 error before anything was started:\n  b:2: error: e .*\n  a:1: warning"
     ):
         refuse([warning, error])
-    assert lines([warning, error, warning], most=1) == ["b:2: error: e [haproxy -c]", "and 1 more"]
+    assert format_findings([warning, error, warning], most=1) == ["b:2: error: e [haproxy -c]", "and 1 more"]
 
 
 @pytest.mark.parametrize(
@@ -367,7 +367,7 @@ def test_errors_end_the_session_with_everything_that_was_found() -> None:
     [("no strict-limits", WARNING), ("# no strict-limits", ERROR), ("no strict-limits\n strict-limits", ERROR)],
 )
 def test_without_strict_limits_haproxy_starts_with_too_few_files(stated, severity):
-    (found,) = files_said("20000", [file("haproxy.cfg", f"global\n maxconn 20000\n {stated}\n")])
+    (found,) = check_file_limit("20000", [file("haproxy.cfg", f"global\n maxconn 20000\n {stated}\n")])
 
     assert (found.line, found.severity) == (2, severity)
 
@@ -376,4 +376,4 @@ def test_a_refused_translation_is_traced_to_the_key_that_it_translates():
     text = "Translation for 'rabbit.classic_queue_default_version' found invalid configuration: no longer supported"
     conf = file("rabbitmq.conf", "heartbeat = 20\nclassic_queue.default_version = 1\n")
 
-    assert [found.line for found in broker_said([(ERROR, conf.target, "0", text)], [conf])] == [2]
+    assert [found.line for found in parse_broker_output([(ERROR, conf.target, "0", text)], [conf])] == [2]

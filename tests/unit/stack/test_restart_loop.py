@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.adapters.compose import ComposeProject
-from pytest_rmqha.checkers.logs import failed_boots
+from pytest_rmqha.checkers.logs import find_failed_boots
 from pytest_rmqha.stack import restart_loop
 from pytest_rmqha.timeline import Timeline
 
@@ -42,7 +42,7 @@ def test_failed_boots_are_logged_and_retried_up_to_a_limit(start, broker, failur
     loop = start(broker)
     log, _ = loop.communicate(timeout=30)
 
-    assert (len(failed_boots(log)), loop.returncode) == (failures, code)
+    assert (len(find_failed_boots(log)), loop.returncode) == (failures, code)
 
 
 @pytest.mark.parametrize(

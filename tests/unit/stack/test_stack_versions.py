@@ -10,7 +10,7 @@ import docker.errors
 import pytest
 
 from pytest_rmqha.adapters.engine import Engine
-from pytest_rmqha.commands.verify import settings_in
+from pytest_rmqha.commands.verify import parse_settings
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.stack import from_settings, kept, versions
 
@@ -57,28 +57,28 @@ def test_the_machine_is_told_as_far_as_it_is_known(monkeypatch: pytest.MonkeyPat
     assert versions.read_docker_versions(engine(version=refused)) == {}
 
 
-def stand_up(running: list[str], *options: str) -> None:
+def start_stack(running: list[str], *options: str) -> None:
     nodes = [
         SimpleNamespace(service=f"rmq{number}", api={"overview": {"rabbitmq_version": version}})
         for number, version in enumerate(running, 1)
     ]
     stack: Any = Mock(nodes=nodes, images={"broker": "broker:1"}, topology=SimpleNamespace(images=()))
-    from_settings.stand_up(stack, settings_in(options))
+    from_settings.start_stack(stack, parse_settings(options))
 
 
 @pytest.mark.parametrize("options", [[], ["--rmq-reuse=20270101-120000-abcd"]])
 def test_every_run_checks_the_version_of_every_broker(monkeypatch: pytest.MonkeyPatch, options: list[str]) -> None:
     monkeypatch.setattr(kept, "attach", lambda _stack: None)
-    stand_up(["4.3.6", "4.3.6"], "--rmq-version=4.3", *options)
+    start_stack(["4.3.6", "4.3.6"], "--rmq-version=4.3", *options)
     with pytest.raises(UserInputError, match=r"got 4\.4\.0 on rmq2.*expected 4\.3\.x.*docker image rm broker:1"):
-        stand_up(["4.3.6", "4.4.0"], "--rmq-version=4.3", *options)
+        start_stack(["4.3.6", "4.4.0"], "--rmq-version=4.3", *options)
 
 
 def test_a_user_supplied_image_must_match_the_series() -> None:
     with pytest.raises(UserInputError, match=r"got 4\.1\.2 on rmq1.*--rmq-version=4\.1"):
-        stand_up(["4.1.2"], "--rmq-version=3.10", "--rmq-image=broker:1")
+        start_stack(["4.1.2"], "--rmq-version=3.10", "--rmq-image=broker:1")
 
 
 @pytest.mark.parametrize(("running", "series"), [("4.4.0", "4.3"), ("3.13.7", "3.10"), ("vendor-v3.13.8", "3.13")])
 def test_a_user_supplied_image_may_use_the_nearest_series(running: str, series: str) -> None:
-    stand_up([running], f"--rmq-version={series}", "--rmq-image=broker:1")
+    start_stack([running], f"--rmq-version={series}", "--rmq-image=broker:1")

@@ -62,7 +62,7 @@ def hanging(watch: Watch, looks: Looks, monkeypatch: pytest.MonkeyPatch) -> None
     until(lambda: looks.done, "the first look")
     looks.free.clear()
     monkeypatch.setattr(watching, "STUCK", 0.1)
-    until(lambda: watch.is_blind, "the watcher blind")
+    until(lambda: watch.is_stalled, "the watcher blind")
 
 
 def test_a_change_is_written_once_and_a_look_that_answers_is_not_blind(watch: Watch, looks: Looks) -> None:
@@ -72,7 +72,7 @@ def test_a_change_is_written_once_and_a_look_that_answers_is_not_blind(watch: Wa
     until(lambda: len(told(watch)) == 2, "the change")
 
     assert told(watch) == ["held", "not held"]
-    assert not watch.is_blind
+    assert not watch.is_stalled
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnhandledThreadExceptionWarning")
@@ -80,7 +80,7 @@ def test_a_watcher_whose_thread_has_ended_is_blind(watch: Watch, looks: Looks) -
     looks.deadly = True
     watch.start()
 
-    until(lambda: watch.is_blind, "the watcher blind")
+    until(lambda: watch.is_stalled, "the watcher blind")
 
 
 def test_a_slow_look_is_not_blind_yet(watch: Watch, looks: Looks) -> None:
@@ -88,7 +88,7 @@ def test_a_slow_look_is_not_blind_yet(watch: Watch, looks: Looks) -> None:
     watch.start()
     until(lambda: watch._probing_since, "the look begun")
 
-    assert not watch.is_blind
+    assert not watch.is_stalled
     looks.free.set()
 
 
@@ -99,7 +99,7 @@ def test_a_look_that_hangs_is_blind_and_what_it_last_said_is_taken_back(
     fresh = watch.restart()
     try:
         assert told(watch) == ["held", "unanswered"]
-        assert not watch.is_blind
+        assert not watch.is_stalled
     finally:
         looks.free.set()
         fresh.stop()

@@ -84,6 +84,6 @@ def test_connections_are_spread_over_those_that_serve(
         (), (A, B, C), 12, True, by_broker, (), 1, "out", (), waiting
     )
 
-    reported = peace.not_spread(67)
+    reported = peace.describe_imbalance(67)
     assert len(reported) == len(unfair)
     assert all(one.startswith(begins) for one, begins in zip(reported, unfair, strict=True)), reported

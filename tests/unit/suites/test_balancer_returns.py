@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.config.loading.member_files import layered
+from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import Services
@@ -50,7 +50,7 @@ def test_a_return_is_due_within_the_delays_that_the_files_state(experiment: Any,
 
 
 def stage_of(experiment: Any, folder: Path, timeline: Timeline) -> Any:
-    files = {name: list(layered([folder], name, "balancer").values()) for name in ("lb1", "lb2")}
+    files = {name: list(load_member_files([folder], name, "balancer").values()) for name in ("lb1", "lb2")}
     balancers = [SimpleNamespace(service=name) for name in files]
     return SimpleNamespace(
         stack=SimpleNamespace(config_files=files),
@@ -109,7 +109,7 @@ Counted = Callable[..., tuple[int, str]]
 @pytest.fixture
 def counted(experiment: Any, hands: Hands, timeline: Timeline) -> Counted:
     def count(watched: float = 22.0, taken_after: float | None = 3.5) -> tuple[int, str]:
-        turn = SimpleNamespace(struck="lb1", heir="lb2", taken_after=taken_after)
+        turn = SimpleNamespace(failed="lb1", successor="lb2", taken_after=taken_after)
         stage = stage_of(experiment, REFERENCE, timeline)
         stage.timeline = SimpleNamespace(events=timeline.events, waiting=Timeline().waiting)
         found: tuple[int, str] = experiment("baseline.balancer_failover")._interrupted_by_return(stage, turn, watched)

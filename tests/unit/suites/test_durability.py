@@ -36,19 +36,19 @@ def test_every_exchange_is_bound_to_every_queue(suite: Any) -> None:
     wrote = [what for what in world.apis[0].wrote if what[0] == "binding"]
     assert [(source, queue) for _, _, source, queue, _ in wrote] == [
         ("durable.exchange", "durable.queue"),
-        ("durable.exchange", "fleeting.queue"),
-        ("fleeting.exchange", "durable.queue"),
-        ("fleeting.exchange", "fleeting.queue"),
+        ("durable.exchange", "nondurable.queue"),
+        ("nondurable.exchange", "durable.queue"),
+        ("nondurable.exchange", "nondurable.queue"),
     ]
     assert {q["name"]: q["durable"] for q in world.apis[0].queues("/")} == {
         "durable.queue": True,
-        "fleeting.queue": False,
+        "nondurable.queue": False,
     }
 
 
 def test_a_line_that_refuses_fleeting_queues_is_not_asked_for_one(suite: Any) -> None:
     world = World()
-    suite("experiments.restart.durability").declare_both_kinds(world.cluster, fleeting_queue=False)
+    suite("experiments.restart.durability").declare_both_kinds(world.cluster, non_durable_queue=False)
 
     assert [q["name"] for q in world.apis[0].queues("/")] == ["durable.queue"]
 
@@ -84,7 +84,7 @@ def seen_of(suite: Any, **changes: Any) -> Any:
     arrived = {
         "persistent.durable": (100, 100),
         "transient.durable": (40, 0),
-        "persistent.fleeting": (100, 0),
+        "persistent.nondurable": (100, 0),
         "persistent.quorum": (100, 100),
         "transient.quorum": (40, 40),
         "loaded": (500, 500),
@@ -93,7 +93,8 @@ def seen_of(suite: Any, **changes: Any) -> Any:
     durable = frozenset({"durable.queue", "quorum.parked", "loaded"})
     states = dict.fromkeys(durable, "running")
     return replace(
-        suite("experiments.restart.single_node").Seen(None, arrived, before, kept, True, durable, states), **changes
+        suite("experiments.restart.single_node").SingleNodeRestart(None, arrived, before, kept, True, durable, states),
+        **changes,
     )
 
 
@@ -110,9 +111,9 @@ def test_the_table_of_the_single_mode_holds(suite: Any) -> None:
 
 def test_without_fleeting_queues_the_rest_of_the_table_holds(suite: Any) -> None:
     seen = seen_of(suite)
-    without = {stream: counts for stream, counts in seen.arrived.items() if stream != "persistent.fleeting"}
-    before = frozenset({*seen.objects_after, "fleeting.exchange", "fleeting.exchange→durable.queue"})
-    seen = replace(seen, arrived=without, objects_before=before, fleeting_queue=False)
+    without = {stream: counts for stream, counts in seen.arrived.items() if stream != "persistent.nondurable"}
+    before = frozenset({*seen.objects_after, "nondurable.exchange", "nondurable.exchange→durable.queue"})
+    seen = replace(seen, arrived=without, objects_before=before, non_durable_queue=False)
 
     assert outcomes(suite, seen) == [HELD, HELD, HELD]
 
@@ -121,7 +122,7 @@ def test_an_object_too_few_or_too_many_is_broken(suite: Any) -> None:
     kept = suite("experiments.restart.durability").KEPT
 
     assert outcomes(suite, seen_of(suite, objects_after=kept - {"durable.queue"})) == [BROKEN, HELD, HELD]
-    assert outcomes(suite, seen_of(suite, objects_after=kept | {"fleeting.queue"})) == [BROKEN, HELD, HELD]
+    assert outcomes(suite, seen_of(suite, objects_after=kept | {"nondurable.queue"})) == [BROKEN, HELD, HELD]
 
 
 @pytest.mark.parametrize(
@@ -149,8 +150,8 @@ def test_what_was_not_there_before_is_no_verdict(suite: Any) -> None:
         outcomes(suite, replace(seen, arrived={**seen.arrived, "transient.durable": (0, 0)}))
     with pytest.raises(NoVerdict, match="it had"):
         outcomes(suite, replace(seen, objects_before=seen.objects_after))
-    with pytest.raises(NoVerdict, match=r"0 of 100 of persistent\.fleeting were confirmed"):
-        outcomes(suite, replace(seen, arrived={**seen.arrived, "persistent.fleeting": (0, 0)}))
+    with pytest.raises(NoVerdict, match=r"0 of 100 of persistent\.nondurable were confirmed"):
+        outcomes(suite, replace(seen, arrived={**seen.arrived, "persistent.nondurable": (0, 0)}))
 
 
 # the cluster's name

@@ -16,7 +16,7 @@ import pytest
 from pytest_rmqha import waiting
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.topology import USUAL, Way
+from pytest_rmqha.topology import DEFAULT_SERVICES, ServiceEndpoint
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import Answer, Hands, World
 
@@ -51,7 +51,9 @@ def stage_where(hands: Hands, answers: Callable[[int], str]) -> Any:
         hands.at += 1
         return answers(next(tries))
 
-    return SimpleNamespace(name_through_the_vip=name, vip=SimpleNamespace(address="192.0.2.100"), services=USUAL)
+    return SimpleNamespace(
+        name_through_the_vip=name, vip=SimpleNamespace(address="192.0.2.100"), services=DEFAULT_SERVICES
+    )
 
 
 def served(_: int) -> str:
@@ -136,7 +138,7 @@ def serving() -> Iterator[Callable[[bytes], int]]:
     ],
 )
 def test_the_page_is_the_managements(suite: Any, serving: Any, answer: bytes, is_it: bool) -> None:
-    assert suite("experiments.probes.logins").is_management_page("127.0.0.1", Way(serving(answer))) is is_it
+    assert suite("experiments.probes.logins").is_management_page("127.0.0.1", ServiceEndpoint(serving(answer))) is is_it
 
 
 # V19 judges logins

@@ -12,7 +12,7 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.location import Diagnosis, Location
-from pytest_rmqha.objectives import BROKER_KILL, COLD_START, FAULT_ELSEWHERE, Objectives, told_cost
+from pytest_rmqha.objectives import BROKER_KILL, COLD_START, FAULT_ELSEWHERE, Objectives, describe_tick_time_cost
 from pytest_rmqha.workload.history import Gap, History, Sample, Stream
 from tests.mutation.scenarios import SUITES
 
@@ -97,7 +97,7 @@ def test_a_long_tick_time_is_said_though_the_promise_was_kept(oracle: Any, tick_
 
 
 def test_a_cut_that_cost_nothing_is_not_blamed_on_the_tick_time() -> None:
-    assert told_cost(0.4, 60.0) == ""
+    assert describe_tick_time_cost(0.4, 60.0) == ""
 
 
 def test_what_may_still_be_in_a_queue_is_neither_lost_nor_kept(oracle: Any) -> None:

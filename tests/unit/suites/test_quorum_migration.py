@@ -44,7 +44,7 @@ def history(module: Callable[[str], Any], *, delivered: int = 2000) -> History:
 
 def moved(module: Callable[[str], Any], **changed: Any) -> Any:
     switched_on = {"rmq1": True, "rmq2": True, "rmq3": True}
-    seen = module("experiments.maintenance.quorum_migration").Moved(
+    seen = module("experiments.maintenance.quorum_migration").Migration(
         history(module), switched_on, REPLICATED, REPLICATED, 0, (), ("lb1", "lb1"), 0
     )
     return dataclasses.replace(seen, **changed)

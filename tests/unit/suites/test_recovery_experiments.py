@@ -47,7 +47,7 @@ def test_a_broker_that_waited_and_says_why_its_boot_failed_has_given_up(experime
 
     seen = experiment("restart.wrong_order").watch_failing_boot(world.nodes[0], 100.0)
 
-    assert (seen.tries, seen.said, seen.served) == (2, True, frozenset())
+    assert (seen.tries, seen.logged_failure, seen.served) == (2, True, frozenset())
     assert "waited 2 times, logged why its boot failed, and accepted clients on no port" in str(seen)
 
 
@@ -56,7 +56,7 @@ def test_a_broker_that_goes_on_waiting_has_not_given_up(experiment: Any, world: 
 
     seen = experiment("restart.wrong_order").watch_failing_boot(world.nodes[0], 100.0)
 
-    assert (seen.tries, seen.said) == (1, False)
+    assert (seen.tries, seen.logged_failure) == (1, False)
     assert seen.lasted == pytest.approx(90, abs=1)
 
 
@@ -64,7 +64,7 @@ def test_a_broker_whose_container_ended_with_it_is_judged_by_its_log(experiment:
     world.containers.states["rmq1"] = "exited"
     world.containers.lines["rmq1"] = [WAITS, *FAILED]
 
-    assert experiment("restart.wrong_order").watch_failing_boot(world.nodes[0], 100.0).said
+    assert experiment("restart.wrong_order").watch_failing_boot(world.nodes[0], 100.0).logged_failure
 
 
 def test_a_boot_is_broken_off_as_soon_as_it_has_come_so_far(experiment: Any, world: World) -> None:

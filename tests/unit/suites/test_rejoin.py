@@ -80,10 +80,10 @@ def test_one_that_serves_is_seen_whatever_its_log_says_later(watched: Watched, a
 def test_looks_that_fail_are_none_and_without_any_nothing_is_certain(watched: Watched) -> None:
     watched.ports = [(0, None)]
     seen = watched()
-    assert (seen.looks, seen.is_certain) == (0, False)
+    assert (seen.polls, seen.is_certain) == (0, False)
 
 
 def test_one_look_late_is_enough(watched: Watched) -> None:
     watched.ports = [(0, None), (40, CLUSTER)]
     seen = watched()
-    assert (seen.looks, seen.lasted, seen.is_certain) == (1, 40, True)
+    assert (seen.polls, seen.lasted, seen.is_certain) == (1, 40, True)

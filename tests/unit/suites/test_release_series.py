@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.expectations import Line
-from pytest_rmqha.node import partition_strategy
+from pytest_rmqha.node import read_partition_strategy
 from pytest_rmqha.workload.history import Connect, Gap, History
 from tests.mutation.scenarios import SUITES
 
@@ -72,7 +72,7 @@ def test_only_a_refusal_by_name_or_an_allowed_silence_is_out_of_reach(
     [("pause_minority\n", "pause_minority"), ("{pause_if_all_down,[rabbit@a],ignore}\n", "pause_if_all_down")],
 )
 def test_the_partition_strategy_is_read_as_erlang_writes_it(output: str, strategy: str) -> None:
-    assert partition_strategy(lambda _: output) == strategy
+    assert read_partition_strategy(lambda _: output) == strategy
 
 
 def test_an_ordinary_publishers_outage_counts_from_the_fault_and_is_no_part_of_the_careful_load(suite: Any) -> None:

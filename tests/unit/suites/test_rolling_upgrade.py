@@ -31,7 +31,7 @@ def module(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
     return importlib.import_module
 
 
-def stage_of(world: World, running: str, wished: str) -> Any:
+def stage_of(world: World, running: str, target: str) -> Any:
     """A stage whose load is always served, and whose brokers are upgraded when they are told to be."""
 
     @contextlib.contextmanager
@@ -48,7 +48,7 @@ def stage_of(world: World, running: str, wished: str) -> Any:
 
     def upgrade(node: Node) -> None:
         world.containers.done.append(f"upgrade {node}")
-        world.apis[world.nodes.index(node)].version = f"{wished}.1"
+        world.apis[world.nodes.index(node)].version = f"{target}.1"
 
     def queue(name: str, home: Node) -> str:
         queues.append(name)
@@ -61,7 +61,7 @@ def stage_of(world: World, running: str, wished: str) -> Any:
     return SimpleNamespace(
         cluster=world.cluster,
         line=Line(running),
-        upgrade_line=Line(wished),
+        upgrade_line=Line(target),
         started=1.0,
         timeline=world.timeline,
         vip=world.vip,
@@ -76,7 +76,7 @@ def stage_of(world: World, running: str, wished: str) -> Any:
 
 
 @pytest.mark.parametrize(
-    ("running", "wished", "queues"),
+    ("running", "target", "queues"),
     [
         ("3.12", "3.13", ["upgrade.quorum", "upgrade.mirrored"]),
         ("3.13", "4.1", ["upgrade.quorum"]),
@@ -84,18 +84,18 @@ def stage_of(world: World, running: str, wished: str) -> Any:
     ],
 )
 def test_flags_come_first_and_last_and_each_broker_in_its_turn(
-    module: Any, running: str, wished: str, queues: list[str]
+    module: Any, running: str, target: str, queues: list[str]
 ) -> None:
     world = World()
-    stage = stage_of(world, running, wished)
+    stage = stage_of(world, running, target)
 
     seen = module("experiments.maintenance.rolling_upgrade").every_broker_is_upgraded_in_turn(stage)
 
     flags = "rmq1: rabbitmqctl enable_feature_flag all"
     each = [f"{verb} rmq{n}" for n in (1, 2, 3) for verb in ("stop", "upgrade", "start")]
     assert world.containers.done == [flags, *each, flags]
-    assert seen.versions == {f"rmq{n}": (f"{running}.7", f"{wished}.1") for n in (1, 2, 3)}
-    assert (stage.queues, seen.wished) == (queues, wished)
+    assert seen.versions == {f"rmq{n}": (f"{running}.7", f"{target}.1") for n in (1, 2, 3)}
+    assert (stage.queues, seen.target) == (queues, target)
 
 
 def test_mirrored_queues_are_refused_before_anything_is_done_to_a_broker(module: Any) -> None:
@@ -144,7 +144,7 @@ def upgraded(module: Any, *, confirmed: int = 500, **changed: Any) -> Any:
         experiment.PARKED, experiment.PARKED, 500, confirmed=Bitmap.first(confirmed), delivered=Bitmap.first(confirmed)
     )
     versions = {"rmq1": ("4.1.3", "4.2.5"), "rmq2": ("4.1.3", "4.2.5")}
-    seen = experiment.Upgraded(History((stream,), window=(0.0, 10.0)), versions, "4.2", 500, ("lb1", "lb1"), 0)
+    seen = experiment.UpgradeResult(History((stream,), window=(0.0, 10.0)), versions, "4.2", 500, ("lb1", "lb1"), 0)
     return dataclasses.replace(seen, **changed)
 
 

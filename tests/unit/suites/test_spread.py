@@ -60,8 +60,8 @@ def dealt(deal: Deal, count: int, has: dict[str, int]) -> dict[str, int]:
 def test_every_way_that_spreads_is_a_spread(views: Any, deal: Deal, elsewhere: tuple[int, int, int]) -> None:
     """A broker dies when each has its share, what it had goes to the others as they are dealt, and it comes back empty."""
     has = dict(zip(NODES, elsewhere, strict=True))
-    before = dealt(deal, views.DEALT, has)
-    assert min(before.values()) >= views.FAIR
+    before = dealt(deal, views.NEW_CONNECTIONS, has)
+    assert min(before.values()) >= views.MINIMUM_SHARE
 
     lasting = {**before, BACK: 0}
     has[BACK] = 0
@@ -69,9 +69,9 @@ def test_every_way_that_spreads_is_a_spread(views: Any, deal: Deal, elsewhere: t
         other = "ac"[number % 2]
         lasting[other] += 1
         has[other] += 1
-    after = dealt(deal, views.DEALT, has)
+    after = dealt(deal, views.NEW_CONNECTIONS, has)
 
-    assert views.unevenly(after, lasting, BACK) == ""
+    assert views.describe_imbalance(after, lasting, BACK) == ""
 
 
 @pytest.mark.parametrize(
@@ -84,10 +84,10 @@ def test_every_way_that_spreads_is_a_spread(views: Any, deal: Deal, elsewhere: t
     ],
 )
 def test_a_broker_that_is_left_out_is_named(views: Any, deal: Deal, why: str) -> None:
-    after = dealt(deal, views.DEALT, dict.fromkeys(NODES, 0))
+    after = dealt(deal, views.NEW_CONNECTIONS, dict.fromkeys(NODES, 0))
 
-    assert views.unevenly(after, {"a": 12, "b": 0, "c": 12}, BACK) == why
+    assert views.describe_imbalance(after, {"a": 12, "b": 0, "c": 12}, BACK) == why
 
 
 def test_new_ones_that_make_it_more_uneven_are_no_spread(views: Any) -> None:
-    assert "neither" in views.unevenly({"a": 18, "b": 4, "c": 2}, {"a": 12, "b": 0, "c": 12}, BACK)
+    assert "neither" in views.describe_imbalance({"a": 18, "b": 4, "c": 2}, {"a": 12, "b": 0, "c": 12}, BACK)

@@ -113,7 +113,7 @@ def test_a_silent_log_is_made_up_for_by_a_long_look_at_the_ports(experiment: Any
     assert seen.waited
     assert not seen.reported
     assert seen.lasted == pytest.approx(73, abs=1)
-    assert experiment.withheld(seconds(120), seen).seconds == pytest.approx(148, abs=1)
+    assert experiment.extend_by_watch_time(seconds(120), seen).seconds == pytest.approx(148, abs=1)
 
 
 def test_a_broker_that_goes_on_alone_is_seen_serving(experiment: Any, hands: Hands) -> None:
@@ -171,4 +171,4 @@ def test_a_broker_that_does_not_run_does_not_wait(experiment: Any, hands: Hands)
 def test_the_usual_wait_leaves_the_budget_alone(experiment: Any) -> None:
     wait = experiment.PeerWait(reported=True, served=frozenset(), silent_for=37.0, lasted=41.0)
 
-    assert experiment.withheld(seconds(120), wait).seconds == 120
+    assert experiment.extend_by_watch_time(seconds(120), wait).seconds == 120

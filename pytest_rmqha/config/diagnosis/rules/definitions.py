@@ -8,8 +8,8 @@ from typing import Any
 from pytest_rmqha.config.diagnosis.context import GUEST, Context
 from pytest_rmqha.config.diagnosis.rule import rule
 from pytest_rmqha.config.lint.definitions import RAFT, declares_alone
-from pytest_rmqha.config.loading.origin import boot_definitions
-from pytest_rmqha.config.rabbitmq.definitions import Entry, from_text, mirrors, reaches
+from pytest_rmqha.config.loading.origin import find_boot_definitions
+from pytest_rmqha.config.rabbitmq.definitions import Entry, is_mirroring_policy, matches_queue, parse_lenient_json
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import Objectives
 
@@ -80,7 +80,7 @@ def has_few_members(entry: str, _: Context) -> bool:
 )
 def is_declared_alone(entry: str, context: Context) -> bool:
     brokers = context.stack.brokers
-    at_boot = bool(boot_definitions(context.own))
+    at_boot = bool(find_boot_definitions(context.own))
     return at_boot and _parse(entry)[1] in RAFT and any(declares_alone(broker, len(brokers)) for broker in brokers)
 
 
@@ -112,9 +112,11 @@ rule(
 def is_in_another_vhost(policy: Entry, context: Context) -> bool:
     """Return whether the policy would mirror an unmirrored queue of a vhost that has no mirroring policy."""
     defined = context.stack.defined
-    covered = {str(one.get("vhost")) for one in defined.policies if mirrors(one)}
+    covered = {str(one.get("vhost")) for one in defined.policies if is_mirroring_policy(one)}
     queues = (queue for queue, _ in defined.unmirrored or () if str(queue.get("vhost")) not in covered)
-    return mirrors(policy) and any(reaches({**policy, "vhost": queue.get("vhost")}, queue) for queue in queues)
+    return is_mirroring_policy(policy) and any(
+        matches_queue({**policy, "vhost": queue.get("vhost")}, queue) for queue in queues
+    )
 
 
 rule(
@@ -147,9 +149,11 @@ def misses_a_queue(entry: str, context: Context) -> bool:
         return (unmirrored is None or bool(unmirrored)) and value not in ("all", "queues", "classic_queues")
     if unmirrored is None:
         return not _MATCHES_ALL.fullmatch(str(value))
-    mirroring = [one for one in policies if mirrors(one)]
+    mirroring = [one for one in policies if is_mirroring_policy(one)]
     return any(
-        policy in policies if policy is not None else mirroring and not any(reaches(one, queue) for one in mirroring)
+        policy in policies
+        if policy is not None
+        else mirroring and not any(matches_queue(one, queue) for one in mirroring)
         for queue, policy in unmirrored
     )
 
@@ -201,7 +205,7 @@ def permits_only_guest(_: str, context: Context) -> bool:
 def _parse(entry: str) -> tuple[str, Any]:
     """Return the key and value of a JSON member. The value is None for a list or an object."""
     try:
-        ((key, value),) = from_text(f"{{{entry}}}").items()
+        ((key, value),) = parse_lenient_json(f"{{{entry}}}").items()
     except ValueError:
         return entry.strip('" :'), None
     return key, value

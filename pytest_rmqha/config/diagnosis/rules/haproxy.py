@@ -7,11 +7,11 @@ import statistics
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.rule import PORTS, rule
-from pytest_rmqha.config.haproxy.binds import NO_TCP_PORT, addresses_of
+from pytest_rmqha.config.haproxy.binds import NO_TCP_PORT, list_bind_addresses
 from pytest_rmqha.config.haproxy.conditions import Client, is_met
-from pytest_rmqha.config.haproxy.parser import PROXIES, Section, Server, seconds_of, words_of
+from pytest_rmqha.config.haproxy.parser import PROXIES, Section, Server, parse_duration, split_words
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
-from pytest_rmqha.config.source.config_file import member_of
+from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.expectations.problems import Symptom
 
 DEFAULT_INTER, DEFAULT_FALL = 2.0, 3
@@ -44,7 +44,7 @@ _DEEP_CHECK = r".*\b(check\b.*\bssl|ssl\b.*\bcheck|option\s+external-check|type\
     fix="Raise it to at least three heartbeats.",
 )
 def disconnects_idle_clients(line: str, context: Context) -> bool:
-    limit = seconds_of(_third_word(line))
+    limit = parse_duration(_third_word(line))
     return limit is None or 0 < limit < 2 * context.stack.heartbeat
 
 
@@ -139,7 +139,7 @@ def misses_the_vip(line: str, context: Context) -> bool:
 )
 def rejects_clients(line: str, context: Context) -> bool:
     """Return whether the condition may match the test clients, and no earlier ``tcp-request`` has decided on them."""
-    client, own = Client(member_of(context.own).address), words_of(line)
+    client, own = Client(get_member(context.own).address), split_words(line)
     for section in context.client_sections:
         requests = [words for _, words in section.all_stated("tcp-request") if len(words) > 2]
         for words in requests if own in requests else ():
@@ -181,7 +181,7 @@ def keeps_sessions(line: str, context: Context) -> bool:
     fix="Set timeout connect to between 3 and 10 seconds.",
 )
 def connects_slowly(line: str, _: Context) -> bool:
-    limit = seconds_of(_third_word(line))
+    limit = parse_duration(_third_word(line))
     return not limit or limit > MAX_CONNECT_TIMEOUT
 
 
@@ -336,8 +336,8 @@ rule(
 )
 def falls_slowly(line: str, _: Context) -> bool:
     options = dict(re.findall(r"\s(inter|fastinter|fall)\s+(\S+)", line))
-    inter = seconds_of(options.get("inter", "2s"))
-    fast = seconds_of(options["fastinter"]) if "fastinter" in options else inter
+    inter = parse_duration(options.get("inter", "2s"))
+    fast = parse_duration(options["fastinter"]) if "fastinter" in options else inter
     fall = options.get("fall", str(DEFAULT_FALL))
     if inter is None or fast is None or not fall.isdecimal():
         return True
@@ -353,7 +353,7 @@ def falls_slowly(line: str, _: Context) -> bool:
     fix="Lower timeout check to 2s.",
 )
 def waits_long_for_a_check(line: str, _: Context) -> bool:
-    limit = seconds_of(_third_word(line))
+    limit = parse_duration(_third_word(line))
     return limit is None or limit > DEFAULT_INTER
 
 
@@ -368,7 +368,7 @@ def waits_long_for_a_check(line: str, _: Context) -> bool:
 )
 def rises_slowly(line: str, _: Context) -> bool:
     options = dict(re.findall(r"\s(inter|downinter|rise)\s+(\S+)", line))
-    interval = seconds_of(options.get("downinter") or options.get("inter") or "2s")
+    interval = parse_duration(options.get("downinter") or options.get("inter") or "2s")
     rise = options.get("rise", "2")
     return interval is not None and rise.isdecimal() and interval * int(rise) > MAX_RISE_TIME
 
@@ -382,7 +382,7 @@ def rises_slowly(line: str, _: Context) -> bool:
     fix="Require a login for the page, or bind it to 127.0.0.1.",
 )
 def is_open_page(line: str, context: Context) -> bool:
-    words = words_of(line)
+    words = split_words(line)
     uris = [(s, s.stated("stats", "uri")) for s in context.sections if s.kind in PROXIES and s.is_http]
     return words[1] != "auth" and not all(_is_protected(section) for section, uri in uris if uri and uri[1] == words)
 
@@ -390,13 +390,13 @@ def is_open_page(line: str, context: Context) -> bool:
 def _is_protected(section: Section) -> bool:
     """Return whether the section requires a login, or listens on loopback only."""
     keys = (("stats", "auth"), ("stats", "http-request"), ("http-request", "auth"), ("http-request", "deny"))
-    is_loopback = {address.startswith(LOOPBACK) for _, _, address in addresses_of(section)}
+    is_loopback = {address.startswith(LOOPBACK) for _, _, address in list_bind_addresses(section)}
     return any(section.stated(*key) for key in keys) or is_loopback == {True}
 
 
 def _broker_servers(line: str, context: Context) -> list[Server]:
     """Return the servers that the line declares, except those of services other than RabbitMQ."""
-    words = words_of(line)
+    words = split_words(line)
     return [
         server
         for section in context.sections

@@ -6,8 +6,8 @@ import re
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS, NOTIFY_SCRIPTS, rule
-from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, address_of
-from pytest_rmqha.config.source.config_file import member_of
+from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, normalise_address
+from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.expectations.problems import Symptom
 
 MAX_DETECTION_TIME = 10.0
@@ -227,7 +227,7 @@ rule(
     fix="Configure the same VIP on both balancers.",
 )
 def has_no_backup(line: str, context: Context) -> bool:
-    listed = {address_of(word) for word in line.split()}
+    listed = {normalise_address(word) for word in line.split()}
     alone = (one for one in context.instances if not context.partners(one))
     return len(context.stack.balancers) > 1 and any(one.vips & listed for one in alone)
 
@@ -241,7 +241,7 @@ def has_no_backup(line: str, context: Context) -> bool:
 )
 def differs_between_balancers(line: str, context: Context) -> bool:
     key = re.split(r"[\s{]", line.strip())[0]
-    words = {address_of(word) for word in line.split()}  # the heading of a block comes with its addresses
+    words = {normalise_address(word) for word in line.split()}  # the heading of a block comes with its addresses
 
     def has_line(one: VrrpInstance) -> bool:
         block = {"unicast_peer": one.peers, "virtual_ipaddress": one.advertised}.get(key)
@@ -252,10 +252,10 @@ def differs_between_balancers(line: str, context: Context) -> bool:
     instances = [one for one in context.instances if has_line(one)] or context.instances
     pairs = [(one, other, files) for one in instances for other, files in context.partners(one)]
     if key == "unicast_src_ip":
-        return any(one.source == address_of(files.address) for one, _, files in pairs)
+        return any(one.source == normalise_address(files.address) for one, _, files in pairs)
     if key == "unicast_peer":
-        own = [member_of(context.own).address]
-        sources = [(one, other.speaks_from(address_of(files.address), own)) for one, other, files in pairs]
+        own = [get_member(context.own).address]
+        sources = [(one, other.speaks_from(normalise_address(files.address), own)) for one, other, files in pairs]
         return not pairs or any(not address or address not in one.peers for one, address in sources)
     if key == "virtual_ipaddress":
         return any(one.advertised != other.advertised for one, other, _ in pairs)

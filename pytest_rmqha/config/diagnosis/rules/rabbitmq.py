@@ -9,7 +9,7 @@ from pytest_rmqha.config.diagnosis.context import GUEST, Context
 from pytest_rmqha.config.diagnosis.rule import rule
 from pytest_rmqha.config.lint.peers import CLASSIC
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, amqp_ports, management_ports
-from pytest_rmqha.config.source.config_file import member_of
+from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import SHORT_TICK
 from pytest_rmqha.topology import AMQP
@@ -83,7 +83,7 @@ def listens_elsewhere(line: str, context: Context) -> bool:
     if _is_extra_loopback_listener(line, context):
         return False
     host = _value(line).rpartition(":")[0] if not line.startswith("management") else _value(line)
-    return host.strip("[]") not in ("", "0.0.0.0", "::", member_of(context.own).address)  # noqa: S104
+    return host.strip("[]") not in ("", "0.0.0.0", "::", get_member(context.own).address)  # noqa: S104
 
 
 @rule(

@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.config.compose.services import as_composed
+from pytest_rmqha.config.compose.services import resolve_services
 from pytest_rmqha.errors import UserInputError
 
 
 def composed(folder: Path, service: dict[str, Any], **known: str) -> Any:
-    return as_composed({"services": {"mq": service}}, folder / "compose.yaml", known)["services"].get("mq")
+    return resolve_services({"services": {"mq": service}}, folder / "compose.yaml", known)["services"].get("mq")
 
 
 @pytest.mark.parametrize("stated", ["broker.env", ["broker.env"], [{"path": "broker.env"}]])
@@ -49,4 +49,4 @@ def test_a_service_of_another_profile_is_not_started(tmp_path: Path, active: str
 
 @pytest.mark.parametrize("services", [None, [1], {"mq": None}])
 def test_another_shape_is_left_to_whoever_names_it(tmp_path: Path, services: object) -> None:
-    assert as_composed({"services": services}, tmp_path / "compose.yaml", {}) == {"services": services}
+    assert resolve_services({"services": services}, tmp_path / "compose.yaml", {}) == {"services": services}

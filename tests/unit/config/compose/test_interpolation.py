@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.compose.env_files import known_variables, project_name
-from pytest_rmqha.config.compose.interpolation import interpolated
+from pytest_rmqha.config.compose.env_files import derive_project_name, load_variables
+from pytest_rmqha.config.compose.interpolation import interpolate_tree
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.runs.settings import resolve
@@ -74,7 +74,7 @@ def read(file: Path) -> Topology:
 
 @pytest.mark.parametrize(("text", "value"), TEMPLATES.items())
 def test_a_text_is_filled_in(text: str, value: str) -> None:
-    assert interpolated(text, SHELL, "c.yaml") == value
+    assert interpolate_tree(text, SHELL, "c.yaml") == value
 
 
 @pytest.mark.parametrize("text", WRONG)
@@ -82,21 +82,21 @@ def test_what_is_no_variable_is_refused_with_its_place(text: str) -> None:
     with pytest.raises(
         UserInputError, match=r"^services\.a\.ports\[1\] in Compose file c\.yaml: got .*; expected \$NAME"
     ):
-        interpolated({"a": {"ports": [1, text]}}, SHELL, "c.yaml", "services")
+        interpolate_tree({"a": {"ports": [1, text]}}, SHELL, "c.yaml", "services")
 
 
 def test_only_values_are_filled_in_and_none_becomes_structure() -> None:
     tree = {"$IP": ["$MORE", 5, None, True], "b": {"c": "${MORE}"}}
     filled = {"$IP": ["a: {b: 1} # c", 5, None, True], "b": {"c": "a: {b: 1} # c"}}
 
-    assert interpolated(tree, {**SHELL, "MORE": "a: {b: 1} # c"}, "c.yaml") == filled
+    assert interpolate_tree(tree, {**SHELL, "MORE": "a: {b: 1} # c"}, "c.yaml") == filled
 
 
 @pytest.mark.parametrize(("text", "values"), ENV_FILES.items())
 def test_an_env_file_beside_the_compose_file_is_read(tmp_path: Path, text: str, values: dict[str, str]) -> None:
     (tmp_path / ".env").write_bytes(text.encode())
 
-    assert known_variables(tmp_path / "c.yaml", SHELL, Path("/")) == {**SHELL, **values}
+    assert load_variables(tmp_path / "c.yaml", SHELL, Path("/")) == {**SHELL, **values}
 
 
 def test_white_space_quotes_comments_order_and_encoding_change_no_variable(tmp_path: Path) -> None:
@@ -113,7 +113,7 @@ def test_white_space_quotes_comments_order_and_encoding_change_no_variable(tmp_p
             lines += hand.choice(([], ["", "  "], ["# TAG=3.8"]))
         text = hand.choice(("\n", "\r\n")).join([*lines, ""])
         (tmp_path / ".env").write_bytes(text.encode(hand.choice(("utf-8", "utf-8-sig"))))
-        assert known_variables(tmp_path / "c.yaml", {}, Path("/")) == stated, text
+        assert load_variables(tmp_path / "c.yaml", {}, Path("/")) == stated, text
 
 
 @pytest.mark.parametrize(("text", "line"), WRONG_ENV_FILES.items())
@@ -123,7 +123,7 @@ def test_an_env_file_that_compose_refuses_is_refused_with_its_line(tmp_path: Pat
     with pytest.raises(
         UserInputError, match=rf"^line {line} of env file .*/\.env: got .*; expected .*\. To do: "
     ) as refused:
-        known_variables(tmp_path / "c.yaml", SHELL, tmp_path)
+        load_variables(tmp_path / "c.yaml", SHELL, tmp_path)
     assert "secret" not in str(refused.value)
 
 
@@ -132,7 +132,7 @@ def test_env_files_can_be_named_or_switched_off(tmp_path: Path) -> None:
         (tmp_path / name).write_text(text)
 
     def known(**shell: str) -> str | None:
-        return known_variables(tmp_path / "c.yaml", shell, tmp_path).get("A")
+        return load_variables(tmp_path / "c.yaml", shell, tmp_path).get("A")
 
     assert known() == "beside"
     assert known(COMPOSE_ENV_FILES="1.env,2.env") == "21"
@@ -144,7 +144,7 @@ def test_env_files_can_be_named_or_switched_off(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("stated", "name"), [("My.Stack", "mystack"), (None, "myapp1"), ("...", "myapp1")])
 def test_a_project_is_named_as_its_file_says_or_as_its_folder(stated: str | None, name: str) -> None:
-    assert project_name(Path("/x/_My App.1/c.yaml"), stated) == name
+    assert derive_project_name(Path("/x/_My App.1/c.yaml"), stated) == name
 
 
 def test_a_topology_is_read_with_the_variables_that_compose_knows(

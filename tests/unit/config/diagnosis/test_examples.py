@@ -11,7 +11,7 @@ import pytest
 from pytest_rmqha.config.diagnosis.rule import DECLARED, Rule
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
-from pytest_rmqha.config.loading.folder import layered
+from pytest_rmqha.config.loading.folder import load_member_files
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.location import Location
 from pytest_rmqha.masking.known import clean
@@ -215,7 +215,7 @@ def reported(rule: Rule, files: Files, folder: Path) -> list[Location]:
     for name, text in (BASE | files).items():
         (folder / name).parent.mkdir(exist_ok=True)
         (folder / name).write_text(text)
-    members = [MemberFiles(layered([folder], name, role).values(), name) for name, role in MEMBERS.items()]
+    members = [MemberFiles(load_member_files([folder], name, role).values(), name) for name, role in MEMBERS.items()]
     return [one for symptom in rule.symptoms for one in find_suspects([symptom], members) if one.rule == rule.id]
 
 

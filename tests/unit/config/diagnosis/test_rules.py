@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import suspects
-from pytest_rmqha.config.loading.member_files import layered
+from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.config.source.config_file import MemberFiles
 from tests.mutation.edits import Edit, Replaced, written
 from tests.mutation.mutant import base
@@ -229,7 +229,7 @@ def test_a_broker_without_definitions_makes_the_default_user(tmp_path: Path) -> 
 
 def test_the_default_user_may_be_a_variable_of_the_container(tmp_path: Path) -> None:
     (tmp_path / CONF).write_text("loopback_users = none\n")
-    files = layered([tmp_path], "rmq1", "broker").values()
+    files = load_member_files([tmp_path], "rmq1", "broker").values()
 
     assert "loopback_users" in suspects("open doors", [MemberFiles(files)])
     assert suspects("open doors", [MemberFiles(files, environment={"RABBITMQ_DEFAULT_USER": "app"})]) == ""

@@ -10,8 +10,8 @@ import pytest
 
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import find_suspects, suspects
-from pytest_rmqha.config.haproxy.parser import words_of
-from pytest_rmqha.config.loading.member_files import layered
+from pytest_rmqha.config.haproxy.parser import split_words
+from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
@@ -25,7 +25,9 @@ MEMBERS = {"rmq1": "broker", "rmq2": "broker", "rmq3": "broker", "lb1": "balance
 
 
 def members_in(folder: Path) -> list[Files]:
-    members: list[Files] = [MemberFiles(layered([folder], name, role).values(), name) for name, role in MEMBERS.items()]
+    members: list[Files] = [
+        MemberFiles(load_member_files([folder], name, role).values(), name) for name, role in MEMBERS.items()
+    ]
     if (imported := folder / TOPOLOGY_FILE).is_file():
         members.append([ConfigFile(imported.name, imported, "", imported.read_bytes(), 0o644)])
     return members
@@ -763,9 +765,9 @@ def test_a_file_is_not_read_anew_for_each_of_its_lines(tmp_path: Path, monkeypat
     def counted(line: str) -> list[str]:
         nonlocal read
         read += 1
-        return words_of(line)
+        return split_words(line)
 
-    monkeypatch.setattr("pytest_rmqha.config.haproxy.parser.words_of", counted)
+    monkeypatch.setattr("pytest_rmqha.config.haproxy.parser.split_words", counted)
 
     def cost(sections: int) -> int:
         nonlocal read

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.config.haproxy.binds import bound_by, listens
-from pytest_rmqha.config.haproxy.parser import idle_limits, waiting_servers, words_of
-from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.haproxy.binds import listens, read_binds
+from pytest_rmqha.config.haproxy.parser import find_backup_servers, find_idle_timeouts, split_words
+from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.lint.health_checks import check_httpchk_credentials, check_httpchk_port
 from pytest_rmqha.config.source.findings import UNCHECKED
 from tests.support.rewritten import by_other_hands, file
@@ -18,7 +18,7 @@ BACK = "backend b\n  timeout tunnel 1h\n  server a 192.0.2.1:5672\nbackend web\n
 
 
 def limits(text: str) -> list[tuple[int, str, float]]:
-    return idle_limits(file("haproxy.cfg", text))
+    return find_idle_timeouts(file("haproxy.cfg", text))
 
 
 @pytest.mark.parametrize(
@@ -52,12 +52,12 @@ def test_only_the_time_outs_in_force_for_amqp_count(text: str, found: list[tuple
 def test_time_outs_that_the_amqp_section_overrides_are_no_warning() -> None:
     cfg = file("haproxy.cfg", SHORT + AMQP + "  timeout client 3h\n  timeout server 3h\n")
     conf = file("rabbitmq.conf", "heartbeat = 30\n")
-    assert across({"rmq1": [conf]}, {"lb1": [cfg]}, {}, "3.10") == []
+    assert check_members({"rmq1": [conf]}, {"lb1": [cfg]}, {}, "3.10") == []
 
 
 def test_lines_under_a_condition_are_named() -> None:
     cfg = file("haproxy.cfg", f"{AMQP}  .if defined(FAST) # x\n  timeout client 3h\n  .endif\n")
-    (found,) = across({}, {"lb1": [cfg]}, {}, "3.10")
+    (found,) = check_members({}, {"lb1": [cfg]}, {}, "3.10")
 
     assert (found.line, found.severity) == (4, UNCHECKED)
     assert found.text.startswith(".if defined(FAST) # x is not evaluated")
@@ -67,7 +67,7 @@ def test_time_outs_of_another_service_are_no_warning_where_amqp_has_a_port_of_it
     other = "listen sql\n  bind :3306\n  timeout client 9s\n  server a 192.0.2.1:3306\n"
     cfg = file("haproxy.cfg", other + "listen mq\n  bind :5670\n  timeout client 3h\n  server a 192.0.2.1:5673\n")
     conf = file("rabbitmq.conf", "listeners.tcp.default = 5673\n")
-    assert across({"rmq1": [conf]}, {"lb1": [cfg]}, {}, "3.10") == []
+    assert check_members({"rmq1": [conf]}, {"lb1": [cfg]}, {}, "3.10") == []
 
 
 @pytest.mark.parametrize(
@@ -80,7 +80,7 @@ def test_time_outs_of_another_service_are_no_warning_where_amqp_has_a_port_of_it
     ],
 )
 def test_words(line: str, words: list[str]) -> None:
-    assert words_of(line) == words
+    assert split_words(line) == words
 
 
 def test_servers_that_wait_for_the_others_to_die() -> None:
@@ -88,7 +88,7 @@ def test_servers_that_wait_for_the_others_to_die() -> None:
         "backend b\n  server one :5672 check\n  server two :5672 check backup # x\n  server backup :5672\n"
         "listen l\n  default-server backup\n  server four :1\n  server five :1 no-backup\n  #server six :1 backup\n"
     )
-    assert waiting_servers(file("haproxy.cfg", text)) == {"b/two", "l/four"}
+    assert find_backup_servers(file("haproxy.cfg", text)) == {"b/two", "l/four"}
 
 
 CHECKED = "backend web\n  option httpchk {}\n  server rmq1 192.0.2.1:15672 check\n"
@@ -152,7 +152,7 @@ def test_the_management_may_have_a_port_of_its_own() -> None:
     cfg = file("haproxy.cfg", CHECKED.format("GET /api/overview").replace(":15672", ":8080"))
     conf = file("rabbitmq.conf", "management.tcp.port = 8080\n")
 
-    assert [f.line for f in across({"rmq1": [conf]}, {"lb1": [cfg]}, {}, "3.10")] == [2]
+    assert [f.line for f in check_members({"rmq1": [conf]}, {"lb1": [cfg]}, {}, "3.10")] == [2]
 
 
 def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
@@ -165,12 +165,12 @@ def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
     ]
     for text in by_other_hands(blocks, "#"):
         cfg = file("haproxy.cfg", text)
-        assert sorted((which, seconds) for _, which, seconds in idle_limits(cfg)) == [
+        assert sorted((which, seconds) for _, which, seconds in find_idle_timeouts(cfg)) == [
             ("client", 10800),
             ("server", 7200),
         ]
         assert (listens([cfg]).ports, listens([cfg]).unread) == (frozenset({5672, 8404}), ())
-        assert waiting_servers(cfg) == {"amqp/a"}
+        assert find_backup_servers(cfg) == {"amqp/a"}
 
 
 @pytest.mark.parametrize(
@@ -193,7 +193,7 @@ def test_variables_are_those_of_the_file_and_of_the_environment(stated: str, add
 
     found = listens([cfg], {"GIVEN": "9000"})
     assert (found.ports, bool(found.unread)) == ({port} if port else frozenset(), port is None)
-    assert [bound.port for bound in bound_by([cfg], {"GIVEN": "9000"})] == [port]
+    assert [bound.port for bound in read_binds([cfg], {"GIVEN": "9000"})] == [port]
 
 
 def test_a_time_out_may_be_a_variable() -> None:

@@ -7,8 +7,8 @@ import pytest
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.haproxy.binds import listens
-from pytest_rmqha.config.haproxy.parser import expand_words, idle_limits, typed, words_of
-from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.haproxy.parser import expand_words, find_idle_timeouts, join_words, split_words
+from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.source.config_file import MemberFiles
 from tests.support.rewritten import file
 
@@ -47,8 +47,8 @@ def said(measure: str, text: str, environment: dict[str, str] | None = None) -> 
     ],
 )  # fmt: skip
 def test_words_are_taken_as_haproxy_takes_them(line: str, words: list[str]) -> None:
-    assert words_of(line) == words
-    assert words_of(typed(words)) == words
+    assert split_words(line) == words
+    assert split_words(join_words(words)) == words
 
 
 @pytest.mark.parametrize(
@@ -88,7 +88,8 @@ def test_a_variable_counts_in_double_quotes_and_in_addresses(line: str, words: l
 def test_a_variable_that_stays_as_it_is_written_is_named(line: str, is_told: bool) -> None:
     cfg = file("haproxy.cfg", f"listen mq\n  {line}\n", "/etc/haproxy/haproxy.cfg")
     told = [
-        (found.line, found.text.partition(" is not expanded")[0]) for found in across({}, {"lb1": [cfg]}, {}, "3.10")
+        (found.line, found.text.partition(" is not expanded")[0])
+        for found in check_members({}, {"lb1": [cfg]}, {}, "3.10")
     ]
     assert told == ([(2, "a variable outside double quotes")] if is_told else [])
 
@@ -115,7 +116,7 @@ def test_time_outs_under_their_old_names_cut_idle_clients_too() -> None:
     old = SOUND.replace("timeout client 3h", "clitimeout 50000").replace("timeout server 3h", "srvtimeout 50000")
     cfg = file("haproxy.cfg", old.replace("option redispatch", "redispatch"), "/etc/haproxy/haproxy.cfg")
 
-    assert idle_limits(cfg) == [(4, "client", 50.0), (5, "server", 50.0)]
+    assert find_idle_timeouts(cfg) == [(4, "client", 50.0), (5, "server", 50.0)]
     assert said("idle client", cfg.text).startswith(
         "; see mine/haproxy.cfg:4: clitimeout 50000 (must be longer than two heartbeats"
     )

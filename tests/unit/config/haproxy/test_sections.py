@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.config.haproxy.parser import of_amqp
+from pytest_rmqha.config.haproxy.parser import select_amqp_lines
 
 GLOBAL = "global\n  maxconn 9"
 DEFAULTS = "defaults\n  mode tcp"
@@ -34,8 +34,8 @@ def lines(*sections: str) -> list[tuple[int, str]]:
     ],
 )
 def test_sections_with_the_port_are_kept_with_what_they_use(sections: tuple[str, ...], kept: tuple[str, ...]) -> None:
-    assert [text for _, text in of_amqp(lines(*sections))] == "\n".join(kept).split("\n")
+    assert [text for _, text in select_amqp_lines(lines(*sections))] == "\n".join(kept).split("\n")
 
 
 def test_a_line_keeps_its_number() -> None:
-    assert of_amqp(lines(PAGE, LISTEN)) == [(3, "listen amqp"), (4, "  bind :5672")]
+    assert select_amqp_lines(lines(PAGE, LISTEN)) == [(3, "listen amqp"), (4, "  bind :5672")]

@@ -8,9 +8,9 @@ import pytest
 
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.keepalived.parser import read
-from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, vips_beside, vrrp_of
-from pytest_rmqha.config.lint.consistency import across
-from pytest_rmqha.config.loading.passwords import passwords_of
+from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, find_other_vips, read_vrrp
+from pytest_rmqha.config.lint.consistency import check_members
+from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
 from tests.support import read_folders
@@ -44,7 +44,7 @@ def texts(text: str, host: str | None = None) -> list[str]:
 
 
 def instances(text: str, host: str | None = None) -> tuple[VrrpInstance, ...]:
-    found = vrrp_of([file("keepalived.conf", text)], host)
+    found = read_vrrp([file("keepalived.conf", text)], host)
     assert found is not None
     return found.instances
 
@@ -55,8 +55,8 @@ def test_one_file_for_both_hosts_says_to_each_what_is_meant_for_it() -> None:
     assert (first.name, first.vips, first.peers) == ("VI_1", {"192.0.2.6"}, {"192.0.2.4"})
     assert (second.values["priority"][1], second.peers) == ("100", {"192.0.2.3"})
     both = {name: [file("keepalived.conf", FOR_BOTH)] for name in ADDRESSES}
-    assert across({}, both, ADDRESSES, "3.10") == []
-    assert across({}, both, ADDRESSES, "3.10", {"lb1": "lb1.example.org", "lb2": "lb2.example.org"}) == []
+    assert check_members({}, both, ADDRESSES, "3.10") == []
+    assert check_members({}, both, ADDRESSES, "3.10", {"lb1": "lb1.example.org", "lb2": "lb2.example.org"}) == []
     # On hosts of other names both lines of unicast_peer count, and neither priority does.
     (elsewhere,) = instances(FOR_BOTH, "a")
     assert elsewhere.peers == {"192.0.2.3", "192.0.2.4"} and "priority" not in elsewhere.values
@@ -90,7 +90,7 @@ def test_parameters_and_conditions(text: str, read_as: list[str] | None) -> None
 
 def test_a_line_that_is_not_understood_is_named() -> None:
     text = "vrrp_instance a {\n  virtual_ipaddress {\n    ~SEQ(N, 1, 9) 10.0.0.$N\n  }\n}\n"
-    (found,) = across({}, {"lb1": [file("keepalived.conf", text)]}, ADDRESSES, "3.10")
+    (found,) = check_members({}, {"lb1": [file("keepalived.conf", text)]}, ADDRESSES, "3.10")
 
     assert (found.line, found.severity) == (3, UNCHECKED)
     assert "~SEQ(N, 1, 9)" in found.text
@@ -103,7 +103,7 @@ def test_included_files_count_with_their_own_lines() -> None:
         file("other.inc", "include keepalived.conf\nstatic_ipaddress {\n}\n", "/opt/other.inc"),
         file("loose.conf", "vrrp_instance loose {\n}\n", "/etc/keepalived/loose.conf"),
     ]
-    found = vrrp_of([conf, *more])
+    found = read_vrrp([conf, *more])
 
     assert found is not None and [instance.name for instance in found.instances] == ["b"]
     line, value = found.instances[0].values["advert_int"]
@@ -123,8 +123,8 @@ def test_a_second_vip_is_watched_if_it_is_of_ipv4(
     second = FOR_BOTH.replace("VI_1", "VI_2").replace("192.0.2.6", address).replace("_id 51", "_id 52")
     both = {name: [file("keepalived.conf", FOR_BOTH + second)] for name in ADDRESSES}
 
-    assert vips_beside("192.0.2.6", both) == beside
-    assert {(f.severity, f.text) for f in across({}, both, ADDRESSES, "3.10", vip="192.0.2.6")} == said
+    assert find_other_vips("192.0.2.6", both) == beside
+    assert {(f.severity, f.text) for f in check_members({}, both, ADDRESSES, "3.10", vip="192.0.2.6")} == said
 
 
 @pytest.mark.parametrize(
@@ -148,7 +148,7 @@ def test_balancers_have_to_agree_as_keepalived_compares(here: str, there: str, s
     text = "vrrp_instance a {{\n  virtual_ipaddress {{ 192.0.2.6 }}\n{}\n}}\n"
     both = {name: [file("keepalived.conf", text.format(its))] for name, its in (("lb1", here), ("lb2", there))}
 
-    found = [f.text for f in across({}, both, ADDRESSES, "3.10")]
+    found = [f.text for f in check_members({}, both, ADDRESSES, "3.10")]
     assert found == ([f"{said} (instances a, a), so both balancers will hold the VIP"] if said else [])
 
 
@@ -159,7 +159,7 @@ def test_a_password_in_a_file_that_is_not_here_is_one() -> None:
         for name, its in (("lb1", INCLUDED), ("lb2", AUTH.format("PASS", 1)))
     }
 
-    (found,) = across({}, both, ADDRESSES, "3.10")
+    (found,) = check_members({}, both, ADDRESSES, "3.10")
 
     assert found.text.startswith("the passwords differ (auth_pass; instances a, a)")
 
@@ -180,7 +180,7 @@ def test_a_weight_beside_nopreempt(of_script: str, tracked: str, state: str, war
     """``state MASTER`` takes nopreempt back, and 0 is no weight."""
     text = FOR_BOTH.replace("{ chk }", f"{{ {tracked} }}").replace('alive.sh" }', f'alive.sh"\n{of_script}\n}}')
     both = {name: [file("keepalived.conf", text.replace("BACKUP", state))] for name in ADDRESSES}
-    found = [f for f in across({}, both, ADDRESSES, "3.10") if "nopreempt" in f.text]
+    found = [f for f in check_members({}, both, ADDRESSES, "3.10") if "nopreempt" in f.text]
 
     assert [f.severity for f in found] == [WARNING] * warned
     assert all("cannot move the VIP" in f.text for f in found)
@@ -203,7 +203,7 @@ def test_a_strict_holder_hears_no_client(globals_: str, own: str, deaf: str) -> 
     text = f"global_defs {{\n{globals_}\n}}\nvrrp_instance a {{\n{own}\nvirtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
     files = [file("keepalived.conf", text)]
 
-    said = [f.text for f in across({}, {"lb1": files}, ADDRESSES, "3.10")]
+    said = [f.text for f in check_members({}, {"lb1": files}, ADDRESSES, "3.10")]
     assert said == [f"{deaf} makes a drop packets that clients send to its VIPs"] * bool(deaf)
     assert (f": {deaf} (the VIP's holder drops" in suspects("connections served", [files])) is bool(deaf)
 
@@ -221,7 +221,7 @@ def test_both_balancers_advertise_the_same_addresses(other: str, differing: str)
     texts = {"lb1": "virtual_ipaddress {\n192.0.2.6\n192.0.2.7\n}", "lb2": other}
     files = {name: [file("keepalived.conf", f"vrrp_instance a {{\n{text}\n}}\n")] for name, text in texts.items()}
 
-    said = [f.text for f in across({}, files, ADDRESSES, "3.10")]
+    said = [f.text for f in check_members({}, files, ADDRESSES, "3.10")]
     assert [text.partition(" differ in ")[2].partition(":")[0] for text in said] == [differing] * bool(differing)
     told = suspects("one holder", [*files.values()])
     assert ("virtual_ipaddress { 192.0.2.6 192.0.2.7 } (is inconsistent with the other balancer" in told) is bool(
@@ -239,13 +239,13 @@ def test_a_peer_and_a_source_may_have_a_prefix_length() -> None:
         "lb2": [file("keepalived.conf", text.format(two, one))],
     }
 
-    assert across({}, files, ADDRESSES, "3.10") == []
+    assert check_members({}, files, ADDRESSES, "3.10") == []
     assert "unicast_peer" not in suspects("one holder", [*files.values()])
 
 
 def test_a_password_behind_a_parameter_is_known() -> None:
     text = "$SECRET=hunter2x\nauthentication {\n  auth_pass $SECRET\n}\n"
-    assert "hunter2x" in passwords_of([file("keepalived.conf", text)])
+    assert "hunter2x" in extract_secrets([file("keepalived.conf", text)])
 
 
 def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
@@ -273,7 +273,7 @@ def test_an_instance_is_known_by_its_own_heading() -> None:
 def test_a_second_instance_of_the_same_name_is_left_out_and_named() -> None:
     text = "vrrp_instance A {\n  virtual_ipaddress { 192.0.2.7 }\n}\n"
     copied = file("keepalived.conf", text + text.replace("2.7", "2.6"))
-    (found,) = across({}, {"lb1": [copied]}, ADDRESSES, "3.10")
+    (found,) = check_members({}, {"lb1": [copied]}, ADDRESSES, "3.10")
 
     assert [i.vips for i in instances(copied.text)] == [{"192.0.2.7"}]
     assert (found.line, found.text) == (
@@ -286,7 +286,7 @@ def test_who_speaks_from_another_network_is_looked_for_there() -> None:
     text = "vrrp_instance A {{\n  unicast_src_ip 10.9.0.{}\n  unicast_peer {{ 10.9.0.{} }}\n  virtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
 
     assert (
-        across(
+        check_members(
             {},
             {n: [file("keepalived.conf", text.format(*its))] for n, its in (("lb1", "34"), ("lb2", "43"))},
             ADDRESSES,
@@ -294,7 +294,7 @@ def test_who_speaks_from_another_network_is_looked_for_there() -> None:
         )
         == []
     )
-    (found,) = across(
+    (found,) = check_members(
         {},
         {n: [file("keepalived.conf", text.format(*its))] for n, its in (("lb1", "35"), ("lb2", "43"))},
         ADDRESSES,
@@ -306,7 +306,7 @@ def test_who_speaks_from_another_network_is_looked_for_there() -> None:
 def test_a_file_that_was_copied_to_the_other_host_speaks_from_the_wrong_address() -> None:
     text = "vrrp_instance A {{\n  unicast_src_ip 192.0.2.3\n  unicast_peer {{ 192.0.2.{} }}\n  virtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
     files = {"lb1": [file("keepalived.conf", text.format(4))], "lb2": [file("keepalived.conf", text.format(3))]}
-    (found,) = across({}, files, ADDRESSES, "3.10")
+    (found,) = check_members({}, files, ADDRESSES, "3.10")
     said = suspects("one holder", [MemberFiles(of, name, ADDRESSES[name]) for name, of in files.items()])
 
     assert (found.line, found.text) == (2, "unicast_src_ip of A is the address of lb1, so peers ignore lb2")
@@ -375,7 +375,7 @@ def test_conditions_and_parameters_come_before_an_include(
     balancers = read_folders.read(tmp_path)[1].balancers
 
     assert [one.target for one in balancers["lb1"] if one.origin == included] == [place]
-    assert [name for name, its in balancers.items() if vips_beside("", {name: its}) == ("192.0.2.7",)] == hosts
+    assert [name for name, its in balancers.items() if find_other_vips("", {name: its}) == ("192.0.2.7",)] == hosts
     assert [
         line for line in read_folders.said(tmp_path).splitlines() if "lists the VIP" not in line
     ] == []  # its one instance has another

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.config.diagnosis.suspects import suspects
-from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, vrrp_of
-from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, read_vrrp
+from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.source.config_file import MemberFiles
 from tests.support.rewritten import file
 
@@ -27,7 +27,7 @@ def instance(name: str, vip: int, more: str = "") -> str:
 
 
 def read(text: str) -> VrrpInstance:
-    found = vrrp_of(both(text)["lb1"])
+    found = read_vrrp(both(text)["lb1"])
     assert found is not None
     return found.instances[0]
 
@@ -62,7 +62,7 @@ def test_a_check_that_is_left_out_is_warned_of_and_blamed_before_all_others() ->
     text = CHECK.replace("/usr/bin/curl -f http://127.0.0.1/alive", "killall -0 haproxy") + GROUP % ""
     members = both(text + instance("A", 6, TRACKS) + instance("B", 7, TRACKS))
 
-    found = [f for f in across({}, members, ADDRESSES, "3.10") if "ignores the check chk" in f.text]
+    found = [f for f in check_members({}, members, ADDRESSES, "3.10") if "ignores the check chk" in f.text]
     assert {(f.line, "is in a sync group" in f.text) for f in found} == {(3, True)}
     assert (
         "see mine/keepalived.conf:3: weight -60 (keepalived ignores a weighted check in a sync group or at priority 255"
@@ -81,7 +81,7 @@ def test_a_misspelt_check_is_blamed_where_it_is_tracked(tracks: str) -> None:
 def test_a_check_that_is_defined_after_its_instance_is_not_tracked() -> None:
     members = both(instance("A", 6, TRACKS) + CHECK)
 
-    (found,) = across({}, members, ADDRESSES, "3.10")
+    (found,) = check_members({}, members, ADDRESSES, "3.10")
     assert (found.line, found.text.partition(" because")[0]) == (8, "keepalived ignores the check chk")
     assert "keepalived.conf:8: chk (no earlier vrrp_script has this name, so keepalived ignores it" in suspects(
         "take-over", [*members.values()]
@@ -110,6 +110,6 @@ def test_a_quick_check_that_nobody_tracks_hides_no_slow_one() -> None:
 
 
 def test_a_brace_without_a_heading_is_no_check() -> None:
-    vrrp = vrrp_of([file("keepalived.conf", "{\n  weight 2\n}\nvrrp_script a {\n  weight 3\n}\n")])
+    vrrp = read_vrrp([file("keepalived.conf", "{\n  weight 2\n}\nvrrp_script a {\n  weight 3\n}\n")])
     assert vrrp is not None
     assert [line.number for line in vrrp.unused] == [5]

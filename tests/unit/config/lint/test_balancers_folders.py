@@ -13,10 +13,10 @@ from hypothesis import strategies as st
 from pytest_rmqha.adapters.engine import FileToPut
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.haproxy.binds import listens
-from pytest_rmqha.config.haproxy.parser import idle_limits, waiting_servers
-from pytest_rmqha.config.keepalived.vrrp import vrrp_of
-from pytest_rmqha.config.lint.consistency import across
-from pytest_rmqha.config.source.config_file import ConfigFile, haproxy_texts
+from pytest_rmqha.config.haproxy.parser import find_backup_servers, find_idle_timeouts
+from pytest_rmqha.config.keepalived.vrrp import read_vrrp
+from pytest_rmqha.config.lint.consistency import check_members
+from pytest_rmqha.config.source.config_file import ConfigFile, join_haproxy_configs
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
 from pytest_rmqha.stack import bring_up
 from pytest_rmqha.stack.accounts import Secrets
@@ -46,7 +46,7 @@ def test_a_finding_names_the_file_of_its_line() -> None:
     assert listens([*files, *haproxy("listen b\n bind :7\n")]).unread == ("conf.d/1.cfg:3: bind $PORT",)
     assert "haproxy/haproxy.cfg:3: timeout client 5s (must" in suspects("idle client", [files])
     assert "conf.d/1.cfg:4: server a 192.0.2.1:5672 check backup" not in suspects("marked down", [files])
-    (told,) = across({"rmq1": []}, {"lb1": files}, {}, "3.10")
+    (told,) = check_members({"rmq1": []}, {"lb1": files}, {}, "3.10")
     assert (told.file, told.line) == ("/mine/haproxy/haproxy.cfg", 3)
     assert told.text.startswith("timeout client of 5 s is shorter than two heartbeats of 60 s")
 
@@ -58,10 +58,10 @@ def test_where_a_haproxy_cfg_is_cut_in_two_changes_nothing(data: st.DataObject) 
     cut = data.draw(st.integers(1, 3))
     files = haproxy(*("\n".join(part) for part in (blocks[:cut], blocks[cut:]) if part))
 
-    (text,) = haproxy_texts(files)
+    (text,) = join_haproxy_configs(files)
     assert listens(files).ports == {5672, 8404}
-    assert waiting_servers(text) == {"amqp/a"}
-    assert [(which, seconds) for _, which, seconds in idle_limits(text)] == [("client", 5), ("server", 10800)]
+    assert find_backup_servers(text) == {"amqp/a"}
+    assert [(which, seconds) for _, which, seconds in find_idle_timeouts(text)] == [("client", 5), ("server", 10800)]
 
 
 def test_haproxy_is_started_with_its_folder_where_there_is_one() -> None:
@@ -94,7 +94,7 @@ def test_an_include_finds_what_keepalived_finds(pattern: str, read_: str) -> Non
     names = ("b2", "a1", "b1")
     more = [file(f"keepalived/conf.d/{name}.conf", f"vrrp_instance {name} {{\n  priority 1\n}}\n") for name in names]
 
-    vrrp = vrrp_of([file("keepalived/keepalived.conf", f"include {pattern}\n"), *more])
+    vrrp = read_vrrp([file("keepalived/keepalived.conf", f"include {pattern}\n"), *more])
     assert vrrp is not None
     assert [instance.name for instance in vrrp.instances] == read_.split()
 
@@ -105,7 +105,7 @@ def test_an_included_file_that_may_be_executed_is_not_read_and_said_so() -> None
         file("keepalived/vrrp.conf", "vrrp_instance a {\n  priority 1\n}\n", 0o755),
     ]
 
-    (told,) = across({}, {"lb1": files}, {}, "3.10")
+    (told,) = check_members({}, {"lb1": files}, {}, "3.10")
     assert (told.file, told.line, told.severity) == ("/mine/keepalived/keepalived.conf", 2, WARNING)
     assert told.text == "keepalived ignores /etc/keepalived/vrrp.conf because it is executable; run chmod -x vrrp.conf"
 
@@ -116,7 +116,7 @@ def test_an_include_that_finds_nothing_is_said_so(include: str, is_said: bool) -
     keepalived = file("keepalived/keepalived.conf", f"include {include}\n")
     rabbitmq = file("rabbitmq/rabbitmq.conf", "include more/*.conf\n")
 
-    said = across({"rmq1": [rabbitmq]}, {"lb1": [keepalived]}, {}, "3.10")
+    said = check_members({"rmq1": [rabbitmq]}, {"lb1": [keepalived]}, {}, "3.10")
     assert [(Path(f.file).name, f.line) for f in said] == [("rabbitmq.conf", 1), ("keepalived.conf", 1)][: 1 + is_said]
     assert all("so nothing is included" in f.text and f.severity == WARNING for f in said)
 
@@ -124,7 +124,7 @@ def test_an_include_that_finds_nothing_is_said_so(include: str, is_said: bool) -
 def test_a_pattern_that_stands_for_too_many_is_not_followed_and_said_so() -> None:
     files = [file("keepalived/keepalived.conf", f"include {'{a,b}' * 20}\n")]
 
-    assert [(f.line, f.severity) for f in across({}, {"lb1": files}, {}, "3.10")] == [(1, UNCHECKED)]
+    assert [(f.line, f.severity) for f in check_members({}, {"lb1": files}, {}, "3.10")] == [(1, UNCHECKED)]
 
 
 def test_keepalived_names_an_included_file_by_a_relative_path() -> None:
@@ -143,7 +143,7 @@ def test_how_an_included_file_is_typed_changes_nothing(data: st.DataObject) -> N
     main = data.draw(typed(("include conf.d/*.conf",), "#!"))
     text = data.draw(typed(lines, "#!"))
 
-    vrrp = vrrp_of([file("keepalived/keepalived.conf", main), file("keepalived/conf.d/a.conf", text)])
+    vrrp = read_vrrp([file("keepalived/keepalived.conf", main), file("keepalived/conf.d/a.conf", text)])
     assert vrrp is not None
     (instance,) = vrrp.instances
     assert (instance.values["advert_int"][1], instance.vips) == ("3", {"192.0.2.1"})

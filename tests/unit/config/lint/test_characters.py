@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.lint.consistency import check_members
 from tests.support.rewritten import file
 
 
@@ -23,7 +23,9 @@ from tests.support.rewritten import file
     ],
 )
 def test_what_a_web_page_has_instead_of_quotes_blanks_and_dashes_is_named(name: str, line: str, character: str) -> None:
-    found = [(f.line, f.text.partition(" is read")[0]) for f in across({}, {"lb1": [file(name, line)]}, {}, "3.10")]
+    found = [
+        (f.line, f.text.partition(" is read")[0]) for f in check_members({}, {"lb1": [file(name, line)]}, {}, "3.10")
+    ]
     assert found == ([(line.count("\n") + 1, character)] if character else [])
 
 
@@ -40,7 +42,9 @@ def test_what_a_web_page_has_instead_of_quotes_blanks_and_dashes_is_named(name: 
     ],
 )
 def test_a_template_that_nobody_has_filled_in_is_named(name: str, line: str, is_told: bool) -> None:
-    found = [f.line for f in across({}, {"lb1": [file(name, f"\n{line}\n")]}, {}, "3.10") if "template" in f.text]
+    found = [
+        f.line for f in check_members({}, {"lb1": [file(name, f"\n{line}\n")]}, {}, "3.10") if "template" in f.text
+    ]
     assert found == [2] * is_told
 
 
@@ -59,5 +63,5 @@ def test_a_template_that_nobody_has_filled_in_is_named(name: str, line: str, is_
 )
 def test_what_belongs_to_a_value_though_it_looks_as_if_not_is_named(name: str, text: str, line: str, told: str) -> None:
     broker = [file(name, f"\n{text}\n", f"/etc/rabbitmq/{name}")]
-    found = [(f.line, f.text) for f in across({"rmq1": broker}, {}, {}, line) if "part of the value" in f.text]
+    found = [(f.line, f.text) for f in check_members({"rmq1": broker}, {}, {}, line) if "part of the value" in f.text]
     assert [(number, said.startswith(told)) for number, said in found] == ([(2, True)] if told else [])

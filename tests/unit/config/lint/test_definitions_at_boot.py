@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.config.lint.consistency import check_settings
-from pytest_rmqha.config.lint.definitions import check_definitions, importable
+from pytest_rmqha.config.lint.definitions import check_definitions, check_importable
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING
 from tests.support.rewritten import file
@@ -30,7 +30,7 @@ def test_the_export_of_one_vhost_is_told_once(line: str, severity: str) -> None:
     queues = [{"name": name, "durable": True, "auto_delete": False} for name in "ab"]
     binding = {"source": "x", "destination": "a", "destination_type": "queue", "routing_key": ""}
 
-    (found,) = importable(file("definitions.json", json.dumps({"queues": queues, "bindings": [binding]})), line)
+    (found,) = check_importable(file("definitions.json", json.dumps({"queues": queues, "bindings": [binding]})), line)
 
     assert found.severity == severity
     assert "have no vhost, as in an export of a single vhost" in found.text
@@ -47,14 +47,16 @@ def test_the_export_of_one_vhost_is_told_once(line: str, severity: str) -> None:
     ],
 )
 def test_a_user_that_no_broker_takes(user: dict[str, Any], said: list[str]) -> None:
-    found = importable(file("definitions.json", json.dumps({"users": [user]})), "4.2")
+    found = check_importable(file("definitions.json", json.dumps({"users": [user]})), "4.2")
 
     assert [(f.severity, f.text) for f in found] == [(ERROR, text) for text in said]
 
 
 def test_a_policy_needs_no_priority_and_a_pattern() -> None:
     policy = {"vhost": "/", "name": "p", "definition": {"max-length": 9}}
-    found = importable(file("definitions.json", json.dumps({"policies": [policy, {**policy, "pattern": "."}]})), "4.2")
+    found = check_importable(
+        file("definitions.json", json.dumps({"policies": [policy, {**policy, "pattern": "."}]})), "4.2"
+    )
 
     assert [(f.severity, f.text) for f in found] == [(ERROR, "policies: p lacks pattern")]
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.lint.consistency import refuse_another_port
+from pytest_rmqha.config.lint.consistency import require_distribution_port
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
 
@@ -30,7 +30,7 @@ def test_another_port_is_refused_with_its_line(name: str, line: str) -> None:
         UserInputError, match=rf"distribution port in /mine/{name}:2: got 9100; expected the default 25672"
     ):
         first = "%% first" if name.endswith(".config") else "# first"
-        refuse_another_port([file(name, f"{first}\n{line}\n")], 25672)
+        require_distribution_port([file(name, f"{first}\n{line}\n")], 25672)
 
 
 @pytest.mark.parametrize(
@@ -45,12 +45,12 @@ def test_another_port_is_refused_with_its_line(name: str, line: str) -> None:
     ],
 )
 def test_rabbitmqs_own_port_and_everything_else_is_taken(name: str, line: str) -> None:
-    refuse_another_port([file(name, line)], 25672)
+    require_distribution_port([file(name, line)], 25672)
 
 
 def test_a_port_in_a_further_file_counts_once_that_file_is_sourced() -> None:
     site = file("site.env", "# DIST_PORT=9000\nDIST_PORT=9100\n")
-    refuse_another_port([file("rabbitmq-env.conf", ""), site], 25672)
+    require_distribution_port([file("rabbitmq-env.conf", ""), site], 25672)
 
     with pytest.raises(UserInputError, match=r"/mine/site\.env:2: got 9100"):
-        refuse_another_port([file("rabbitmq-env.conf", ". /etc/rabbitmq/site.env"), site], 25672)
+        require_distribution_port([file("rabbitmq-env.conf", ". /etc/rabbitmq/site.env"), site], 25672)

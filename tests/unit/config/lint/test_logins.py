@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.lint.logins import refuse_without_passwords
+from pytest_rmqha.config.lint.logins import require_password_login
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile
 from pytest_rmqha.errors import UserInputError
 
@@ -27,7 +27,7 @@ def broker(text: str, name: str = "rabbitmq.conf") -> list[ConfigFile]:
     ],
 )
 def test_brokers_with_users_of_their_own_are_taken(text: str) -> None:
-    refuse_without_passwords(broker(text))
+    require_password_login(broker(text))
 
 
 @pytest.mark.parametrize(
@@ -44,7 +44,7 @@ def test_brokers_with_users_of_their_own_are_taken(text: str) -> None:
 )
 def test_brokers_without_are_refused(text: str, line: str) -> None:
     with pytest.raises(UserInputError, match=line):
-        refuse_without_passwords(broker(text))
+        require_password_login(broker(text))
 
 
 @pytest.mark.parametrize(
@@ -59,7 +59,7 @@ def test_brokers_without_are_refused(text: str, line: str) -> None:
 def test_erlang_terms_say_the_same(backends: str, is_taken: bool) -> None:
     files = broker(f"[{{rabbit, [{{auth_backends, {backends}}}]}}].", "advanced.config")
     if is_taken:
-        refuse_without_passwords(files)
+        require_password_login(files)
     else:
         with pytest.raises(UserInputError, match="no internal backend"):
-            refuse_without_passwords(files)
+            require_password_login(files)

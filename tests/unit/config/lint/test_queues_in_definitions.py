@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.config.diagnosis.suspects import suspects
-from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.source.config_file import ConfigFile
 
 LOADS = "load_definitions = /etc/rabbitmq/definitions.json\n"
@@ -51,7 +51,7 @@ def test_a_queue_of_many_replicas_is_declared_when_all_brokers_are_there(
 ) -> None:
     members = brokers(count, settings, body(("events", kind)))
 
-    found = [finding.text for finding in across(members, {}, {}, "3.10")]
+    found = [finding.text for finding in check_members(members, {}, {}, "3.10")]
     named = suspects("replicas", members.values())
 
     assert [text.partition(":")[0] for text in found] == (["events"] if is_alone else [])
@@ -65,7 +65,7 @@ def test_a_queue_of_many_replicas_is_declared_when_all_brokers_are_there(
 def test_many_such_queues_are_told_in_one_line() -> None:
     members = brokers(3, "", body(*((f"q{number}", "quorum") for number in range(6))))
 
-    (found,) = across(members, {}, {}, "3.10")
+    (found,) = check_members(members, {}, {}, "3.10")
     assert found.text.startswith("q0, q1, q2, q3 and 2 more: declared by the first broker")
 
 
@@ -82,6 +82,6 @@ def test_a_policy_may_reach_a_queue_that_is_imported_once_the_cluster_has_formed
 ) -> None:
     members, imported = brokers(3, "", body(("now", "classic"), pattern=pattern)), file("topology.json", body(*later))
 
-    found = [finding.text for finding in across(members, {}, {}, "3.10", imported=imported)]
+    found = [finding.text for finding in check_members(members, {}, {}, "3.10", imported=imported)]
 
     assert [words in text for text in found] == [True] if words else found == []

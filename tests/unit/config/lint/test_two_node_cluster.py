@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.config.lint.peers import of_two_said
+from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.expectations.line import Line
 from tests.support.rewritten import file
 
@@ -35,12 +35,12 @@ CUT = "cluster_partition_handling"
 def test_of_two_brokers_one_alone_is_no_majority(text: str, line: str, said: str) -> None:
     files = [file("rabbitmq.conf", text, "/etc/rabbitmq/rabbitmq.conf")]
 
-    (found,) = of_two_said({"rmq1": files, "rmq2": files}, Line(line))
+    (found,) = describe_two_node_cluster({"rmq1": files, "rmq2": files}, Line(line))
     assert found.startswith("two-node cluster: one broker alone has no majority. If one is down, ")
     assert said in found
-    assert of_two_said({"rmq1": files, "rmq2": files, "rmq3": files}, Line(line)) == []
+    assert describe_two_node_cluster({"rmq1": files, "rmq2": files, "rmq3": files}, Line(line)) == []
 
 
 def test_a_misspelt_handling_is_left_to_the_brokers_own_check() -> None:
     files = [file("rabbitmq.conf", f"{CUT} = pause", "/etc/rabbitmq/rabbitmq.conf")]
-    assert of_two_said({"rmq1": files, "rmq2": files}, Line("3.10")) == []
+    assert describe_two_node_cluster({"rmq1": files, "rmq2": files}, Line("3.10")) == []

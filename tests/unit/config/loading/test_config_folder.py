@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.loading.certificates import lacking
-from pytest_rmqha.config.loading.folder import check_folder, unread
-from pytest_rmqha.config.loading.member_files import layered
+from pytest_rmqha.config.loading.certificates import find_missing_certificates
+from pytest_rmqha.config.loading.folder import check_folder, find_unused_files
+from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.config.loading.origin import (
     describe_omitted_files,
     describe_origins,
@@ -19,7 +19,7 @@ from pytest_rmqha.config.loading.origin import (
     topology_to_import,
 )
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS, ConfigFile
-from pytest_rmqha.config.source.references import paths_wanted
+from pytest_rmqha.config.source.references import find_required_paths
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
 
@@ -32,13 +32,13 @@ def write(folder: Path, **files: str) -> None:
 
 
 def contents(folders: list[Path], member: str, role: str) -> dict[str, bytes]:
-    return {name: file.content for name, file in layered(folders, member, role).items()}
+    return {name: file.content for name, file in load_member_files(folders, member, role).items()}
 
 
 def test_a_broker_gets_the_files_that_a_broker_reads(tmp_path: Path) -> None:
     write(tmp_path, rabbitmq_dot_conf="a", enabled_plugins="b", haproxy_dot_cfg="c", README_dot_md="d")
 
-    assert {name: file.target for name, file in layered([tmp_path], "rmq1", "broker").items()} == {
+    assert {name: file.target for name, file in load_member_files([tmp_path], "rmq1", "broker").items()} == {
         "rabbitmq.conf": "/etc/rabbitmq/rabbitmq.conf",
         "enabled_plugins": "/etc/rabbitmq/enabled_plugins",
     }
@@ -47,19 +47,19 @@ def test_a_broker_gets_the_files_that_a_broker_reads(tmp_path: Path) -> None:
 def test_a_balancer_gets_its_files_and_its_scripts(tmp_path: Path) -> None:
     write(tmp_path, rabbitmq_dot_conf="a", haproxy_dot_cfg="b", lb1__keepalived_dot_conf="c", notify_dot_sh="d")
 
-    assert {name: file.target for name, file in layered([tmp_path], "lb1", "balancer").items()} == {
+    assert {name: file.target for name, file in load_member_files([tmp_path], "lb1", "balancer").items()} == {
         "haproxy.cfg": "/etc/haproxy/haproxy.cfg",
         "keepalived.conf": "/etc/keepalived/keepalived.conf",
         "notify.sh": "/etc/keepalived/notify.sh",
     }
-    assert "keepalived.conf" not in layered([tmp_path], "lb2", "balancer")
+    assert "keepalived.conf" not in load_member_files([tmp_path], "lb2", "balancer")
 
 
 def test_bytes_stay_as_they_are(tmp_path: Path) -> None:
     raw = b"\xef\xbb\xbfa = 1\r\n\xff"
     (tmp_path / "rabbitmq.conf").write_bytes(raw)
 
-    file = layered([tmp_path], "rmq1", "broker")["rabbitmq.conf"]
+    file = load_member_files([tmp_path], "rmq1", "broker")["rabbitmq.conf"]
     assert (file.content, file.origin) == (raw, tmp_path / "rabbitmq.conf")
     assert file.sha256 == hashlib.sha256(raw).hexdigest()
 
@@ -69,7 +69,7 @@ def test_a_script_keeps_its_executable_bit(tmp_path: Path, has: int, gets: int) 
     write(tmp_path, check_dot_sh="#!/bin/sh\n")
     (tmp_path / "check.sh").chmod(has)
 
-    assert layered([tmp_path], "lb1", "balancer")["check.sh"].mode == gets
+    assert load_member_files([tmp_path], "lb1", "balancer")["check.sh"].mode == gets
 
 
 def test_a_members_own_file_wins_over_everybodys(tmp_path: Path) -> None:
@@ -107,7 +107,7 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path: Path, monkeypatch: pytest
     monkeypatch.setattr(Path, "read_bytes", refuse)
 
     with pytest.raises(UserInputError, match=r"rabbitmq\.conf; expected a readable file.*\(Permission denied\)"):
-        layered([tmp_path], "rmq1", "broker")
+        load_member_files([tmp_path], "rmq1", "broker")
 
 
 THREE = Topology(
@@ -130,8 +130,8 @@ def test_a_file_stands_where_the_members_files_name_it(tmp_path: Path) -> None:
         **{"ca_dot_pem": "a", "503_dot_http": "b", "check_dot_sh": "c", "old_dot_pem": "d", "loose_dot_sh": "e"},
     )
 
-    broker = {f.name: f.target for f in layered([tmp_path], "rmq1", "broker").values()}
-    balancer = {f.name: f.target for f in layered([tmp_path], "lb1", "balancer").values()}
+    broker = {f.name: f.target for f in load_member_files([tmp_path], "rmq1", "broker").values()}
+    balancer = {f.name: f.target for f in load_member_files([tmp_path], "lb1", "balancer").values()}
     assert broker["ca.pem"] == "/etc/rabbitmq/tls/ca.pem"
     assert not {"old.pem", "503.http", "check.sh"} & broker.keys()
     assert balancer["503.http"] == "/etc/haproxy/errors/503.http"
@@ -144,7 +144,7 @@ def test_what_a_named_file_names_is_found_too_and_may_name_it_back(tmp_path: Pat
     write(tmp_path, keepalived_dot_conf="include /etc/keepalived/vrrp.inc\n", vrrp_dot_inc='script "/opt/x/check"\n')
     write(tmp_path, check="#!/bin/sh\n. /etc/keepalived/vrrp.inc\n")
 
-    assert {f.target for f in layered([tmp_path], "lb1", "balancer").values()} == {
+    assert {f.target for f in load_member_files([tmp_path], "lb1", "balancer").values()} == {
         "/etc/keepalived/keepalived.conf",
         "/etc/keepalived/vrrp.inc",
         "/opt/x/check",
@@ -154,7 +154,7 @@ def test_what_a_named_file_names_is_found_too_and_may_name_it_back(tmp_path: Pat
 def test_a_file_that_is_named_at_two_places_stands_at_both(tmp_path: Path) -> None:
     write(tmp_path, haproxy_dot_cfg="a /etc/one/x.pem\nb /etc/two/x.pem\n", x_dot_pem="x")
 
-    found = layered([tmp_path], "lb1", "balancer").values()
+    found = load_member_files([tmp_path], "lb1", "balancer").values()
     assert sorted(f.target for f in found if f.name == "x.pem") == ["/etc/one/x.pem", "/etc/two/x.pem"]
 
 
@@ -172,15 +172,15 @@ def test_a_certificate_stands_where_variables_lead(stated: str, crt: str, stands
     write(tmp_path, certs__mq_dot_pem="x")
     known = {"CERTS": "/etc/haproxy/certs"}
 
-    found = [*layered([tmp_path], "lb1", "balancer", environment=known).values()]
+    found = [*load_member_files([tmp_path], "lb1", "balancer", environment=known).values()]
     assert [f.target for f in found if f.name == "mq.pem"] == [stands]
-    assert lacking(found, environment=known) == ()
+    assert find_missing_certificates(found, environment=known) == ()
 
 
 def test_definitions_stand_where_the_brokers_variables_lead(tmp_path: Path) -> None:
     write(tmp_path, rabbitmq_dot_conf="load_definitions = $(DEFINITIONS)/shop.json\n", shop_dot_json="{}")
 
-    found = layered([tmp_path], "rmq1", "broker", environment={"DEFINITIONS": "/srv/mq"})
+    found = load_member_files([tmp_path], "rmq1", "broker", environment={"DEFINITIONS": "/srv/mq"})
     assert found["shop.json"].target == "/srv/mq/shop.json"
 
 
@@ -188,7 +188,7 @@ def test_the_key_of_a_certificate_may_lack_in_a_file_of_its_own(tmp_path: Path) 
     store = "crt-store web\n  crt-base /srv/certs\n  key-base /srv/keys\n  load crt mq.crt key mq.key alias mq\n"
     write(tmp_path, haproxy_dot_cfg=f'{store}listen a\n  bind :5671 ssl crt "@web/mq"\n')
 
-    found = lacking([*layered([tmp_path], "lb1", "balancer").values()])
+    found = find_missing_certificates([*load_member_files([tmp_path], "lb1", "balancer").values()])
     assert [one.path for one in found] == ["/srv/certs/mq.crt", "/srv/keys/mq.key"]
 
 
@@ -197,7 +197,7 @@ def test_my_script_stands_where_the_references_configuration_names_it(tmp_path: 
     write(first, keepalived_dot_conf='script "/usr/libexec/check.sh"\n', check_dot_sh="old")
     write(second, check_dot_sh="new")
 
-    assert [(f.target, f.content) for f in layered([first, second], "lb1", "balancer").values()][1] == (
+    assert [(f.target, f.content) for f in load_member_files([first, second], "lb1", "balancer").values()][1] == (
         "/usr/libexec/check.sh",
         b"new",
     )
@@ -206,8 +206,8 @@ def test_my_script_stands_where_the_references_configuration_names_it(tmp_path: 
 def test_a_sub_folder_may_have_the_host_name(tmp_path: Path) -> None:
     write(tmp_path, rabbitmq_dot_conf="all", rabbitmq01__rabbitmq_dot_conf="one")
 
-    assert layered([tmp_path], "rmq1", "broker", "rabbitmq01")["rabbitmq.conf"].content == b"one"
-    assert layered([tmp_path], "rmq2", "broker", "rabbitmq02")["rabbitmq.conf"].content == b"all"
+    assert load_member_files([tmp_path], "rmq1", "broker", "rabbitmq01")["rabbitmq.conf"].content == b"one"
+    assert load_member_files([tmp_path], "rmq2", "broker", "rabbitmq02")["rabbitmq.conf"].content == b"all"
     check_folder(tmp_path, THREE)
 
 
@@ -262,7 +262,7 @@ def test_a_file_of_ours_does_not_stand_in_at_a_place_that_only_theirs_names(tmp_
     write(mine, keepalived_dot_conf="script /usr/local/bin/check.sh\n", haproxy_dot_cfg="crt /etc/ssl/x.pem\n")
 
     def places(own: Path | None) -> list[str]:
-        found = layered([ours, mine], "lb1", "balancer", own=own).values()
+        found = load_member_files([ours, mine], "lb1", "balancer", own=own).values()
         return sorted(file.target for file in found if file.name in ("check.sh", "x.pem"))
 
     assert places(mine) == ["/etc/keepalived/check.sh"]
@@ -275,7 +275,7 @@ def test_hidden_folders_and_notes_are_nobodys(tmp_path: Path) -> None:
     write(tmp_path, _dot_git__config="x", lb1__README_dot_md="y", topology_dot_json="{}", haproxy_dot_cfg="z")
 
     check_folder(tmp_path, THREE)
-    assert unread(tmp_path) == []
+    assert find_unused_files(tmp_path) == []
 
 
 def test_a_file_that_nobody_names_is_read_by_nobody(tmp_path: Path) -> None:
@@ -287,15 +287,15 @@ def test_a_file_that_nobody_names_is_read_by_nobody(tmp_path: Path) -> None:
         old__rabbitmq_dot_conf="x",
     )
 
-    assert [path.name for path in unread(tmp_path)] == ["vrrp.old"]
+    assert [path.name for path in find_unused_files(tmp_path)] == ["vrrp.old"]
 
 
 def test_paths_that_have_to_be_there(tmp_path: Path) -> None:
     text = "monitor-uri /alive\nstats socket /run/haproxy/admin.sock\nlog /dev/log\ncrt /etc/ssl/x.pem\nhttpchk GET /api/x\n"
     write(tmp_path, haproxy_dot_cfg=text)
 
-    files = layered([tmp_path], "lb1", "balancer").values()
-    assert [(line, path) for _, line, path in paths_wanted(files)] == [(4, "/etc/ssl/x.pem")]
+    files = load_member_files([tmp_path], "lb1", "balancer").values()
+    assert [(line, path) for _, line, path in find_required_paths(files)] == [(4, "/etc/ssl/x.pem")]
 
 
 MINE, OURS = Path("/mine"), Path("/ours")

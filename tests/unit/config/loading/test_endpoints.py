@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.config.haproxy.binds import listens
-from pytest_rmqha.config.loading.endpoints import format_header_lines, servers_elsewhere, services_of
+from pytest_rmqha.config.loading.endpoints import find_services, find_unrelated_servers, format_header_lines
 from pytest_rmqha.config.rabbitmq.listeners import read_listeners
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS, ConfigFile
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import Services, Way
+from pytest_rmqha.topology import ServiceEndpoint, Services
 from tests.support.read_folders import read
 
 VIP = "192.0.2.100"
@@ -30,31 +30,33 @@ def served(*haproxy: str, rabbitmq: str = "") -> Services:
     balancers: Mapping[str, Sequence[ConfigFile]] = {
         f"lb{n}": [file("haproxy.cfg", text)] for n, text in enumerate(haproxy, 1)
     }
-    return services_of(brokers, balancers, VIP)
+    return find_services(brokers, balancers, VIP)
 
 
 @pytest.mark.parametrize(
     ("haproxy", "amqp", "management"),
     [
-        ("listen mq\n  bind *:5670\n" + SERVERS + "listen ui\n  bind *:15670\n" + PAGES, Way(5670), Way(15670)),
-        ("frontend f\n  bind :5671 ssl crt /a.pem\n  default_backend b\nbackend b\n" + SERVERS, Way(5671, True), None),
-        ("listen ui\n  mode http\n  bind 192.0.2.100:15672\n" + PAGES, None, Way(15672)),
-        ("listen mq\n  bind *:5671 ssl crt /a.pem\n  bind *:5672\n" + SERVERS, Way(5672), None),
-        ("listen mq\n  bind 127.0.0.1:5672\n  bind 192.0.2.100:5673\n" + SERVERS, Way(5673), None),
-        ("listen mq\n  bind *:5672\n  server a 192.0.2.1 check\n", Way(5672), None),
-        ("listen mq\n  bind *:6000\n  server-template a 3 mq.local:5672 check\n", Way(6000), None),
-        ("listen mq\n  mode http\n  bind *:5672\n" + SERVERS, Way(5672), None),
-        ("listen mq\n  bind *:5672\n  server a 192.0.2.1:5699 check\n", Way(5672), None),
-        ("listen mq\n  disabled\n  bind *:5670\n" + SERVERS, Way(5672), None),
-        ("listen mq\n  bind *:$PORT\n" + SERVERS, Way(5672), Way(15672)),
-        ("listen web\n  bind *:443\n  server a 192.0.2.7:80\n", Way(5672), None),
+        ("listen mq\n  bind *:5670\n" + SERVERS + "listen ui\n  bind *:15670\n" + PAGES, ServiceEndpoint(5670), ServiceEndpoint(15670)),
+        ("frontend f\n  bind :5671 ssl crt /a.pem\n  default_backend b\nbackend b\n" + SERVERS, ServiceEndpoint(5671, True), None),
+        ("listen ui\n  mode http\n  bind 192.0.2.100:15672\n" + PAGES, None, ServiceEndpoint(15672)),
+        ("listen mq\n  bind *:5671 ssl crt /a.pem\n  bind *:5672\n" + SERVERS, ServiceEndpoint(5672), None),
+        ("listen mq\n  bind 127.0.0.1:5672\n  bind 192.0.2.100:5673\n" + SERVERS, ServiceEndpoint(5673), None),
+        ("listen mq\n  bind *:5672\n  server a 192.0.2.1 check\n", ServiceEndpoint(5672), None),
+        ("listen mq\n  bind *:6000\n  server-template a 3 mq.local:5672 check\n", ServiceEndpoint(6000), None),
+        ("listen mq\n  mode http\n  bind *:5672\n" + SERVERS, ServiceEndpoint(5672), None),
+        ("listen mq\n  bind *:5672\n  server a 192.0.2.1:5699 check\n", ServiceEndpoint(5672), None),
+        ("listen mq\n  disabled\n  bind *:5670\n" + SERVERS, ServiceEndpoint(5672), None),
+        ("listen mq\n  bind *:$PORT\n" + SERVERS, ServiceEndpoint(5672), ServiceEndpoint(15672)),
+        ("listen web\n  bind *:443\n  server a 192.0.2.7:80\n", ServiceEndpoint(5672), None),
     ],
     ids=[
         "other ports", "TLS ends at haproxy", "management only", "the clear way first", "the VIP's address first", "the client's port",
         "a template", "a wrong mode", "a wrong server", "nothing in service", "a variable", "something else",
     ],
 )  # fmt: skip
-def test_what_is_behind_the_vip_is_read_from_haproxy(haproxy: str, amqp: Way | None, management: Way | None) -> None:
+def test_what_is_behind_the_vip_is_read_from_haproxy(
+    haproxy: str, amqp: ServiceEndpoint | None, management: ServiceEndpoint | None
+) -> None:
     found = served(haproxy, haproxy)
     assert (found.amqp_at_vip, found.management_at_vip) == (amqp, management)
 
@@ -63,8 +65,11 @@ def test_what_is_behind_the_vip_is_read_from_haproxy(haproxy: str, amqp: Way | N
     ("found", "said"),
     [
         (Services(), []),
-        (Services(amqp_at_vip=Way(5671, True)), ["at the VIP: AMQP on 5671 with TLS"]),
-        (Services(management_at_vip=Way(80, prefix="/mq")), ["at the VIP: the management API on 80 under /mq"]),
+        (Services(amqp_at_vip=ServiceEndpoint(5671, True)), ["at the VIP: AMQP on 5671 with TLS"]),
+        (
+            Services(management_at_vip=ServiceEndpoint(80, prefix="/mq")),
+            ["at the VIP: the management API on 80 under /mq"],
+        ),
         (Services(management_at_vip=None), []),
         (
             Services(amqp_at_vip=None),
@@ -106,10 +111,12 @@ def test_a_management_that_only_requests_for_its_own_name_reach_is_named_and_not
 )
 def test_a_port_that_sends_everybody_to_tls_is_no_way_in(redirect: str, is_way: bool) -> None:
     ui = "listen ui\n  mode http\n  bind :80\n  bind :443 ssl crt /a.pem\n"
-    assert served(f"{ui}  {redirect}\n{PAGES}").management_at_vip == (Way(80) if is_way else Way(443, tls=True))
+    assert served(f"{ui}  {redirect}\n{PAGES}").management_at_vip == (
+        ServiceEndpoint(80) if is_way else ServiceEndpoint(443, tls=True)
+    )
     assert served(
         f"frontend f\n{ui[10:]}  default_backend b\nbackend b\n  mode http\n  {redirect}\n{PAGES}"
-    ).management_at_vip == (Way(80) if is_way else Way(443, tls=True))
+    ).management_at_vip == (ServiceEndpoint(80) if is_way else ServiceEndpoint(443, tls=True))
 
 
 @pytest.mark.parametrize(
@@ -127,19 +134,29 @@ def test_who_comes_by_address_reaches_what_needs_no_name(condition: str, is_way:
     front = f"frontend f\n  bind :443\n  acl mine hdr(host) mq.example.org\n  use_backend ui {condition}\n"
     found = served(f"{front}  default_backend shop\nbackend ui\n{PAGES}backend shop\n  server a 192.0.2.9:80\n")
 
-    assert found.management_at_vip == (Way(443) if is_way else None)
+    assert found.management_at_vip == (ServiceEndpoint(443) if is_way else None)
 
 
 @pytest.mark.parametrize(
     ("choice", "amqp", "management"),
     [
-        ("use_backend ui if { dst_port 15670 }\n  use_backend mq if { dst_port 5670 }", Way(5670), Way(15670)),
-        ("acl is_ui dst_port 15000:\n  use_backend ui if is_ui\n  default_backend mq", Way(5670), Way(15670)),
-        ("use_backend mq if { dst_port lt 6000 }\n  default_backend ui", Way(5670), Way(15670)),
-        ("use_backend mq unless { dst_port :100 }\n  default_backend ui", Way(5670), None),
+        (
+            "use_backend ui if { dst_port 15670 }\n  use_backend mq if { dst_port 5670 }",
+            ServiceEndpoint(5670),
+            ServiceEndpoint(15670),
+        ),
+        (
+            "acl is_ui dst_port 15000:\n  use_backend ui if is_ui\n  default_backend mq",
+            ServiceEndpoint(5670),
+            ServiceEndpoint(15670),
+        ),
+        ("use_backend mq if { dst_port lt 6000 }\n  default_backend ui", ServiceEndpoint(5670), ServiceEndpoint(15670)),
+        ("use_backend mq unless { dst_port :100 }\n  default_backend ui", ServiceEndpoint(5670), None),
     ],
 )
-def test_one_front_end_may_choose_the_service_by_the_port(choice: str, amqp: Way, management: Way | None) -> None:
+def test_one_front_end_may_choose_the_service_by_the_port(
+    choice: str, amqp: ServiceEndpoint, management: ServiceEndpoint | None
+) -> None:
     front = f"frontend all\n  bind :5670\n  bind :15670\n  {choice}\n"
     found = served(f"{front}backend mq\n{SERVERS}backend ui\n{PAGES}")
 
@@ -154,7 +171,7 @@ def test_servers_of_other_services_are_told_from_brokers_and_from_their_mistakes
     web = "frontend web\n  default_backend shop\nbackend shop\n  server a ipv4@192.0.2.9:80\n  server-template b 2 shop.local:${PORT}\n  server c $HOST:80\n"
     files = [file("haproxy.cfg", amqp + more + web)]
 
-    found = servers_elsewhere(files, {"PORT": "81"}, {"rmq1", "192.0.2.1"}, {5672})
+    found = find_unrelated_servers(files, {"PORT": "81"}, {"rmq1", "192.0.2.1"}, {5672})
     assert found == {"mq/sorry", "shop/a", "shop/b1", "shop/b2"}
 
 
@@ -162,7 +179,7 @@ def test_a_strangers_address_beside_brokers_is_a_mistake_that_is_judged() -> Non
     """With both its address and its port mistyped a broker's server would else be asked by nobody."""
     mistyped = "listen mq\n  bind :5672\n  server a 192.0.2.1:5672\n  server b 192.0.2.77:5673\n"
 
-    assert not servers_elsewhere([file("haproxy.cfg", mistyped)], {}, {"rmq1", "192.0.2.1"}, {5672})
+    assert not find_unrelated_servers([file("haproxy.cfg", mistyped)], {}, {"rmq1", "192.0.2.1"}, {5672})
 
 
 def test_nobody_waits_for_servers_that_no_front_end_leads_to() -> None:
@@ -171,7 +188,7 @@ def test_nobody_waits_for_servers_that_no_front_end_leads_to() -> None:
     ends = "backend old\n  server a 192.0.2.1:5672\nbackend new\n  server-template b 2 mq-new:5672\n"
 
     def elsewhere(name: str) -> frozenset[str]:
-        return servers_elsewhere([file("haproxy.cfg", front.format(name) + ends)], {}, {"192.0.2.1"}, {5672})
+        return find_unrelated_servers([file("haproxy.cfg", front.format(name) + ends)], {}, {"192.0.2.1"}, {5672})
 
     assert elsewhere("old") == {"new/b1", "new/b2"}
     assert elsewhere("%[dst_port,map_int(/etc/haproxy/ports.map)]") == frozenset()
@@ -183,24 +200,24 @@ def test_other_services_of_the_brokers_hosts_are_not_the_brokers() -> None:
     mine = "listen mq\n  bind :5672\n  server a 192.0.2.1:5673\nlisten metrics\n  bind :9000\n  server a rmq1:15692\n  server b rmq2:9001\n"
     files, hosts = [file("haproxy.cfg", other + mine)], {"rmq1", "rmq2", "192.0.2.1"}
 
-    assert servers_elsewhere(files, {}, hosts, {5672}, {15692, 9001}) == {"db/a", "db/b", "web/a"}
+    assert find_unrelated_servers(files, {}, hosts, {5672}, {15692, 9001}) == {"db/a", "db/b", "web/a"}
 
 
 @pytest.mark.parametrize(("count", "names"), [("${N}-3", 0), ("x", 0), ("2-3", 2), ("1-9999999999", 10_000)])
 def test_a_template_of_servers_costs_no_more_than_any_haproxy_has(count: str, names: int) -> None:
     shop = f"backend shop\n  server-template s {count} shop.example.org:80\n"
 
-    assert len(servers_elsewhere([file("haproxy.cfg", shop)], {}, {"rmq1"}, {5672})) == names
+    assert len(find_unrelated_servers([file("haproxy.cfg", shop)], {}, {"rmq1"}, {5672})) == names
 
 
 def test_a_way_in_without_a_certificate_is_preferred() -> None:
     asks = "listen mq\n  bind :5671 ssl crt /a.pem ca-file /ca.pem verify required\n  bind :5673 ssl crt /a.pem\n"
-    assert served(asks + SERVERS).amqp_at_vip == Way(5673, tls=True)
+    assert served(asks + SERVERS).amqp_at_vip == ServiceEndpoint(5673, tls=True)
 
 
 def test_who_wants_the_proxy_protocol_is_no_way_in_for_clients() -> None:
     wants = "listen mq\n" + SERVERS + "  bind :5672 accept-proxy\n"
-    assert served(wants + "  bind :5673\n").amqp_at_vip == Way(5673)
+    assert served(wants + "  bind :5673\n").amqp_at_vip == ServiceEndpoint(5673)
 
     with pytest.raises(UserInputError, match=r"haproxy\.cfg:3: got accept-proxy"):
         served(wants)
@@ -208,9 +225,9 @@ def test_who_wants_the_proxy_protocol_is_no_way_in_for_clients() -> None:
 
 def test_variables_of_the_balancers_count() -> None:
     cfg = [file("haproxy.cfg", 'listen mq\n  bind "*:${PORT}"\n  server a "$BROKER:5672"\n')]
-    found = services_of({"a": []}, {"lb1": cfg}, VIP, {"lb1": {"PORT": "5670"}})
+    found = find_services({"a": []}, {"lb1": cfg}, VIP, {"lb1": {"PORT": "5670"}})
 
-    assert found.amqp_at_vip == Way(5670)
+    assert found.amqp_at_vip == ServiceEndpoint(5670)
     assert (listens(cfg, {"PORT": "5670"}).ports, listens(cfg).unread) == (
         {5670},
         ('mine/haproxy.cfg:2: bind "*:${PORT}"',),
@@ -219,7 +236,7 @@ def test_variables_of_the_balancers_count() -> None:
 
 def test_the_way_that_both_balancers_have_counts() -> None:
     both, one = "listen mq\n  bind *:5680\n" + SERVERS, "listen mq\n  bind *:5672,*:5680\n" + SERVERS
-    assert served(one, both).amqp_at_vip == Way(5680)
+    assert served(one, both).amqp_at_vip == ServiceEndpoint(5680)
 
 
 def test_a_broker_that_speaks_tls_itself_is_passed_through_or_wrapped_by_haproxy() -> None:
@@ -227,16 +244,20 @@ def test_a_broker_that_speaks_tls_itself_is_passed_through_or_wrapped_by_haproxy
     passed = "listen mq\n  bind *:5671\n  server a 192.0.2.1:5671 check\n"
     wrapped = "listen mq\n  bind *:5672\n  default-server ssl verify none\n  server a 192.0.2.1:5671 check\n"
 
-    assert served(passed, rabbitmq=conf).amqp_at_vip == Way(5671, tls=True)
-    assert served(wrapped, rabbitmq=conf).amqp_at_vip == Way(5672)
-    assert served(passed, rabbitmq=conf).amqp == Way(5671, tls=True)
+    assert served(passed, rabbitmq=conf).amqp_at_vip == ServiceEndpoint(5671, tls=True)
+    assert served(wrapped, rabbitmq=conf).amqp_at_vip == ServiceEndpoint(5672)
+    assert served(passed, rabbitmq=conf).amqp == ServiceEndpoint(5671, tls=True)
 
 
 def test_a_server_at_amqps_usual_port_counts_where_the_brokers_listen_elsewhere() -> None:
     wrong = "listen mq\n  bind *:5670\n" + SERVERS + "listen ui\n  bind *:80\n" + PAGES
     found = served(wrong, rabbitmq="listeners.tcp.default = 5673\n")
 
-    assert (found.amqp, found.amqp_at_vip, found.management_at_vip) == (Way(5673), Way(5670), Way(80))
+    assert (found.amqp, found.amqp_at_vip, found.management_at_vip) == (
+        ServiceEndpoint(5673),
+        ServiceEndpoint(5670),
+        ServiceEndpoint(80),
+    )
 
 
 def test_paths_of_the_management_begin_with_its_prefix_everywhere() -> None:
@@ -249,17 +270,39 @@ def test_paths_of_the_management_begin_with_its_prefix_everywhere() -> None:
 @pytest.mark.parametrize(
     ("conf", "amqp", "management"),
     [
-        ("", [Way(5672)], [Way(15672)]),
-        ("listeners.tcp.1 = 192.0.2.1:5673\nmanagement.tcp.port = 8080\n", [Way(5673)], [Way(8080)]),
-        ("listeners.tcp.a = 127.0.0.1:5672\nlisteners.tcp.b = 192.0.2.1:5680\n", [Way(5680), Way(5672)], [Way(15672)]),
-        ("listeners.ssl.default = 5671\n", [Way(5672), Way(5671, True)], [Way(15672)]),
-        ("management.ssl.port = 15671\n", [Way(5672)], [Way(15671, True)]),
-        ("management.ssl.cacertfile = /ca.pem\n", [Way(5672)], [Way(15672, True)]),
-        ("management.listener.port = 15671\nmanagement.listener.ssl = true\n", [Way(5672)], [Way(15671, True)]),
-        ("management.tcp.port = 80\nmanagement.ssl.port = 443\n", [Way(5672)], [Way(80), Way(443, True)]),
+        ("", [ServiceEndpoint(5672)], [ServiceEndpoint(15672)]),
+        (
+            "listeners.tcp.1 = 192.0.2.1:5673\nmanagement.tcp.port = 8080\n",
+            [ServiceEndpoint(5673)],
+            [ServiceEndpoint(8080)],
+        ),
+        (
+            "listeners.tcp.a = 127.0.0.1:5672\nlisteners.tcp.b = 192.0.2.1:5680\n",
+            [ServiceEndpoint(5680), ServiceEndpoint(5672)],
+            [ServiceEndpoint(15672)],
+        ),
+        (
+            "listeners.ssl.default = 5671\n",
+            [ServiceEndpoint(5672), ServiceEndpoint(5671, True)],
+            [ServiceEndpoint(15672)],
+        ),
+        ("management.ssl.port = 15671\n", [ServiceEndpoint(5672)], [ServiceEndpoint(15671, True)]),
+        ("management.ssl.cacertfile = /ca.pem\n", [ServiceEndpoint(5672)], [ServiceEndpoint(15672, True)]),
+        (
+            "management.listener.port = 15671\nmanagement.listener.ssl = true\n",
+            [ServiceEndpoint(5672)],
+            [ServiceEndpoint(15671, True)],
+        ),
+        (
+            "management.tcp.port = 80\nmanagement.ssl.port = 443\n",
+            [ServiceEndpoint(5672)],
+            [ServiceEndpoint(80), ServiceEndpoint(443, True)],
+        ),
     ],
 )
-def test_a_broker_listens_where_its_settings_say(conf: str, amqp: list[Way], management: list[Way]) -> None:
+def test_a_broker_listens_where_its_settings_say(
+    conf: str, amqp: list[ServiceEndpoint], management: list[ServiceEndpoint]
+) -> None:
     found = read_listeners([file("rabbitmq.conf", conf)])
     assert ([*found.amqp], [*found.management]) == (amqp, management)
 
@@ -268,9 +311,9 @@ def test_the_port_may_be_a_variable_which_settings_win_over() -> None:
     env = ConfigFile("rabbitmq-env.conf", Path("e"), BROKER_TARGETS["rabbitmq-env.conf"], b"NODE_PORT=5673\n", 0o644)
     stated = file("rabbitmq.conf", "listeners.tcp.default = 5680\n")
 
-    assert read_listeners([env]).amqp == (Way(5673),)
-    assert read_listeners([env], {"RABBITMQ_NODE_PORT": "5674"}).amqp == (Way(5674),)
-    assert read_listeners([env, stated]).amqp == (Way(5680),)
+    assert read_listeners([env]).amqp == (ServiceEndpoint(5673),)
+    assert read_listeners([env], {"RABBITMQ_NODE_PORT": "5674"}).amqp == (ServiceEndpoint(5674),)
+    assert read_listeners([env, stated]).amqp == (ServiceEndpoint(5680),)
 
 
 def test_brokers_that_all_keep_to_their_own_hosts_are_refused_by_the_variable() -> None:
@@ -279,14 +322,14 @@ def test_brokers_that_all_keep_to_their_own_hosts_are_refused_by_the_variable() 
     with pytest.raises(
         UserInputError, match=r"AMQP address from RABBITMQ_NODE_IP_ADDRESS in the Compose file: got 127\.0\.0\.1"
     ):
-        services_of({"a": [], "b": []}, {}, None, {"a": alone, "b": alone})
-    assert read_listeners([file("rabbitmq.conf", "listeners.tcp.1 = 5680")], alone).amqp == (Way(5680),)
-    assert read_listeners([], {"RABBITMQ_NODE_IP_ADDRESS": "0.0.0.0"}).amqp == (Way(5672),)
+        find_services({"a": [], "b": []}, {}, None, {"a": alone, "b": alone})
+    assert read_listeners([file("rabbitmq.conf", "listeners.tcp.1 = 5680")], alone).amqp == (ServiceEndpoint(5680),)
+    assert read_listeners([], {"RABBITMQ_NODE_IP_ADDRESS": "0.0.0.0"}).amqp == (ServiceEndpoint(5672),)
 
 
 def test_one_broker_that_listens_elsewhere_does_not_decide_for_the_others() -> None:
     usual, other = [file("rabbitmq.conf", "")], [file("rabbitmq.conf", "listeners.tcp.default = 5673\n")]
-    assert services_of({"a": other, "b": usual, "c": usual}, {}, None).amqp == Way(5672)
+    assert find_services({"a": other, "b": usual, "c": usual}, {}, None).amqp == ServiceEndpoint(5672)
 
 
 @pytest.mark.parametrize(
@@ -319,7 +362,7 @@ def with_two_vips(folder: Path, amqp: str, management: str = ":15672") -> Servic
 def test_what_is_bound_at_another_vip_is_named_and_not_judged(tmp_path: Path) -> None:
     found = with_two_vips(tmp_path, "198.18.40.46:5672,198.18.40.47:5672", "198.18.40.47:15672")
 
-    assert (found.amqp_at_vip, found.management_at_vip) == (Way(5672), None)
+    assert (found.amqp_at_vip, found.management_at_vip) == (ServiceEndpoint(5672), None)
     assert found.others == (
         f"port 5672 of 198.18.40.47 ({tmp_path}/haproxy.cfg:2)",
         f"port 15672 of 198.18.40.47 ({tmp_path}/haproxy.cfg:5)",
@@ -339,20 +382,20 @@ def test_amqp_at_a_balancers_own_address_is_left_to_the_run(tmp_path: Path) -> N
 @pytest.mark.parametrize(
     ("server", "bind", "way"),
     [
-        ("abnsz@in", "abnsz@in", Way(5670)),
-        ("abns@in send-proxy-v2", "abns@in accept-proxy", Way(5670)),
-        ("unix@/run/in.sock", "/run/in.sock", Way(5670)),
-        ("/run/in.sock", "stream+unix@/run/in.sock", Way(5670)),
-        ("127.0.0.1:7000", "127.0.0.1:7000", Way(5670)),
-        ("abns@in send-proxy", "abns@in accept-proxy ssl crt /a.pem", Way(5670, True)),
-        ("abns@in ssl", "abns@in ssl crt /a.pem verify required", Way(5670)),
-        ("abns@a\nlisten between\n  bind abns@a\n  server s abns@in", "abns@in", Way(5670)),
+        ("abnsz@in", "abnsz@in", ServiceEndpoint(5670)),
+        ("abns@in send-proxy-v2", "abns@in accept-proxy", ServiceEndpoint(5670)),
+        ("unix@/run/in.sock", "/run/in.sock", ServiceEndpoint(5670)),
+        ("/run/in.sock", "stream+unix@/run/in.sock", ServiceEndpoint(5670)),
+        ("127.0.0.1:7000", "127.0.0.1:7000", ServiceEndpoint(5670)),
+        ("abns@in send-proxy", "abns@in accept-proxy ssl crt /a.pem", ServiceEndpoint(5670, True)),
+        ("abns@in ssl", "abns@in ssl crt /a.pem verify required", ServiceEndpoint(5670)),
+        ("abns@a\nlisten between\n  bind abns@a\n  server s abns@in", "abns@in", ServiceEndpoint(5670)),
         ("abns@a\nlisten ring\n  bind abns@a\n  server s abns@a", "abns@in", None),
         ("abns@in", "abnsz@in", None),
         ("abns@in", "abns@in\n  disabled", None),
     ],
 )
-def test_a_chain_of_proxies_is_followed(server: str, bind: str, way: Way | None) -> None:
+def test_a_chain_of_proxies_is_followed(server: str, bind: str, way: ServiceEndpoint | None) -> None:
     inner = f"frontend inner\n  bind {bind}\n  default_backend mq\nbackend mq\n{SERVERS}"
     found = served(f"listen outer\n  bind :5670\n  server s {server}\n{inner}listen ui\n  bind :15672\n{PAGES}")
 
@@ -363,4 +406,4 @@ def test_no_check_is_asked_of_a_link_of_a_chain() -> None:
     outer = "listen outer\n  bind :5670\n  server s abns@in\n  server checked abns@in check\n  server typo abns@im\n"
     files = [file("haproxy.cfg", f"{outer}listen inner\n  bind abns@in\n{SERVERS}")]
 
-    assert servers_elsewhere(files, {}, {"192.0.2.1"}, {5672}) == {"outer/s"}
+    assert find_unrelated_servers(files, {}, {"192.0.2.1"}, {5672}) == {"outer/s"}

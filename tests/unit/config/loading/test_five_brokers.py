@@ -12,21 +12,21 @@ import yaml
 
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.diagnosis.suspects import suspects
-from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.faults.network import isolated, pair_cut
 from pytest_rmqha.session.capabilities import lacking
-from pytest_rmqha.stack.from_settings import refuse_files
+from pytest_rmqha.stack.from_settings import validate_files
 from pytest_rmqha.stack.hosts import known_hosts
 from pytest_rmqha.stack.override import (
     link_addresses,
     override,
+    pin_distribution_port,
     proxies_for,
-    refuse_without_room,
-    usual_distribution_port,
+    require_free_addresses,
 )
 from tests.support.fakes import World
 
@@ -43,11 +43,11 @@ def files() -> Configuration:
 
 
 def test_the_example_is_accepted_and_nothing_is_said_of_it(files: Configuration) -> None:
-    refuse_files(files)
+    validate_files(files)
     hosts = {b.service: b.hostname for b in files.topology.balancers}
     addresses = {b.service: b.address for b in files.topology.balancers}
 
-    assert across(files.brokers, files.balancers, addresses, "3.10", hosts, files.topology.vip or "") == []
+    assert check_members(files.brokers, files.balancers, addresses, "3.10", hosts, files.topology.vip or "") == []
     assert (files.services.amqp.port, files.services.front.port, files.services.others) == (5673, 5672, ())
     assert files.servers_elsewhere("lb1") == frozenset()
     assert list(files.node_names.values()) == NODES
@@ -69,7 +69,7 @@ def test_each_of_twenty_links_has_an_address_that_is_nobody_elses(files: Configu
     with pytest.raises(
         UserInputError, match=r"address of lb1: got 198\.19\.8\.220; .* 198\.19\.8\.198 to 198\.19\.8\.220"
     ):
-        refuse_without_room(replace(files.topology, balancers=(taken, files.topology.balancers[1])))
+        require_free_addresses(replace(files.topology, balancers=(taken, files.topology.balancers[1])))
 
 
 def test_a_broker_finds_each_peer_by_any_name_behind_their_own_link(files: Configuration) -> None:
@@ -86,7 +86,7 @@ def test_a_broker_finds_each_peer_by_any_name_behind_their_own_link(files: Confi
 
 
 def test_brokers_talk_to_each_other_where_the_link_proxies_listen(files: Configuration) -> None:
-    told = usual_distribution_port(files.topology, files.members)
+    told = pin_distribution_port(files.topology, files.members)
     images = {"broker": "b", "balancer": "l", "toxiproxy": "t", "client": "c"}
     compose: dict[str, Any] = {"services": dict.fromkeys(files.members), "networks": {"backbone": {}}}
     links = link_addresses(files.topology)

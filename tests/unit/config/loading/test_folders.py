@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.loading.folder import check_folder, load_members, unread
-from pytest_rmqha.config.loading.member_files import layered
+from pytest_rmqha.config.loading.folder import check_folder, find_unused_files, load_members
+from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.config.source.patterns import expand_braces, matches
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
@@ -150,13 +150,13 @@ def write(folder: Path, files: Mapping[str, str]) -> None:
 def test_a_file_stands_where_its_program_reads_it(role: str, files: dict[str, str], stand: str, tmp_path: Path) -> None:
     write(tmp_path, files)
 
-    assert sorted(file.target for file in layered([tmp_path], "x1", role).values()) == sorted(stand.split())
+    assert sorted(file.target for file in load_member_files([tmp_path], "x1", role).values()) == sorted(stand.split())
 
 
 def test_a_folder_of_a_program_is_no_other_place_of_that_name(tmp_path: Path) -> None:
     write(tmp_path, {"rabbitmq/rabbitmq.conf": "log.dir = /var/log/rabbitmq"})
 
-    assert [f.target for f in layered([tmp_path], "x1", "broker").values()] == ["/etc/rabbitmq/rabbitmq.conf"]
+    assert [f.target for f in load_member_files([tmp_path], "x1", "broker").values()] == ["/etc/rabbitmq/rabbitmq.conf"]
 
 
 def test_a_shared_folder_is_dealt_out_by_the_language_of_its_files(tmp_path: Path) -> None:
@@ -185,7 +185,7 @@ def test_a_mistake_in_a_brokers_file_is_left_to_the_broker(tmp_path: Path) -> No
     write(ours, {"lb1/keepalived.conf": VRRP, "rabbitmq.conf": "heartbeat = 20\n"})
     write(mine, {"conf.d/a.conf": "heartbeat 20\n"})
 
-    found = layered([ours, mine], "rmq2", "broker", own=mine).values()
+    found = load_member_files([ours, mine], "rmq2", "broker", own=mine).values()
     assert [file.target for file in found] == ["/etc/rabbitmq/conf.d/a.conf"]
 
 
@@ -220,7 +220,10 @@ def test_our_settings_are_not_filled_in_beside_theirs(theirs: str, stay: str, tm
     write(ours, {"rabbitmq.conf": "", "advanced.config": "[].", "enabled_plugins": "[]."})
     write(mine, {theirs: VRRP if "vrrp" in theirs else "heartbeat = 20"})
 
-    assert sorted(file.name for file in layered([ours, mine], "rmq2", "broker", own=mine).values()) == stay.split()
+    assert (
+        sorted(file.name for file in load_member_files([ours, mine], "rmq2", "broker", own=mine).values())
+        == stay.split()
+    )
 
 
 @pytest.mark.parametrize(
@@ -251,19 +254,19 @@ def test_what_only_one_members_own_file_names_is_read(tmp_path: Path) -> None:
         {"rmq2/rabbitmq.conf": "a = /opt/x.pem\nb = /opt/tls/y.pem", "x.pem": "", "tls/y.pem": "", "z.pem": ""},
     )
 
-    assert [path.name for path in unread(tmp_path)] == ["z.pem"]
+    assert [path.name for path in find_unused_files(tmp_path)] == ["z.pem"]
 
 
 def test_a_link_that_leads_back_and_too_many_files_are_refused_at_once(tmp_path: Path) -> None:
     (tmp_path / "again").symlink_to(tmp_path)
     with pytest.raises(UserInputError, match=r"again/again.*has no link loops"):
-        unread(tmp_path)
+        find_unused_files(tmp_path)
 
     (tmp_path / "again").unlink()
     for number in range(2001):
         (tmp_path / str(number)).touch()
     with pytest.raises(UserInputError, match="more than 2000 files"):
-        unread(tmp_path)
+        find_unused_files(tmp_path)
 
 
 def test_a_large_folder_is_read_in_time(tmp_path: Path) -> None:
@@ -271,7 +274,7 @@ def test_a_large_folder_is_read_in_time(tmp_path: Path) -> None:
     write(tmp_path, {f"c{n % 50}/{n}.pem": "" for n in range(1900)})
 
     begun = time.process_time()
-    assert unread(tmp_path) == []
+    assert find_unused_files(tmp_path) == []
     assert time.process_time() - begun < 20
 
 

@@ -8,10 +8,10 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_rmqha.config.loading.member_files import layered
-from pytest_rmqha.config.loading.passwords import passwords_of
+from pytest_rmqha.config.loading.member_files import load_member_files
+from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.masking.words import veiled
+from pytest_rmqha.masking.words import redact
 from pytest_rmqha.stack import evidence
 from pytest_rmqha.stack.accounts import Secrets
 from pytest_rmqha.stack.stack import Stack
@@ -68,8 +68,8 @@ def file(text: str, name: str = "check.sh") -> ConfigFile:
     ],
 )
 def test_a_password_is_found_by_what_stands_before_it(line: str, password: str, shown: str) -> None:
-    assert veiled(line) == shown
-    assert password in passwords_of([file(line)])
+    assert redact(line) == shown
+    assert password in extract_secrets([file(line)])
 
 
 @pytest.mark.parametrize(
@@ -102,12 +102,12 @@ def test_a_password_is_found_by_what_stands_before_it(line: str, password: str, 
     ],
 )
 def test_what_is_no_password_stays(line: str) -> None:
-    assert veiled(line) == line
-    assert passwords_of([file(line)]) == frozenset()
+    assert redact(line) == line
+    assert extract_secrets([file(line)]) == frozenset()
 
 
 def test_a_comment_states_none() -> None:
-    assert passwords_of([file("# The password = is asked of the vault\n! auth_pass x1y2z3\n")]) == frozenset()
+    assert extract_secrets([file("# The password = is asked of the vault\n! auth_pass x1y2z3\n")]) == frozenset()
 
 
 @pytest.mark.parametrize(
@@ -123,13 +123,13 @@ def test_white_space_comments_order_and_encoding_hide_no_password(
 ) -> None:
     for number, text in enumerate(by_other_hands([(lines[0], lines[1:])], comments)):
         encoding = ("utf-8", "utf-8-sig", "utf-16")[number % 3]
-        found = passwords_of([ConfigFile(name, Path(name), f"/etc/{name}", text.encode(encoding), 0o644)])
+        found = extract_secrets([ConfigFile(name, Path(name), f"/etc/{name}", text.encode(encoding), 0o644)])
         assert {"hunter2x", "t0p!secret"} <= found
 
 
 def test_the_reference_states_none() -> None:
     for member, role in (("rmq1", "broker"), ("lb1", "balancer")):
-        stated = passwords_of(layered([REFERENCE], member, role).values())
+        stated = extract_secrets(load_member_files([REFERENCE], member, role).values())
         assert all(value.startswith("${STATS_PASSWORD") for value in stated)
 
 

@@ -10,13 +10,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_rmqha.config.diagnosis.suspects import suspects
-from pytest_rmqha.config.lint.consistency import across, refuse_another_port
+from pytest_rmqha.config.lint.consistency import check_members, require_distribution_port
 from pytest_rmqha.config.loading.folder import load_members
-from pytest_rmqha.config.loading.origin import imported_definitions, loaded_definitions
-from pytest_rmqha.config.loading.passwords import passwords_of
-from pytest_rmqha.config.rabbitmq.broker_settings import settings_of
+from pytest_rmqha.config.loading.origin import find_imported_definitions, loaded_definitions
+from pytest_rmqha.config.loading.passwords import extract_secrets
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
-from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, member_of
+from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, get_member
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import BrokerSpec, Topology
@@ -30,7 +30,7 @@ def file(target: str, text: str | bytes) -> ConfigFile:
 
 
 def places(*files: ConfigFile) -> dict[str, tuple[str, str, int]]:
-    found = settings_of(files).values
+    found = read_settings(files).values
     return {key: (one.value, one.file.name, one.line) for key, one in found.items()}
 
 
@@ -52,7 +52,7 @@ def test_an_included_file_counts_where_it_is_included() -> None:
     more = file("more/x.conf", "heartbeat = 3\ncluster_name = c\ninclude x.conf\n")
 
     assert places(main, more) == {"cluster_name": ("c", "x.conf", 2), "heartbeat": ("2", "rabbitmq.conf", 4)}
-    assert [why for _, _, why in settings_of([main, more]).unread] == ["includes are nested more than 10 levels deep"]
+    assert [why for _, _, why in read_settings([main, more]).unread] == ["includes are nested more than 10 levels deep"]
 
 
 @pytest.mark.parametrize(
@@ -105,11 +105,11 @@ def test_a_value_may_stand_in_a_file_of_its_own_and_is_not_shown() -> None:
     files = [conf, file("secrets/pass", "hunter2x\n")]
 
     assert places(*files)["default_pass"] == ("hunter2x", "rabbitmq.conf", 1)
-    assert [(n, why) for _, n, why in settings_of(files).unread] == [
+    assert [(n, why) for _, n, why in read_settings(files).unread] == [
         (2, "the value is read from /run/x, which is not in the folder")
     ]
     assert "hunter2x" not in suspects("open doors", [files])
-    assert "hunter2x" in passwords_of(files)
+    assert "hunter2x" in extract_secrets(files)
 
 
 def test_a_value_may_be_a_variable_or_another_setting() -> None:
@@ -117,7 +117,7 @@ def test_a_value_may_be_a_variable_or_another_setting() -> None:
         "rabbitmq.conf",
         "heartbeat = $(BEAT)\ncluster_name = $( STAGE )-$(heartbeat)\na = $(b)\nb = $(a)\nc = $(NONE)\n",
     )
-    settings = settings_of(MemberFiles([conf], environment={"BEAT": "20", "STAGE": "prod", "heartbeat": "1"}))
+    settings = read_settings(MemberFiles([conf], environment={"BEAT": "20", "STAGE": "prod", "heartbeat": "1"}))
 
     assert {key: one.value for key, one in settings.values.items()} == {
         "heartbeat": "20",
@@ -136,7 +136,7 @@ def test_none_switches_off_what_another_file_listens_on() -> None:
 
 
 def test_a_password_in_terms_may_go_over_lines() -> None:
-    assert "hunter2x" in passwords_of([file("advanced.config", '[{rabbit, [{default_pass,\n  <<"hunter2x">>}]}].')])
+    assert "hunter2x" in extract_secrets([file("advanced.config", '[{rabbit, [{default_pass,\n  <<"hunter2x">>}]}].')])
 
 
 CLASSIC = """%% as of 3.6
@@ -193,9 +193,9 @@ def test_whoever_asks_for_a_setting_gets_that_of_the_classic_file() -> None:
     assert '{default_pass, <<"***' in suspects("open doors", [files])
     assert "hunter2x" not in suspects("open doors", [files])
     with pytest.raises(UserInputError, match=r"rabbitmq\.config:2: got 9100"):
-        refuse_another_port(files, 25672)
+        require_distribution_port(files, 25672)
 
-    said = {(Path(f.file).name, f.line): f.text for f in across({"rmq1": files}, {}, {}, "3.10")}
+    said = {(Path(f.file).name, f.line): f.text for f in check_members({"rmq1": files}, {}, {}, "3.10")}
     assert said["rabbitmq.config", 12] == "heartbeat is 0, so dead connections are not detected"
     assert said["rabbitmq.conf", 0] == "RabbitMQ ignores this file because rabbitmq.config exists"
 
@@ -206,9 +206,9 @@ def test_each_file_of_a_folder_of_definitions_is_imported() -> None:
     files = [file("defs/2.json", policy % "b"), file("defs/1", policy % "a"), conf, file("other/1.json", "{}")]
     queue = file("defs/3.json", '{"queues": [{"name": "a", "vhost": "/", "durable": true, "auto_delete": false}]}')
 
-    assert imported_definitions(files) == [files[1], files[0]]
+    assert find_imported_definitions(files) == [files[1], files[0]]
     assert all(name in suspects("replicas", [files]) for name in ("defs/1:1: ", "defs/2.json:1: "))
-    assert [Path(f.file).name for f in across({"rmq1": [*files, queue]}, {}, {}, "3.10")] == ["2.json"]
+    assert [Path(f.file).name for f in check_members({"rmq1": [*files, queue]}, {}, {}, "3.10")] == ["2.json"]
 
 
 def test_advanced_replaces_a_variable_with_all_that_is_in_it() -> None:
@@ -236,7 +236,7 @@ def test_advanced_replaces_a_variable_with_all_that_is_in_it() -> None:
     ],
 )
 def test_terms_that_are_not_understood_are_said_so(text: str, line: int, why: str) -> None:
-    (told,) = across({"rmq1": [file("advanced.config", text)]}, {}, {}, "3.10")
+    (told,) = check_members({"rmq1": [file("advanced.config", text)]}, {}, {}, "3.10")
 
     assert (told.file, told.line, told.severity) == ("/mine/advanced.config", line, UNCHECKED)
     assert told.text.startswith(why)
@@ -304,7 +304,7 @@ def test_how_the_classic_file_is_typed_changes_nothing(data: st.DataObject, enco
 
 
 def test_a_mark_that_the_program_does_not_take_is_said_of_each_file() -> None:
-    said = across({"rmq1": [file("conf.d/a.conf", "\ufeffheartbeat = 20\n")]}, {}, {}, "3.10")
+    said = check_members({"rmq1": [file("conf.d/a.conf", "\ufeffheartbeat = 20\n")]}, {}, {}, "3.10")
 
     assert [(Path(f.file).name, f.line, f.severity) for f in said] == [("a.conf", 1, WARNING)]
 
@@ -322,7 +322,7 @@ def test_a_mark_that_the_program_does_not_take_is_said_of_each_file() -> None:
     ],
 )
 def test_settings_that_the_environment_has_elsewhere_are_said_to_be_not_looked_at(line: str, elsewhere: str) -> None:
-    found = across({"rmq1": [file("rabbitmq-env.conf", line)]}, {}, {}, "3.10")
+    found = check_members({"rmq1": [file("rabbitmq-env.conf", line)]}, {}, {}, "3.10")
 
     assert [(told.severity, told.text.split(" are not checked")[0]) for told in found] == (
         [(UNCHECKED, f"the settings in {elsewhere}")] if elsewhere else []
@@ -332,7 +332,7 @@ def test_settings_that_the_environment_has_elsewhere_are_said_to_be_not_looked_a
 def test_so_are_those_that_a_sourced_file_has_elsewhere() -> None:
     files = [file("rabbitmq-env.conf", ". /etc/rabbitmq/site.env"), file("site.env", "CONFIG_FILE=/opt/a.conf")]
 
-    [told] = across({"rmq1": files}, {}, {}, "3.10")
+    [told] = check_members({"rmq1": files}, {}, {}, "3.10")
     assert told.text.startswith("the settings in /opt/a.conf are not checked")
 
 
@@ -353,7 +353,7 @@ ARGUMENTS = "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS"
 def test_what_the_compose_file_tells_erlang_counts_beside_the_environment_file(line: str, net_ticktime: str) -> None:
     files = MemberFiles([file("rabbitmq-env.conf", line)], environment={ARGUMENTS: "+P 9999 -kernel net_ticktime 99"})
 
-    assert settings_of(files).values["net_ticktime"].value == net_ticktime
+    assert read_settings(files).values["net_ticktime"].value == net_ticktime
 
 
 def test_the_compose_files_variables_are_heard_where_files_are_compared_and_blamed() -> None:
@@ -362,7 +362,7 @@ def test_the_compose_files_variables_are_heard_where_files_are_compared_and_blam
     page = "listen page\n    bind :5672\n    mode http\nlisten mq\n    bind :5673\n    timeout client 50s\n"
     balancer = [ConfigFile("haproxy.cfg", Path("haproxy.cfg"), "/etc/haproxy/haproxy.cfg", page.encode(), 0o644)]
 
-    assert across({"rmq1": broker}, {"lb1": balancer}, {}, "3.10") == []
+    assert check_members({"rmq1": broker}, {"lb1": balancer}, {}, "3.10") == []
     assert suspects("partition", [broker]).endswith(
         f"the Compose file's environment: {ARGUMENTS}=-kernel net_ticktime 99 -rabbit heartbeat 20 "
         "(a silent partition is detected after up to 1.25 times this many seconds)"
@@ -374,7 +374,7 @@ def test_a_distribution_port_in_the_compose_file_is_refused() -> None:
     broker = MemberFiles(environment={ARGUMENTS: "-kernel inet_dist_listen_min 9100"})
 
     with pytest.raises(UserInputError, match="distribution port in the Compose file's environment: got 9100"):
-        refuse_another_port(broker, 25672)
+        require_distribution_port(broker, 25672)
 
 
 def test_a_member_of_a_topology_has_its_variables(tmp_path: Path) -> None:
@@ -384,4 +384,4 @@ def test_a_member_of_a_topology_has_its_variables(tmp_path: Path) -> None:
     (files,) = load_members(topology, [tmp_path], None).values()
 
     assert amqp_ports([files]) == (5673,)
-    assert member_of(files).host == "mq1"
+    assert get_member(files).host == "mq1"

@@ -7,8 +7,8 @@ import random
 
 import pytest
 
-from pytest_rmqha.config.lint.definitions import importable
-from pytest_rmqha.config.rabbitmq.definitions import definitions_of
+from pytest_rmqha.config.lint.definitions import check_importable
+from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.source.findings import ERROR, WARNING
 from tests.support.rewritten import TIMES, file
 
@@ -39,7 +39,7 @@ def test_what_each_line_makes_of_a_file(
     definitions = file("definitions.json", content)
     for versions, severity in ((("3.8", "3.10"), until_3_10), (("3.11", "3.13", "4.0", "4.3", ""), since_3_11)):
         for version in versions:
-            found = importable(definitions, version)
+            found = check_importable(definitions, version)
             assert [f.severity for f in found] == ([severity] if severity else []), version
             assert all(f.line == line and said in f.text for f in found), found
 
@@ -49,7 +49,7 @@ def test_what_each_line_makes_of_a_file(
     [("3.10", [WARNING]), ("3.11", [ERROR]), ("4.1", [ERROR]), ("4.2", [WARNING]), ("4.3", []), ("", [])],
 )
 def test_a_byte_order_mark_is_refused_from_3_11_to_4_2_4(line: str, severity: list[str]) -> None:
-    found = importable(file("definitions.json", TEXT.encode("utf-8-sig")), line)
+    found = check_importable(file("definitions.json", TEXT.encode("utf-8-sig")), line)
 
     assert [f.severity for f in found] == severity
     assert all(f.line == 1 and "(BOM), which RabbitMQ 3.11 to 4.2.4 reject" in f.text for f in found)
@@ -57,7 +57,7 @@ def test_a_byte_order_mark_is_refused_from_3_11_to_4_2_4(line: str, severity: li
 
 def test_a_backslash_before_any_letter_stays() -> None:
     text = r'{"policies": [{"pattern": "^a\.b\\.\"\u00e9\u12"}]}'
-    assert definitions_of(file("definitions.json", text)) == {"policies": [{"pattern": r"^a\.b\." + '"é' + r"\u12"}]}
+    assert read_definitions(file("definitions.json", text)) == {"policies": [{"pattern": r"^a\.b\." + '"é' + r"\u12"}]}
 
 
 def test_encoding_white_space_order_and_what_jsx_forgives_change_nothing() -> None:
@@ -68,7 +68,7 @@ def test_encoding_white_space_order_and_what_jsx_forgives_change_nothing() -> No
         text = hand.choice(("", "// old: {\n", "/* , ] */")) + text.replace("\n", hand.choice(("\n", "\r\n")))
         text = text[:-1] + hand.choice(("", ",", " ,\n")) + "}"
         content = text.encode(hand.choice(("utf-8", "utf-8-sig", "utf-16")))
-        assert definitions_of(file("definitions.json", content)) == SECTIONS
+        assert read_definitions(file("definitions.json", content)) == SECTIONS
 
 
 @pytest.mark.parametrize(
@@ -83,9 +83,9 @@ def test_encoding_white_space_order_and_what_jsx_forgives_change_nothing() -> No
 def test_newer_lines_know_what_a_queue_is_that_says_nothing_of_it(line: str, said: list[str]) -> None:
     body = {"queues": [{"name": "q", "vhost": "/"}], "exchanges": [{"name": "x", "vhost": "/", "type": "topic"}]}
 
-    assert [f.text for f in importable(file("definitions.json", json.dumps(body)), line)] == said
+    assert [f.text for f in check_importable(file("definitions.json", json.dumps(body)), line)] == said
 
 
 def test_what_is_no_object_has_no_sections() -> None:
-    assert definitions_of(file("definitions.json", "[1]")) == {}
-    assert definitions_of(file("definitions.json", "{")) == {}
+    assert read_definitions(file("definitions.json", "[1]")) == {}
+    assert read_definitions(file("definitions.json", "{")) == {}

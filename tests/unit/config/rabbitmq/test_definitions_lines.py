@@ -6,7 +6,7 @@ from pathlib import Path
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_rmqha.config.rabbitmq.definitions import line_of
+from pytest_rmqha.config.rabbitmq.definitions import find_entry_line
 from pytest_rmqha.config.source.config_file import ConfigFile
 from tests.support.file_variants import QUICK, SAVED, between
 
@@ -22,7 +22,7 @@ def test_a_key_is_found_whatever_stands_around_it(data, name, encoding):
     body = {"users": [{"name": name}], "queues": [{"name": name, "vhost": "/"}, 7, entry]}
     text = "".join(line + data.draw(between(["//"])) for line in json.dumps(body, indent=1).splitlines())
 
-    found = line_of(saved(text, encoding), "queues", entry, "vhost")
+    found = find_entry_line(saved(text, encoding), "queues", entry, "vhost")
 
     assert found == text.partition('"vhost": "here"')[0].count("\n") + 1
 
@@ -30,5 +30,5 @@ def test_a_key_is_found_whatever_stands_around_it(data, name, encoding):
 def test_a_key_that_lacks_is_where_the_entry_begins_and_an_entry_that_lacks_is_nowhere():
     file = saved('{"queues": [\n{\n"vhost": "/"}]}')
 
-    assert line_of(file, "queues", {"vhost": "/"}) == 2
-    assert line_of(file, "users", {"vhost": "/"}) == 0
+    assert find_entry_line(file, "queues", {"vhost": "/"}) == 2
+    assert find_entry_line(file, "users", {"vhost": "/"}) == 0

@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.config.lint.consistency import check_settings
 from pytest_rmqha.config.rabbitmq.broker_environment import may_be_set
-from pytest_rmqha.config.rabbitmq.broker_settings import settings_of
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import UNCHECKED
@@ -72,7 +72,7 @@ def test_a_port_under_a_condition_may_still_be_set() -> None:
 
 def test_erlangs_arguments_are_read_by_the_same_rules() -> None:
     text = 'T=10\nSERVER_START_ARGS="-kernel net_ticktime $T"\nx && SERVER_START_ARGS="-kernel net_ticktime 99"'
-    found = settings_of(broker(text)).values["net_ticktime"]
+    found = read_settings(broker(text)).values["net_ticktime"]
 
     assert (found.value, found.line) == ("10", 2)
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.rabbitmq.broker_environment import node_name, refuse_same_node
+from pytest_rmqha.config.rabbitmq.broker_environment import reject_duplicate_node_names, resolve_node_name
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
 from tests.support.rewritten import TIMES
@@ -50,7 +50,7 @@ def env(text: str) -> list[ConfigFile]:
     ],
 )
 def test_a_node_is_called_as_its_environment_says(conf: str, environment: dict[str, str], name: str) -> None:
-    assert node_name(env(conf), "mq1.example.org", environment) == name
+    assert resolve_node_name(env(conf), "mq1.example.org", environment) == name
 
 
 def test_quotes_prefixes_and_comments_change_no_name() -> None:
@@ -64,18 +64,18 @@ def test_quotes_prefixes_and_comments_change_no_name() -> None:
         behind = hand.choice(("", " ", ";", " ; Y=2", " # was=3"))
         parts.insert(hand.randrange(4), hand.choice(("", "\\\n")))
         text = f"# NODENAME=old\n{before}NODENAME={''.join(parts)}{behind}\n"
-        assert node_name(env(text), "mq1", {"HOSTNAME": "mq1"}) == "bunny@mq1", text
+        assert resolve_node_name(env(text), "mq1", {"HOSTNAME": "mq1"}) == "bunny@mq1", text
 
 
 @pytest.mark.parametrize("stated", ["'rabbit@$HOSTNAME'", r"rabbit@\$HOSTNAME", r'"rabbit@\$HOSTNAME"'])
 def test_a_variable_that_a_shell_does_not_fill_in_is_refused(stated: str) -> None:
     with pytest.raises(UserInputError, match=r"rabbitmq-env\.conf:1: got rabbit@\$HOSTNAME; expected a literal name"):
-        node_name(env(f"NODENAME={stated}\n"), "mq1", {"HOSTNAME": "mq1"})
+        resolve_node_name(env(f"NODENAME={stated}\n"), "mq1", {"HOSTNAME": "mq1"})
 
 
 def test_a_name_that_only_a_shell_can_tell_is_refused_with_the_line() -> None:
     with pytest.raises(UserInputError, match=r"rabbitmq-env\.conf:2.*rabbit@\$\(cat /etc/node\)"):
-        node_name(env('#\nNODENAME="rabbit@$(cat /etc/node)"\n'), "mq1", {})
+        resolve_node_name(env('#\nNODENAME="rabbit@$(cat /etc/node)"\n'), "mq1", {})
 
 
 @pytest.mark.parametrize(
@@ -93,15 +93,15 @@ def test_a_name_that_only_a_shell_can_tell_is_refused_with_the_line() -> None:
 )
 def test_a_name_of_the_other_kind_is_refused(host: str, environment: dict[str, str], said: str) -> None:
     with pytest.raises(UserInputError, match=said):
-        node_name([], host, {f"RABBITMQ_{name}": value for name, value in environment.items()})
+        resolve_node_name([], host, {f"RABBITMQ_{name}": value for name, value in environment.items()})
 
 
 def test_a_long_name_may_have_an_address_for_its_host() -> None:
     environment = {"RABBITMQ_USE_LONGNAME": "true", "RABBITMQ_NODENAME": "mq@192.0.2.1"}
 
-    assert node_name([], "mq1", environment) == "mq@192.0.2.1"
+    assert resolve_node_name([], "mq1", environment) == "mq@192.0.2.1"
 
 
 def test_two_brokers_of_the_same_name_are_refused() -> None:
     with pytest.raises(UserInputError, match="rmq1 already uses this one"):
-        refuse_same_node({"rmq1": "rabbit@mq", "rmq2": "rabbit@mq"})
+        reject_duplicate_node_names({"rmq1": "rabbit@mq", "rmq2": "rabbit@mq"})

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.rabbitmq.plugins import refuse_without_management
+from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
 from pytest_rmqha.errors import UserInputError
 
@@ -30,7 +30,7 @@ def broker(text: str | None, variable: str = "") -> MemberFiles:
     ],
 )
 def test_nothing_is_refused_that_has_it_or_can_not_be_read(text: str | None, variable: str) -> None:
-    refuse_without_management(broker(text, variable))
+    require_management_plugin(broker(text, variable))
 
 
 @pytest.mark.parametrize(
@@ -51,4 +51,4 @@ def test_nothing_is_refused_that_has_it_or_can_not_be_read(text: str | None, var
 )
 def test_what_leaves_the_management_out_is_named(text: str, variable: str, said: str) -> None:
     with pytest.raises(UserInputError, match=said):
-        refuse_without_management(broker(text, variable))
+        require_management_plugin(broker(text, variable))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.config.lint.consistency import across
+from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.rabbitmq.rabbitmq_conf import parse_settings
 from pytest_rmqha.config.source.findings import WARNING
 from tests.support.rewritten import by_other_hands, file
@@ -49,7 +49,7 @@ def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
 )
 def test_a_file_that_its_program_cannot_read_is_named_in_one_sentence(encoding: str, said: str) -> None:
     conf = file("rabbitmq.conf", "\nheartbeat = 0\n".encode(encoding))
-    first, *others = across({"rmq1": [conf]}, {}, {}, "3.10")
+    first, *others = check_members({"rmq1": [conf]}, {}, {}, "3.10")
 
     assert list(parse_settings(conf)) == [(2, "heartbeat", "0")]
     assert "not detected" in (others[0] if said else first).text

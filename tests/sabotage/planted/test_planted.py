@@ -110,8 +110,8 @@ def test_a_cut_that_says_yes_and_does_nothing(rmq_stage: Stage) -> None:
     def deaf(self: Proxies, method: str, path: str, body: Any = None) -> Any:
         return real(self, method, path, body) if method == "GET" else {}
 
-    real = Proxies._ask
-    with replaced(Proxies, "_ask", deaf):
+    real = Proxies._request
+    with replaced(Proxies, "_request", deaf):
         ordinary_cut(rmq_stage)
 
 
@@ -121,8 +121,8 @@ def test_a_cut_that_says_yes_and_closes_nothing(rmq_stage: Stage) -> None:
     def deaf(self: Proxies, method: str, path: str, body: Any = None) -> Any:
         return {} if path == "/populate" else real(self, method, path, body)
 
-    real = Proxies._ask
-    with replaced(Proxies, "_ask", deaf), replaced(Link, "swallow", lambda self: None):
+    real = Proxies._request
+    with replaced(Proxies, "_request", deaf), replaced(Link, "swallow", lambda self: None):
         ordinary_cut(rmq_stage)
 
 
@@ -200,7 +200,7 @@ def test_a_watcher_that_died(rmq_stage: Stage, rmq_stack: Any) -> None:
         raise SystemExit
 
     watch = rmq_stack.watchers.running[0]
-    with replaced(watch, "_look", ends_its_thread):
+    with replaced(watch, "_probe", ends_its_thread):
         await_match(lambda: watch.is_stalled, bool, what="the watcher dead", within=seconds(5))
     ordinary_load(rmq_stage)
 

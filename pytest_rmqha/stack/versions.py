@@ -18,7 +18,7 @@ from pytest_rmqha.stack.parts import Parts
 def check_running_version(stack: Parts, settings: Settings) -> None:
     """Raise UserInputError unless every broker runs the selected release series.
 
-    A user-supplied image may also be tested as the nearest known or packaged series, as in ``refuse_another_line``.
+    A user-supplied image may also be tested as the nearest known or packaged series, as in ``require_series``.
     """
     image, expected = stack.images["broker"], settings.version
     for node in stack.nodes:

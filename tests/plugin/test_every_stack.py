@@ -74,7 +74,7 @@ def test_they_do_not_fill_a_shard(session: Session) -> None:
     result = session(KILL + ASKED + FIRST, "--rmq-shard=1/2")
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
-    result.stderr.fnmatch_lines(["ERROR: --rmq-shard: got 1/2; expected at most 1 shards*take fewer shards*"])
+    result.stderr.fnmatch_lines(["ERROR: --rmq-shard: got 1/2; expected at most 1 shard,*use fewer shards*"])
 
 
 def test_who_is_asked_elsewhere_is_said(session: Session) -> None:

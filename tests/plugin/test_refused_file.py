@@ -22,7 +22,7 @@ from_settings.validate_machine = lambda settings, topology: None
 stack_fixture.run_preflight = checked
 stack_fixture.describe_files = lambda stack: {}
 stack_fixture.leave_or_keep = lambda *_, **__: None
-stack_fixture.failure_evidence = SimpleNamespace(of_bring_up=lambda *_: None)
+stack_fixture.failure_evidence = SimpleNamespace(save_for_start_up=lambda *_: None)
 stack_fixture.make_stack = lambda settings, *_: SimpleNamespace(timeline=Timeline(), load_client=SimpleNamespace())
 """
 

@@ -106,13 +106,13 @@ def take_away_the_engine() -> None:
     from_settings.validate_machine = nothing
     from_settings.check_running_version = nothing
     from_settings.preflight = findings
-    from_settings.bring_up = SimpleNamespace(refuse_clash=nothing)  # type: ignore[assignment]
+    from_settings.bring_up = SimpleNamespace(require_free_subnet=nothing, refuse_ram_nodes=nothing)  # type: ignore[assignment]
     from_settings.leftovers = SimpleNamespace(sweep=nothing)  # type: ignore[assignment]
     from_settings.image_store = SimpleNamespace(  # type: ignore[assignment]
-        present=lambda _: {"broker": "b"},
-        check_line=lambda *_: None,
-        version_in=lambda _: "",
-        refuse_another_line=nothing,
+        require_present=lambda _: {"broker": "b"},
+        check_series=lambda *_: None,
+        detect_version=lambda _: "",
+        require_series=nothing,
     )
     stack_fixture.describe_stack = nothing
     stack_fixture.versions = SimpleNamespace(read_versions=lambda _: {"rabbitmq": "3.10.8"})  # type: ignore[assignment]

@@ -21,7 +21,7 @@ CASES = {
     ),
     "a run that has nothing on the engine": (
         ("clean", "--run=20260101-000000-abcd"),
-        "rmqha: --run: got 20260101-000000-abcd; expected a run with something on the engine; there is none. To do: name one of these, or leave --run out *",
+        "rmqha: --run: got 20260101-000000-abcd; expected a run on this engine, but there is none. To do: name an existing run, or omit --run *",
     ),
     "a configuration that is not there": (("config", "check", "nowhere"), "rmqha: DIR: got nowhere; expected a readable folder *does not exist: correct the path."),
 }  # fmt: skip

@@ -47,7 +47,7 @@ def test_reports_on_a_full_disk(world: World) -> None:
     place.mkdir()
     world.refuses(
         world.pytest("--rmq-reports=evidence/today", changes=(partial(machine.small_disk, place, "48k"),)),
-        f"ERROR: --rmq-reports: got {place}/today on a disk with 0.0 MiB free; expected {folder.ROOM // 2**20} MiB "
+        f"ERROR: --rmq-reports: got {place}/today on a disk with 0.0 MiB free; expected {folder.REQUIRED_SPACE // 2**20} MiB "
         "for the evidence of a run. To do: free some space, or name a place on another disk.",
     )
 
@@ -83,7 +83,7 @@ FOLDERS = {
     ),
     "a balancer's file in a broker's folder": (
         ("haproxy.cfg", "rmq1/haproxy.cfg"),
-        "ERROR: configuration */theirs: got rmq1/haproxy.cfg; expected files that rmq1, a broker, reads: *. To do: move it *",
+        "ERROR: configuration */theirs: got rmq1/haproxy.cfg; expected files that broker rmq1 reads: *. To do: move the file *",
     ),
 }  # fmt: skip
 

@@ -188,7 +188,7 @@ def test_without_a_next_version_nothing_is_replaced() -> None:
 def test_a_container_is_made_anew_with_the_changed_file_on_top(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     project = ComposeProject("rmqha-it", [tmp_path / "stack.yaml"], {})
     ran: list[list[str]] = []
-    monkeypatch.setattr(project, "_bounded", lambda command, _what, within: ran.append([*command, f"{within:g}"]))
+    monkeypatch.setattr(project, "_run_bounded", lambda command, _what, within: ran.append([*command, f"{within:g}"]))
 
     project.replace("rmq1", tmp_path / "more.json")
 

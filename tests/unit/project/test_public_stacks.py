@@ -59,11 +59,19 @@ def test_nothing_false_is_said_before_a_run(name: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("name", "measure", "line"),
     [
-        ("other-port-killall", "take-over", 'lb1/keepalived.conf:9: script "/usr/bin/killall -0 haproxy" (passes on a'),
-        ("quorum-loaded-alone", "replicas", 'definitions.json:30: "x-queue-type": "quorum" (declared while its broker'),
-        ("nopreempt-weight", "take-over", "lb1/keepalived.conf:15: weight 2 (no weight moves the VIP beside nopreempt"),
-        ("advanced-heartbeat", "silent client", "advanced.config:6: {heartbeat, 0}, (0 never notices"),
-        ("advanced-partitions", "partition", "advanced.config:6: {cluster_partition_handling, ignore}, (decides"),
+        (
+            "other-port-killall",
+            "take-over",
+            'lb1/keepalived.conf:9: script "/usr/bin/killall -0 haproxy" (only looks for',
+        ),
+        ("quorum-loaded-alone", "replicas", 'definitions.json:30: "x-queue-type": "quorum" (the first broker declares'),
+        ("nopreempt-weight", "take-over", "lb1/keepalived.conf:15: weight 2 (with nopreempt"),
+        ("advanced-heartbeat", "silent client", "advanced.config:6: {heartbeat, 0}, (a dead client"),
+        (
+            "advanced-partitions",
+            "partition",
+            "advanced.config:6: {cluster_partition_handling, ignore}, (only pause_minority",
+        ),
     ],
 )
 def test_the_first_line_that_is_named_is_to_blame(name: str, measure: str, line: str, tmp_path: Path) -> None:
@@ -149,7 +157,7 @@ def test_a_certificate_is_made_when_it_is_written(tmp_path: Path) -> None:
 def test_it_is_the_partners_nopreempt_that_makes_a_weight_useless(tmp_path: Path) -> None:
     found = blamed(written("master-and-nopreempt", tmp_path), "take-over")
 
-    assert found.startswith("; see lb1/keepalived.conf:15: weight -20 (no weight moves the VIP")
+    assert found.startswith("; see lb1/keepalived.conf:15: weight -20 (with nopreempt")
     assert "larger" not in found
 
 

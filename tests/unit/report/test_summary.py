@@ -61,7 +61,7 @@ def test_a_duplicate_that_the_publisher_sent_itself_says_so() -> None:
 def test_what_nobody_read_is_told_beside_what_is_lost() -> None:
     text = summary(History((Stream("p.a", "a", 2, confirmed=Bitmap.first(2)),)).with_more_in({"a"}))
 
-    assert "lost 0, undecided 2 (a could not be read to the end), recovered 0" in text
+    assert "lost 0, undecided 2 (a could not be drained), recovered 0" in text
 
 
 def test_nothing_at_all_is_said_to_be_not_measured() -> None:

@@ -22,7 +22,7 @@ from pytest_rmqha.results.metrics import figures as measurements
 from pytest_rmqha.results.metrics.figures import Figures, figures
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.metrics.outages import to_fault_outages
-from pytest_rmqha.results.metrics.phases import Outage, told
+from pytest_rmqha.results.metrics.phases import Outage, describe_longest_phase
 from pytest_rmqha.runs.records import Measured
 from pytest_rmqha.session.stash import MEASURED, RUN
 from pytest_rmqha.timeline import Event
@@ -165,7 +165,7 @@ def present(seen: Observed, folder: Path) -> Measured:
         lost=sum(load.lost for load in loads),
         duplicated=sum(load.duplicated for load in loads),
         unknown=sum(load.unknown for load in loads),
-        dominating=told(longest.outages),
+        dominating=describe_longest_phase(longest.outages),
         play=seen.name,
         undecided=sum(load.undecided for load in loads),
         why_undecided=next((load.why_undecided for load in loads if load.undecided), ""),

@@ -1,9 +1,7 @@
-"""The lanes of the plot: faults, leaders, VIP holders, backend states and the clients that were cut off.
+"""Draws the lanes of the timeline chart: faults, outage phases, peers, leaders, VIP holders, backends and clients.
 
-Watchers record changes only. What came before ``axis.start`` sets the state of VIP and backends at the start; where
-nothing did, a dotted line says that the state is not known.
-
-The lane of the plot that splits each outage into its phases; the longest one stands out and is told in words.
+Watchers record only changes. Events before the axis starts provide the initial state; a dotted line marks an unknown
+one.
 """
 
 from __future__ import annotations
@@ -13,14 +11,15 @@ from dataclasses import dataclass
 from functools import partial
 
 from pytest_rmqha.report.charts import svg
-from pytest_rmqha.results.metrics.fault_intervals import FaultSpell, fault_spells
-from pytest_rmqha.results.metrics.milestones import BESIDE_THE_LOAD, proxy_of
+from pytest_rmqha.results.metrics.fault_intervals import FaultInterval, find_fault_intervals
+from pytest_rmqha.results.metrics.milestones import AUXILIARY_PROXY, proxy_of
 from pytest_rmqha.results.metrics.phases import Outage, Phase
 from pytest_rmqha.timeline import Event
 
 HEIGHT = 22
-MOST_CLIENTS = 8
-APART = 9
+MAX_CLIENTS = 8
+MARK_SPACING = 9
+HIGHLIGHT, PLAIN = "#f0e442", ("#dfe4ea", "#c3ccd6")
 MARKED = ("disconnected", "cancelled", "connected", "first_confirm", "first_delivery")
 
 Draw = Callable[[float], list[str]]
@@ -28,7 +27,7 @@ Draw = Callable[[float], list[str]]
 
 @dataclass(frozen=True)
 class Lane:
-    """``draw(top)`` are its shapes, ``HEIGHT`` pixels high. ``group``: lanes of one group stand together."""
+    """``draw(top)`` returns the shapes of the lane. Lanes of one ``group`` are placed together."""
 
     group: str
     label: str
@@ -36,8 +35,8 @@ class Lane:
 
 
 @dataclass(frozen=True)
-class Spell:
-    """A state and how long it lasted, cut at the axis' ends."""
+class Interval:
+    """A state and its duration, clipped to the axis."""
 
     state: str
     start: float
@@ -56,62 +55,60 @@ def all_lanes(events: Sequence[Event], axis: svg.Axis) -> list[Lane]:
 
 
 def _fault_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
-    """As many lanes as faults stand at the same time."""
-    rows: list[list[FaultSpell]] = []
-    for spell in fault_spells(events, axis.start, axis.end):
-        room = _room(spell)
-        row = next((row for row in rows if _ends(row[-1], axis) < axis.x(spell.injected)), None)
-        if row is None or axis.x(spell.injected) + room > axis.right:
+    """Yield as many lanes as there are simultaneous faults."""
+    rows: list[list[FaultInterval]] = []
+    for interval in find_fault_intervals(events, axis.start, axis.end):
+        room = _room(interval)
+        row = next((row for row in rows if _ends(row[-1], axis) < axis.x(interval.injected)), None)
+        if row is None or axis.x(interval.injected) + room > axis.right:
             row = []
             rows.append(row)
-        row.append(spell)
+        row.append(interval)
     for place, row in enumerate(rows):
-        yield Lane("faults", "fault" if place == 0 else "", partial(_faults, row, axis))
+        yield Lane("faults", "fault" if place == 0 else "", partial(_draw_faults, row, axis))
 
 
-def _faults(row: Sequence[FaultSpell], axis: svg.Axis, top: float) -> list[str]:
-    return [shape for spell in row for shape in _fault(spell, axis, top)]
+def _draw_faults(row: Sequence[FaultInterval], axis: svg.Axis, top: float) -> list[str]:
+    return [shape for interval in row for shape in _draw_fault(interval, axis, top)]
 
 
-def _words(spell: FaultSpell) -> str:
-    return f"{spell.title}, {spell.healed - spell.injected:.1f} s"
+def _fault_label(interval: FaultInterval) -> str:
+    return f"{interval.title}, {interval.healed - interval.injected:.1f} s"
 
 
-def _room(spell: FaultSpell) -> float:
-    return svg.width_of(_words(spell)) + 12
+def _room(interval: FaultInterval) -> float:
+    return svg.width_of(_fault_label(interval)) + 12
 
 
-def _ends(spell: FaultSpell, axis: svg.Axis) -> float:
-    return max(axis.x(spell.gone), axis.x(spell.injected) + _room(spell))
+def _ends(interval: FaultInterval, axis: svg.Axis) -> float:
+    return max(axis.x(interval.gone), axis.x(interval.injected) + _room(interval))
 
 
-def _fault(spell: FaultSpell, axis: svg.Axis, top: float) -> list[str]:
-    a, b, c = axis.x(spell.injected), axis.x(spell.healed), axis.x(spell.gone)
-    told = (
-        f"{spell.title}: {spell.healed - spell.injected:.1f} s, then {spell.gone - spell.healed:.1f} s until seen gone"
-    )
-    x, anchor = (a + 5, "start") if a + _room(spell) < axis.right else (axis.right - 4, "end")
+def _draw_fault(interval: FaultInterval, axis: svg.Axis, top: float) -> list[str]:
+    a, b, c = axis.x(interval.injected), axis.x(interval.healed), axis.x(interval.gone)
+    tooltip = f"{interval.title}: {interval.healed - interval.injected:.1f} s, then {interval.gone - interval.healed:.1f} s to heal"
+    x, anchor = (a + 5, "start") if a + _room(interval) < axis.right else (axis.right - 4, "end")
     return [
-        svg.rect(b, top + 3, c - b, HEIGHT - 6, "url(#healing)", more=f' stroke="{svg.FAULT}"', title=told),
-        svg.rect(a, top + 3, max(b - a, 3), HEIGHT - 6, svg.FAULT, title=told),
-        svg.text(x, top + 15, _words(spell), anchor=anchor, bold=True, halo=True),
+        svg.rect(b, top + 3, c - b, HEIGHT - 6, "url(#healing)", more=f' stroke="{svg.FAULT}"', title=tooltip),
+        svg.rect(a, top + 3, max(b - a, 3), HEIGHT - 6, svg.FAULT, title=tooltip),
+        svg.text(x, top + 15, _fault_label(interval), anchor=anchor, bold=True, halo=True),
     ]
 
 
-def spells(events: Sequence[Event], axis: svg.Axis, state: Callable[[Event], str]) -> list[Spell]:
-    """The states of one subject; neighbours with the same state are one spell."""
-    found: list[Spell] = []
+def find_intervals(events: Sequence[Event], axis: svg.Axis, state: Callable[[Event], str]) -> list[Interval]:
+    """Return the successive states of one subject, merging repeated ones."""
+    found: list[Interval] = []
     for event in sorted(events, key=lambda event: event.at):
         start, now = max(event.at, axis.start), state(event)
         if event.at > axis.end or (found and found[-1].state == now):
             continue
         if found:
-            found[-1] = Spell(found[-1].state, found[-1].start, start)
-        found.append(Spell(now, start, axis.end))
-    return [spell for spell in found if spell.end > spell.start]
+            found[-1] = Interval(found[-1].state, found[-1].start, start)
+        found.append(Interval(now, start, axis.end))
+    return [interval for interval in found if interval.end > interval.start]
 
 
-def _by(events: Sequence[Event], kind: str, key: Callable[[Event], str]) -> dict[str, list[Event]]:
+def _group_events(events: Sequence[Event], kind: str, key: Callable[[Event], str]) -> dict[str, list[Event]]:
     groups: dict[str, list[Event]] = {}
     for event in events:
         if event.kind == kind:
@@ -119,7 +116,7 @@ def _by(events: Sequence[Event], kind: str, key: Callable[[Event], str]) -> dict
     return dict(sorted(groups.items()))
 
 
-def _unknown_before(found: Sequence[Spell], axis: svg.Axis, top: float) -> list[str]:
+def _draw_unknown_start(found: Sequence[Interval], axis: svg.Axis, top: float) -> list[str]:
     if not found or found[0].start <= axis.start:
         return []
     return [
@@ -128,36 +125,38 @@ def _unknown_before(found: Sequence[Spell], axis: svg.Axis, top: float) -> list[
 
 
 def _peer_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
-    """What brokers say of their peers (subject ``rmq1/rabbit@rmq2``): only who was missed since the start."""
+    """Yield a lane for each peer that a broker reported down. Subjects look like ``rmq1/rabbit@rmq2``."""
     missed = {e.subject for e in events if e.kind == "peer" and e.at >= axis.start and e.data.get("state") == "down"}
-    for subject, found in _by(events, "peer", lambda event: event.subject).items():
+    for subject, found in _group_events(events, "peer", lambda event: event.subject).items():
         viewer, _, peer = subject.partition("/")
         if subject in missed:
-            seen = spells(found, axis, lambda event: str(event.data.get("state")))
+            seen = find_intervals(found, axis, lambda event: str(event.data.get("state")))
             label = f"{viewer} sees {peer.removeprefix('rabbit@')}"
-            yield Lane("peers", label, partial(_states, seen, axis, {"down": svg.BAD}, "up"))
+            yield Lane("peers", label, partial(_draw_states, seen, axis, {"down": svg.BAD}, "up"))
 
 
 def _leader_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
-    """Of this scenario's queues: one with the same name before it lived in another vhost."""
-    for queue, found in _by([e for e in events if e.at >= axis.start], "leader", lambda event: event.subject).items():
-        held = spells(found, axis, lambda event: event.text or str(event.data.get("node", "?")))
-        yield Lane("leaders", f"leader of {queue}", partial(_leaders, held, axis))
+    """Ignore earlier events: a queue of the same name in an earlier scenario was in another vhost."""
+    for queue, found in _group_events(
+        [e for e in events if e.at >= axis.start], "leader", lambda event: event.subject
+    ).items():
+        held = find_intervals(found, axis, lambda event: event.text or str(event.data.get("node", "?")))
+        yield Lane("leaders", f"leader of {queue}", partial(_draw_leaders, held, axis))
 
 
-def _leaders(held: Sequence[Spell], axis: svg.Axis, top: float) -> list[str]:
-    shapes = _unknown_before(held, axis, top)
-    for spell in held:
-        a, b = axis.x(spell.start), axis.x(spell.end)
-        told = f"{spell.state} for {spell.end - spell.start:.1f} s"
-        shapes.append(svg.rect(a, top + 3, b - a, HEIGHT - 6, svg.BAND, title=told))
-        if spell.start > axis.start:
+def _draw_leaders(held: Sequence[Interval], axis: svg.Axis, top: float) -> list[str]:
+    shapes = _draw_unknown_start(held, axis, top)
+    for interval in held:
+        a, b = axis.x(interval.start), axis.x(interval.end)
+        tooltip = f"{interval.state} for {interval.end - interval.start:.1f} s"
+        shapes.append(svg.rect(a, top + 3, b - a, HEIGHT - 6, svg.BAND, title=tooltip))
+        if interval.start > axis.start:
             shapes.append(svg.line(a, top, a, top + HEIGHT, svg.INK, width=2.4))
-        shapes.append(svg.text(a + 6, top + 15, svg.shortened(spell.state.removeprefix("rabbit@"), b - a - 8)))
+        shapes.append(svg.text(a + 6, top + 15, interval.state.removeprefix("rabbit@"), room=b - a - 8))
     return shapes
 
 
-def _hold(event: Event) -> str:
+def _vip_state(event: Event) -> str:
     if event.data.get("held"):
         return "held"
     return "unanswered" if event.text == "unanswered" else "not held"
@@ -169,94 +168,99 @@ def _vip_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
     def member(event: Event) -> str:
         return f"{event.data.get('member', '?')}" + (f" {event.subject}" if many else "")
 
-    for label, found in _by(events, "vip", member).items():
-        seen = spells(found, axis, _hold)
-        yield Lane("vip", f"VIP on {label}", partial(_states, seen, axis, {"held": svg.PUBLISH}, "not held"))
+    for label, found in _group_events(events, "vip", member).items():
+        seen = find_intervals(found, axis, _vip_state)
+        yield Lane("vip", f"VIP on {label}", partial(_draw_states, seen, axis, {"held": svg.PUBLISH}, "not held"))
 
 
 def _backend_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
-    """Subjects are ``lb1/rmq2`` or ``lb1/proxy/rmq2``. Proxies beside the load's (management, statistics) are left out."""
-    groups = _by(events, "backend", lambda event: event.subject)
-    loaded = {name: found for name, found in groups.items() if not BESIDE_THE_LOAD.search(proxy_of(name))}
+    """Yield a lane for each server, except those of management and statistics proxies."""
+    groups = _group_events(events, "backend", lambda event: event.subject)
+    loaded = {name: found for name, found in groups.items() if not AUXILIARY_PROXY.search(proxy_of(name))}
     groups = loaded or groups
     proxies = {proxy_of(name) for name in groups}
     for name, found in groups.items():
-        seen = spells(found, axis, lambda event: str(event.data.get("state") or event.text))
+        seen = find_intervals(found, axis, lambda event: str(event.data.get("state") or event.text))
         balancer, _, server = name.partition("/")
         label = f"{balancer}: {server if len(proxies) > 1 else server.rpartition('/')[2]}"
-        yield Lane("backends", label, partial(_states, seen, axis, {"DOWN": svg.BAD}, "UP"))
+        yield Lane("backends", label, partial(_draw_states, seen, axis, {"DOWN": svg.BAD}, "UP"))
 
 
-def _states(found: Sequence[Spell], axis: svg.Axis, loud: dict[str, str], quiet: str, top: float) -> list[str]:
-    """The quiet state is a thin line, the loud one a tall bar, anything else a grey one; tall ones say what they are."""
-    shapes = _unknown_before(found, axis, top)
-    for spell in found:
-        a, b = axis.x(spell.start), axis.x(spell.end)
-        told = f"{spell.state} {spell.end - spell.start:.1f} s"
-        if spell.state == quiet:
-            shapes.append(svg.rect(a, top + 9, b - a, 4, svg.BAND if quiet == "not held" else svg.GOOD, title=told))
+def _draw_states(
+    found: Sequence[Interval], axis: svg.Axis, colours: dict[str, str], normal: str, top: float
+) -> list[str]:
+    """Draw the normal state as a thin line and any other as a labelled bar, grey unless it is in ``colours``."""
+    shapes = _draw_unknown_start(found, axis, top)
+    for interval in found:
+        a, b = axis.x(interval.start), axis.x(interval.end)
+        tooltip = f"{interval.state} {interval.end - interval.start:.1f} s"
+        if interval.state == normal:
+            shapes.append(svg.rect(a, top + 9, b - a, 4, svg.BAND if normal == "not held" else svg.GOOD, title=tooltip))
             continue
-        words = next((said for said in (told, spell.state) if svg.width_of(said) <= b - a - 8), "")
-        known = spell.state in loud
-        shapes.append(svg.rect(a, top + 3, max(b - a, 2), HEIGHT - 6, loud.get(spell.state, svg.BAND), title=told))
-        shapes.append(svg.text(a + 6, top + 15, words, fill="white" if known else svg.INK, bold=known))
+        label = next((label for label in (tooltip, interval.state) if svg.width_of(label) <= b - a - 8), "")
+        known = interval.state in colours
+        shapes.append(
+            svg.rect(a, top + 3, max(b - a, 2), HEIGHT - 6, colours.get(interval.state, svg.BAND), title=tooltip)
+        )
+        shapes.append(svg.text(a + 6, top + 15, label, fill="white" if known else svg.INK, bold=known))
     return shapes
 
 
 def _client_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
-    """Only clients that were cut off: away in between, then connected, then confirmed or delivered again."""
-    ours = [event for event in events if event.at >= axis.start]
-    groups = _by(ours, "client", lambda event: event.subject)
+    """Yield a lane for each client that was disconnected or cancelled."""
+    recent = [event for event in events if event.at >= axis.start]
+    groups = _group_events(recent, "client", lambda event: event.subject)
     cut = {role: found for role, found in groups.items() if any(e.text in ("disconnected", "cancelled") for e in found)}
-    for role in list(cut)[:MOST_CLIENTS]:
-        yield Lane("clients", f"client {role}", partial(_client, cut[role], axis))
-    if len(cut) > MOST_CLIENTS:
-        left = ", ".join(list(cut)[MOST_CLIENTS:])
-        words = svg.shortened(f"cut off too: {left}", axis.right - axis.left)
+    for role in list(cut)[:MAX_CLIENTS]:
+        yield Lane("clients", f"client {role}", partial(_draw_client, cut[role], axis))
+    if len(cut) > MAX_CLIENTS:
+        left = ", ".join(list(cut)[MAX_CLIENTS:])
+        label = f"also disconnected: {left}"
         yield Lane(
             "clients",
-            f"and {len(cut) - MOST_CLIENTS} more",
-            lambda top: [svg.text(axis.left, top + 15, words, fill=svg.SOFT)],
+            f"and {len(cut) - MAX_CLIENTS} more",
+            lambda top: [svg.text(axis.left, top + 15, label, fill=svg.SOFT, room=axis.right - axis.left)],
         )
 
 
-def _client(found: Sequence[Event], axis: svg.Axis, top: float) -> list[str]:
-    """Marks that would hide one another stand side by side, in their order, up to 18 pixels late."""
+def _draw_client(found: Sequence[Event], axis: svg.Axis, top: float) -> list[str]:
+    """Draw a client's events. A mark that would hide another is moved up to 18 pixels to the right."""
     y = top + HEIGHT / 2
     shapes = [svg.line(axis.left, y, axis.right, y, svg.RULE)]
     marks: list[str] = []
-    away: float | None = None
-    last = axis.left - APART
+    down_since: float | None = None
+    last = axis.left - MARK_SPACING
     for event in found:
-        told = f"{event.subject} {event.text} {event.data.get('reason', '')}".strip()
-        x = max(axis.x(event.at), min(last + APART, axis.x(event.at) + 2 * APART))
+        tooltip = f"{event.subject} {event.text} {event.data.get('reason', '')}".strip()
+        x = max(axis.x(event.at), min(last + MARK_SPACING, axis.x(event.at) + 2 * MARK_SPACING))
         last = x if event.text in MARKED else last
         if event.text in ("disconnected", "cancelled"):
-            away = event.at if away is None else away
-            marks.append(svg.cross(x, y, svg.BAD, told))
+            down_since = event.at if down_since is None else down_since
+            marks.append(svg.cross(x, y, svg.BAD, tooltip))
         elif event.text == "connected":
-            if away is not None:
-                shapes.append(
-                    svg.rect(
-                        axis.x(away), y - 3, x - axis.x(away), 6, "url(#gap)", title=f"away {event.at - away:.1f} s"
-                    )
-                )
-            away = None
-            marks.append(svg.dot(x, y, svg.GOOD, told))
+            if down_since is not None:
+                title = f"disconnected for {event.at - down_since:.1f} s"
+                shapes.append(svg.rect(axis.x(down_since), y - 3, x - axis.x(down_since), 6, "url(#gap)", title=title))
+            down_since = None
+            marks.append(svg.dot(x, y, svg.GOOD, tooltip))
         elif event.text in ("first_confirm", "first_delivery"):
-            marks.append(svg.diamond(x, y, svg.PUBLISH if event.text == "first_confirm" else svg.DELIVER, told))
-    if away is not None:
+            marks.append(svg.diamond(x, y, svg.PUBLISH if event.text == "first_confirm" else svg.DELIVER, tooltip))
+    if down_since is not None:
         shapes.append(
-            svg.rect(axis.x(away), y - 3, axis.right - axis.x(away), 6, "url(#gap)", title="away until the end")
+            svg.rect(
+                axis.x(down_since),
+                y - 3,
+                axis.right - axis.x(down_since),
+                6,
+                "url(#gap)",
+                title="disconnected until the end",
+            )
         )
     return shapes + marks
 
 
-LOUD, PLAIN = "#f0e442", ("#dfe4ea", "#c3ccd6")
-
-
 def phase_lanes(outages: Sequence[Outage], axis: svg.Axis) -> Iterator[Lane]:
-    """None if no client stood still. Outages whose words would run into the next bar get a lane of their own."""
+    """Yield the lanes that divide outages into phases. Outages whose labels would collide get separate lanes."""
     rows: list[list[Outage]] = []
     for outage in (one for one in outages if one.phases):
         row = next((row for row in rows if _phase_ends(row[-1], axis) + 8 < _span(outage, axis)[0]), None)
@@ -265,7 +269,7 @@ def phase_lanes(outages: Sequence[Outage], axis: svg.Axis) -> Iterator[Lane]:
             rows.append(row)
         row.append(outage)
     for place, row in enumerate(rows):
-        yield Lane("faults", "outage, by phase" if place == 0 else "", partial(_outages, row, axis))
+        yield Lane("faults", "outage, by phase" if place == 0 else "", partial(_draw_outages, row, axis))
 
 
 def _span(outage: Outage, axis: svg.Axis) -> tuple[float, float]:
@@ -279,7 +283,7 @@ def _phase_label(outage: Outage) -> str:
 
 
 def _is_left(outage: Outage, axis: svg.Axis) -> bool:
-    """No room for the words behind the bar."""
+    """Return whether the label goes to the left of the bar, for lack of room on the right."""
     return _span(outage, axis)[1] + svg.width_of(_phase_label(outage)) + 8 > axis.right
 
 
@@ -288,26 +292,26 @@ def _phase_ends(outage: Outage, axis: svg.Axis) -> float:
     return end if _is_left(outage, axis) else end + svg.width_of(_phase_label(outage)) + 8
 
 
-def _outages(row: Sequence[Outage], axis: svg.Axis, top: float) -> list[str]:
-    return [shape for outage in row for shape in _outage(outage, axis, top)]
+def _draw_outages(row: Sequence[Outage], axis: svg.Axis, top: float) -> list[str]:
+    return [shape for outage in row for shape in _draw_outage(outage, axis, top)]
 
 
-def _outage(outage: Outage, axis: svg.Axis, top: float) -> list[str]:
+def _draw_outage(outage: Outage, axis: svg.Axis, top: float) -> list[str]:
     start, end = _span(outage, axis)
     shapes = []
     for place, phase in enumerate(outage.phases):
-        shapes += _phase(outage, phase, PLAIN[place % 2], axis, top)
+        shapes += _draw_phase(outage, phase, PLAIN[place % 2], axis, top)
     shapes.append(svg.rect(start, top + 3, max(end - start, 2), HEIGHT - 6, "none", more=f' stroke="{svg.INK}"'))
     if not _is_left(outage, axis):
         return [*shapes, svg.text(end + 6, top + 15, _phase_label(outage), bold=True, halo=True)]
-    words = svg.shortened(_phase_label(outage), start - 6 - axis.left)
-    return [*shapes, svg.text(start - 6, top + 15, words, anchor="end", bold=True, halo=True)]
+    label, room = _phase_label(outage), start - 6 - axis.left
+    return [*shapes, svg.text(start - 6, top + 15, label, anchor="end", bold=True, halo=True, room=room)]
 
 
-def _phase(outage: Outage, phase: Phase, plain: str, axis: svg.Axis, top: float) -> list[str]:
+def _draw_phase(outage: Outage, phase: Phase, plain: str, axis: svg.Axis, top: float) -> list[str]:
     a, b = (axis.x(outage.struck + at) for at in (phase.start, phase.start + phase.seconds))
-    told = f"{phase}" + (f" ({phase.detail})" if phase.detail else "")
-    fill = LOUD if phase == outage.dominating else plain
-    said = next((text for text in (str(phase), phase.label) if svg.width_of(text, 11) <= b - a - 8), "")
-    shapes = [svg.rect(a, top + 3, b - a, HEIGHT - 6, fill, title=told)]
-    return [*shapes, svg.text((a + b) / 2, top + 15, said, anchor="middle", size=11)] if said else shapes
+    tooltip = f"{phase}" + (f" ({phase.detail})" if phase.detail else "")
+    fill = HIGHLIGHT if phase == outage.dominating else plain
+    label = next((text for text in (str(phase), phase.label) if svg.width_of(text, 11) <= b - a - 8), "")
+    shapes = [svg.rect(a, top + 3, b - a, HEIGHT - 6, fill, title=tooltip)]
+    return [*shapes, svg.text((a + b) / 2, top + 15, label, anchor="middle", size=11)] if label else shapes

@@ -1,4 +1,4 @@
-"""The two upper panels of the plot: confirms and deliveries a second as areas, the stretches without any hatched."""
+"""Draws the two rate panels of the timeline chart: confirms and deliveries per second, with the gaps hatched."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from collections import Counter
 from collections.abc import Sequence
 
 from pytest_rmqha.report.charts import svg
-from pytest_rmqha.results.metrics.gaps import BUCKET, standstills, worst_gap
+from pytest_rmqha.results.metrics.gaps import BUCKET, merge_gaps, worst_gap
 from pytest_rmqha.workload.history import History
 
 HEIGHT = 112
-MOST_BINS = 450
-WORDS = {"publish": ("confirms", "no confirm", svg.PUBLISH), "deliver": ("deliveries", "no delivery", svg.DELIVER)}
+MAX_BINS = 450
+LABELS = {"publish": ("confirms", "no confirm", svg.PUBLISH), "deliver": ("deliveries", "no delivery", svg.DELIVER)}
 
 
 def panel(history: History, kind: str, axis: svg.Axis, top: float) -> list[str]:
-    what, nothing, colour = WORDS[kind]
+    noun, gap_label, colour = LABELS[kind]
     bottom = top + HEIGHT
     bins = rates(history, kind, axis)
     highest, peak = scale([rate for _, _, rate in bins])
@@ -25,16 +25,16 @@ def panel(history: History, kind: str, axis: svg.Axis, top: float) -> list[str]:
         return bottom - min(rate / highest, 1) * (HEIGHT - 14)
 
     shapes = [
-        svg.text(axis.left - 10, top + 48, f"{what} / s", anchor="end", bold=True, fill=colour),
+        svg.text(axis.left - 10, top + 48, f"{noun} / s", anchor="end", bold=True, fill=colour),
         svg.text(axis.left - 10, top + 64, "of all clients", anchor="end", fill=svg.SOFT, size=11),
     ]
     for share in (0.0, 0.5, 1.0):
         shapes.append(svg.line(axis.left, y(share * highest), axis.right, y(share * highest), svg.RULE))
     shapes += [
         svg.rect(
-            axis.x(a), top, max(axis.x(b) - axis.x(a), 1.5), HEIGHT, "url(#gap)", title=f"{nothing} for {b - a:.2f} s"
+            axis.x(a), top, max(axis.x(b) - axis.x(a), 1.5), HEIGHT, "url(#gap)", title=f"{gap_label} for {b - a:.2f} s"
         )
-        for a, b in standstills(history, kind)
+        for a, b in merge_gaps(history, kind)
     ]
     if bins:
         steps = " ".join(f"L{axis.x(a):.1f} {y(rate):.1f}H{axis.x(b):.1f}" for a, b, rate in bins)
@@ -43,7 +43,7 @@ def panel(history: History, kind: str, axis: svg.Axis, top: float) -> list[str]:
         shapes.append(f'<path d="{edges}" fill="none" stroke="{colour}" stroke-width="1.4"/>')
     else:
         shapes.append(
-            svg.text((axis.left + axis.right) / 2, top + HEIGHT / 2, f"no {what}", anchor="middle", fill=svg.SOFT)
+            svg.text((axis.left + axis.right) / 2, top + HEIGHT / 2, f"no {noun}", anchor="middle", fill=svg.SOFT)
         )
     shapes.append(svg.line(axis.left, bottom, axis.right, bottom, svg.SOFT))
     if bins:
@@ -54,37 +54,36 @@ def panel(history: History, kind: str, axis: svg.Axis, top: float) -> list[str]:
             for share in (0.5, 1.0)
         ]
     if peak > highest:
-        words = f"cut off, peak {peak:,.0f}"
-        shapes.append(svg.text(axis.left - 10, top + 80, words, anchor="end", fill=svg.SOFT, size=11))
-    return shapes + _worst(history, kind, nothing, axis, top)
+        label = f"clipped, peak {peak:,.0f}"
+        shapes.append(svg.text(axis.left - 10, top + 80, label, anchor="end", fill=svg.SOFT, size=11))
+    return shapes + _mark_longest_gap(history, kind, gap_label, axis, top)
 
 
-def _worst(history: History, kind: str, nothing: str, axis: svg.Axis, top: float) -> list[str]:
-    """The longest gap of one client, bracketed and told in words."""
+def _mark_longest_gap(history: History, kind: str, gap_label: str, axis: svg.Axis, top: float) -> list[str]:
     gap = worst_gap(history, kind)
     if gap is None:
         return []
-    still = " and on" if gap.end >= history.window[1] else ""
-    words = f"{nothing} for {gap.seconds:.1f} s{still} ({gap.role})"
+    ongoing = " or more" if gap.end >= history.window[1] else ""
+    label = f"{gap_label} for {gap.seconds:.1f} s{ongoing} ({gap.role})"
     a, b, y = axis.x(gap.start), axis.x(gap.end), top + 30
-    half = svg.width_of(words) / 2
+    half = svg.width_of(label) / 2
     middle = min(max((a + b) / 2, axis.left + half + 40), axis.right - half - 4)
     return [
         svg.line(a, y, b, y, svg.INK, width=1.6),
         svg.line(a, y - 5, a, y + 5, svg.INK, width=1.6),
         svg.line(b, y - 5, b, y + 5, svg.INK, width=1.6),
-        svg.text(middle, y - 8, words, anchor="middle", bold=True, halo=True),
+        svg.text(middle, y - 8, label, anchor="middle", bold=True, halo=True),
     ]
 
 
 def rates(history: History, kind: str, axis: svg.Axis) -> list[tuple[float, float, float]]:
-    """(start, end, messages a second) over the load's running time, in at most about 450 equal bins."""
+    """Return (start, end, messages per second) for equal bins that cover the workload."""
     counts = Counter[int]()
     for at, count in history.rates.get(kind, ()):
         counts[round(at / BUCKET)] += count
     if not counts:
         return []
-    wide = max(1, math.ceil((axis.end - axis.start) / BUCKET / MOST_BINS))
+    wide = max(1, math.ceil((axis.end - axis.start) / BUCKET / MAX_BINS))
     first = min([math.floor(history.window[0] / BUCKET), min(counts)])
     last = max([math.floor(history.window[1] / BUCKET), max(counts)])
     return [
@@ -94,15 +93,14 @@ def rates(history: History, kind: str, axis: svg.Axis) -> list[tuple[float, floa
 
 
 def scale(values: Sequence[float]) -> tuple[float, float]:
-    """(top of the axis, peak). A rare peak above three times the usual rate is cut off, or it would flatten the rest."""
+    """Return the top of the axis and the peak. A peak above three times the usual rate is clipped."""
     moving = sorted(value for value in values if value)
     if not moving:
         return 1.0, 0.0
     peak, usual = moving[-1], moving[int(len(moving) * 0.9)]
-    return _nice(usual * 1.5 if peak > 3 * usual else peak), peak
+    return _round_up(usual * 1.5 if peak > 3 * usual else peak), peak
 
 
-def _nice(value: float) -> float:
-    """The next of 1, 1.5, 2, 3, 4, 5, 6, 8 times a power of ten."""
+def _round_up(value: float) -> float:
     power = 10.0 ** math.floor(math.log10(value))
     return next(step * power for step in (1, 1.5, 2, 3, 4, 5, 6, 8, 10) if step * power >= value * 0.999)

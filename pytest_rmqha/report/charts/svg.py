@@ -1,14 +1,16 @@
-"""The few SVG shapes that the plot is made of, the axis of time, and the colours (Okabe and Ito's, colour-blind safe).
+"""Provides the SVG shapes, time axis and colours (the colour-blind safe Okabe-Ito palette) of the timeline chart.
 
-Static on purpose: attachments in a report lose their scripts. Nothing rests on colour alone: outage and DOWN are hatched
-or tall, held and UP are not.
+The chart is static, because Allure removes scripts from attachments. No meaning depends on colour alone.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from dataclasses import dataclass
 from html import escape
+
+from pytest_rmqha.masking.words import sanitise
 
 PUBLISH, DELIVER, GOOD, BAD, FAULT = "#0072b2", "#b06a00", "#009e73", "#d55e00", "#cc79a7"
 INK, SOFT, RULE, BAND = "#1f2933", "#52606d", "#e4e7eb", "#cbd2d9"
@@ -26,7 +28,7 @@ PATTERNS = (
 
 @dataclass(frozen=True)
 class Axis:
-    """Monotonic seconds ``start``..``end`` on the pixels ``left``..``right``."""
+    """Maps the monotonic times ``start`` to ``end`` onto the pixels ``left`` to ``right``."""
 
     start: float
     end: float
@@ -34,42 +36,51 @@ class Axis:
     right: float
 
     def x(self, at: float) -> float:
-        """What is outside sits on the edge."""
+        """Return the position of a time, clamped to the axis."""
         inside = min(max(at, self.start), self.end)
         return self.left + (inside - self.start) / (self.end - self.start) * (self.right - self.left)
 
     def ticks(self, most: int = 14) -> Iterator[int]:
-        """Whole seconds since the start, at a distance that reads well."""
+        """Yield the seconds since the start that get a label."""
         length = self.end - self.start
         step = next((s for s in NICE_STEPS if length / s <= most), int(length // most) + 1)
         yield from range(0, int(length) + 1, step)
 
 
+def tooltip(title: str) -> str:
+    return f"<title>{escape(sanitise(title))}</title>" if title else ""
+
+
 def text(
     x: float,
     y: float,
-    words: str,
+    label: str,
     *,
     anchor: str = "start",
     fill: str = INK,
     size: float = 12,
     bold: bool = False,
     halo: bool = False,
+    room: float = math.inf,
 ) -> str:
+    """Return a label. If it is wider than ``room``, it is shorten and has the full text as its tooltip."""
+    shown = shorten(sanitise(label), room, size)
     weight = ' font-weight="600"' if bold else ""
     outline = ' stroke="white" stroke-width="4" stroke-linejoin="round" paint-order="stroke"' if halo else ""
     return (
         f'<text x="{x:.1f}" y="{y:.1f}" text-anchor="{anchor}" fill="{fill}" font-size="{size:g}"{weight}{outline}>'
-        f"{escape(words)}</text>"
+        f"{escape(shown)}{tooltip('' if shown == label else label)}</text>"
     )
 
 
 def rect(
     x: float, y: float, width: float, height: float, fill: str, *, opacity: float = 1, title: str = "", more: str = ""
 ) -> str:
-    seen = f' fill-opacity="{opacity:g}"' if opacity != 1 else ""
-    shape = f'<rect x="{x:.1f}" y="{y:.1f}" width="{max(width, 0):.1f}" height="{height:.1f}" fill="{fill}"{seen}{more}'
-    return f"{shape}><title>{escape(title)}</title></rect>" if title else f"{shape}/>"
+    alpha = f' fill-opacity="{opacity:g}"' if opacity != 1 else ""
+    shape = (
+        f'<rect x="{x:.1f}" y="{y:.1f}" width="{max(width, 0):.1f}" height="{height:.1f}" fill="{fill}"{alpha}{more}'
+    )
+    return f"{shape}>{tooltip(title)}</rect>" if title else f"{shape}/>"
 
 
 def line(x1: float, y1: float, x2: float, y2: float, stroke: str, *, width: float = 1, dash: str = "") -> str:
@@ -78,28 +89,25 @@ def line(x1: float, y1: float, x2: float, y2: float, stroke: str, *, width: floa
 
 
 def cross(x: float, y: float, stroke: str, title: str = "") -> str:
-    told = f"<title>{escape(title)}</title>" if title else ""
-    return f'<path d="M{x - 4:.1f} {y - 4:.1f}l8 8m0 -8l-8 8" stroke="{stroke}" stroke-width="2.4" fill="none">{told}</path>'
+    return f'<path d="M{x - 4:.1f} {y - 4:.1f}l8 8m0 -8l-8 8" stroke="{stroke}" stroke-width="2.4" fill="none">{tooltip(title)}</path>'
 
 
 def diamond(x: float, y: float, fill: str, title: str = "") -> str:
-    told = f"<title>{escape(title)}</title>" if title else ""
-    return f'<path d="M{x:.1f} {y - 6:.1f}l5 6l-5 6l-5 -6z" fill="{fill}" stroke="white">{told}</path>'
+    return f'<path d="M{x:.1f} {y - 6:.1f}l5 6l-5 6l-5 -6z" fill="{fill}" stroke="white">{tooltip(title)}</path>'
 
 
 def dot(x: float, y: float, fill: str, title: str = "") -> str:
-    told = f"<title>{escape(title)}</title>" if title else ""
-    return f'<circle cx="{x:.1f}" cy="{y:.1f}" r="4.5" fill="{fill}" stroke="white">{told}</circle>'
+    return f'<circle cx="{x:.1f}" cy="{y:.1f}" r="4.5" fill="{fill}" stroke="white">{tooltip(title)}</circle>'
 
 
-def width_of(words: str, size: float = 12) -> float:
-    """Roughly, in a sans-serif face: nothing can be measured here."""
-    return sum(0.3 if c in NARROW else 0.86 if c in WIDE else 0.68 if c.isupper() else 0.56 for c in words) * size
+def width_of(label: str, size: float = 12) -> float:
+    """Estimate the width of a text in a sans-serif font."""
+    return sum(0.3 if c in NARROW else 0.86 if c in WIDE else 0.68 if c.isupper() else 0.56 for c in label) * size
 
 
-def shortened(words: str, room: float, size: float = 12) -> str:
-    """What fits into ``room`` pixels, with … for the rest; nothing if not even four letters fit."""
-    if width_of(words, size) <= room:
-        return words
-    most = next((n for n in range(len(words), 0, -1) if width_of(words[:n] + "…", size) <= room), 0)
-    return words[:most] + "…" if most >= 3 else ""
+def shorten(label: str, room: float, size: float = 12) -> str:
+    """Return what fits into ``room`` pixels, ending in "…", or "" if fewer than three letters fit."""
+    if width_of(label, size) <= room:
+        return label
+    most = next((n for n in range(len(label), 0, -1) if width_of(label[:n] + "…", size) <= room), 0)
+    return label[:most] + "…" if most >= 3 else ""

@@ -1,4 +1,4 @@
-"""When each fault of a scenario stood, and the zero that a scenario's own time counts from."""
+"""Finds the start of a scenario on the timeline, and the interval in which each fault was in effect."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from pytest_rmqha.workload.history import History
 
 
 @dataclass(frozen=True)
-class FaultSpell:
-    """Injected and healed (when the act began), seen gone. What did not come is the end of the time looked at."""
+class FaultInterval:
+    """When injection and healing began, and when the fault was confirmed gone. Missing times are the period's end."""
 
     title: str
     injected: float
@@ -21,7 +21,7 @@ class FaultSpell:
 
 
 def began_at(history: History, events: Sequence[Event]) -> float:
-    """The zero of a scenario's own time: its last ``scenario.begin``, else whatever came first."""
+    """Return the time of the last ``scenario.begin`` or, without one, of whatever came first."""
     begins = [event.at for event in events if event.kind == "scenario.begin"]
     if begins:
         return max(begins)
@@ -30,16 +30,16 @@ def began_at(history: History, events: Sequence[Event]) -> float:
     return min([*seen, history.window[0]] if ran else seen, default=0.0)
 
 
-def fault_spells(events: Sequence[Event], start: float, end: float = math.inf) -> list[FaultSpell]:
-    """One for each injection since ``start``; the same fault may be injected again after it was healed."""
+def find_fault_intervals(events: Sequence[Event], start: float, end: float = math.inf) -> list[FaultInterval]:
+    """Return an interval for each injection since ``start``. A healed fault can be injected again."""
     open_: dict[str, dict[str, float]] = {}
-    done: list[FaultSpell] = []
+    done: list[FaultInterval] = []
 
     def close(title: str) -> None:
-        known = open_.pop(title, None)
-        if known is not None:
-            gone = known.get("gone", end)
-            done.append(FaultSpell(title, known["injected"], min(known.get("healed", gone), gone), gone))
+        times = open_.pop(title, None)
+        if times is not None:
+            gone = times.get("gone", end)
+            done.append(FaultInterval(title, times["injected"], min(times.get("healed", gone), gone), gone))
 
     for event in sorted((event for event in events if event.at >= start), key=lambda event: event.at):
         if event.kind == "fault.injected":
@@ -51,4 +51,4 @@ def fault_spells(events: Sequence[Event], start: float, end: float = math.inf) -
                 close(event.subject)
     for title in list(open_):
         close(title)
-    return sorted(done, key=lambda spell: spell.injected)
+    return sorted(done, key=lambda interval: interval.injected)

@@ -1,8 +1,6 @@
-"""The numbers of one scenario, from its history and its part of the timeline. Times in seconds, counts in messages.
+"""Computes the figures of one experiment, and formats them as JUnit properties and Allure performance metrics.
 
-Events from before ``scenario.begin`` are left out, so a caller may pass the whole timeline up to the scenario's end.
-
-The numbers of a scenario by name, for machines: JUnit properties and Allure's performance metrics.
+Times are in seconds and counts in messages. Events before ``scenario.begin`` are ignored.
 """
 
 from __future__ import annotations
@@ -11,22 +9,22 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from pytest_rmqha.results.metrics.gaps import standstills, worst_gap
+from pytest_rmqha.results.metrics.gaps import merge_gaps, worst_gap
 from pytest_rmqha.results.metrics.latency import KINDS, RANKS, latencies
 from pytest_rmqha.results.metrics.milestones import outages
-from pytest_rmqha.results.metrics.phases import Outage, told
+from pytest_rmqha.results.metrics.phases import Outage, describe_longest_phase
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import History
 
 
 @dataclass(frozen=True)
 class Figures:
-    """``longest_*``: of any one client, None without a load, a lower bound if it was still open at the end.
+    """The message counts and outages of one workload.
 
-    ``undecided``: confirmed and not arrived, and nobody looked for all of them, for the reason ``why_undecided``.
-
-    ``*_total``: seconds in which at least one client stood still. ``resent``: those of the duplicated that the
-    publisher itself had sent again.
+    ``longest_*`` is the longest stall of any client (a lower bound if it had not ended), and ``*_total`` the time in
+    which at least one client stalled. Both are None if no such client ran. ``undecided`` counts confirmed messages that
+    neither arrived nor were searched for, for the reason in ``why_undecided``. ``resent`` counts the duplicates that
+    the publisher sent itself.
     """
 
     attempted: int
@@ -52,14 +50,21 @@ class Figures:
 
 def figures(history: History, events: Sequence[Event]) -> Figures:
     streams = history.streams
-    ran = history.window[1] > history.window[0]
+    was_active = {
+        "publish": any(s.attempted for s in streams),
+        "deliver": any(s.delivered.count() for s in streams),
+    }
+
+    def is_measured(kind: str) -> bool:
+        has_client = was_active[kind] or history.rates.get(kind) or any(gap.kind == kind for gap in history.gaps)
+        return bool(has_client) and history.window[1] > history.window[0]
 
     def longest(kind: str) -> float | None:
         gap = worst_gap(history, kind)
-        return (gap.seconds if gap else 0.0) if ran else None
+        return (gap.seconds if gap else 0.0) if is_measured(kind) else None
 
     def total(kind: str) -> float | None:
-        return sum(end - start for start, end in standstills(history, kind)) if ran else None
+        return sum(end - start for start, end in merge_gaps(history, kind)) if is_measured(kind) else None
 
     return Figures(
         attempted=sum(s.attempted for s in streams),
@@ -85,7 +90,7 @@ def figures(history: History, events: Sequence[Event]) -> Figures:
 
 
 def properties(history: History, events: Sequence[Event]) -> list[tuple[str, str]]:
-    """``rmq.outage.N.*`` of the Nth fault, in seconds, and ``rmq.latency.KIND.WINDOW.RANK_ms``."""
+    """Return ``rmq.outage.N.*`` for the Nth fault, in seconds, and ``rmq.latency.KIND.WINDOW.RANK_ms``."""
     found = outages(history, events)
     rows: list[tuple[str, str]] = []
     for number, outage in enumerate(found, 1):
@@ -94,15 +99,15 @@ def properties(history: History, events: Sequence[Event]) -> list[tuple[str, str
         rows += [(f"rmq.outage.{number}.phase.{name}", f"{seconds:.3f}") for name, seconds in _phases(outage).items()]
         if outage.dominating is not None:
             rows.append((f"rmq.outage.{number}.dominating", outage.dominating.label))
-    if line := told(found):
+    if line := describe_longest_phase(found):
         rows.append(("rmq.dominating", line))
     return rows + [(f"rmq.{name}_ms", f"{value:.3f}") for name, value in _latencies(history, events)]
 
 
 def measurements(name: str, history: History, events: Sequence[Event], start: int, stop: int) -> list[dict[str, Any]]:
-    """Rows of a ``performance.json``, values in milliseconds; ``start`` and ``stop`` in milliseconds since the epoch.
+    """Return the rows of a ``performance.json``, in milliseconds. ``start`` and ``stop`` count from the epoch.
 
-    Of several faults the longest of each phase. Format: https://allurereport.org/docs/performance-metrics/
+    With several faults, each phase has its longest value. See https://allurereport.org/docs/performance-metrics/
     """
     values: dict[str, float] = {}
     numbers = figures(history, events)
@@ -120,7 +125,7 @@ def measurements(name: str, history: History, events: Sequence[Event], start: in
 
 
 def _phases(outage: Outage) -> dict[str, float]:
-    """Name -> seconds; two leaders that were waited for one after the other are one row."""
+    """Return name -> seconds. Phases with the same name are added up."""
     found: dict[str, float] = {}
     for phase in outage.phases:
         name = _name(phase.label)
@@ -129,10 +134,10 @@ def _phases(outage: Outage) -> dict[str, float]:
 
 
 def _latencies(history: History, events: Sequence[Event]) -> Iterator[tuple[str, float]]:
-    for kind, words in KINDS.items():
+    for kind, label in KINDS.items():
         for window, found in latencies(history, events, kind).items():
             for rank in RANKS:
-                yield f"latency.{_name(words)}.{_name(window)}.{rank}", getattr(found, rank) * 1e3
+                yield f"latency.{_name(label)}.{_name(window)}.{rank}", getattr(found, rank) * 1e3
 
 
 def _name(label: str) -> str:

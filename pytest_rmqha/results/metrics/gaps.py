@@ -1,4 +1,4 @@
-"""The stretches in which clients stood still, from a history; the client's meter knows none below 0.25 s."""
+"""Finds the gaps in a history: the intervals in which a client stalled. Clients record none below 0.25 s."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ BUCKET = 0.2
 
 
 def closed_gaps(history: History, kind: str) -> tuple[Gap, ...]:
-    """The gaps of a kind; one that never ended lasts until the load's end. The wait at the end is not one of them."""
+    """Return the gaps of one kind, without the consumers' final wait. An open gap ends with the workload."""
     last = history.window[1]
     closed = (
         Gap(g.role, g.kind, g.start, g.end if math.isfinite(g.end) else last) for g in history.gaps if g.kind == kind
@@ -24,10 +24,7 @@ def closed_gaps(history: History, kind: str) -> tuple[Gap, ...]:
 
 
 def _is_the_last_wait(history: History, gap: Gap, last_moved: float) -> bool:
-    """Consumers wait a little after the last message, in case there is another: nobody is kept waiting by that.
-
-    It begins with the last movement there was, while no publisher stood still; nothing confirmed is missing.
-    """
+    """Return whether the gap is the consumers' wait for a further message after the last one, which is no outage."""
     if gap.start < last_moved - BUCKET:
         return False
     return not any(g.kind == "publish" and g.start < gap.end and g.end > gap.start for g in history.gaps)
@@ -38,17 +35,16 @@ def worst_gap(history: History, kind: str) -> Gap | None:
 
 
 def is_open(history: History, gap: Gap) -> bool:
-    """It had not ended when the load did."""
+    """Return whether the gap lasted until the end of the workload."""
     return gap.end >= history.window[1]
 
 
 def seconds_or_less(gap: float) -> str:
-    """In words."""
     return f"{gap:.2f} s" if gap else "below 0.25 s"
 
 
-def standstills(history: History, kind: str) -> tuple[tuple[float, float], ...]:
-    """The gaps of all clients, overlaps joined."""
+def merge_gaps(history: History, kind: str) -> tuple[tuple[float, float], ...]:
+    """Return the gaps of all clients, with overlapping ones merged."""
     joined: list[tuple[float, float]] = []
     for gap in sorted(closed_gaps(history, kind), key=lambda gap: gap.start):
         if joined and gap.start <= joined[-1][1]:

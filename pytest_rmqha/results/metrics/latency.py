@@ -1,7 +1,7 @@
-"""Percentiles of the load's latencies before, during and after the faults, from the histograms of each second.
+"""Computes latency percentiles before, during and after the faults, from the histogram of each second.
 
-What was never confirmed, or never arrived, has no latency, and what a full window kept from being sent was never on its
-way: read them beside the gaps and the counts of unknown and lost messages.
+A message that was never sent, confirmed or delivered has no latency, so read the percentiles together with the gaps and
+the counts of unknown and lost messages.
 """
 
 from __future__ import annotations
@@ -11,18 +11,18 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.results.metrics.fault_intervals import began_at, fault_spells
+from pytest_rmqha.results.metrics.fault_intervals import began_at, find_fault_intervals
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import History
 
 KINDS = {"publish": "confirm", "deliver": "end to end"}
-WHOLE, BEFORE, DURING, AFTER = "whole load", "before", "during", "after"
+OVERALL, BEFORE, DURING, AFTER = "whole load", "before", "during", "after"
 RANKS = {"p50": 0.5, "p90": 0.9, "p99": 0.99, "max": 1.0}
 
 
 @dataclass(frozen=True)
 class Percentiles:
-    """Of ``count`` messages, in seconds; by nearest rank, at most 3.2 % off."""
+    """The nearest-rank percentiles of ``count`` messages, in seconds, accurate to 3.2 %."""
 
     count: int
     p50: float
@@ -35,20 +35,20 @@ class Percentiles:
 
 
 def latencies(history: History, events: Sequence[Event], kind: str) -> dict[str, Percentiles]:
-    """Window -> percentiles of a kind (``publish``: until the confirm, ``deliver``: until the first arrival).
+    """Return window -> percentiles of the time to the confirm (``publish``) or to the first delivery (``deliver``).
 
-    *Before*: answered before the first fault was injected. *After*: sent after the last one was seen gone. *During*:
-    the rest, so whatever was on its way in that time; up to a second more on either side, for the histograms are by
-    second. Without a fault all are of the *whole load*. A window without a message is left out.
+    *Before* has the messages completed before the first injection, *after* those sent once the last fault was gone, and
+    *during* the rest, with up to a second more on either side. Without a fault there is one window. Empty windows are
+    omitted.
     """
-    faults = fault_spells(events, began_at(history, events))
+    faults = find_fault_intervals(events, began_at(history, events))
     first = min((fault.injected for fault in faults), default=math.inf)
     last = max((fault.gone for fault in faults), default=math.inf)
-    counts: dict[str, Counter[int]] = {name: Counter() for name in (WHOLE, BEFORE, DURING, AFTER)}
+    counts: dict[str, Counter[int]] = {name: Counter() for name in (OVERALL, BEFORE, DURING, AFTER)}
     for second, steps in history.latencies.get(kind, ()):
         for micros, count in steps:
             if not faults:
-                window = WHOLE
+                window = OVERALL
             elif second + 1 <= first:
                 window = BEFORE
             else:
@@ -58,7 +58,7 @@ def latencies(history: History, events: Sequence[Event], kind: str) -> dict[str,
 
 
 def percentiles(counts: Mapping[int, int]) -> Percentiles:
-    """Of µs -> how many; there is at least one."""
+    """Return the percentiles of a non-empty histogram (microseconds -> count)."""
     total = sum(counts.values())
     ordered = sorted(counts.items())
 
@@ -74,6 +74,6 @@ def percentiles(counts: Mapping[int, int]) -> Percentiles:
 
 
 def milliseconds(seconds: float) -> str:
-    """Three digits that mean something: 0.84, 12.3, 4,510."""
+    """Format seconds as milliseconds with about three significant digits: 0.84, 12.3, 4,510."""
     value = seconds * 1e3
     return f"{value:.2f}" if value < 10 else f"{value:.1f}" if value < 100 else f"{value:,.0f}"

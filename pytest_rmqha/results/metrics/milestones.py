@@ -1,7 +1,4 @@
-"""What followed each fault: milestones from the timeline and from the ends of gaps, in order of time.
-
-A milestone that has no event is left out, never guessed.
-"""
+"""Finds the milestones that followed each fault, in the timeline and at the ends of gaps. None is ever guessed."""
 
 from __future__ import annotations
 
@@ -9,34 +6,34 @@ import math
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from pytest_rmqha.results.metrics.fault_intervals import FaultSpell, began_at, fault_spells
+from pytest_rmqha.results.metrics.fault_intervals import FaultInterval, began_at, find_fault_intervals
 from pytest_rmqha.results.metrics.gaps import closed_gaps, is_open
 from pytest_rmqha.results.metrics.phases import Milestone, Outage
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import Gap, History
 
-BESIDE_THE_LOAD = re.compile(r"manage?ment|mgmt|stat(istic)?s|admin", re.IGNORECASE)
+AUXILIARY_PROXY = re.compile(r"manage?ment|mgmt|stat(istic)?s|admin", re.IGNORECASE)
 CUT_OFF = ("disconnected", "cancelled", "confirm_timeout", "delivery_timeout")
 WATCHED = ("backend", "vip", "peer")
 
 
 def outages(history: History, events: Sequence[Event]) -> tuple[Outage, ...]:
-    """One for each fault that was injected since the scenario began.
+    """Return an outage for each fault that was injected since the scenario began.
 
-    Confirm, delivery, cut and reconnect are those of the clients that stood still longest, so a client that the fault
-    did not touch can't shorten an outage. *New leader* is when the brokers' logs say so, or else when
-    the scenario saw it: an upper bound. Leaders, backends and VIP moves from after the fault was gone and those clients
-    were served again are not its doing. A gap belongs to the fault that struck nearest to its start.
+    The client milestones are those of the clients that stalled longest, so an unaffected client cannot shorten an
+    outage. The time of a new leader comes from the broker logs, or else from the scenario's own observation (an upper
+    bound). Changes after the fault was gone and the clients had recovered are ignored. A gap belongs to the fault
+    injected nearest to its start.
     """
     zero = began_at(history, events)
-    ours = [event for event in changes(events) if event.at >= zero]
-    faults = fault_spells(events, zero)
+    recent = [event for event in changes(events) if event.at >= zero]
+    faults = find_fault_intervals(events, zero)
     ends = [*(fault.injected for fault in faults), math.inf][1:]
-    return tuple(_outage(history, ours, faults, fault, end) for fault, end in zip(faults, ends, strict=True))
+    return tuple(_outage(history, recent, faults, fault, end) for fault, end in zip(faults, ends, strict=True))
 
 
 def changes(events: Iterable[Event]) -> list[Event]:
-    """In order of time, without what a watcher repeats after it was blind for a while."""
+    """Return the events in order of time, without the states that a watcher repeats after an interruption."""
     last: dict[tuple[str, str, str], str] = {}
     found: list[Event] = []
     for event in sorted(events, key=lambda event: event.at):
@@ -51,26 +48,26 @@ def changes(events: Iterable[Event]) -> list[Event]:
 
 
 def proxy_of(backend: str) -> str:
-    """The haproxy section in a subject ``lb1/section/rmq2``; "" in ``lb1/rmq2``."""
+    """Return the HAProxy section of a subject such as ``lb1/section/rmq2``, or "" for ``lb1/rmq2``."""
     return backend.partition("/")[2].rpartition("/")[0]
 
 
 def is_down(event: Event) -> bool:
-    """A backend of the load's own proxies went DOWN."""
-    is_load = not BESIDE_THE_LOAD.search(proxy_of(event.subject))
+    """Return whether a server of a proxy that the workload uses went DOWN."""
+    is_load = not AUXILIARY_PROXY.search(proxy_of(event.subject))
     return event.kind == "backend" and is_load and event.data.get("state") == "DOWN"
 
 
 def _outage(
-    history: History, events: Sequence[Event], faults: Sequence[FaultSpell], fault: FaultSpell, end: float
+    history: History, events: Sequence[Event], faults: Sequence[FaultInterval], fault: FaultInterval, end: float
 ) -> Outage:
-    stalls = _stalls(history, faults, fault)
+    stalls = _find_stalls(history, faults, fault)
     limit = max([min(fault.gone, end), *(stall.end for stall in stalls)])
     after = [event for event in events if fault.injected < event.at <= limit]
     slot = [event for event in events if fault.injected < event.at < end]
     rows = [
         *_fault_rows(fault, events),
-        *_stack_rows(after, _queues_of(history, stalls)),
+        *_stack_rows(after, _find_stalled_queues(history, stalls)),
         *_client_rows(history, after, slot, stalls),
     ]
     found = sorted((row for row in rows if row is not None), key=lambda row: row.after)
@@ -82,12 +79,12 @@ def _outage(
     return Outage(fault.title, struck, milestones, stood)
 
 
-def _stalls(history: History, faults: Sequence[FaultSpell], fault: FaultSpell) -> list[Gap]:
-    """The worst gap of a publisher and that of a consumer; the longer alone if they did not overlap."""
+def _find_stalls(history: History, faults: Sequence[FaultInterval], fault: FaultInterval) -> list[Gap]:
+    """Return the longest gap of a publisher and of a consumer, or only the longer one if they do not overlap."""
     worst = [
         max(gaps, key=lambda gap: gap.seconds)
         for kind in ("publish", "deliver")
-        if (gaps := [gap for gap in closed_gaps(history, kind) if _cause(gap, faults) is fault])
+        if (gaps := [gap for gap in closed_gaps(history, kind) if _find_cause(gap, faults) is fault])
     ]
     if len(worst) == 2 and max(g.start for g in worst) > min(g.end for g in worst):
         return [max(worst, key=lambda gap: gap.seconds)]
@@ -95,9 +92,9 @@ def _stalls(history: History, faults: Sequence[FaultSpell], fault: FaultSpell) -
 
 
 def _is_waited_for(milestone: Milestone, rows: Sequence[Milestone], stalls: Sequence[Gap]) -> bool:
-    """Balancers and the VIP decide where a connect goes: a client that is connected waits for neither.
+    """Return whether a stalled client waited for the milestone. Only a reconnecting one waits for HAProxy or the VIP.
 
-    In charge is the publisher until it was served again, then the consumer.
+    The publisher is considered until it has recovered, and then the consumer.
     """
     if milestone.label not in ("backend DOWN", "VIP moved"):
         return True
@@ -106,34 +103,34 @@ def _is_waited_for(milestone: Milestone, rows: Sequence[Milestone], stalls: Sequ
     return any(row.label == back and row.after >= milestone.after for row in rows)
 
 
-def _cause(gap: Gap, faults: Sequence[FaultSpell]) -> FaultSpell | None:
+def _find_cause(gap: Gap, faults: Sequence[FaultInterval]) -> FaultInterval | None:
     before = [fault for fault in faults if fault.injected < gap.end]
     return min(before, key=lambda fault: abs(fault.injected - gap.start), default=None)
 
 
-def _queues_of(history: History, stalls: Sequence[Gap]) -> set[str]:
-    """A stream knows its queue; a consumer of the standard load is called ``c.`` and its queue."""
+def _find_stalled_queues(history: History, stalls: Sequence[Gap]) -> set[str]:
     queues = {stream.name: stream.queue for stream in history.streams}
+    # A consumer of the standard workload is named after its queue.
     queues |= {f"c.{queue}": queue for queue in list(queues.values())}
     return {queues[stall.role] for stall in stalls if stall.role in queues}
 
 
-def _at(event: Event, label: str, detail: str | None = None, counts: bool = True) -> Milestone:
-    """With the event's own time; it becomes the fault's in the end."""
+def _to_milestone(event: Event, label: str, detail: str | None = None, counts: bool = True) -> Milestone:
+    """Return a milestone at the absolute time of the event; ``_outage`` makes it relative to the fault."""
     return Milestone(label, event.at, event.subject if detail is None else detail, counts)
 
 
-def _first(events: Iterable[Event], sees: Callable[[Event], bool]) -> Event | None:
-    return next((event for event in events if sees(event)), None)
+def _first(events: Iterable[Event], matches: Callable[[Event], bool]) -> Event | None:
+    return next((event for event in events if matches(event)), None)
 
 
-def _fault_rows(fault: FaultSpell, events: Sequence[Event]) -> Iterator[Milestone]:
+def _fault_rows(fault: FaultInterval, events: Sequence[Event]) -> Iterator[Milestone]:
     seen = _first(
         events,
         lambda e: e.kind == "fault.seen" and e.subject == fault.title and fault.injected < e.at <= fault.gone,
     )
     if seen is not None:
-        yield _at(seen, "seen in effect", counts=False)
+        yield _to_milestone(seen, "seen in effect", counts=False)
     if math.isfinite(fault.healed):
         yield Milestone("fault healed", fault.healed, fault.title)
     if math.isfinite(fault.gone):
@@ -141,51 +138,51 @@ def _fault_rows(fault: FaultSpell, events: Sequence[Event]) -> Iterator[Mileston
 
 
 def _stack_rows(after: Sequence[Event], stalled: set[str]) -> Iterator[Milestone]:
-    """Of leaders, the first of each queue; it counts if the queue is one of those that stood still, as far as known."""
+    """Yield the milestones of the stack. A queue's first new leader counts unless only other queues stalled."""
     peer = _first(after, lambda e: e.kind == "peer" and e.data.get("state") == "down")
     if peer is not None:
-        yield _at(peer, "noticed by the brokers", peer.subject.replace("/", " lost "))
+        yield _to_milestone(peer, "noticed by the brokers", peer.subject.replace("/", " lost "))
     for queue in dict.fromkeys(event.subject for event in after if event.kind == "leader"):
         leader = _first(after, lambda e, queue=queue: e.kind == "leader" and e.subject == queue)  # type: ignore[misc]
         if leader is not None:
-            yield _at(leader, "new leader", f"{queue} on {leader.text}", not stalled or queue in stalled)
+            yield _to_milestone(leader, "new leader", f"{queue} on {leader.text}", not stalled or queue in stalled)
     down = _first(after, is_down)
     if down is not None:
-        yield _at(down, "backend DOWN")
+        yield _to_milestone(down, "backend DOWN")
     moved = _first(after, lambda e: e.kind == "vip" and bool(e.data.get("held")))
     if moved is not None:
-        yield _at(moved, "VIP moved", f"{moved.subject} to {moved.data.get('member', '?')}")
+        yield _to_milestone(moved, "VIP moved", f"{moved.subject} to {moved.data.get('member', '?')}")
 
 
 def _client_rows(
     history: History, after: Sequence[Event], slot: Sequence[Event], stalls: Sequence[Gap]
 ) -> Iterator[Milestone | None]:
-    """Without a publisher that stood still, the first client that was cut off, came back and was confirmed."""
+    """Yield the milestones of the stalled clients or, if no publisher stalled, of the first client affected."""
     stalled = {stall.kind: stall for stall in stalls}
     first = stalled.get("publish") or stalled.get("deliver")
     cut = _first(after, lambda e: e.kind == "client" and e.text in CUT_OFF and (not first or e.subject == first.role))
-    yield _at(cut, "client cut off") if cut else None
+    yield _to_milestone(cut, "client cut off") if cut else None
     for kind, back, served in (
         ("publish", "client reconnected", "first confirm"),
         ("deliver", "consumer reconnected", "first delivery"),
     ):
         stall = stalled.get(kind)
         if stall is not None:
-            yield _back(after, stall, back)
+            yield _find_reconnect(after, stall, back)
             yield None if is_open(history, stall) else Milestone(served, stall.end, stall.role)
             continue
         if kind == "publish":
-            again = _first(slot, _is_back)
-            yield _at(again, back, counts=False) if again else None
+            again = _first(slot, _is_reconnect)
+            yield _to_milestone(again, back, counts=False) if again else None
         event = _first(slot, lambda e, text=served.replace(" ", "_"): e.kind == "client" and e.text == text)  # type: ignore[misc]
-        yield _at(event, served, counts=False) if event else None
+        yield _to_milestone(event, served, counts=False) if event else None
 
 
-def _is_back(event: Event) -> bool:
+def _is_reconnect(event: Event) -> bool:
     return event.kind == "client" and event.text == "connected" and event.data.get("again") is not False
 
 
-def _back(after: Sequence[Event], stall: Gap, label: str) -> Milestone | None:
-    """The last connect before the client was served again."""
-    own = [e for e in after if _is_back(e) and e.subject == stall.role and stall.start < e.at <= stall.end]
-    return _at(own[-1], label) if own else None
+def _find_reconnect(after: Sequence[Event], stall: Gap, label: str) -> Milestone | None:
+    """Return the last reconnect before the client recovered."""
+    own = [e for e in after if _is_reconnect(e) and e.subject == stall.role and stall.start < e.at <= stall.end]
+    return _to_milestone(own[-1], label) if own else None

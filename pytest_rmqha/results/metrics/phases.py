@@ -1,11 +1,11 @@
-"""One outage as its clients saw it, split into phases by the milestones that fell into it."""
+"""Divides an outage, as the clients experienced it, into phases that each end with a milestone."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-LEAST = 0.0005
+SHORTEST_PHASE = 0.0005
 NEVER = "not served again"
 NAMES = {
     "noticed by the brokers": "brokers notice",
@@ -20,14 +20,12 @@ NAMES = {
     "fault healed": "fault lasts",
     "fault gone": "healing",
 }
+"""Milestone -> the phase that it ends. The phase labels are stored, and are part of JUnit property names."""
 
 
 @dataclass(frozen=True)
 class Milestone:
-    """``after`` seconds from the moment at which the fault's injection began; ``detail``: who or what.
-
-    ``counts``: the clients that stood still waited for it, so that it ends a phase of their outage.
-    """
+    """An event ``after`` seconds from the start of the injection. It ends a phase if ``counts`` is set."""
 
     label: str
     after: float
@@ -37,7 +35,7 @@ class Milestone:
 
 @dataclass(frozen=True)
 class Phase:
-    """The wait for one milestone: from ``start`` seconds after the fault, for ``seconds``. ``label``: one of ``NAMES``."""
+    """The wait for one milestone, from ``start`` seconds after the injection. ``label`` is a value of ``NAMES``."""
 
     label: str
     start: float
@@ -50,10 +48,10 @@ class Phase:
 
 @dataclass(frozen=True)
 class Outage:
-    """What followed one fault, in order of time.
+    """The milestones that followed one fault, which was injected at ``struck``.
 
-    ``stood``: from and to in seconds after the fault, while its worst publisher and consumer stood still (one of them
-    alone if not at the same time); None if nobody did for 0.25 s.
+    ``stood`` is the interval, in seconds after the injection, in which the worst publisher and consumer stalled. It is
+    None if no client stalled for 0.25 s.
     """
 
     fault: str
@@ -63,9 +61,9 @@ class Outage:
 
     @property
     def phases(self) -> tuple[Phase, ...]:
-        """Without a gap or an overlap: they add up to ``seconds``. What had occurred before the standstill is in none.
+        """The consecutive phases, which add up to ``seconds``.
 
-        A phase is named for the milestone that ended it: time may have passed for another reason that left no event.
+        A phase is named after the milestone that ended it; the time may have passed for a reason that left no event.
         """
         if self.stood is None:
             return ()
@@ -76,28 +74,28 @@ class Outage:
                 label = NAMES.get(milestone.label, milestone.label)
                 found.append(Phase(label, since, milestone.after - since, milestone.detail))
                 since = milestone.after
-        if until - since > LEAST:
+        if until - since > SHORTEST_PHASE:
             found.append(Phase(NEVER, since, until - since))
         return tuple(found)
 
     @property
     def seconds(self) -> float:
-        """How long the worst clients stood still because of the fault; 0.0 is below 0.25 s."""
+        """The length of the outage; 0.0 means less than 0.25 s."""
         return self.stood[1] - self.stood[0] if self.stood else 0.0
 
     @property
     def dominating(self) -> Phase | None:
-        """The longest phase, the earlier of two."""
+        """The longest phase, or the first of equally long ones."""
         return max(self.phases, key=lambda phase: phase.seconds, default=None)
 
 
 def worst(outages: Sequence[Outage]) -> Outage | None:
-    """The longest outage; None if no client stood still."""
+    """Return the longest outage, or None if no client stalled."""
     return max((one for one in outages if one.stood), key=lambda one: one.seconds, default=None)
 
 
-def told(outages: Sequence[Outage]) -> str:
-    """The worst outage and its dominating phase in a line; "" if no client stood still."""
+def describe_longest_phase(outages: Sequence[Outage]) -> str:
+    """Return a line about the longest phase of the longest outage, or "" if no client stalled."""
     outage = worst(outages)
     if outage is None or outage.dominating is None:
         return ""

@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha.report.charts import lanes, rates, svg
 from pytest_rmqha.report.charts.lanes import phase_lanes
 from pytest_rmqha.report.charts.plot import plot
-from pytest_rmqha.results.metrics.fault_intervals import fault_spells
+from pytest_rmqha.results.metrics.fault_intervals import find_fault_intervals
 from pytest_rmqha.results.metrics.phases import Milestone, Outage
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import Gap, History, Stream
@@ -92,7 +92,7 @@ def test_the_outage_is_split_on_it_and_its_longest_phase_is_told() -> None:
 
     assert "outage, by phase" in said
     assert "4.5 s, longest: VIP moves 1.50 s" in said
-    assert any(text.startswith("worst outage 4.50 s:") for text in said)
+    assert any(text.startswith("longest outage 4.50 s:") for text in said)
 
 
 def test_latencies_stand_above_it() -> None:
@@ -119,11 +119,11 @@ def test_little_or_nothing_is_drawn_too(history: History, events: list[Event]) -
 def test_a_gap_without_an_end_is_told_as_going_on() -> None:
     history = History((), gaps=(Gap("p.q", "publish", 120, float("inf")),), window=(100, 150))
 
-    assert "no confirm for 30.0 s and on (p.q)" in words(drawn(history))
+    assert "no confirm for 30.0 s or more (p.q)" in words(drawn(history))
 
 
 def test_a_fault_that_was_never_healed_lasts_to_the_end() -> None:
-    (spell,) = fault_spells([event(120, "fault.injected", "f")], AXIS.start, AXIS.end)
+    (spell,) = find_fault_intervals([event(120, "fault.injected", "f")], AXIS.start, AXIS.end)
 
     assert (spell.injected, spell.healed, spell.gone) == (120, 160, 160)
 
@@ -132,7 +132,7 @@ def test_the_same_fault_twice_is_two_spells() -> None:
     kinds = ("fault.injected", "fault.healed", "fault.gone") * 2
     events = [event(110 + n, kind, "f") for n, kind in enumerate(kinds)]
 
-    found = fault_spells(events, AXIS.start, AXIS.end)
+    found = find_fault_intervals(events, AXIS.start, AXIS.end)
 
     assert [(s.injected, s.healed, s.gone) for s in found] == [(110, 111, 112), (113, 114, 115)]
 
@@ -146,9 +146,9 @@ def test_faults_at_the_same_time_have_lanes_of_their_own() -> None:
 def test_a_state_before_the_start_holds_at_the_start_and_repeats_are_one() -> None:
     events = [event(at, "backend", "lb1/rmq1", state=state) for at, state in ((90, "UP"), (120, "UP"), (130, "DOWN"))]
 
-    found = lanes.spells(events, AXIS, lambda e: str(e.data["state"]))
+    found = lanes.find_intervals(events, AXIS, lambda e: str(e.data["state"]))
 
-    assert found == [lanes.Spell("UP", 100, 130), lanes.Spell("DOWN", 130, 160)]
+    assert found == [lanes.Interval("UP", 100, 130), lanes.Interval("DOWN", 130, 160)]
 
 
 def test_a_state_that_nobody_saw_yet_is_drawn_as_unknown() -> None:
@@ -185,7 +185,7 @@ def test_marks_of_one_client_do_not_hide_one_another() -> None:
 
 
 def test_more_clients_than_fit_are_counted() -> None:
-    events = [event(110, "client", f"c{n:02}", "disconnected") for n in range(lanes.MOST_CLIENTS + 3)]
+    events = [event(110, "client", f"c{n:02}", "disconnected") for n in range(lanes.MAX_CLIENTS + 3)]
 
     assert lanes.all_lanes(events, AXIS)[-1].label == "and 3 more"
 
@@ -200,7 +200,7 @@ def test_rates_are_a_second_and_count_every_message_once() -> None:
 def test_long_loads_are_drawn_in_few_bins() -> None:
     history = History((), rates={"publish": ((0.0, 5), (7200.0, 5))}, window=(0, 7200))
 
-    assert len(rates.rates(history, "publish", svg.Axis(0, 7200, 0, 1000))) <= rates.MOST_BINS + 1
+    assert len(rates.rates(history, "publish", svg.Axis(0, 7200, 0, 1000))) <= rates.MAX_BINS + 1
 
 
 def test_a_rare_peak_does_not_flatten_the_rest() -> None:
@@ -216,6 +216,22 @@ def test_ticks_read_well() -> None:
 
 
 def test_words_that_do_not_fit_are_cut_and_then_left_out() -> None:
-    assert svg.shortened("rabbit@rmq1", 500) == "rabbit@rmq1"
-    assert svg.shortened("a rather long name", 60).endswith("…")
-    assert svg.shortened("a rather long name", 6) == ""
+    assert svg.shorten("rabbit@rmq1", 500) == "rabbit@rmq1"
+    assert svg.shorten("a rather long name", 60).endswith("…")
+    assert svg.shorten("a rather long name", 6) == ""
+
+
+def test_a_shortened_label_has_its_full_text_as_a_tooltip() -> None:
+    assert svg.text(0, 0, "a rather <long> name", room=60).endswith("…<title>a rather &lt;long&gt; name</title></text>")
+
+
+def test_labels_are_masked_and_stay_well_formed() -> None:
+    text = drawn(events=[event(120, "fault.injected", "amqp://load:hunter2@vip \x1b")])
+
+    assert "hunter2" not in text and ET.fromstring(text) is not None
+
+
+def test_without_clients_nothing_is_shown_as_measured() -> None:
+    heading = " ".join(words(drawn(History((Stream("p.q", "q", 0),), window=(100, 150)))))
+
+    assert [heading.count("not measured"), "0 lost" in heading, "below" in heading] == [3, False, False]

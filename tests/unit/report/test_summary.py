@@ -72,7 +72,7 @@ def test_nothing_at_all_is_said_to_be_not_measured() -> None:
 
 
 def test_no_gap_is_not_called_zero() -> None:
-    assert "worst publish gap below 0.25 s" in summary(History((), window=(1, 2)))
+    assert "worst publish gap below 0.25 s" in summary(History((), rates={"publish": ((1.0, 5),)}, window=(1, 2)))
 
 
 def test_a_fault_that_nothing_followed_says_so() -> None:

@@ -9,7 +9,7 @@ import pytest
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.results.metrics.fault_intervals import began_at
 from pytest_rmqha.results.metrics.figures import figures
-from pytest_rmqha.results.metrics.gaps import closed_gaps, standstills
+from pytest_rmqha.results.metrics.gaps import closed_gaps, merge_gaps
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.metrics.phases import Outage
 from pytest_rmqha.timeline import Event
@@ -86,7 +86,7 @@ def test_the_longest_is_one_clients_and_the_total_joins_overlaps() -> None:
 
     assert f.longest_outage == 4
     assert f.outage_total == 6
-    assert f.longest_delivery_gap == 0
+    assert f.longest_delivery_gap is None, "no consumer ran"
 
 
 def test_a_gap_that_never_ended_lasts_until_the_loads_end() -> None:
@@ -96,7 +96,7 @@ def test_a_gap_that_never_ended_lasts_until_the_loads_end() -> None:
 def test_waiting_for_messages_that_nobody_sent_any_more_is_no_gap() -> None:
     rates: Rates = {"publish": ((157.8, 60), (158.0, 30)), "deliver": ((157.8, 60), (158.0, 30))}
 
-    assert not standstills(ran(Gap("c", "deliver", 158.1, 159.2), rates=rates), "deliver")
+    assert not merge_gaps(ran(Gap("c", "deliver", 158.1, 159.2), rates=rates), "deliver")
 
 
 @pytest.mark.parametrize(
@@ -116,7 +116,7 @@ def test_a_wait_at_the_end_that_was_for_something_is_a_gap(missing: str) -> None
     else:
         rates["deliver"] += ((159.2, 5),)
 
-    assert standstills(History((stream,), gaps=tuple(gaps), rates=rates, window=(100, 160)), "deliver")
+    assert merge_gaps(History((stream,), gaps=tuple(gaps), rates=rates, window=(100, 160)), "deliver")
 
 
 def test_the_milestones_of_an_outage_come_in_order_of_time() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from pytest_rmqha.results.metrics.figures import measurements, properties
 from pytest_rmqha.results.metrics.milestones import changes, outages
-from pytest_rmqha.results.metrics.phases import NAMES, Milestone, Outage, told, worst
+from pytest_rmqha.results.metrics.phases import NAMES, Milestone, Outage, describe_longest_phase, worst
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import Gap, History, Stream
 
@@ -112,7 +112,7 @@ def test_a_stall_that_never_ended_has_no_confirm_but_an_end() -> None:
 def test_without_a_gap_there_is_nothing_to_split() -> None:
     (outage,) = outages(ran(), KILLED)
 
-    assert (outage.phases, outage.seconds, outage.dominating, told([outage])) == ((), 0.0, None, "")
+    assert (outage.phases, outage.seconds, outage.dominating, describe_longest_phase([outage])) == ((), 0.0, None, "")
 
 
 def test_a_stall_that_began_later_lost_no_time_before_it() -> None:
@@ -155,7 +155,7 @@ def test_of_equal_phases_the_earlier_dominates() -> None:
 
     assert outage.dominating is not None
     assert outage.dominating.label == "new leader"
-    assert told([outage]) == "longest phase: new leader 1.00 s of 2.00 s (50%)"
+    assert describe_longest_phase([outage]) == "longest phase: new leader 1.00 s of 2.00 s (50%)"
 
 
 def test_the_worst_of_several_outages_is_told() -> None:

@@ -246,7 +246,7 @@ def test_what_nobody_read_is_undecided_in_every_report(tmp_path: Path) -> None:
 
     assert (found.lost, found.undecided, found.why_undecided) == (0, 1, "q could not be drained")
     assert "lost 0, undecided 1 (q could not be drained)" in (tmp_path / "scenarios" / "p.txt").read_text()
-    assert "1 undecided, q could not be drained" in (tmp_path / "scenarios" / "p.svg").read_text()
+    assert "1 not verified (q could not be drained)" in (tmp_path / "scenarios" / "p.svg").read_text()
 
 
 @pytest.mark.parametrize(("breaks", "lost", "undecided"), [(True, 0, 1), (False, 1, 0)])

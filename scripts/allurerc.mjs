@@ -1,6 +1,5 @@
-// The report's configuration for Allure 3: one HTML file, promises apart from demonstrations, each by chapter. Earlier
-// results stand in RMQHA_HISTORY: the trend over runs comes from there.
-// Allure 3 takes categories from here alone, so those that the run wrote beside its results are read in.
+// Configures Allure 3: one HTML file, grouped by kind and chapter. RMQHA_HISTORY holds earlier results for the trend.
+// Allure 3 ignores categories.json in the results folder, so it is loaded here.
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 

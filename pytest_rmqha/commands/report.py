@@ -9,6 +9,7 @@ from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.commands import pipeline
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.report.html import matrix_page, page
+from pytest_rmqha.report.locales import texts_en
 from pytest_rmqha.report.terminal import comparison
 from pytest_rmqha.report.terminal.comparison import format_comparison
 from pytest_rmqha.report.terminal.final_line import last_sentence
@@ -98,7 +99,7 @@ def verdict(arguments: argparse.Namespace) -> int:
                 "a place that can be written to",
                 f"name one with --into: {error.strerror}",
             ) from None
-        print(f"{made.overall.state}: {file}")
+        print(f"{texts_en.TEXTS[f'verdict_{made.verdict}']}: {file}")
     return 0
 
 

@@ -1,4 +1,4 @@
-"""What the allure report shows of a scenario: labels when it begins, its page when everything is known."""
+"""Describes a scenario to Allure: its title and labels when it begins, and its page when it has ended."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.adapters import allure, allure_page
 from pytest_rmqha.catalogue import CHAPTERS
-from pytest_rmqha.report.html.scenario_page import page_of, title_of
+from pytest_rmqha.report.html.scenario_page import render_scenario
 from pytest_rmqha.results.model import ScenarioRecord
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import RUN
@@ -16,18 +16,22 @@ from pytest_rmqha.session.stash import RUN
 
 def begin(item: pytest.Item) -> None:
     marks = item.stash[MARKS]
-    first = marks.scenarios[0]
-    chapter = f"{first.chapter} {CHAPTERS.get(first.chapter, 'Own scenarios')}"
-    allure_page.begin()
-    allure.label(ids=marks.ids, chapter=chapter, titles={s.id: s.title for s in marks.scenarios}, kind=marks.kind)
+    titles = {scenario.id: scenario.title for scenario in marks.scenarios}
+    if allure_page.begin("; ".join(f"{name}: {title}" for name, title in titles.items())):
+        number = marks.scenarios[0].chapter
+        chapter = f"{number} {CHAPTERS.get(number, 'User-defined scenarios')}"
+        allure.label(ids=marks.ids, chapter=chapter, titles=titles, kind=marks.kind)
 
 
 def finish(item: pytest.Item, record: ScenarioRecord) -> None:
-    run, play = item.config.stash[RUN], record.measured.play
+    begin(item)  # a test whose setup failed was never called
+    if not allure_page.is_active():
+        return
+    run, experiment = item.config.stash[RUN], record.measured.play
     titles = {scenario.id: scenario.title for scenario in item.stash[MARKS].scenarios}
     outages = run.facts.get("outages")
-    faults = outages.get(play, ()) if isinstance(outages, dict) else ()
-    picture = ""
+    faults = outages.get(experiment, ()) if isinstance(outages, dict) else ()
+    svg = ""
     with contextlib.suppress(OSError):
-        picture = (run.folder / "scenarios" / f"{play}.svg").read_text(encoding="utf-8") if play else ""
-    allure_page.show(title_of(record), page_of(record, titles, faults, picture))
+        svg = (run.folder / "scenarios" / f"{experiment}.svg").read_text(encoding="utf-8") if experiment else ""
+    allure_page.show(render_scenario(record, titles, faults, svg))

@@ -132,7 +132,7 @@ def test_github_actions(checkout: Path, tmp_path: Path) -> None:
 
     assert (merged.returncode, shown.returncode) == (1, 0), merged.stderr + shown.stderr
     assert shown.stdout.startswith("::error file=config/rabbitmq.conf,line=2,title=G2 failed::")
-    assert "RabbitMQ: Failed" in summary.read_text()
+    assert "RabbitMQ: NOT SAFE" in summary.read_text()
 
 
 @pytest.mark.parametrize(("file", "changed"), [("README.md", "false"), ("config/haproxy.cfg", "true")])
@@ -177,7 +177,7 @@ def test_gitlab_ci(checkout: Path) -> None:
     done = bash(scripts["verdict"], checkout, **given)
 
     assert done.returncode == 1, done.stderr
-    assert "RabbitMQ: Failed" in done.stdout
+    assert "RabbitMQ: NOT SAFE" in done.stdout
     [issue] = json.loads((checkout / "codequality.json").read_text())
     assert issue["location"] == {"path": "config/rabbitmq.conf", "lines": {"begin": 2}}
     artifacts = pipeline["verdict"]["artifacts"]

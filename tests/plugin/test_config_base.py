@@ -98,7 +98,7 @@ def test_the_same_files_change_nothing(session: Session, pytester: pytest.Pytest
     result = session(MEASURED, *change("haproxy.cfg", DEPLOYED["haproxy.cfg"]))
     result.stdout.fnmatch_lines(["nothing has changed in */deployed"])
     [page] = (pytester.path / "reports").glob("*/verdict.html")
-    assert "Nothing differs from what was deployed" in page.read_text(encoding="utf-8")
+    assert "There are no differences from the deployed configuration" in page.read_text(encoding="utf-8")
 
 
 def test_what_is_wrong_in_the_deployed_files_stops_nothing(

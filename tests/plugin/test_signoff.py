@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.catalogue import CATALOGUE
 from pytest_rmqha.runs.manifest import SCHEMA
 from tests.plugin.conftest import Session
 from tests.support.manifests import validate
@@ -32,10 +33,10 @@ def folder(pytester: pytest.Pytester) -> Path:
 @pytest.mark.parametrize(
     ("one", "arguments", "state"),
     [
-        ("holds()", (), "Incomplete"),
-        ("broken()", (), "Failed"),
-        ("holds()", ("--rmq-lang=zh", "-k", "one"), "未完成"),
-        ("raise KeyboardInterrupt", (), "Incomplete"),
+        ("holds()", (), "INCOMPLETE"),
+        ("broken()", (), "NOT SAFE"),
+        ("holds()", ("--rmq-lang=zh", "-k", "one"), "未完成（INCOMPLETE）"),
+        ("raise KeyboardInterrupt", (), "INCOMPLETE"),
         ("import os; os.kill(os.getpid(), 9)", (), None),
     ],
     ids=["passed", "failed", "chosen", "interrupted", "killed"],
@@ -78,3 +79,29 @@ def test_a_scenario_of_somebodys_own_has_its_title(session: Session, pytester: p
     session('@pytest.mark.rmq_scenario("X1")\ndef test_orders(): holds()', "-p", "own")
 
     assert "<b>X1</b> our orders arrive" in (folder(pytester) / "verdict.html").read_text()
+
+
+def test_allure_has_the_catalogues_titles_and_counts_what_pytest_counts(
+    session: Session, pytester: pytest.Pytester
+) -> None:
+    scenarios = """
+@pytest.fixture
+def no_stack(): raise RuntimeError("no stack")
+
+@pytest.mark.rmq_scenario("N1")
+def test_one(): holds()
+
+@pytest.mark.rmq_scenario("N2")
+def test_two(no_stack): holds()
+
+@pytest.mark.rmq_scenario("N5")
+def test_three(): raise KeyboardInterrupt
+"""
+    session(scenarios, "--alluredir=out")
+
+    results = [json.loads(file.read_text()) for file in (pytester.path / "out").glob("*-result.json")]
+    statuses = {"N1": "passed", "N2": "broken", "N5": "skipped"}
+    assert {one["name"]: one["status"] for one in results} == {
+        f"{name}: {CATALOGUE[name].title}": status for name, status in statuses.items()
+    }
+    assert all(one["labels"].count({"name": "epic", "value": "Tests of promises"}) == 1 for one in results)

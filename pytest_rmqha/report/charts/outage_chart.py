@@ -1,14 +1,12 @@
-"""A bar for each outage of the run, split into its phases. The words beside it say the longest one: no colour is needed."""
+"""Lays out the chart of a run's outages: one bar for each fault, divided into phases."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import astuple
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 
-from pytest_rmqha.report.html.markup import Html, join, tag
-from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.document import Document
-from pytest_rmqha.results.model import FaultOutage
+from pytest_rmqha.results.model import FaultOutage, Phase
 
 GROUPS: Mapping[str, tuple[str, tuple[str, ...]]] = {
     "notice": ("#56b4e9", ("brokers notice", "balancer notices", "client notices")),
@@ -18,88 +16,57 @@ GROUPS: Mapping[str, tuple[str, tuple[str, ...]]] = {
     "fault": ("#cc79a7", ("fault lasts", "healing")),
     "never": ("#333333", ("not served again",)),
 }
-"""Colours are Okabe and Ito's."""
+"""Legend entry -> its colour (from the Okabe-Ito palette) and its phases."""
 COLOURS = {phase: colour for colour, phases in GROUPS.values() for phase in phases}
-WIDTH, HEIGHT = 1000, 10
+
+Segment = tuple[Phase, float, float, str]
+"""A phase with its left edge and width, in per cent of the longest bar, and its colour."""
 
 
-def outages(doc: Document) -> Html:
-    words = doc.words
-    order = {record.measured.play: number for number, record in reversed(list(enumerate(doc.manifest.scenarios)))}
-    plays = sorted(doc.manifest.outages, key=lambda play: order.get(play, len(order)))
-    found = [(play, one) for play in plays for one in doc.manifest.outages[play] if one.seconds]
-    is_measured = any(
-        doc.manifest.outages.get(r.measured.play) and r.measured.outage is not None for r in doc.manifest.scenarios
+@dataclass(frozen=True)
+class Bar:
+    outage: FaultOutage
+    scenarios: str
+    segments: list[Segment]
+
+
+@dataclass(frozen=True)
+class OutageChart:
+    """``unmeasured`` names the faults during which no workload ran."""
+
+    bars: list[Bar]
+    legend: Mapping[str, str]
+    is_measured: bool
+    unmeasured: list[str]
+
+
+def build_outage_chart(doc: Document) -> OutageChart:
+    records, outages = doc.manifest.scenarios, doc.manifest.outages
+    order = dict.fromkeys([*(record.measured.play for record in records), *outages])
+    faults = [(name, fault) for name in order for fault in outages.get(name, ())]
+    measured = {record.measured.play for record in records if record.measured.outage is not None}
+    longest = max((fault.seconds for _, fault in faults), default=0.0)
+    bars = [Bar(one, _list_scenarios(doc, name), list(_divide(one, longest))) for name, one in faults if one.seconds]
+    labels = {phase.label for bar in bars for phase in bar.outage.phases}
+    return OutageChart(
+        bars,
+        {group: colour for group, (colour, phases) in GROUPS.items() if labels.intersection(phases)},
+        any(name in measured for name, _ in faults),
+        list(dict.fromkeys(one.fault for name, one in faults if name not in measured and not one.seconds)),
     )
-    if not found and not is_measured:
-        inside = [tag("p", words("outages_unknown"))]
-    elif not found:
-        inside = [tag("p", words("outages_none"))]
-    else:
-        longest = max(one.seconds for _, one in found)
-        rows = [_row(words, one, longest, _asked(doc, play)) for play, one in found]
-        inside = [
-            tag("p", words("outages_said"), class_="lead"),
-            _legend(words, found),
-            tag("div", rows, class_="bars"),
-        ]
-    return tag("section", tag("h2", words("outages")), inside)
 
 
-def _asked(doc: Document, play: str) -> str:
-    """Which promises and demonstrations looked at the play, for somebody who looks for it in the tables."""
-    kinds = [
-        " ".join(dict.fromkeys(name for record in records if record.measured.play == play for name in record.ids))
+def _list_scenarios(doc: Document, experiment: str) -> str:
+    promises, demonstrations = (
+        " ".join(dict.fromkeys(name for record in records if record.measured.play == experiment for name in record.ids))
         for records in (doc.promises, doc.demonstrations)
-    ]
-    return "; ".join(filter(None, (kinds[0], kinds[1] and doc.words("demonstrates", ids=kinds[1]))))
-
-
-def _row(words: Words, one: FaultOutage, longest: float, asked: str) -> Html:
-    phase, seconds = one.longest.label, one.longest.seconds
-    said = words("outage_longest", phase=words.phase(phase), n=f"{seconds:.1f}") if phase else ""
-    return tag(
-        "div",
-        tag("p", one.fault, tag("small", f" {asked}"), class_="fault"),
-        _bar(words, one, longest),
-        tag("p", tag("b", words("seconds", n=f"{one.seconds:.1f}")), tag("small", f" {said}"), class_="length"),
-        class_="bar",
     )
+    return "; ".join(filter(None, (promises, demonstrations and doc.words("demonstrates", ids=demonstrations))))
 
 
-def _bar(words: Words, one: FaultOutage, longest: float) -> Html:
-    """It is stretched to the room that there is, so it holds no text."""
-    shapes, left = [_rect(0, WIDTH, "#f1f3f5")], 0.0
-    for label, seconds in map(astuple, one.phases):
-        width = seconds / longest * WIDTH
-        title = f"{words.phase(label)} {seconds:.2f} s"
-        shapes.append(_rect(left, max(width, 1.5), COLOURS.get(label, "#999999"), title))
+def _divide(outage: FaultOutage, longest: float) -> Iterator[Segment]:
+    left = 0.0
+    for phase in outage.phases:
+        width = phase.seconds / longest * 100
+        yield phase, round(left, 2), round(max(width, 0.15), 2), COLOURS.get(phase.label, "#999999")
         left += width
-    return _drawing(shapes, WIDTH, f"{one.fault}: {one.seconds:.1f} s")
-
-
-def _legend(words: Words, found: list[tuple[str, FaultOutage]]) -> Html:
-    """Of the groups that are in the picture."""
-    there = {phase.label for _, one in found for phase in one.phases}
-    entries = [
-        tag("li", _drawing([_rect(0, HEIGHT, colour)], HEIGHT, ""), f" {words(f'group_{name}')}")
-        for name, (colour, phases) in GROUPS.items()
-        if there & set(phases)
-    ]
-    return tag("ul", entries, class_="legend")
-
-
-def _rect(left: float, width: float, fill: str, title: str = "") -> Html:
-    told = tag("title", title) if title else ""
-    return tag("rect", told, x=f"{left:.1f}", width=f"{width:.1f}", height=str(HEIGHT), fill=fill)
-
-
-def _drawing(shapes: list[Html], width: int, label: str) -> Html:
-    return tag(
-        "svg",
-        join(shapes),
-        viewBox=f"0 0 {width} {HEIGHT}",
-        preserveAspectRatio="none",
-        role="img" if label else "presentation",
-        aria_label=label or None,
-    )

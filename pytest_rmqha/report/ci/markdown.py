@@ -7,9 +7,8 @@ from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.checkers.notes import summarise_notes
 from pytest_rmqha.masking.words import sanitise
-from pytest_rmqha.report.html.cover import SIGNS
 from pytest_rmqha.results.document import Document
-from pytest_rmqha.results.model import PASSED, ScenarioRecord
+from pytest_rmqha.results.model import FAILED, PASSED, ScenarioRecord
 
 _SPECIAL = re.compile(r"([\\`*_{}\[\]<>#|~&@])")
 MAX_DIFF_LINES = 60
@@ -18,12 +17,11 @@ MAX_DIFF_LINES = 60
 
 def summary(doc: Document, verdict: Sequence[str]) -> str:
     """``verdict`` holds the final lines of the terminal summary."""
-    words, standing = doc.words, doc.overall
-    kept = words("n_of_m", n=standing.kept, m=standing.promises)
+    words = doc.words
     lines = [
-        f"## {SIGNS[standing.state]} RabbitMQ: {words(f'state_{standing.state}')}",
+        f"## {doc.sign} RabbitMQ: {words(f'verdict_{doc.verdict}')}",
         *(text(line) for line in verdict),
-        f"{words('promises_kept')}: {kept}",
+        doc.describe_counts(),
         *(f"- {code(line)}" for line in doc.manifest.refused),
         *_failures(doc),
         *(
@@ -50,9 +48,7 @@ def code(words: str) -> str:
 
 def _failures(doc: Document) -> Iterator[str]:
     """Yield the table of the promises that did not pass. Those with the same result and message share a row."""
-    records = sorted(
-        (r for r in doc.promises if r.outcome != PASSED), key=lambda record: doc.result(record) != "broken"
-    )
+    records = sorted((r for r in doc.promises if r.outcome != PASSED), key=lambda record: doc.result(record) != FAILED)
     rows: dict[tuple[str, str, str], list[str]] = {}
     for record in records:
         rows.setdefault((doc.words(doc.result(record)), *_describe(record)), []).extend(record.ids)

@@ -1,4 +1,4 @@
-"""Where the manual of this installation can be read: at the address that it was installed or cloned from."""
+"""Links to the manual in the repository that this package was installed or cloned from."""
 
 from __future__ import annotations
 
@@ -10,32 +10,32 @@ from pathlib import Path
 
 from pytest_rmqha.adapters.commit import read_origin
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 _SSH = re.compile(r"(?:ssh://)?[\w.-]+@([\w.-]+)[:/](?!\d+/)(.+)")
 _WEB = re.compile(r"(https?://)(?:[^/@]*@)?([\w.-]+(?::\d+)?)(/.*)?")
 
 
-def address(name: str) -> str:
-    """Of a scenario's row; empty where the installation does not know where it came from."""
-    repository, commit = _source()
-    return f"{repository}/blob/{commit}/docs/scenarios.md#{name}" if repository else ""
+def build_url(scenario_id: str) -> str:
+    """Return the URL of a scenario in the manual, or "" if the repository is not known."""
+    repository, commit = _find_source()
+    return f"{repository}/blob/{commit}/docs/scenarios.md#{scenario_id}" if repository else ""
 
 
-def repository_page(source: str) -> str:
-    """The web page of what git clones, without the login that may stand in it. Only where that is a web address or SSH."""
-    if over_ssh := _SSH.fullmatch(source):
-        source = f"https://{over_ssh[1]}/{over_ssh[2]}"
-    found = _WEB.fullmatch(source)
-    return f"{found[1]}{found[2]}{(found[3] or '').rstrip('/').removesuffix('.git')}" if found else ""
+def to_web_url(clone_url: str) -> str:
+    """Return the web page of an HTTP or SSH clone URL, without credentials. Return "" for any other URL."""
+    if ssh := _SSH.fullmatch(clone_url):
+        clone_url = f"https://{ssh[1]}/{ssh[2]}"
+    web = _WEB.fullmatch(clone_url)
+    return f"{web[1]}{web[2]}{(web[3] or '').rstrip('/').removesuffix('.git')}" if web else ""
 
 
 @cache
-def _source() -> tuple[str, str]:
-    """(web page of the repository, commit): from what pip noted of ``git+https://…``, else from the checkout's ``origin``."""
+def _find_source() -> tuple[str, str]:
+    """Return the repository's web page and the commit, from pip's record or else from the checkout's ``origin``."""
     try:
-        noted = json.loads(metadata.distribution("pytest-rmqha").read_text("direct_url.json") or "{}")
+        record = json.loads(metadata.distribution("pytest-rmqha").read_text("direct_url.json") or "{}")
     except (metadata.PackageNotFoundError, ValueError):
-        noted = {}
-    if commit := noted.get("vcs_info", {}).get("commit_id"):
-        return repository_page(str(noted.get("url", ""))), str(commit)
-    return repository_page(read_origin(ROOT)), "HEAD"
+        record = {}
+    if commit := record.get("vcs_info", {}).get("commit_id"):
+        return to_web_url(str(record.get("url", ""))), str(commit)
+    return to_web_url(read_origin(ROOT)), "HEAD"

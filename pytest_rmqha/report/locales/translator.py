@@ -1,4 +1,4 @@
-"""The words of one language: sentences by key, and names for checkers, phases, chapters and scenarios."""
+"""Looks up the texts of one language: sentences, and the names of checkers, phases, chapters and scenarios."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pytest_rmqha.report.locales import texts_en, texts_zh
 
 @dataclass(frozen=True)
 class Words:
-    """Called with a key and what its sentence names: ``words("minutes", n=12)``."""
+    """Call it with a key and the values of its placeholders: ``words("minutes", n=12)``."""
 
     lang: str
     texts: Mapping[str, str]
@@ -23,15 +23,26 @@ class Words:
     def __call__(self, key: str, **values: object) -> str:
         return self.texts[key].format(**values)
 
+    def count(self, key: str, number: int) -> str:
+        return self(f"{key}_one" if number == 1 else key, n=number)
+
+    def seconds(self, value: float) -> str:
+        return self("seconds", n=f"{value:.1f}")
+
+    def outage(self, seconds: float | None) -> str:
+        """Format an outage. Clients record no stall below 0.25 s, so 0 means less than that."""
+        if seconds is None:
+            return self("not_measured")
+        return self.seconds(seconds) if seconds else self("seconds", n="< 0.25")
+
     def check(self, name: str) -> str:
-        """A checker of somebody's own has its name for words."""
         return self.checks.get(name, name.replace("_", " "))
 
     def phase(self, label: str) -> str:
         return self.phases.get(label, label)
 
     def title(self, name: str) -> str:
-        """Empty for somebody's own scenario: the manifest has its id alone."""
+        """Return "" for a user-defined scenario, whose title is in the manifest."""
         return self.titles.get(name, "")
 
 

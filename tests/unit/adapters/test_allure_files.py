@@ -32,10 +32,9 @@ def test_green(tmp_path):
     with allure.step("heal", "rmq2 killed"):
         pass
     allure.attach_text("ten messages", "ledger.txt")
-    allure.attach_json({"at": Path("x")}, "figures.json")
-    allure.attach_svg("<svg/>", "timeline.svg")
-    (tmp_path / "states.csv").write_text("a,b")
-    allure.attach_file(tmp_path / "states.csv", "states.csv")
+    for name in ("figures.json", "timeline.svg", "states.csv"):
+        (tmp_path / name).write_text("1")
+        allure.attach_file(tmp_path / name, name)
 
 def test_shown():
     allure.label(ids=("S1",), chapter="2 Mirrors", titles={}, kind="demonstration")
@@ -78,7 +77,7 @@ def labels(result: dict[str, Any], name: str) -> list[str]:
 def test_a_scenario_is_labelled_with_its_chapter_and_ids(results: dict[str, dict[str, Any]]) -> None:
     green = results["test_green"]
 
-    assert labels(green, "epic") == ["Promises"]
+    assert labels(green, "epic") == ["Tests of promises"]
     assert labels(green, "feature") == ["1 Node failure"]
     assert labels(green, "story") == ["N1 SIGKILL the leader", "N5"]
     assert labels(green, "tag") == ["N1", "N5", "promise"]
@@ -90,7 +89,7 @@ def test_acts_are_steps_and_attachments_have_their_types(results: dict[str, dict
     green = results["test_green"]
 
     steps = [step["name"] for step in green["steps"]]
-    assert steps == ["inject “rmq2 killed” and see it in effect", "heal “rmq2 killed” and see it gone"]
+    assert steps == ["inject “rmq2 killed” and confirm its effect", "heal “rmq2 killed” and confirm that it is gone"]
     assert {a["name"]: a["type"] for a in green["attachments"]} == {
         "ledger.txt": "text/plain",
         "figures.json": "application/json",
@@ -112,8 +111,8 @@ def test_nothing_is_recorded_from_another_thread(results: dict[str, dict[str, An
     [
         ("InvariantNotUpheld", "Product: the stack under test is not safe"),
         ("AssertionError", "Product: the stack under test is not safe"),
-        ("NoVerdict", "Harness: undecided, no evidence either way"),
-        ("StackNotUp", "Infrastructure: the stack or a tool was not there"),
+        ("NoVerdict", "Harness: undecided for lack of evidence"),
+        ("StackNotUp", "Infrastructure: the stack or a tool was unavailable"),
         ("KeyError", "Harness: an unexpected error"),
     ],
 )
@@ -138,9 +137,9 @@ class NoAnswerFromX(ToolFailed):
 @pytest.mark.parametrize(
     ("error", "category"),
     [
-        (NoAnswerFromX, "Infrastructure: the stack or a tool was not there"),
-        (NotHealed, "Harness: we could not do our work"),
-        (HarnessError, "Harness: we could not do our work"),
+        (NoAnswerFromX, "Infrastructure: the stack or a tool was unavailable"),
+        (NotHealed, "Harness: the test could not be carried out"),
+        (HarnessError, "Harness: the test could not be carried out"),
     ],
 )
 def test_subclasses_go_with_their_parents(error: type[Exception], category: str) -> None:
@@ -150,7 +149,7 @@ def test_subclasses_go_with_their_parents(error: type[Exception], category: str)
 def test_an_error_that_only_is_mentioned_does_not_count() -> None:
     message = f"{NoVerdict.__module__}.NoVerdict: nothing\nAnd the fault was not healed: {StackNotUp.__name__}: x"
 
-    assert first_match("broken", message) == "Harness: undecided, no evidence either way"
+    assert first_match("broken", message) == "Harness: undecided for lack of evidence"
 
 
 def test_expressions_need_no_flags_that_javascript_has_not() -> None:
@@ -160,7 +159,8 @@ def test_expressions_need_no_flags_that_javascript_has_not() -> None:
 def test_the_files_of_a_run_are_written_beside_the_results(tmp_path: Path) -> None:
     folder = tmp_path / "new" / "results"
 
-    allure.write_run_files(str(folder), {"rabbitmq": "3.10.25", "config dir": "C:\\x\ny", "a=b:c": 1})
+    allure.write_categories(str(folder))
+    allure.write_environment(str(folder), {"rabbitmq": "3.10.25", "config dir": "C:\\x\ny", "a=b:c": 1})
 
     assert json.loads((folder / "categories.json").read_text()) == allure.categories()
     lines = (folder / "environment.properties").read_text().splitlines()
@@ -173,7 +173,8 @@ def test_without_a_folder_nothing_is_written(
 ) -> None:
     monkeypatch.chdir(tmp_path)
 
-    allure.write_run_files(folder, {"a": "b"})
+    allure.write_categories(folder)
+    allure.write_environment(folder, {"a": "b"})
 
     assert list(tmp_path.iterdir()) == []
 

@@ -21,10 +21,10 @@ def reports(tmp_path: Path) -> Path:
 def test_each_run_gets_its_own(reports: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["report", "verdict", "one", str(reports / "two"), "--reports", str(reports)]) == 0
     assert capsys.readouterr().out.splitlines() == [
-        f"passed: {reports}/one/verdict.html",
-        f"failed: {reports}/two/verdict.html",
+        f"SAFE: {reports}/one/verdict.html",
+        f"NOT SAFE: {reports}/two/verdict.html",
     ]
-    assert "Passed" in (reports / "one" / "verdict.html").read_text()
+    assert "<title>SAFE" in (reports / "one" / "verdict.html").read_text()
 
 
 def test_a_folder_that_only_reads_is_left_alone(reports: Path) -> None:
@@ -42,7 +42,7 @@ def test_a_merge_has_a_document_and_can_have_it_again(reports: Path, capsys: pyt
     first = (into / "verdict.html").read_text()
 
     assert cli.main(["report", "verdict", str(into)]) == 0
-    assert capsys.readouterr().out.endswith(f"passed: {into}/verdict.html\n")
+    assert capsys.readouterr().out.endswith(f"SAFE: {into}/verdict.html\n")
     assert (into / "verdict.html").read_text() == first
     assert "merged from one three" in first and "rmq3 killed" in first
 

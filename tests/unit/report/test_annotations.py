@@ -101,9 +101,9 @@ def test_the_summary_says_the_result_the_red_rows_and_the_change(
 
     out = said(capsys, "summary", folder_of(tmp_path, found))
 
-    assert out.startswith("## ✕ RabbitMQ: Failed\n\nNOT SAFE: ")
+    assert out.startswith("## ✕ RabbitMQ: NOT SAFE\n\nNOT SAFE: ")
     row = next(line for line in out.splitlines() if line.startswith("| **G2**"))
-    assert "| NOT KEPT | a \\<b\\>\\|client stayed connected" in row
+    assert "| failed | a \\<b\\>\\|client stayed connected" in row
     assert "`rmq/rabbitmq.conf:2: heartbeat = 0 (0 never notices, two to three are waited)`" in row
     assert "<summary>rabbitmq.conf of rmq1 rmq2</summary>\n\n````diff\n-default_pass = ***\n+heartbeat = 0\n" in out
     assert "S3cret" not in out
@@ -111,5 +111,5 @@ def test_the_summary_says_the_result_the_red_rows_and_the_change(
 
 def test_the_summary_of_a_green_run_is_short(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     out = said(capsys, "summary", folder_of(tmp_path, older("one")), "--lang=zh")
-    assert out.startswith("## ✓ RabbitMQ: 通过\n\nSAFE: every promise was kept.")
+    assert out.startswith("## ✓ RabbitMQ: 安全（SAFE）\n\nSAFE: every promise was kept.")
     assert "|" not in out

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.report.html import manual
-from pytest_rmqha.report.html.manual import repository_page
+from pytest_rmqha.report.html.manual import to_web_url
 
 
 @pytest.mark.parametrize(
@@ -22,14 +22,14 @@ from pytest_rmqha.report.html.manual import repository_page
     ],
 )
 def test_a_clone_address_leads_to_its_web_page_without_the_login(cloned: str, page: str) -> None:
-    assert repository_page(cloned) == page
+    assert to_web_url(cloned) == page
 
 
 @pytest.mark.parametrize(("source", "address"), [(("", ""), ""), (("https://a.example/b", "abc"), "#N1")])
 def test_an_id_leads_to_its_row_or_nowhere(
     monkeypatch: pytest.MonkeyPatch, source: tuple[str, str], address: str
 ) -> None:
-    monkeypatch.setattr(manual, "_source", lambda: source)
+    monkeypatch.setattr(manual, "_find_source", lambda: source)
 
-    assert manual.address("N1").endswith(address)
-    assert manual.address("N1").startswith(source[0])
+    assert manual.build_url("N1").endswith(address)
+    assert manual.build_url("N1").startswith(source[0])

@@ -5,15 +5,23 @@ from __future__ import annotations
 import hashlib
 import json
 import re
+import subprocess
+import sys
 from html.parser import HTMLParser
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from pytest_rmqha.checkers.notes import Note
+from pytest_rmqha.location import Location
 from pytest_rmqha.report.html import page
+from pytest_rmqha.report.html.rendering import TEMPLATES
+from pytest_rmqha.report.html.scenario_page import render_scenario
+from pytest_rmqha.report.terminal.final_line import last_sentence
 from pytest_rmqha.results.document import Deviation
 from pytest_rmqha.results.legacy import parse_check
+from pytest_rmqha.results.model import Check, ScenarioRecord
 from pytest_rmqha.runs.manifest import DOCUMENT, parse_manifest
 from tests.support.manifests import left_out, scenario
 from tests.support.run_folders import ANY_STACK, LEDGER, PLAY, folder_of, measured, older
@@ -68,41 +76,40 @@ def made(place: Path, found: dict[str, Any], **more: Any) -> Read:
     return Read((folder / DOCUMENT).read_text(encoding="utf-8"))
 
 
-def test_the_first_page_says_what_holds_for_what(tmp_path: Path) -> None:
+def test_the_document_says_what_holds_for_what(tmp_path: Path) -> None:
     own = {"value": "/srv/stack", "source": "option"}
     commit = {"commit": "abc123", "changed": True}
     found = older(config_commit=commit)
     found["settings"]["config"] = own
     text = made(tmp_path, found).text
 
-    first = text[: text.index("Promises and what was measured")]
     wanted = (
-        "Passed Every promise of the profile “gate” was asked, and the stack kept all 12.",
-        "promises kept 12 of 12",
+        "SAFE Every promise of the profile “gate” was tested and has passed. 12 tests: 12 of promises, 0 demonstrations.",
+        "tests passed 12 of 12",
         "confirmed messages lost 0 longest outage (N1) 6.3 s",
         "2025-01-01 00:00 to 2025-01-01 01:00 UTC",
-        "topology 3node, RabbitMQ line 3.10, virtual IP 198.18.40.46",
+        "RabbitMQ 3.10, topology 3node, VIP 198.18.40.46",
         "RabbitMQ 3.10.8 · HAProxy 2.6.12-1",
         "rmq1 rmq2 broker:1 sha256:aa",
         f"rmq1 rmq2 rabbitmq.conf {'c' * 64}",
-        "/srv/stack; what is not in there comes from the reference; git commit abc123, with changes that are not committed",
+        "/srv/stack, with missing files taken from the reference configuration; Git commit abc123, with uncommitted changes",
     )
-    assert [said for said in wanted if said not in first.replace("\u00a0", " ")] == []
+    assert [said for said in wanted if said not in text.replace("\u00a0", " ")] == []
 
 
 def test_a_promise_stands_beside_its_measure_and_limit(tmp_path: Path) -> None:
     text = made(tmp_path, older()).text
     row = text[text.index("N1 a synchronised replica takes over from a killed queue leader") :]
     assert row.startswith(
-        "N1 a synchronised replica takes over from a killed queue leader N1 kept publishers stood still 6.3 s, limit 15 s "
+        "N1 a synchronised replica takes over from a killed queue leader passed longest publishing stall 6.3 s, limit 15 s "
         "confirmed messages lost 0 of 98, limit 0"
     )
 
 
 def test_the_picture_has_each_outage_in_its_phases(tmp_path: Path) -> None:
     found = made(tmp_path, older())
-    assert "rmq3 killed N1 new leader 5.54 s first confirm 0.78 s 6.3 s longest: new leader, 5.5 s" in found.text
-    assert "lb1 killed" not in found.text, "after that fault nobody stood still"
+    assert "rmq3 killed N1 new leader 5.54 s first confirm 0.78 s 6.3 s longest phase: new leader, 5.5 s" in found.text
+    assert "lb1 killed" not in found.text, "after that fault no client stalled"
 
 
 def test_a_red_promise_has_its_story(tmp_path: Path) -> None:
@@ -112,15 +119,13 @@ def test_a_red_promise_has_its_story(tmp_path: Path) -> None:
     )
     text = made(tmp_path, older("old", measured(outcome="failed", verdicts=[said]))).text
 
-    story = text[text.index("What went wrong") : text.index("Promises and what was measured")]
-    assert "NOT KEPT N1 a synchronised" in story
+    story = text[text.index("Failures") : text.index("Outages")]
+    assert "failed N1 a synchronised" in story
+    assert "Injected faults 00:10:03 UTC: rmq3 killed, for 6.0 s 00:10:20 UTC: lb1 killed" in story
+    assert "What happened lb1 took the VIP not at all, budget 10 s" in story
+    assert "The outage lasted 6.3 s. Its longest phase: new leader, 5.5 s." in story
     assert (
-        "What was done 00:10:03 UTC: rmq3 killed, for 6.0 s 00:10:20 UTC: lb1 killed What happened lb1 took the VIP not at all, budget 10 s"
-        in story
-    )
-    assert "Clients stood still for 6.3 s; the longest part, 5.5 s: new leader" in story
-    assert (
-        "Where to look lb1/keepalived.conf:25: advert_int 10 (three of them pass, then) config/check.sh: nothing"
+        "Where to look lb1/keepalived.conf:25 : advert_int 10 Why: three of them pass, then config/check.sh : nothing"
         in story
     )
     assert f"scenarios/{PLAY}.svg" in story and "evidence/" not in story
@@ -129,11 +134,11 @@ def test_a_red_promise_has_its_story(tmp_path: Path) -> None:
 def test_demonstrations_stand_apart(tmp_path: Path) -> None:
     shown = {**measured(("S1",), outcome="failed"), "kind": "demonstration"}
     text = made(tmp_path, older("old", measured(), shown)).text
-    assert "What went wrong" not in text
+    assert "Failures" not in text
     assert (
-        text.index("They never count against the stack.")
+        text.index("Demonstrations never count against the stack.")
         < text.index("S1 restarts without")
-        < text.index("damage not seen")
+        < text.rindex("failed")
     )
 
 
@@ -141,11 +146,11 @@ def test_what_was_not_tested_says_why(tmp_path: Path) -> None:
     more = [left_out("a", "3node has 3 brokers, it takes exactly 1", ("B13",)), left_out("b", "belongs to shard 2/3")]
     text = made(tmp_path, older(left_out=[*older()["left_out"], *more], not_reached=["x.py::test_it_holds"])).text
     assert (
-        "The run ended before it holds Only in the profile “nightly” N3 killing a mirror or follower does not move the queue leader"
+        "Not reached before the run ended x.py::test_it_holds Requires the profile “nightly” N3 killing a mirror or follower does not move the queue leader"
         in text
     )
     assert "3node has 3 brokers, it takes exactly 1 B13 a single broker" in text
-    assert "In part 2/3 of the run N2" in text
+    assert "In shard 2/3 N2" in text
 
 
 def test_the_checksum_is_that_of_the_sums_and_the_document_is_in_none(tmp_path: Path) -> None:
@@ -161,7 +166,7 @@ def test_evidence_that_was_changed_is_no_pass(tmp_path: Path, harm: str) -> None
     (folder / harm).write_text("better numbers")
     doc = page.write(parse_manifest(older(), folder), folder)
     assert doc.overall.state == "incomplete"
-    assert f"Files changed or vanished after the run had ended: {harm}" in Read((folder / DOCUMENT).read_text()).text
+    assert f"Files were changed or removed after the run: {harm}" in Read((folder / DOCUMENT).read_text()).text
 
 
 def test_sums_that_lead_out_of_the_folder_are_not_followed(tmp_path: Path) -> None:
@@ -181,14 +186,14 @@ def test_a_run_that_was_killed_has_a_document(tmp_path: Path) -> None:
     doc = page.write(parse_manifest(found, folder), folder)
     text = Read((folder / DOCUMENT).read_text()).text
     assert doc.overall.state == "incomplete"
-    assert "The stack never stood" in text and "This run ended before it could write its checksums" in text
+    assert "the stack did not start" in text and "The run ended before it wrote its checksums" in text
 
 
 def test_accepted_deviations_have_their_place(tmp_path: Path) -> None:
     red = measured(outcome="failed")
     deviation = Deviation(red["nodeid"], "moved in March", "A. Rossi", "2025-03-31")
     text = made(tmp_path, older("old", red), deviations=[deviation]).text
-    assert "Passed with conditions" in text
+    assert "SAFE, with conditions" in text
     assert "N1 a synchronised replica takes over from a killed queue leader moved in March A. Rossi 2025-03-31" in text
 
 
@@ -247,7 +252,7 @@ def test_passwords_never_appear(tmp_path: Path, said: str, secret: str) -> None:
 def test_the_document_needs_nothing_from_elsewhere(tmp_path: Path) -> None:
     read = made(tmp_path, older("old", measured(outcome="failed")))
     addresses = {value for name, value in read.attributes if name in ("src", "href", "srcset", "xlink:href", "data")}
-    style = Path(page.__file__).with_name("page.css").read_text()
+    style = (TEMPLATES / "page.css").read_text()
     assert addresses == {f"scenarios/{PLAY}.svg"}
     assert not FETCHES & set(read.tags) and not [name for name, _ in read.attributes if name.startswith("on")]
     assert not re.search(r"url\(|@import|//", style)
@@ -257,7 +262,7 @@ def test_the_language_is_that_of_the_run_or_the_one_asked_for(tmp_path: Path) ->
     found = older()
     found["settings"]["lang"] = {"value": "zh", "source": "option"}
     assert "通过" in made(tmp_path / "a", found).text
-    assert "Passed" in made(tmp_path / "b", found, lang="en").text
+    assert "SAFE Every" in made(tmp_path / "b", found, lang="en").text
 
 
 @pytest.mark.parametrize(
@@ -285,4 +290,80 @@ def test_undecided_messages_stand_beside_the_lost_ones(tmp_path: Path) -> None:
     unread = {"undecided": 12, "why_undecided": "big could not be read to the end"}
     found["scenarios"][0]["measured"].update(unread)
 
-    assert "confirmed messages lost (12 undecided: big could not be read to the end)" in made(tmp_path, found).text
+    assert (
+        "confirmed messages lost (12 could not be verified: big could not be read to the end)"
+        in made(tmp_path, found).text
+    )
+
+
+def with_records(place: Path, *records: ScenarioRecord) -> str:
+    folder = folder_of(place, older())
+    manifest = parse_manifest(older(), folder)
+    page.write(manifest.model_copy(update={"scenarios": list(records)}), folder)
+    return Read((folder / DOCUMENT).read_text(encoding="utf-8")).text
+
+
+def test_failures_conditions_and_outages_come_first_and_checksums_last(tmp_path: Path) -> None:
+    line = Location("a.cfg", 3, "inter 60s", "checks are rare", "set inter 2s")
+    check = Check("x", "failed", "too slow", locations=(line,), findings=("lb1 logged a timeout",))
+    notes = (Note("assumption", "clients reconnect"), Note("known_risk", "a race", ("q",)))
+    record = ScenarioRecord(("N1",), "t::a", "promise", "failed", 1, checks=(check,), notes=notes, costs=("5 s more",))
+    text = with_records(tmp_path, record)
+
+    parts = ("NOT SAFE Failed: N1", "too slow", "lb1 logged a timeout", "a.cfg:3 : inter 60s", "Why: checks are rare")
+    parts += ("Fix: set inter 2s", "Conditions", "a race", "clients reconnect", "5 s more", "Outages")
+    positions = [text.index(part) for part in (*parts, "Promises and measurements", "Signatures", "sha256:aa")]
+    assert positions == sorted(positions)
+
+
+def test_tests_are_counted_as_pytest_counts_them_and_keep_the_catalogues_title(tmp_path: Path) -> None:
+    text = with_records(
+        tmp_path,
+        ScenarioRecord(("P2",), "t::test_cut_cleanly", "promise", "passed", 1),
+        ScenarioRecord(("P2",), "t::test_cut_silently", "promise", "harness", 1),
+        ScenarioRecord(("S1", "S2"), "t::test_two_restarts", "demonstration", "passed", 1),
+    )
+
+    assert "3 tests: 2 of promises, 1 demonstration. 1 undecided · 2 passed" in text
+    assert "test_cut_cleanly" in text and "cut cleanly" not in text and "two restarts" not in text
+
+
+def test_without_a_workload_nothing_is_shown_as_measured(tmp_path: Path) -> None:
+    empty = Check("nothing_confirmed_is_lost", "undecided", "no message was published", 0, "messages", 0, total=0)
+    text = with_records(
+        tmp_path,
+        ScenarioRecord(("N1",), "t::a", "promise", "undecided", 1, checks=(empty,)),
+        ScenarioRecord(("S1",), "t::b", "demonstration", "passed", 1),
+    )
+
+    assert "confirmed messages lost not measured longest outage not measured" in text
+    assert "messages lost: not measured; outage: not measured" in text and "0 of 0" not in text
+
+
+@pytest.mark.parametrize(
+    "record",
+    [
+        *(measured(outcome=outcome) for outcome in ("passed", "accepted", "failed", "undecided", "harness")),
+        {**measured(("S1",), outcome="failed"), "kind": "demonstration"},
+    ],
+)
+@pytest.mark.parametrize("more", [{}, {"not_reached": ["t::x"]}])
+def test_the_result_is_the_word_of_the_final_line(tmp_path: Path, record: dict[str, Any], more: dict[str, Any]) -> None:
+    found = older("old", record, **more)
+    word = last_sentence(parse_manifest(found, tmp_path))[-1].partition(":")[0]
+
+    assert made(tmp_path, found).text.strip().startswith(f"{word} – ")
+
+
+def test_the_allure_page_masks_and_escapes() -> None:
+    text = f"{NASTY} amqp://load:hunter2@vip"
+    check = Check("x", "failed", text, locations=(Location(text, 1, text, text, text),), findings=(text,))
+    record = ScenarioRecord(("X1",), text, "promise", "failed", 1, checks=(check,))
+    markup = render_scenario(record, {"X1": text}, (), "")
+
+    assert "hunter2" not in markup and not FETCHES & set(Read(markup).tags)
+
+
+def test_loading_the_plugin_does_not_import_jinja() -> None:
+    code = "import sys, pytest_rmqha.plugin; sys.exit('jinja2' in sys.modules)"
+    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

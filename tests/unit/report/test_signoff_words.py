@@ -9,14 +9,15 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha import catalogue
+from pytest_rmqha.masking.words import sanitise
 from pytest_rmqha.report.charts.outage_chart import COLOURS, GROUPS
-from pytest_rmqha.report.html.appendix import REASONS, reason_in
-from pytest_rmqha.report.html.markup import text
+from pytest_rmqha.report.html.content import TRANSLATED_REASONS, translate_reason
 from pytest_rmqha.report.locales import texts_en, texts_zh
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
+from pytest_rmqha.results.document import RESULTS
 from pytest_rmqha.results.metrics.phases import NAMES, NEVER
 from pytest_rmqha.results.model import Deselected, Reason
-from pytest_rmqha.results.overall import OPEN, STATES
+from pytest_rmqha.results.overall import OPEN
 from pytest_rmqha.runs import records, shards
 from pytest_rmqha.runs.settings import LANGUAGES as SETTING
 from pytest_rmqha.session.markers import Marks
@@ -52,9 +53,12 @@ def test_the_setting_offers_the_languages_that_there_are() -> None:
 
 @pytest.mark.parametrize("words", LANGUAGES.values(), ids=LANGUAGES)
 def test_what_is_looked_up_by_a_made_up_key_is_there(words: Words) -> None:
-    wanted = {f"state_{state}" for state in STATES} | {f"said_{state}" for state in STATES}
+    verdicts = ("safe", "conditions", "not_safe", "undecided", "incomplete")
+    wanted = {f"{key}_{verdict}" for key in ("verdict", "summary") for verdict in verdicts} | set(RESULTS)
     wanted |= (
-        {f"open_{why}" for why in (*OPEN, "altered")} | {f"group_{group}" for group in GROUPS} | set(REASONS.values())
+        {f"open_{why}" for why in (*OPEN, "altered")}
+        | {f"group_{group}" for group in GROUPS}
+        | {f"why_{code}" for code in TRANSLATED_REASONS}
     )
     assert wanted - words.texts.keys() == set()
 
@@ -71,9 +75,9 @@ def test_reasons_of_ours_are_said_in_the_language_of_the_document() -> None:
         Reason("passed", "passed_earlier", run="run-1"),
         Reason("failed", "failed_earlier", run="run-1"),
     ]
-    said = [reason_in(LANGUAGES["zh"], Deselected.because(reason, "a", ())) for reason in reasons]
+    said = [translate_reason(LANGUAGES["zh"], Deselected.because(reason, "a", ())) for reason in reasons]
     assert [reason for reason, words in zip(reasons, said, strict=True) if not CHINESE.search(words)] == []
-    assert reason_in(LANGUAGES["zh"], Deselected("a", (), "no haproxy here")) == "no haproxy here"
+    assert translate_reason(LANGUAGES["zh"], Deselected("a", (), "no haproxy here")) == "no haproxy here"
 
 
 def test_every_phase_of_an_outage_has_a_name_and_a_colour() -> None:
@@ -84,4 +88,4 @@ def test_every_phase_of_an_outage_has_a_name_and_a_colour() -> None:
 @pytest.mark.parametrize("words", LANGUAGES.values(), ids=LANGUAGES)
 def test_our_own_sentences_are_not_taken_for_passwords(words: Words) -> None:
     said = [*words.texts.values(), *words.titles.values()]
-    assert [sentence for sentence in said if "***" in text(sentence)] == []
+    assert [sentence for sentence in said if "***" in sanitise(sentence)] == []

@@ -76,7 +76,7 @@ def test_a_promise_that_is_broken_now_is_first_and_ends_red(tmp_path: Path, caps
     assert said[head + 3].startswith("  not asked any more, was kept: S2 ")
     assert said[head + 4] == f"      {NO_MIRRORS}"
     assert said[head + 5].startswith("  kept, newly asked: V1 ")
-    assert "  publishers stood still: 6.3 s, now 22.0 s, limit 15 s (N1)" in said
+    assert "  longest publishing stall: 6.3 s, now 22.0 s, limit 15 s (N1)" in said
     assert said[-1] == "WORSE: N1 kept before, broken now"
     assert compare(capsys, now, before)[0] == 0, "what is kept again is no trouble"
 
@@ -91,7 +91,7 @@ def test_an_outage_says_which_phase_has_grown(tmp_path: Path, capsys: pytest.Cap
 
     _, said = compare(capsys, before, now)
 
-    place = said.index("  publishers stood still: 6.3 s, now 12.7 s, limit 15 s (N1)")
+    place = said.index("  longest publishing stall: 6.3 s, now 12.7 s, limit 15 s (N1)")
     assert said[place + 1 : place + 3] == ["      rmq1 killed: new leader 5.5 s, now 12.0 s", ""]
 
 

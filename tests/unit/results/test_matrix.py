@@ -127,7 +127,7 @@ def test_bad_input_is_said_once(tmp_path: Path, capsys: pytest.CaptureFixture[st
         (["one", "one"], f"rmqha report matrix: got {tmp_path}/one twice; expected each run once. To do: "),
         (["one", "none"], "rmqha report matrix: got none; expected the name of a run"),
         (["part1", "part2"], "rmqha report merge: got seed is 7 in part1 and 5 in part2"),
-        (["one", "--into", str(tmp_path / "one/manifest.json/x")], "the page of the matrix: got "),
+        (["one", "--into", str(tmp_path / "one/manifest.json/x")], "the matrix page: got "),
     ):
         assert cli.main(["report", "matrix", *arguments, "--reports", str(tmp_path)]) == 2
         said = capsys.readouterr()

@@ -1,0 +1,46 @@
+"""Renders the Jinja2 templates in ``templates/``. Every value that a template prints is masked and escaped."""
+
+from __future__ import annotations
+
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pytest_rmqha.masking.words import sanitise
+
+if TYPE_CHECKING:
+    import jinja2
+
+TEMPLATES = Path(__file__).with_name("templates")
+
+
+def render(template: str, **context: object) -> str:
+    return _build_environment().get_template(template).render(context)
+
+
+def quote_path(path: str) -> str:
+    """Escape the characters of a relative path that have another meaning in a URL."""
+    return path.replace("%", "%25").replace("#", "%23").replace("?", "%3F")
+
+
+@cache
+def _build_environment() -> jinja2.Environment:
+    import jinja2
+
+    return jinja2.Environment(
+        loader=jinja2.FileSystemLoader(TEMPLATES),
+        autoescape=True,
+        undefined=jinja2.StrictUndefined,
+        finalize=_finalise,
+        trim_blocks=True,
+        lstrip_blocks=True,
+        keep_trailing_newline=True,
+    )
+
+
+def _finalise(value: object) -> object:
+    """Mask a value before it is escaped. The output of a macro is markup, and its values are masked already.
+
+    Templates must therefore not combine text with markup by ``~``, ``+`` or ``join``: the text would not be masked.
+    """
+    return value if hasattr(value, "__html__") else "\n".join(map(sanitise, str(value).split("\n")))

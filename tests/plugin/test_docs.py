@@ -57,7 +57,7 @@ def test_every_scenario_of_the_page_is_collected_and_planned(written: Blocks) ->
 
 def test_two_ids_of_one_play_are_planned_together(written: Blocks) -> None:
     said = run("--rmq-plan").stdout.str()
-    assert re.search(r"the_holders_host_is_killed.*X2,? X3|X2,? X3.*the_holders_host_is_killed", said), said
+    assert re.search(r"kill_the_vip_holder.*X2,? X3|X2,? X3.*kill_the_vip_holder", said), said
 
 
 def test_the_variant_and_the_demonstration_are_left_out_of_somebodys_own_stack(written: Blocks) -> None:
@@ -92,6 +92,6 @@ def test_links_lead_somewhere(page: str) -> None:
 
 def test_a_word_of_the_glossary_is_there_once_and_takes_one_line() -> None:
     rows = re.findall(r"^\| (.*?) \| (.*?) \|$", (DOCS / "glossary.md").read_text(encoding="utf-8"), re.MULTILINE)
-    words = [word for word, _ in rows if word != "word"]
-    assert len(words) > 60
+    words = [word for word, _ in rows if word != "term"]
+    assert {"objective", "deviation", "accepted", "promise", "demonstration", "experiment"} <= set(words)
     assert sorted(set(words)) == sorted(words)

@@ -94,7 +94,7 @@ def find_experiments(item: pytest.Item) -> list[FunctionType]:
 
 
 def words_of(item: pytest.Item) -> frozenset[str]:
-    """Every text that stands in a test's own code, such as the measures whose lines it names."""
+    """Return the string constants in a test's own code, and the symptoms that it names."""
     function = _get_test_function(item)
     codes = list(_walk_code(function.__code__)) if function is not None else []
     symptoms = [symptom for symptom in Symptom if any(symptom.name in code.co_names for code in codes)]

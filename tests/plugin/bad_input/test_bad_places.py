@@ -145,8 +145,8 @@ def test_a_compose_file_that_this_user_may_not_read(world: World) -> None:
     world.write("own.yaml", "services: {}\n").chmod(0o000)
     world.refuses(
         world.pytest("--rmq-topology=./own.yaml", changes=(machine.become_nobody,)),
-        "ERROR: compose file: got */own.yaml; expected a file that 'docker compose config' accepts. To do: correct what it "
-        "says: open */own.yaml: permission denied.",
+        "ERROR: compose file: got */own.yaml; expected a file that 'docker compose config' accepts. To do: correct this "
+        "error: open */own.yaml: permission denied.",
     )
 
 

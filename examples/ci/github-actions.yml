@@ -1,4 +1,4 @@
-# .github/workflows/rabbitmq.yml: judges the configuration in config/ on three runners at a time.
+# .github/workflows/rabbitmq.yml: verifies the configuration in config/, in three parallel shards.
 name: RabbitMQ
 on:
   pull_request: # no paths filter: the required check of a skipped workflow stays pending
@@ -9,9 +9,9 @@ on:
 permissions:
   contents: read
 env:
-  RMQHA: git+https://git.example.org/pytest-rmqha # the address of pytest-rmqha
+  RMQHA: git+https://git.example.org/pytest-rmqha # replace with the URL of the pytest-rmqha repository
   RMQ_CONFIG: config
-  RMQ_SEED: ${{ github.run_id }} # the same for all shards
+  RMQ_SEED: ${{ github.run_id }} # all shards need the same seed
 
 jobs:
   images: # fills the cache of the default branch, which every pull request can read
@@ -62,7 +62,7 @@ jobs:
         shard: [1, 2, 3]
     steps:
       - uses: actions/checkout@v6
-      - uses: actions/checkout@v6 # what is deployed now: its difference is tested first
+      - uses: actions/checkout@v6 # the deployed configuration; scenarios affected by the change run first
         with:
           ref: ${{ github.base_ref }}
           path: deployed

@@ -1,9 +1,9 @@
-# .gitlab-ci.yml: judges the configuration in config/ on three runners at a time. Each is a machine with a docker engine that
-# keeps its images: shell executor, tag docker-host, one job at a time (concurrent = 1).
+# .gitlab-ci.yml: verifies the configuration in config/, in three parallel shards. Each runner needs a Docker engine that
+# keeps its images, the shell executor, the tag docker-host and concurrent = 1.
 variables:
-  RMQHA: git+https://git.example.org/pytest-rmqha # the address of pytest-rmqha
+  RMQHA: git+https://git.example.org/pytest-rmqha # replace with the URL of the pytest-rmqha repository
   RMQ_CONFIG: config
-  RMQ_SEED: $CI_PIPELINE_ID # the same for all shards
+  RMQ_SEED: $CI_PIPELINE_ID # all shards need the same seed
 
 default:
   tags: [docker-host]
@@ -22,7 +22,7 @@ verify:
   parallel: 3
   timeout: 40 minutes
   script:
-    # What is deployed now: its difference is tested first.
+    # Fetch the deployed configuration, so that scenarios affected by the change run first.
     - git fetch --quiet --depth=1 origin "$CI_MERGE_REQUEST_TARGET_BRANCH_NAME"
     - mkdir deployed
     - if git archive FETCH_HEAD "$RMQ_CONFIG" | tar -x -C deployed; then export RMQ_CONFIG_BASE="deployed/$RMQ_CONFIG"; fi

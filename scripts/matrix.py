@@ -1,7 +1,7 @@
-"""``python -m scripts.matrix [LINE ...]``: the suites on one RabbitMQ line after the other, then one page of promises by lines.
+"""``python -m scripts.matrix [SERIES ...]`` runs the suites on each release series and writes a page that compares them.
 
-A red line does not end it. What a line's run said is in ``reports/matrix/LINE/output.txt``, its evidence beside it. Exit code 1
-when a run was red or a line left none.
+A failure does not stop the remaining runs. Each run's output and evidence are in ``reports/matrix/SERIES/``. The exit code is 1
+if a run did not pass or left no manifest.
 """
 
 from __future__ import annotations
@@ -23,19 +23,19 @@ from pytest_rmqha.runs.folder import MANIFEST
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.settings import PROFILES
 from scripts.soak import LONGEST, ROOT, Interrupted, interrupts, run_for
-from scripts.soak_record import last_words
+from scripts.soak_record import find_last_error
 
-NOT_BEGUN = "the series was ended before"
+NOT_STARTED = "interrupted before it started"
 
 
-def line_of(text: str) -> Line:
-    """``4.0``, or ``4.0:khepri``."""
+def parse_series(text: str) -> Line:
+    """Parse a release series with an optional metadata store: ``4.0`` or ``4.0:khepri``."""
     version, _, store = text.partition(":")
     return Line(version, store)
 
 
 def commands(line: Line, folder: Path, arguments: Sequence[str]) -> list[list[str]]:
-    """The images of the line, then its run. Without a store in ``line`` the run takes the line's own."""
+    """Return the commands that build the images of a release series and run the suites on it."""
     images = [sys.executable, "-m", "pytest_rmqha.cli", "images", "build", f"--version={line.name}"]
     store = [f"--rmq-store={line.store}"] if len(line.stores) > 1 else []
     run = [sys.executable, "-m", "pytest", "suites/", f"--rmq-version={line.name}", *store, f"--rmq-reports={folder}"]
@@ -43,39 +43,39 @@ def commands(line: Line, folder: Path, arguments: Sequence[str]) -> list[list[st
 
 
 @dataclass(frozen=True)
-class Ended:
-    """``folder``: the run's, None where it left no manifest. ``said``: its last words, empty where it was green."""
+class RunResult:
+    """The result of one run. ``folder`` is None if it left no manifest, and ``error`` is empty if it passed."""
 
     folder: Path | None
-    said: str
+    error: str
 
 
-def one_line(line: Line, reports: Path, arguments: Sequence[str]) -> tuple[Ended, bool]:
-    """How it ended, and whether somebody wants the series to end."""
+def run_series(line: Line, reports: Path, arguments: Sequence[str]) -> tuple[RunResult, bool]:
+    """Run one release series. Return its result, and whether the user interrupted it."""
     name = line_name(line)
     folder = reports / "matrix" / name.replace(" ", "-")
     folder.mkdir(parents=True, exist_ok=True)
     output = folder / "output.txt"
-    print(f"matrix: {name} runs; what it says is in {output}", flush=True)
+    print(f"matrix: {name} is running; its output is in {output}", flush=True)
     before = set(folder.glob(f"*/{MANIFEST}"))
-    status, wants_end = 0, False
+    status, interrupted = 0, False
     for command in commands(line, folder, arguments):
-        status, _, wants_end = run_for(command, output, LONGEST)
-        if status or wants_end:
+        status, _, interrupted = run_for(command, output, LONGEST)
+        if status or interrupted:
             break
     new = sorted(set(folder.glob(f"*/{MANIFEST}")) - before)
-    said = last_words(output.read_text(encoding="utf-8", errors="replace")) if status else ""
-    print(f"matrix: {name} {'RED: ' + said if status else 'green'}", flush=True)
-    return Ended(new[-1].parent if new else None, said), wants_end
+    error = find_last_error(output.read_text(encoding="utf-8", errors="replace")) if status else ""
+    print(f"matrix: {name} {'did not pass: ' + error if status else 'passed'}", flush=True)
+    return RunResult(new[-1].parent if new else None, error), interrupted
 
 
-def series(lines: Sequence[Line], reports: Path, arguments: Sequence[str]) -> dict[str, Ended]:
-    """Line -> how its run ended, whatever became of the others."""
-    found = {line_name(line): Ended(None, NOT_BEGUN) for line in lines}
+def run_all(lines: Sequence[Line], reports: Path, arguments: Sequence[str]) -> dict[str, RunResult]:
+    """Run each release series in turn, and return the results by name."""
+    found = {line_name(line): RunResult(None, NOT_STARTED) for line in lines}
     with interrupts(), contextlib.suppress(Interrupted):
         for line in lines:
-            found[line_name(line)], wants_end = one_line(line, reports, arguments)
-            if wants_end:
+            found[line_name(line)], interrupted = run_series(line, reports, arguments)
+            if interrupted:
                 break
     return found
 
@@ -83,24 +83,24 @@ def series(lines: Sequence[Line], reports: Path, arguments: Sequence[str]) -> di
 def main(given: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(
         prog="matrix",
-        description="The suites on several RabbitMQ lines, and one page of them.",
-        epilog="Other options go to pytest, written as --option=value.",
+        description="Run the suites on several RabbitMQ release series and compare the results.",
+        epilog="Other options are passed to pytest; write them as --option=value.",
     )
     shipped = list(PACKAGED)
     parser.add_argument(
-        "lines", nargs="*", default=shipped, metavar="LINE", help=f"3.10, 4.0:khepri, … ({' '.join(shipped)})"
+        "lines", nargs="*", default=shipped, metavar="SERIES", help=f"e.g. 4.0:khepri (default: {' '.join(shipped)})"
     )
-    parser.add_argument("--profile", choices=PROFILES, default="gate", help="how much each runs (gate)")
-    parser.add_argument("--reports", type=Path, default=ROOT / "reports", help="where matrix/ and matrix.html are")
-    asked, more = parser.parse_known_args(given)
+    parser.add_argument("--profile", choices=PROFILES, default="gate", help="profile of each run (default: gate)")
+    parser.add_argument("--reports", type=Path, default=ROOT / "reports", help="folder for matrix/ and matrix.html")
+    options, more = parser.parse_known_args(given)
     try:
-        lines = list(dict.fromkeys(map(line_of, asked.lines)))
-        ended = series(lines, asked.reports.resolve(), [f"--rmq-profile={asked.profile}", *more])
-        folders = [one.folder for one in ended.values() if one.folder]
-        missing = {name: one.said or "it left no manifest" for name, one in ended.items() if not one.folder}
+        lines = list(dict.fromkeys(map(parse_series, options.lines)))
+        results = run_all(lines, options.reports.resolve(), [f"--rmq-profile={options.profile}", *more])
+        folders = [one.folder for one in results.values() if one.folder]
+        missing = {name: one.error or "the run left no manifest" for name, one in results.items() if not one.folder}
         found = matrix([RunFolder(read_manifest(folder, asked_by="matrix"), folder) for folder in folders], missing)
-        code = show(found, asked.reports / "matrix.html")
-        return 1 if any(one.said for one in ended.values()) else code
+        code = show(found, options.reports / "matrix.html")
+        return 1 if any(one.error for one in results.values()) else code
     except UserInputError as error:
         parser.error(str(error))
 

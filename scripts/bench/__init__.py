@@ -1,1 +1,1 @@
-"""``make bench``: what the harness costs, measured against doing the same without it. Each module measures one thing."""
+"""Benchmarks of the harness's overhead (``make bench``). Each module measures one thing."""

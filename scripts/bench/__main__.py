@@ -1,7 +1,7 @@
-"""``python -m scripts.bench [bring-up] [rates] [ledger] [share]``: measures what is named, all by default.
+"""``python -m scripts.bench [bring-up] [rates] [ledger] [share]`` runs the named benchmarks, by default all of them.
 
-The stack is the one that the environment asks for (``RMQ_VERSION``, ``RMQ_TOPOLOGY``, ...). The table is printed and
-written to ``reports/bench.json``. Exit code 1 when a target is missed.
+The environment selects the stack (``RMQ_VERSION``, ``RMQ_TOPOLOGY`` and so on). The results are printed and written to
+``reports/bench.json``. The exit code is 1 if a target is missed.
 """
 
 from __future__ import annotations
@@ -24,19 +24,21 @@ PARTS = ("bring-up", "rates", "ledger", "share")
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def say(text: str) -> None:
+def report(text: str) -> None:
     print(f"bench: {text}", flush=True)
 
 
 def refuse_reuse(settings: Settings) -> None:
-    """A kept stack is somebody's: what is measured here is brought up and taken down."""
+    """Raise UserInputError if RMQ_REUSE is set: the benchmarks start and remove their own stacks."""
     if settings.reuse:
         remedy = "unset RMQ_REUSE"
-        raise UserInputError("environment RMQ_REUSE", settings.reuse, "nothing: the bench makes its own stacks", remedy)
+        raise UserInputError(
+            "environment RMQ_REUSE", settings.reuse, "no value, because benchmarks start new stacks", remedy
+        )
 
 
 def newest_run(reports: Path) -> Path | None:
-    """The last run that ended and has a timeline: of a plan, or of planted tests, there is none to tell."""
+    """Return the latest finished run that has a timeline. Plans, for example, have none."""
     for manifest in runs_manifest.newest_first(reports):
         folder = reports / manifest.run
         if (folder / "timeline.jsonl").is_file() and not manifest.unfinished:
@@ -44,53 +46,53 @@ def newest_run(reports: Path) -> Path | None:
     return None
 
 
-def of_share(folder: Path | None) -> list[Row]:
+def measure_share(folder: Path | None) -> list[Row]:
     if folder is None:
-        say("no share: there is no run in the reports folder; make verify makes one, --run names another")
+        report("share: skipped, because the reports folder has no finished run; run 'make verify' first, or pass --run")
         return []
-    found = share.of_run(folder)
+    found = share.read_share(folder)
     print("\n".join(found.lines()), flush=True)
-    detail = {label: f"{took:.1f} s" for label, took in sorted(found.ours.items(), key=lambda part: -part[1])}
-    return [Row(f"our share of run {folder.name}", found.percent, "%", AT_MOST, share.MOST, detail)]
+    detail = {label: f"{took:.1f} s" for label, took in sorted(found.harness.items(), key=lambda part: -part[1])}
+    return [Row(f"harness share of run {folder.name}", found.percent, "%", AT_MOST, share.MOST, detail)]
 
 
-def measured(parts: list[str], settings: Settings, run: Path | None, rounds: int, plan: rates.Plan) -> list[Row]:
+def run_benchmarks(parts: list[str], settings: Settings, run: Path | None, rounds: int, plan: rates.Plan) -> list[Row]:
     rows: list[Row] = []
     with tempfile.TemporaryDirectory() as place:
         if "bring-up" in parts:
-            rows += bring_up.measure(settings, Path(place), rounds, say)
+            rows += bring_up.measure(settings, Path(place), rounds, report)
         if "rates" in parts:
-            with bring_up.standing(settings, Path(place)) as (stack, _):
-                say("rates: the load client and a plain script take turns")
+            with bring_up.running_stack(settings, Path(place)) as (stack, _):
+                report("rates: alternating between the load client and a plain pika script")
                 rows += rates.measure(stack, plan, settings.version)
     if "ledger" in parts:
-        say("ledger: ten million messages (about two minutes)")
+        report("ledger: ten million messages (about two minutes)")
         rows += ledger.measure()
     if "share" in parts:
-        rows += of_share(run or newest_run(settings.reports))
+        rows += measure_share(run or newest_run(settings.reports))
     return rows
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="bench", description="What the harness costs, against doing without it.")
-    parser.add_argument("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)}; all of them when none is named")
+    parser = argparse.ArgumentParser(prog="bench", description="Measure the overhead of the harness.")
+    parser.add_argument("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)} (default: all)")
     parser.add_argument(
-        "--rounds", type=int, default=3, help="bring-ups are measured so often, rates three times that (3)"
+        "--rounds", type=int, default=3, help="number of bring-ups; rates use three times as many (default: 3)"
     )
-    parser.add_argument("--seconds", type=float, default=rates.Plan.length, help="of load for each rate (6)")
-    parser.add_argument("--window", type=int, default=1000, help="unconfirmed messages (1000)")
-    parser.add_argument("--run", type=Path, help="the folder of the run whose share is told (the newest)")
-    asked = parser.parse_args()
-    if unknown := [part for part in asked.parts if part not in PARTS]:
+    parser.add_argument("--seconds", type=float, default=rates.Plan.length, help="duration of each load (default: 6)")
+    parser.add_argument("--window", type=int, default=1000, help="maximum unconfirmed messages (default: 1000)")
+    parser.add_argument("--run", type=Path, help="run folder for the share benchmark (default: the latest)")
+    options = parser.parse_args()
+    if unknown := [part for part in options.parts if part not in PARTS]:
         parser.error(
-            str(UserInputError("PART", ", ".join(unknown), ", ".join(PARTS), "name some of these, or none for all"))
+            str(UserInputError("PART", ", ".join(unknown), ", ".join(PARTS), "name any of these, or none to run all"))
         )
     try:
         settings = resolve(lambda _: None, os.environ, lambda _: None, here=ROOT, beside_ini=ROOT)
         refuse_reuse(settings)
-        plan = rates.Plan(3 * asked.rounds, asked.seconds, asked.window)
-        parts = asked.parts or list(PARTS)
-        rows = measured(parts, settings, asked.run, asked.rounds, plan)
+        plan = rates.Plan(3 * options.rounds, options.seconds, options.window)
+        parts = options.parts or list(PARTS)
+        rows = run_benchmarks(parts, settings, options.run, options.rounds, plan)
     except UserInputError as error:
         print(f"bench: {error}", file=sys.stderr)
         return 4
@@ -98,7 +100,7 @@ def main() -> int:
     facts = {"at": datetime.now(UTC).isoformat(timespec="seconds"), "commit": _commit(), "line": settings.version}
     facts["parts"] = " ".join(parts)
     write(settings.reports / "bench.json", rows, facts)
-    say(f"written to {settings.reports / 'bench.json'}")
+    report(f"written to {settings.reports / 'bench.json'}")
     return 0 if rows and all(row.kept for row in rows) else 1
 
 

@@ -1,8 +1,7 @@
-"""A plain pika script, run inside the load client's container: a publisher with a window, and a consumer that acks.
+"""The baseline for the load client: a plain pika publisher and consumer, run in the load client's container.
 
-Nothing but pika: it keeps no ledger, and knows of a message only that it is not confirmed yet. Its one argument is a file
-of JSON: host, user, password, vhost, queue, window, seconds, consume. It prints ``[[time, confirmed, delivered], ...]``,
-sampled every 0.2 s of the publisher's loop.
+It keeps no ledger. Its argument is a JSON file with host, user, password, vhost, queue, window, seconds and consume. It prints
+``[[time, confirmed, delivered], ...]``, sampled every 0.2 s.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ PERSISTENT = pika.BasicProperties(delivery_mode=2)
 
 
 class Consumer:
-    """Counts and acks until its connection closes."""
+    """A consumer that counts and acknowledges messages until its connection closes."""
 
     def __init__(self, parameters: pika.ConnectionParameters, queue: str) -> None:
         self.queue, self.delivered = queue, 0
@@ -44,7 +43,7 @@ class Consumer:
 
 
 class Publisher:
-    """Keeps ``window`` messages unconfirmed for ``length`` seconds."""
+    """A publisher that keeps ``window`` messages unconfirmed for ``length`` seconds."""
 
     def __init__(
         self, parameters: pika.ConnectionParameters, queue: str, window: int, length: float, consumer: Consumer | None
@@ -101,17 +100,17 @@ class Publisher:
         connection.ioloop.stop()
 
 
-def main(asked: dict[str, Any]) -> None:
+def main(options: dict[str, Any]) -> None:
     parameters = pika.ConnectionParameters(
-        host=asked["host"],
-        virtual_host=asked["vhost"],
-        credentials=pika.PlainCredentials(asked["user"], asked["password"]),
+        host=options["host"],
+        virtual_host=options["vhost"],
+        credentials=pika.PlainCredentials(options["user"], options["password"]),
         heartbeat=20,
     )
-    consumer = Consumer(parameters, asked["queue"]) if asked["consume"] else None
+    consumer = Consumer(parameters, options["queue"]) if options["consume"] else None
     if consumer is not None:
         threading.Thread(target=consumer.connection.ioloop.start, daemon=True).start()
-    publisher = Publisher(parameters, asked["queue"], int(asked["window"]), float(asked["seconds"]), consumer)
+    publisher = Publisher(parameters, options["queue"], int(options["window"]), float(options["seconds"]), consumer)
     publisher.connection.ioloop.start()
     print(json.dumps(publisher.samples))
 

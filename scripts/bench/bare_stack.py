@@ -1,7 +1,7 @@
-"""The same stack brought up by hand: docker, docker compose and the management API, one command after the other.
+"""The baseline for bring-up: the same stack, started with plain docker, Compose and management API calls.
 
-What it is made of (compose file, override, files of the members, secrets) comes from a ``Stack`` that is never brought up
-itself, so that both bring up the same; and both are ready when ``SteadyState`` finds no problem.
+The Compose files, configuration and secrets come from a ``Stack`` that is never started, so both sides start the same thing.
+Both are ready when ``SteadyState`` finds no problem.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ PROXIES, LONGEST, EVERY = "rmqha-toxiproxy", 180.0, 0.1
 
 
 class Files:
-    """Stands where the engine is while the members' files are put together, and keeps them: service -> a tar archive."""
+    """A replacement for the engine that collects each service's files in a tar archive."""
 
     def __init__(self, passwd: bytes) -> None:
         self.passwd = passwd
@@ -50,7 +50,7 @@ class Files:
 
 
 def files_of(stack: Stack, passwd: bytes) -> dict[str, bytes]:
-    """What ``bring_up.copy_files`` would copy, service -> tar archive."""
+    """Return, for each service, a tar archive of the files that ``bring_up.copy_files`` would copy."""
     files = Files(passwd)
 
     class Recorded:
@@ -61,7 +61,7 @@ def files_of(stack: Stack, passwd: bytes) -> dict[str, bytes]:
 
 
 class BareStack:
-    """``up`` is what is timed; ``took`` says where it went. The archives are made before, as somebody's files are there before."""
+    """A stack whose ``up`` is timed, with each step in ``took``. Archives are prepared beforehand, as a user's files would be."""
 
     def __init__(self, stack: Stack) -> None:
         self.stack = stack
@@ -88,7 +88,7 @@ class BareStack:
         self._docker("compose", *files, *arguments)
 
     def _container(self, service: str) -> str:
-        """The name that compose gives it; no command is spent on asking."""
+        """Return the name that Compose gives the container, without spending a command on it."""
         return f"{self.stack.project.name}-{service}-1"
 
     @contextmanager
@@ -98,7 +98,7 @@ class BareStack:
         self.took[label] = time.monotonic() - began
 
     def up(self) -> float:
-        """Seconds until the stack is in steady state."""
+        """Start the stack and return the seconds until steady state."""
         began = time.monotonic()
         with self._timed("create containers"):
             self._compose("create", "--pull", "never")
@@ -134,9 +134,9 @@ class BareStack:
 
     def _queues(self) -> None:
         nodes = self.stack.nodes
-        everybody = {node.name for node in nodes}
-        _until(lambda: all(node.running_peers() == everybody for node in nodes))
-        _until(lambda: all(_runs_everywhere(vhost, everybody) for vhost in nodes[0].api.get("vhosts")))
+        names = {node.name for node in nodes}
+        _until(lambda: all(node.running_peers() == names for node in nodes))
+        _until(lambda: all(_runs_everywhere(vhost, names) for vhost in nodes[0].api.get("vhosts")))
         files = [folder / "topology.json" for folder in self.stack.folders if (folder / "topology.json").is_file()]
         if files:
             nodes[0].api.ask("POST", "definitions", json.loads(files[-1].read_text()), timeout=20)
@@ -145,8 +145,8 @@ class BareStack:
         self.stack.down()
 
 
-def _runs_everywhere(vhost: dict[str, Any], everybody: set[str]) -> bool:
-    return all(vhost.get("cluster_state", {}).get(name) == "running" for name in everybody)
+def _runs_everywhere(vhost: dict[str, Any], names: set[str]) -> bool:
+    return all(vhost.get("cluster_state", {}).get(name) == "running" for name in names)
 
 
 def _open(host: str, port: int) -> bool:
@@ -157,15 +157,15 @@ def _open(host: str, port: int) -> bool:
     return True
 
 
-def _until(true: Callable[[], bool]) -> None:
-    """As a script's loop has it: again every 0.1 s; what can't be asked yet is not true yet."""
+def _until(condition: Callable[[], bool]) -> None:
+    """Poll a condition as a shell script would. A request that fails counts as false."""
     end = time.monotonic() + LONGEST
     while True:
         try:
-            if true():
+            if condition():
                 return
         except (HarnessError, KeyError, requests.RequestException):
             pass
         if time.monotonic() > end:
-            raise RuntimeError(f"not ready after {LONGEST:.0f} s")
+            raise RuntimeError(f"the baseline stack was not ready within {LONGEST:.0f} s")
         time.sleep(EVERY)

@@ -1,7 +1,7 @@
-"""Our bring-up against the same stack brought up by hand, to the same steady state. They take turns; medians are compared.
+"""Compares the median time to steady state of the harness and of a baseline stack, in alternating rounds.
 
-Ours is everything from the settings to steady: reading the compose file, looking for images, sweeping what dead runs
-left, the load client attached and the watchers started, which a bare stack has no use for.
+The harness's time includes work that the baseline does not need: reading the Compose file, finding images, removing the leftovers
+of dead runs, attaching the load client and starting the watchers.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ MOST = 1.1
 
 
 def new_stack(settings: Settings, reports: Path) -> Stack:
-    """A run of its own, not yet up."""
+    """Return a stack for a new run, without starting it."""
     topology = from_compose(read_config(settings.topology_file, {}), settings.topology_name)
     settings = resolve_series(settings, topology)
     name = f"{datetime.now(UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
@@ -34,8 +34,8 @@ def new_stack(settings: Settings, reports: Path) -> Stack:
 
 
 @contextmanager
-def standing(settings: Settings, reports: Path) -> Iterator[tuple[Stack, float]]:
-    """A stack of ours in steady state, and the seconds that it took; gone at the end of the block."""
+def running_stack(settings: Settings, reports: Path) -> Iterator[tuple[Stack, float]]:
+    """Yield a stack in steady state and its start-up time in seconds, and remove it afterwards."""
     began = time.monotonic()
     stack = new_stack(settings, reports)
     try:
@@ -46,8 +46,8 @@ def standing(settings: Settings, reports: Path) -> Iterator[tuple[Stack, float]]
 
 
 @contextmanager
-def standing_bare(settings: Settings, reports: Path) -> Iterator[tuple[BareStack, float]]:
-    """The same by hand."""
+def running_baseline(settings: Settings, reports: Path) -> Iterator[tuple[BareStack, float]]:
+    """Yield a baseline stack in steady state and its start-up time in seconds, and remove it afterwards."""
     bare = BareStack(new_stack(settings, reports))
     try:
         yield bare, bare.up()
@@ -55,29 +55,29 @@ def standing_bare(settings: Settings, reports: Path) -> Iterator[tuple[BareStack
         bare.down()
 
 
-def measure(settings: Settings, reports: Path, rounds: int, say: Callable[[str], None]) -> list[Row]:
-    """One row, with where the time went on both sides (medians as well)."""
-    ours: list[float] = []
+def measure(settings: Settings, reports: Path, rounds: int, report: Callable[[str], None]) -> list[Row]:
+    """Return one row, with the time of each step on both sides."""
+    harness: list[float] = []
     bare: list[float] = []
     parts: dict[str, list[str]] = {}
     for number in range(rounds):
-        with standing(settings, reports) as (stack, took):
-            ours.append(took)
-            mine = dict(stack.took)
-        with standing_bare(settings, reports) as (by_hand, took):
+        with running_stack(settings, reports) as (stack, took):
+            harness.append(took)
+            harness_steps = dict(stack.took)
+        with running_baseline(settings, reports) as (baseline, took):
             bare.append(took)
-            theirs = dict(by_hand.took)
-        for label in mine:
-            parts.setdefault(label, []).append(f"{mine[label]:.1f}/{theirs.get(label, 0):.1f}")
-        say(f"bring-up {number + 1} of {rounds}: ours {ours[-1]:.1f} s, by hand {bare[-1]:.1f} s")
-    return [row(ours, bare, parts)]
+            baseline_steps = dict(baseline.took)
+        for label in harness_steps:
+            parts.setdefault(label, []).append(f"{harness_steps[label]:.1f}/{baseline_steps.get(label, 0):.1f}")
+        report(f"bring-up {number + 1} of {rounds}: harness {harness[-1]:.1f} s, baseline {bare[-1]:.1f} s")
+    return [row(harness, bare, parts)]
 
 
-def row(ours: list[float], bare: list[float], parts: dict[str, list[str]]) -> Row:
-    mine, theirs = statistics.median(ours), statistics.median(bare)
+def row(harness: list[float], bare: list[float], parts: dict[str, list[str]]) -> Row:
+    harness_time, baseline_time = statistics.median(harness), statistics.median(bare)
     detail = {
-        "ours": " ".join(f"{took:.1f}" for took in ours) + " s",
-        "by hand": " ".join(f"{took:.1f}" for took in bare) + " s",
-        **{f"{label} (ours/by hand)": " ".join(found) for label, found in parts.items()},
+        "harness": " ".join(f"{took:.1f}" for took in harness) + " s",
+        "baseline": " ".join(f"{took:.1f}" for took in bare) + " s",
+        **{f"{label} (harness/baseline)": " ".join(found) for label, found in parts.items()},
     }
-    return Row("bring-up to steady state, ours by bare", mine / theirs, "", AT_MOST, MOST, detail)
+    return Row("bring-up to steady state, harness / baseline", harness_time / baseline_time, "", AT_MOST, MOST, detail)

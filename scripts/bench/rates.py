@@ -1,8 +1,7 @@
-"""Confirmed and audited messages a second through the VIP: the load client against a plain pika script in its place.
+"""Compares the confirm rates of the load client and a plain pika script, through the VIP.
 
-Same container, same way, same kind of queue, same window, same length of body. *Audited*: of the load client only what
-was confirmed and is found delivered, by the judgement of the usual checkers, counts; a loss ends the measurement.
-Limit: on a machine whose cores the brokers fill, both are as fast as the brokers are, and the ratio is near 1.
+Both use the same container, route, queue type, window and message size. The load client's messages are also checked as in a
+scenario, and a loss ends the measurement. If the brokers saturate the machine, they limit both clients and the ratio is near 1.
 """
 
 from __future__ import annotations
@@ -31,18 +30,17 @@ from scripts.bench.row import AT_LEAST, Row
 LEAST = 0.9
 EDGE = 1.0
 CLIENT = "rmqha-client"
-SCRIPT, ASKED = "/tmp/bare_client.py", "/tmp/bare_client.json"  # noqa: S108  inside the container
+SCRIPT, OPTIONS = "/tmp/bare_client.py", "/tmp/bare_client.json"  # noqa: S108  inside the container
 Buckets = Sequence[tuple[float, int]]
 
 
 @dataclass(frozen=True)
 class Plan:
-    """``length``: seconds of load each; ``window``: unconfirmed messages; every measurement is done ``rounds`` times.
+    """Each measurement is repeated ``rounds`` times, for ``length`` seconds with ``window`` unconfirmed messages.
 
-    A client that the balancer happens to put on its queue's leader is faster, and a balancer that hands out brokers in turn
-    would do that to the same client in every round. So each round's queue is led by another broker, counted backwards
-    because a round with consumers takes one turn more than there are brokers, and means are compared. Rounds of one kind differ
-    by up to a third, so there are many short ones.
+    A client is faster on its queue's leader, and round robin would favour the same client in every round. The leader therefore
+    rotates, and means are compared. It rotates backwards, because a round with consumers opens one more connection than there are
+    brokers. Rounds vary by up to a third, so there are many short ones.
     """
 
     rounds: int = 9
@@ -51,51 +49,57 @@ class Plan:
 
 
 def rate_of(buckets: Buckets, bucket: float = 0.2, edge: float = EDGE) -> float:
-    """Messages a second, without the first and the last ``edge`` seconds; a bucket without messages counts as time.
+    """Return messages per second, excluding the first and last ``edge`` seconds. Empty buckets count as time.
 
-    ``buckets``: (start, count), as a history's ``rates`` are. ValueError when nothing is left between the edges.
+    ``buckets`` are (start, count) pairs, as in ``History.rates``. Raise ValueError if none lies between the edges.
     """
     if not buckets:
-        raise ValueError("nothing was counted")
+        raise ValueError("no messages were counted")
     first, last = buckets[0][0] + edge, buckets[-1][0] + bucket - edge
     inside = [(start, count) for start, count in buckets if start >= first - 1e-6 and start + bucket <= last + 1e-6]
     if not inside:
-        raise ValueError(f"{last - first + 2 * edge:.1f} s of load leave nothing between edges of {edge:g} s")
+        raise ValueError(
+            f"{last - first + 2 * edge:.1f} s of load is too short: the first and last {edge:g} s are excluded"
+        )
     return sum(count for _, count in inside) / (inside[-1][0] + bucket - inside[0][0])
 
 
 def rate_of_samples(samples: Sequence[Sequence[float]], column: int = 1, edge: float = EDGE) -> float:
-    """Messages a second between the first sample after and the last before an ``edge``; samples are (time, totals...)."""
+    """Return messages per second from (time, totals...) samples, excluding the first and last ``edge`` seconds."""
     if len(samples) < 2:
-        raise ValueError("the script was gone before it counted")
+        raise ValueError("the script exited before any messages were counted")
     inside = [s for s in samples if samples[0][0] + edge <= s[0] <= samples[-1][0] - edge]
     if len(inside) < 2:
-        raise ValueError(f"{samples[-1][0] - samples[0][0]:.1f} s of load leave nothing between edges of {edge:g} s")
+        raise ValueError(
+            f"{samples[-1][0] - samples[0][0]:.1f} s of load is too short: the first and last {edge:g} s are excluded"
+        )
     return (inside[-1][column] - inside[0][column]) / (inside[-1][0] - inside[0][0])
 
 
-def measure(stack: Stack, plan: Plan, line: str) -> list[Row]:
-    """A row for each kind of queue, without and with a consumer. Ours and the script's take turns."""
+def measure(stack: Stack, plan: Plan, series: str) -> list[Row]:
+    """Return a row for each queue type, without and with a consumer. The two clients alternate."""
     rows = []
     with lease(stack, "bench-rates", lambda: Chaos(stack.timeline)) as stage:
         kinds: dict[str, Callable[[str, Node], str]] = {"quorum": lambda name, home: stage.quorum(name, home=home)}
-        if Line(line).has_mirrors:
+        if Line(series).has_mirrors:
             kinds["mirrored"] = lambda name, home: stage.mirrored(name, home=home)
         for kind, declare in kinds.items():
             for consume in (False, True):
-                ours, bare = [], []
+                harness, bare = [], []
                 for number in range(plan.rounds):
                     name = f"bench.{kind}.{'both' if consume else 'publish'}.{number}"
                     home = stage.cluster.nodes[-number % len(stage.cluster.nodes)]
-                    ours.append(of_the_load_client(stage, declare(f"{name}.ours", home), plan, consume))
-                    bare.append(of_the_script(stack, stage, declare(f"{name}.bare", home), plan, consume))
-                rows.append(_row(f"{kind} queue, {'published and consumed' if consume else 'published'}", ours, bare))
+                    harness.append(measure_load_client(stage, declare(f"{name}.harness", home), plan, consume))
+                    bare.append(measure_script(stack, stage, declare(f"{name}.bare", home), plan, consume))
+                rows.append(
+                    _row(f"{kind} queue, {'published and consumed' if consume else 'published'}", harness, bare)
+                )
     return rows
 
 
-def _row(what: str, ours: Sequence[float], bare: Sequence[float]) -> Row:
-    a, b = statistics.fmean(ours), statistics.fmean(bare)
-    detail = {"ours": f"{a:.0f}/s", "bare": f"{b:.0f}/s", "all of ours": _all(ours), "all bare": _all(bare)}
+def _row(what: str, harness: Sequence[float], bare: Sequence[float]) -> Row:
+    a, b = statistics.fmean(harness), statistics.fmean(bare)
+    detail = {"load client": f"{a:.0f}/s ({_all(harness)})", "plain script": f"{b:.0f}/s ({_all(bare)})"}
     return Row(f"rate, {what}", a / b, "", AT_LEAST, LEAST, detail)
 
 
@@ -103,8 +107,8 @@ def _all(rates: Sequence[float]) -> str:
     return " ".join(f"{rate:.0f}" for rate in rates)
 
 
-def of_the_load_client(stage: Stage, queue: str, plan: Plan, consume: bool) -> float:
-    """Confirms a second. Without a consumer what was published is consumed after the clock, and judged the same."""
+def measure_load_client(stage: Stage, queue: str, plan: Plan, consume: bool) -> float:
+    """Return the load client's confirms per second. Without a consumer, the messages are consumed and checked afterwards."""
     load = stage.workload(queue, rate=0, window=plan.window, quiet_clients=False)
     stream, consumer = Workload.stream_of(queue), f"c.{queue}"
     load.prepare()
@@ -121,9 +125,9 @@ def of_the_load_client(stage: Stage, queue: str, plan: Plan, consume: bool) -> f
     return rate_of(history.rates["publish"])
 
 
-def of_the_script(stack: Stack, stage: Stage, queue: str, plan: Plan, consume: bool) -> float:
-    """Confirms a second of bare_client.py in the load client's container. Its password is in a file, not in its arguments."""
-    asked: dict[str, Any] = {
+def measure_script(stack: Stack, stage: Stage, queue: str, plan: Plan, consume: bool) -> float:
+    """Return the confirms per second of bare_client.py. Its password is passed in a file, not as an argument."""
+    options: dict[str, Any] = {
         "host": stack.front,
         "user": LOAD_USER,
         "password": stack.load_password,
@@ -134,6 +138,6 @@ def of_the_script(stack: Stack, stage: Stage, queue: str, plan: Plan, consume: b
         "consume": consume,
     }
     script = (Path(__file__).parent / "bare_client.py").read_bytes()
-    stack.engine.put(CLIENT, [FileToPut(SCRIPT, script), FileToPut(ASKED, json.dumps(asked).encode(), 0o600)])
-    samples = json.loads(stack.engine.must(CLIENT, "python3", SCRIPT, ASKED, within=plan.length + 60))
+    stack.engine.put(CLIENT, [FileToPut(SCRIPT, script), FileToPut(OPTIONS, json.dumps(options).encode(), 0o600)])
+    samples = json.loads(stack.engine.must(CLIENT, "python3", SCRIPT, OPTIONS, within=plan.length + 60))
     return rate_of_samples(samples)

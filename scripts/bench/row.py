@@ -1,4 +1,4 @@
-"""One line of the table: what was measured, what it may be, and what it was compared with."""
+"""Benchmark results, and their output as text and JSON."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ AT_MOST, AT_LEAST = "at most", "at least"
 
 @dataclass(frozen=True)
 class Row:
-    """``measured`` is held to ``target`` in the same ``unit``; ``detail`` is what it was made of, name -> number."""
+    """One result. ``measured`` and ``target`` are in ``unit``; ``detail`` holds the underlying measurements."""
 
     what: str
     measured: float
@@ -29,19 +29,17 @@ class Row:
 
     @property
     def ratio(self) -> float:
-        """Measured by target: below 1 is good where the bound is "at most", above 1 where it is "at least"."""
+        """Return the measured value divided by the target."""
         return self.measured / self.target
 
 
 def table(rows: Sequence[Row]) -> str:
-    """Fixed-width text, a line a row, the details below it."""
-    head = ("what", "measured", "target", "ratio", "")
+    """Format the rows as a fixed-width table, each followed by its details."""
+    head = ("benchmark", "measured", "target", "ratio", "")
     lines = [head]
     for row in rows:
         measured, target = (f"{value:.4g} {row.unit}".strip() for value in (row.measured, row.target))
-        lines.append(
-            (row.what, measured, f"{row.bound} {target}", f"{row.ratio:.2f}", "kept" if row.kept else "MISSED")
-        )
+        lines.append((row.what, measured, f"{row.bound} {target}", f"{row.ratio:.2f}", "met" if row.kept else "MISSED"))
     widths = [max(len(line[column]) for line in lines) for column in range(len(head))]
     shown = []
     for number, line in enumerate(lines):
@@ -52,7 +50,7 @@ def table(rows: Sequence[Row]) -> str:
 
 
 def write(file: Path, rows: Sequence[Row], facts: Mapping[str, object]) -> None:
-    """The rows as JSON, with the machine that they are true of."""
+    """Write the rows as JSON, with a description of the machine."""
     machine = {"cores": os.cpu_count(), "kernel": platform.release(), "python": platform.python_version()}
     found = [{**asdict(row), "ratio": round(row.ratio, 3), "kept": row.kept} for row in rows]
     file.parent.mkdir(parents=True, exist_ok=True)

@@ -36,10 +36,10 @@ def test_a_row_is_kept_up_to_its_target(measured: float, bound: str, kept: bool)
 def test_the_table_names_measured_target_and_ratio() -> None:
     text = table([Row("memory", 512.0, "MB", AT_MOST, 256, {"streams": 5}), Row("rate", 0.95, "", AT_LEAST, 0.9, {})])
     assert [line.split() for line in text.splitlines()] == [
-        ["what", "measured", "target", "ratio"],
+        ["benchmark", "measured", "target", "ratio"],
         ["memory", "512", "MB", "at", "most", "256", "MB", "2.00", "MISSED"],
         ["streams", "5"],
-        ["rate", "0.95", "at", "least", "0.9", "1.06", "kept"],
+        ["rate", "0.95", "at", "least", "0.9", "1.06", "met"],
     ]
 
 
@@ -78,9 +78,9 @@ def test_a_rate_of_samples_is_between_the_edges() -> None:
 
 @pytest.mark.parametrize("counted", [[], [(0.0, 1)], [(0.0, 5), (1.0, 5)]])
 def test_too_short_a_load_is_no_rate(counted: list[tuple[float, int]]) -> None:
-    with pytest.raises(ValueError, match=r"counted|leave nothing"):
+    with pytest.raises(ValueError, match=r"counted|too short"):
         rates.rate_of(counted)
-    with pytest.raises(ValueError, match=r"counted|leave nothing"):
+    with pytest.raises(ValueError, match=r"counted|too short"):
         rates.rate_of_samples(counted)
 
 
@@ -152,7 +152,7 @@ def test_containers_are_created_with_options_that_every_compose_has(monkeypatch:
 # the ledger
 
 
-@pytest.mark.parametrize(("case", "outcome"), [(ledger.WHOLE, "held"), (ledger.HALF_LOST, "broken")])
+@pytest.mark.parametrize(("case", "outcome"), [(ledger.NONE_LOST, "held"), (ledger.HALF_LOST, "broken")])
 def test_a_small_ledger_is_filled_and_judged(tmp_path: Path, case: str, outcome: str) -> None:
     filled = ledger.fill(tmp_path / "dump.json", case, messages=4000)
     judged = ledger.judge(tmp_path / "dump.json")
@@ -198,7 +198,7 @@ def test_the_bring_up_is_parted_by_its_steps() -> None:
         end=29,
     )
     assert found.stack == pytest.approx({share.BOOT: 20, share.STEADY: 4})
-    assert found.ours == pytest.approx({share.BEFORE: 1, share.BRING_UP: 4})
+    assert found.harness == pytest.approx({share.BEFORE: 1, share.BRING_UP: 4})
 
 
 def test_a_fault_is_the_stacks_from_its_injection_until_it_is_gone() -> None:
@@ -217,8 +217,8 @@ def test_a_fault_is_the_stacks_from_its_injection_until_it_is_gone() -> None:
     assert found.stack == pytest.approx(
         {share.ACT: 3, share.HOLD: 19, share.GONE: 5, share.STEADY: 6, share.DELETED: 2}
     )
-    assert found.ours == pytest.approx({share.BEFORE: 10, share.INSIDE: 15, share.AFTER: 10})
-    assert sum(found.stack.values()) + sum(found.ours.values()) == pytest.approx(found.wall)
+    assert found.harness == pytest.approx({share.BEFORE: 10, share.INSIDE: 15, share.AFTER: 10})
+    assert sum(found.stack.values()) + sum(found.harness.values()) == pytest.approx(found.wall)
 
 
 def test_a_moment_of_several_waits_is_counted_once() -> None:
@@ -243,23 +243,24 @@ def test_restarts_and_waits_that_a_scenario_names_are_the_stacks(label: str) -> 
 
 
 @pytest.mark.parametrize(
-    "label", ["messages in transit to the consumers", "100 messages in q", "the connection of p in the API"]
+    "label",
+    ["messages in transit to the consumers", "100 messages in q", "1 message in q", "the connection of p in the API"],
 )
 def test_a_silence_and_a_number_that_lags_are_ours(label: str) -> None:
     assert share._wait(label, 0.0, 9.0) == []
-    assert share._wait("a return to settle", 0.0, 9.0) == [share.Stretch(0.0, 9.0, share.SHOWN)]
+    assert share._wait("a return to settle", 0.0, 9.0) == [share.Interval(0.0, 9.0, share.SHOWN)]
 
 
 def test_between_two_scenarios_is_ours() -> None:
     moments = [(0, "begin"), (10, "end"), (13, "begin"), (20, "end")]
     found = of(*(event(at, f"scenario.{what}", "a") for at, what in moments), end=25)
-    assert found.ours == pytest.approx({share.INSIDE: 17, share.BETWEEN: 3, share.AFTER: 5})
+    assert found.harness == pytest.approx({share.INSIDE: 17, share.BETWEEN: 3, share.AFTER: 5})
 
 
 def test_the_longest_stretches_of_ours_name_what_began_them() -> None:
     found = of(event(2, "scenario.begin", "a"), *wait(30, 90, "steady state afterwards", 1), event(95, "vip", "x"))
     assert [s.end - s.start for s in found.longest] == pytest.approx([30, 10])
-    assert [s.label for s in found.longest] == ["the beginning", "wait.end steady state afterwards"]
+    assert [s.label for s in found.longest] == ["the start", "wait.end steady state afterwards"]
 
 
 @pytest.fixture
@@ -277,9 +278,9 @@ def run(tmp_path: Path) -> Path:
 
 def test_the_share_of_a_run_on_disk(run: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert share.main(str(run)) == 0
-    assert "wall time 100.0 s, ours 10.0 s: 10.0 %, at most 10 %" in capsys.readouterr().out
+    assert "wall time 100.0 s, harness 10.0 s: 10.0 %, target at most 10 %" in capsys.readouterr().out
     assert bench.newest_run(run.parent) == run
-    assert bench.of_share(run)[0].kept
+    assert bench.measure_share(run)[0].kept
 
 
 @pytest.mark.parametrize("missing", ["manifest.json", "timeline.jsonl"])
@@ -288,12 +289,12 @@ def test_a_run_that_tells_nothing_has_no_share(run: Path, missing: str, capsys: 
     assert share.main(str(run)) == 2
     assert missing in capsys.readouterr().err
     assert bench.newest_run(run.parent) is None
-    assert bench.of_share(None) == []
+    assert bench.measure_share(None) == []
 
 
 def test_a_run_that_goes_on_has_no_share(run: Path) -> None:
     found = json.loads((run / "manifest.json").read_text()) | {"unfinished": True}
     (run / "manifest.json").write_text(json.dumps(found))
-    with pytest.raises(ValueError, match="has no end"):
-        share.of_run(run)
+    with pytest.raises(ValueError, match="is unfinished"):
+        share.read_share(run)
     assert bench.newest_run(run.parent) is None

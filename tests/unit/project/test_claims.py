@@ -36,7 +36,7 @@ def test_every_answer_is_shown_on_its_lines() -> None:
         assert (
             answer.shown_by
             or answer in (claims.NO_MIRRORS, claims.NO_TRANSIENT)
-            or answer.conclusion == claims.NOT_TRIED
+            or answer.conclusion == claims.NOT_TESTED
         )
 
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from scripts import soak
-from scripts.soak_record import SoakRun, append, last_words, next_number, outcomes_of, summary
+from scripts.soak_record import SoakRun, append, find_last_error, next_number, read_outcomes, summarise
 from tests.support.manifests import manifest, scenario
 from tests.support.waits import GIVE_UP, late_once, until
 
@@ -41,7 +41,7 @@ def test_the_outcomes_of_a_manifest_are_the_worst_of_each_id() -> None:
     broken = {**scenario("t.py::b", "failed", ids=("N1", "V11")), "error": "InvariantNotUpheld: lost"}
     found = manifest("a", scenario("t.py::a"), broken, scenario("t.py::c", ids=("K1",)))
 
-    outcomes, errors = outcomes_of(found)
+    outcomes, errors = read_outcomes(found)
 
     assert outcomes == {"N1": "failed", "V11": "failed", "K1": "passed"}
     assert errors == {"N1": "InvariantNotUpheld: lost", "V11": "InvariantNotUpheld: lost"}
@@ -52,12 +52,12 @@ def test_the_outcomes_of_a_manifest_are_the_worst_of_each_id() -> None:
     [
         ("ERROR: --rmq-version: got 3.9\n\nbye\n", "ERROR: --rmq-version: got 3.9"),
         ("a\nb\n\n", "b"),
-        ("", "it said nothing"),
+        ("", "no output"),
         ("x" * 1000, "x" * 300),
     ],
 )
 def test_the_last_words_of_a_run_without_a_manifest(output: str, told: str) -> None:
-    assert last_words(output) == told
+    assert find_last_error(output) == told
 
 
 def test_what_is_there_is_never_written_over(tmp_path: Path) -> None:
@@ -81,14 +81,14 @@ def test_each_run_is_a_line(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("one", "told"),
     [
-        (run(1), "run 1 green after 501 s, seed 1"),
-        (red(2), "run 2 RED after 502 s, seed 2: V1"),
-        (run(3, 4, outcomes={}, error="ERROR: docker: not found"), "run 3 RED after 503 s, seed 3: ERROR: docker*"),
+        (run(1), "run 1 passed after 501 s, seed 1"),
+        (red(2), "run 2 failed after 502 s, seed 2: V1"),
+        (run(3, 4, outcomes={}, error="ERROR: docker: not found"), "run 3 failed after 503 s, seed 3: ERROR: docker*"),
         (run(4, 2, cut_short=True), "run 4 cut short after 504 s, seed 4"),
     ],
 )
 def test_what_the_terminal_says_of_a_run(one: SoakRun, told: str) -> None:
-    assert one.told.startswith(told.rstrip("*"))
+    assert one.describe().startswith(told.rstrip("*"))
 
 
 # many
@@ -96,10 +96,10 @@ def test_what_the_terminal_says_of_a_run(one: SoakRun, told: str) -> None:
 
 def test_the_summary_names_each_red_scenario_with_its_first_error() -> None:
     late = red(4, "V1", "undecided", "NoVerdict: nobody there")
-    lines = summary([run(1), red(2), red(3, "N2", error="InvariantNotUpheld: slow"), late])
+    lines = summarise([run(1), red(2), red(3, "N2", error="InvariantNotUpheld: slow"), late])
 
-    assert lines[0] == "soak: 4 runs, 1 green, 3 red"
-    assert lines[1] == "soak: 502 s a run (501 to 504)"
+    assert lines[0] == "soak: 4 runs, 1 passed, 3 failed"
+    assert lines[1] == "soak: median 502 s per run (501 to 504 s)"
     assert lines[2:] == [
         "V1   failed, undecided in 2 of 2 (runs 2 4)",
         "       InvariantNotUpheld: 3 lost",
@@ -109,22 +109,22 @@ def test_the_summary_names_each_red_scenario_with_its_first_error() -> None:
 
 
 def test_a_run_that_was_cut_short_is_neither_green_nor_red() -> None:
-    lines = summary([run(1), run(2, 2, cut_short=True, outcomes={"N1": "harness"})])
-    assert lines == ["soak: 2 runs, 1 green, 0 red, 1 cut short", "soak: 501 s a run (501 to 501)"]
+    lines = summarise([run(1), run(2, 2, cut_short=True, outcomes={"N1": "harness"})])
+    assert lines == ["soak: 2 runs, 1 passed, 0 failed, 1 cut short", "soak: median 501 s per run (501 to 501 s)"]
 
 
 def test_a_red_run_without_a_red_scenario_is_told_by_itself() -> None:
-    lines = summary([run(1, 4, outcomes={}, error="ERROR: no images")])
-    assert lines[-1] == "run 1 red without a red scenario: exit status 4, ERROR: no images"
+    lines = summarise([run(1, 4, outcomes={}, error="ERROR: no images")])
+    assert lines[-1] == "run 1 failed outside the scenarios: exit status 4, ERROR: no images"
 
 
 def test_runs_of_different_states_of_the_project_are_not_one_series() -> None:
-    lines = summary([run(1), run(2, dirty=True)])
-    assert "soak: not one state of the project: abc, abc and what is not committed" in lines
+    lines = summarise([run(1), run(2, dirty=True)])
+    assert "soak: the runs used different revisions: abc, abc with uncommitted changes" in lines
 
 
 def test_no_run_at_all_is_told() -> None:
-    assert summary([]) == ["soak: 0 runs, 0 green, 0 red"]
+    assert summarise([]) == ["soak: 0 runs, 0 passed, 0 failed"]
 
 
 # processes
@@ -177,7 +177,7 @@ def test_each_run_has_a_seed_a_folder_and_a_line_and_red_does_not_end_it(
     found = soak.soak(3, "suites/", "gate", None, tmp_path)
 
     assert [one.number for one in found] == [1, 2, 3]
-    assert all(one.is_red and one.error == "ERROR: red" for one in found)
+    assert all(one.has_failed and one.error == "ERROR: red" for one in found)
     assert len({seed for seed, _ in asked}) == 3
     assert [folder for _, folder in asked] == [tmp_path / "soak" / str(n) for n in (1, 2, 3)]
     assert len((tmp_path / "soak.jsonl").read_text().splitlines()) == 3
@@ -185,7 +185,7 @@ def test_each_run_has_a_seed_a_folder_and_a_line_and_red_does_not_end_it(
 
 def test_no_run_begins_after_the_time_limit(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert soak.soak(3, "suites/", "gate", 0, tmp_path) == []
-    assert "time limit of 0 minutes is over" in capsys.readouterr().out
+    assert "time limit of 0 minutes has been reached" in capsys.readouterr().out
 
 
 def test_the_command_names_profile_seed_and_folder(tmp_path: Path) -> None:

@@ -182,7 +182,7 @@ def test_a_run_that_ends_red_after_a_green_manifest_is_red(
         series, "commands", lambda line, folder, _: [[sys.executable, "-c", late, line.name, "passed", str(folder)]]
     )
     assert series.main(["3.10", "--reports", str(tmp_path)]) == 1
-    assert "matrix: 3.10 RED: ERROR: the stack is still there" in capsys.readouterr().out
+    assert "matrix: 3.10 did not pass: ERROR: the stack is still there" in capsys.readouterr().out
 
 
 def test_an_interrupt_ends_the_series_and_the_page_has_what_there_is(
@@ -197,12 +197,12 @@ def test_an_interrupt_ends_the_series_and_the_page_has_what_there_is(
     monkeypatch.setattr(series, "commands", lambda *_: [["pytest"]])
     assert series.main(["3.8", "3.10", "--reports", str(tmp_path)]) == 1
     said = capsys.readouterr().out.splitlines()
-    assert "3.10: no run: the series was ended before" in said
+    assert "3.10: no run: interrupted before it started" in said
     assert said[-1] == "matrix: not passed: 3.8, 3.10"
 
 
 def test_a_line_gets_its_images_and_its_store() -> None:
-    images, run = series.commands(series.line_of("4.0:khepri"), Path("/r"), ["--rmq-profile=gate"])
+    images, run = series.commands(series.parse_series("4.0:khepri"), Path("/r"), ["--rmq-profile=gate"])
     assert images[-3:] == ["images", "build", "--version=4.0"]
     assert run[-5:] == ["suites/", "--rmq-version=4.0", "--rmq-store=khepri", "--rmq-reports=/r", "--rmq-profile=gate"]
     assert not [word for word in series.commands(Line("3.10"), Path("/r"), [])[1] if "store" in word]

@@ -20,7 +20,7 @@ FIRST, SECOND, THIRD = AMQP_SERVERS.splitlines(keepends=True)
 CONTROLS = {
     line: Harmless(
         "control" if line == "3.10" else f"control-{line}",
-        f"nothing changed{'' if line == '3.10' else f' on line {line}'}: whatever a mutant is asked",
+        "the unchanged reference",
         (),
         tuple(sorted({name for one in ASKED if one.line == line for name in one.scenarios}, key=order)),
         untouched=True,
@@ -81,7 +81,7 @@ HARMLESS: tuple[Harmless, ...] = (
     ),
     Harmless(
         "inter-2s",
-        "`inter 1s` → `inter 2s` (the catalogue's own good value)",
+        "`inter 1s` → `inter 2s`",
         (Replaced(CFG, "inter 1s", "inter 2s", times=2),),
         (*STATIC, "G5", "V11", "V12"),
     ),

@@ -14,9 +14,9 @@ MUTANTS: tuple[Mutant, ...] = (
 BY_ID = {mutant.id: mutant for mutant in MUTANTS}
 
 NOT_FILES = {
-    "P07": "a policy that is skipped whole (3.11 and later) costs what it was to do: P01 and P05 ask that",
-    "P17": "a message is dropped after twenty crashes of its consumer: no outage of the stack does that",
-    "O01": "the cookie of a run is the harness's own",
-    "O02 H19": "a host name and a sysctl are in the compose file or on the host, not in the folder",
-    "O08 K21": "a firewall between the members: a fault that scenarios inject (P7, V6), not a file",
+    "P07": "A policy that RabbitMQ 3.11 and later skip because of one unsupported key has the same effect as P01 or P05",
+    "P17": "The default delivery limit drops a message after 20 consumer crashes, which no outage of the stack causes",
+    "O01": "A wrong Erlang cookie cannot be tested, because each run generates its own",
+    "O02 H19": "Host names and sysctls are set in the Compose file or on the host, not in the configuration folder",
+    "O08 K21": "A firewall between members is not a configuration file; P7 and V6 inject it as a fault",
 }

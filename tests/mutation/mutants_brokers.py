@@ -70,7 +70,7 @@ ALL: tuple[Mutant, ...] = (
     ),
     Mutant(
         "R04",
-        "`pause_if_all_down` with a misspelt node: nobody ever pauses",
+        "`pause_if_all_down` with a misspelt node: no broker ever pauses",
         "PART + heal",
         (
             Replaced(
@@ -129,7 +129,7 @@ ALL: tuple[Mutant, ...] = (
     ),
     Mutant(
         "R15",
-        "a classic queue without a policy taken for HA",
+        "a classic queue without a policy mistaken for a replicated one",
         "KILL",
         (
             Replaced(
@@ -151,7 +151,7 @@ ALL: tuple[Mutant, ...] = (
     ),
     Mutant(
         "R22a",
-        "`send-proxy` without `proxy_protocol`: every check is green",
+        "`send-proxy` without `proxy_protocol`: every health check passes",
         "S",
         tuple(
             Replaced("haproxy.cfg", f"198.18.40.4{n}:5672 check\n", f"198.18.40.4{n}:5672 check send-proxy\n")
@@ -216,8 +216,8 @@ ALL: tuple[Mutant, ...] = (
         (Replaced(DEFINITIONS, ON_FAILURE, ON_FAILURE.replace("when-synced", "always")),),
         ("G3", "G4"),
         r"nothing_confirmed_is_lost|replicas",
-        missed="with automatic synchronisation it loses messages only when the master dies while its one mirror is still "
-        "catching up: S9 does that, and is too long for the gate",
+        missed="with automatic synchronisation, messages are lost only if the leader dies while its only mirror is still "
+        "synchronising. S9 tests that, but is too long for the gate",
     ),
     Mutant(
         "P05",

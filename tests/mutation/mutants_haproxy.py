@@ -66,7 +66,7 @@ ALL: tuple[Mutant, ...] = (
     ),
     Mutant(
         "H07",
-        "`timeout client` far below `timeout server` (9 s and 3 h; 30 s bites heartbeats above 30 s only)",
+        "`timeout client` far below `timeout server` (9 s and 3 h; 30 s would affect only heartbeats above 30 s)",
         "IDLE",
         (
             Replaced(CFG, "timeout client 3m", "timeout client 9s"),
@@ -109,7 +109,7 @@ ALL: tuple[Mutant, ...] = (
         (Replaced(CFG, "    option redispatch\n", ""), Replaced(CFG, "    retries 3\n", "    retries 0\n")),
         ("G5", "N1"),
         r"connect",
-        missed="a client that tries again 0.5 s later is served: with the reference's check a dead broker is out after 2 s, "
+        missed="a client that retries after 0.5 s is served. The reference marks a dead broker DOWN after 2 s, "
         "and the budget for a new connection is 15 s",
     ),
     Mutant(

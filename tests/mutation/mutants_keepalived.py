@@ -54,7 +54,7 @@ ALL: tuple[Mutant, ...] = (
     ),
     Mutant(
         "K08",
-        "`state MASTER` beside `nopreempt`",
+        "`state MASTER` together with `nopreempt`",
         "LBKILL + return",
         (Replaced(ONE, "    state BACKUP\n", "    state MASTER\n"),),
         ("G8",),
@@ -111,7 +111,7 @@ ALL: tuple[Mutant, ...] = (
     ),
     Mutant(
         "K15a",
-        "`killall -0 haproxy` (passes on a frozen haproxy)",
+        "`killall -0 haproxy` (passes on a frozen HAProxy)",
         "HAFREEZE",
         (Replaced("check_haproxy.sh", CHECK, "exec killall -0 haproxy\n"),),
         ("G7",),
@@ -128,7 +128,7 @@ ALL: tuple[Mutant, ...] = (
     ),
     Mutant(
         "K25",
-        "notify scripts start and stop haproxy",
+        "notify scripts start and stop HAProxy",
         "S, LBKILL",
         (Replaced("notify.sh", ECHO, ECHO + STARTS_AND_STOPS),),
         BRING_UP,
@@ -136,7 +136,7 @@ ALL: tuple[Mutant, ...] = (
     ),
     Mutant(
         "K27",
-        "preemption before haproxy is ready",
+        "preemption before HAProxy is ready",
         "LBKILL + return",
         tuple(Replaced(file, "    nopreempt\n", "") for file in (ONE, TWO)),
         ("G8",),

@@ -129,7 +129,7 @@ def _with_two_vips(file: str, priority: int, own: str, other: str) -> tuple[Edit
 PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     Harmless(
         "other-port",
-        "AMQP at the VIP on 5670, because 5672 is a broker's own on the same host",
+        "AMQP at the VIP on 5670, because a broker on the same host uses 5672",
         OTHER_PORTS,
         ("G6", "G5"),
     ),
@@ -166,7 +166,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     Harmless(
         "management-only",
-        "only the management is behind the VIP: clients know all brokers",
+        "only the management API is behind the VIP: clients know all brokers",
         (
             Replaced(CFG, AMQP_SECTIONS, "# AMQP is not here: clients have a list of the brokers.\n"),
             Replaced(CFG, MANAGEMENT, "    mode http\n    option forwardfor\n    bind 198.18.40.46:15672\n"),
@@ -176,7 +176,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     Harmless(
         "tls-at-haproxy",
-        "TLS ends at haproxy, clients have 5671 alone",
+        "TLS terminates at HAProxy; clients have only port 5671",
         (
             Certificate("tls/rabbitmq.pem"),
             Replaced(CFG, AMQP, f"    bind *:5671 {TLS}\n"),
@@ -194,13 +194,13 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     Harmless(
         "quorum-loaded-late",
-        "the same with `cluster_formation.target_cluster_size_hint = 3`",
+        "a quorum queue in `load_definitions`, with `cluster_formation.target_cluster_size_hint = 3`",
         (QUORUM_QUEUE, Replaced(CONF, HEARTBEAT, f"{HEARTBEAT}cluster_formation.target_cluster_size_hint = 3\n")),
         ("G10", "G3"),
     ),
     MutantOfStack(
         "nopreempt-weight",
-        "a weight larger than the gap between the priorities, beside `nopreempt`",
+        "a weight larger than the gap between the priorities, with `nopreempt`",
         "HAFREEZE",
         tuple(Replaced(file, FALL, f"{FALL}    weight 2\n") for file in (ONE, TWO)),
         ("G7",),
@@ -227,7 +227,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     MutantOfStack(
         "advanced-heartbeat",
-        "`heartbeat` 0 in `advanced.config`, above the good one of `rabbitmq.conf`",
+        "`heartbeat` 0 in `advanced.config`, overriding the good value in `rabbitmq.conf`",
         "LBCUT, FREEZE",
         (_in_advanced("{heartbeat, 0}"),),
         ("G2",),
@@ -255,7 +255,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     Harmless(
         "windows-definitions-4.3",
-        "the same on a line that takes the mark off itself",
+        "the same on a release series that strips the BOM",
         (UMLAUTS, SavedOnWindows(DEFINITIONS)),
         ("G3",),
         line="4.3",
@@ -286,7 +286,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     Harmless(
         "chained",
-        "TLS from a `crt-list` whose certificate was left out, handed on by a socket; an `include` behind `@lb1`",
+        "TLS from a `crt-list` whose certificate was left out, forwarded through a socket; an `include` after `@lb1`",
         (
             Added("certificates.txt", "/etc/haproxy/tls/amqp.pem\n"),
             Replaced(CFG, f"frontend amqp\n{AMQP}", CHAINED),
@@ -297,7 +297,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     Mutant(
         "loopback-broker",
-        "one broker listens for its own host alone",
+        "one broker listens only on the loopback address",
         "BOOT",
         (OwnCopy("rmq2", CONF), Replaced(f"rmq2/{CONF}", "default = 5672", "default = 127.0.0.1:5672")),
         ("G3",),
@@ -305,7 +305,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     Mutant(
         "few-connections",
-        "`maxconn 14` for AMQP: consumers stay outside, and nothing is lost",
+        "`maxconn 14` for AMQP: consumers cannot connect, but nothing is lost",
         "KILL",
         (Replaced(CFG, AMQP, f"{AMQP}    maxconn 14\n"),),
         ("G5",),
@@ -313,7 +313,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     Mutant(
         "vip-of-one",
-        "the second balancer has another address than the VIP",
+        "the second balancer has a different address from the VIP",
         "HAKILL",
         (Replaced(TWO, "198.18.40.46", "198.18.40.45"),),
         ("V4",),

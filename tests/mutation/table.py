@@ -1,14 +1,13 @@
-"""The tables of tests/mutation/README.md, between their two marks; everything outside of them is written by hand."""
+"""Generates the results section of tests/mutation/README.md, between its two markers."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from pytest_rmqha.location import Location
-from tests.mutation import judging
-from tests.mutation.blame import ELSEWHERE, ITS_FILE, NOTHING, THE_LINE, first_named
+from tests.mutation import blame, judging
 from tests.mutation.expiry import is_current
 from tests.mutation.harmless import HARMLESS
 from tests.mutation.judging import Result
@@ -16,121 +15,89 @@ from tests.mutation.mutant import Harmless, Mutant
 from tests.mutation.mutants import MUTANTS, NOT_FILES
 from tests.mutation.public_stacks import PUBLIC_STACKS
 
+Change = Mutant | Harmless
 BEGIN, END = "<!-- bench: begin -->", "<!-- bench: end -->"
-NOT_RUN, OLD = "not run yet", "†"
-SHOWN = 160
-LOOKED = {None: "–", True: "named it", False: "silent"}
+NOT_RUN, EXPIRED = "not run", "†"
+GROUPS: Mapping[str, Sequence[Change]] = {
+    "Mutants": MUTANTS,
+    "Harmless changes": HARMLESS,
+    "Public stacks with a mistake": [stack for stack in PUBLIC_STACKS if isinstance(stack, Mutant)],
+    "Sound public stacks": [stack for stack in PUBLIC_STACKS if isinstance(stack, Harmless)],
+}
+OUTCOMES = {
+    judging.CAUGHT: "caught",
+    judging.REFUSED: "rejected",
+    judging.OTHERWISE: "failed for another reason",
+    judging.NO_VERDICT: "undecided",
+    judging.MISSED: "missed",
+    judging.GREEN: "passed",
+    judging.FALSE_ALARM: "false alarm",
+}
+SUSPECTS = {
+    blame.THE_LINE: "right line",
+    blame.ITS_FILE: "right file",
+    blame.ELSEWHERE: "other file",
+    blame.NOTHING: "none",
+}
 
 
 def write(page: Path, results: Mapping[str, Result]) -> None:
-    """Replaces what stands between the marks; ValueError if the page has lost them."""
-    text = page.read_text(encoding="utf-8")
-    before, begin, rest = text.partition(BEGIN)
+    """Replace the text between the markers. Raise ValueError if a marker is missing."""
+    before, begin, rest = page.read_text(encoding="utf-8").partition(BEGIN)
     _, end, after = rest.partition(END)
     if not begin or not end:
-        raise ValueError(f"{page} has no {BEGIN} … {END} to write the tables between")
-    body = "\n".join(lines(results))
+        raise ValueError(f"{page} needs the markers {BEGIN} and {END} around its results")
+    body = "\n".join([*_format_summary(results), "", *_format_table(results), "", *_format_gaps()])
     page.write_text(f"{before}{BEGIN}\n{body}\n{END}{after}", encoding="utf-8")
 
 
-def lines(results: Mapping[str, Result]) -> list[str]:
-    tables = (_sum(results), _mutants(results), _harmless(results), _public(results), _elsewhere())
-    return [line for table in tables for line in (*table, "")][:-1]
-
-
-def _sum(results: Mapping[str, Result]) -> Iterator[str]:
-    outcomes = Counter(results[m.id].outcome if m.id in results else NOT_RUN for m in MUTANTS)
-    parts = [f"{count} {outcome}" for outcome, count in outcomes.most_common()]
-    seen = sum(bool(results[m.id].preflight) for m in MUTANTS if m.id in results)
-    yield f"{len(MUTANTS)} mutants: {', '.join(parts)}. The preflight named {seen} of them."
-    unseen = [m.id for m in MUTANTS if m.id in results and results[m.id].preflight is False]
-    caught = sum(results[name].outcome == judging.CAUGHT for name in unseen)
-    yield ""
-    yield f"Of {len(unseen)} that no look at the files sees, the gate caught {caught}."
-    yield ""
-    yield f"What the red ones name first: {_blamed(MUTANTS, results)}."
-    old = sum(
-        not is_current(change, results[change.id])
-        for change in (*MUTANTS, *HARMLESS, *PUBLIC_STACKS)
-        if change.id in results
-    )
-    if old:
-        yield ""
-        yield f"{old} results ({OLD}) are older than the reference, their change or a test: `--missing` runs them again."
-
-
-def _mutants(results: Mapping[str, Result]) -> Iterator[str]:
-    yield "| id | line | changed | bites | preflight | gate | seen by | measure, value, budget | names first | s |"
-    yield "|---|---|---|---|---|---|---|---|---|---|"
-    for mutant in MUTANTS:
-        result = results.get(mutant.id)
-        what = f"| {mutant.id} | {mutant.line} | {_cell(mutant.bad)} | {mutant.bites} "
-        if result is None:
-            note = f"; expected: missed, {mutant.missed}" if mutant.missed else ""
-            yield f"{what}| | {NOT_RUN}{_cell(note)} | | | | |"
-            continue
+def _format_summary(results: Mapping[str, Result]) -> Iterator[str]:
+    stored = [change for changes in GROUPS.values() for change in changes if change.id in results]
+    if expired := sum(not is_current(change, results[change.id]) for change in stored):
         yield (
-            f"{what}| {LOOKED[result.preflight]} | {_outcome(mutant, result)} | {result.id} | {_cell(_why(mutant, result))} "
-            f"| {_names_first(mutant, result)} | {result.seconds:.0f} |"
+            f"**Expired results ({EXPIRED}): {expired} of {len(stored)}.** They were measured before the latest change to the "
+            "scenarios or the configurations, and have not been confirmed since.\n"
         )
+    for title, changes in GROUPS.items():
+        outcomes = Counter(OUTCOMES[results[one.id].outcome] if one.id in results else NOT_RUN for one in changes)
+        suspects = Counter(filter(None, (_classify_suspect(one, results.get(one.id)) for one in changes)))
+        located = f" First suspect: {_format_counts(suspects)}." if suspects else ""
+        yield f"- {title} ({len(changes)}): {_format_counts(outcomes)}.{located}"
+    mutants = [results[mutant.id] for mutant in MUTANTS if mutant.id in results]
+    unreported = [result.outcome for result in mutants if result.preflight is False]
+    yield (
+        f"- The preflight reported {sum(bool(result.preflight) for result in mutants)} of the mutants. "
+        f"Of the {len(unreported)} that it did not report, the gate caught {unreported.count(judging.CAUGHT)}."
+    )
 
 
-def _outcome(change: Mutant | Harmless, result: Result) -> str:
-    return result.outcome if is_current(change, result) else f"{result.outcome} {OLD}"
+def _format_counts(counts: Counter[str]) -> str:
+    return ", ".join(f"{count} {name}" for name, count in counts.most_common())
 
 
-def _names_first(mutant: Mutant, result: Result) -> str:
-    """Empty where nothing was red."""
-    locations = [Location(*result.blamed)] if result.blamed else []
-    return first_named(mutant, locations) if result.outcome in (judging.CAUGHT, judging.REFUSED) else ""
+def _format_table(results: Mapping[str, Result]) -> Iterator[str]:
+    yield "| id | RabbitMQ | change | preflight | outcome | scenario | first suspect |"
+    yield "|---|---|---|---|---|---|---|"
+    for title, changes in GROUPS.items():
+        yield f"| **{title}** | | | | | | |"
+        for change in changes:
+            description = (change.bad if isinstance(change, Mutant) else change.what).replace("|", "\\|")
+            cells = ["", NOT_RUN, "", ""]
+            if result := results.get(change.id):
+                outcome = OUTCOMES[result.outcome] + ("" if is_current(change, result) else f" {EXPIRED}")
+                cells = ["reported" if result.preflight else "", outcome, result.id, _classify_suspect(change, result)]
+            yield f"| {' | '.join([change.id, change.line, description, *cells])} |"
 
 
-def _blamed(mutants: Iterable[Mutant], results: Mapping[str, Result]) -> str:
-    found = Counter(_names_first(m, results[m.id]) for m in mutants if m.id in results)
-    return ", ".join(f"{found[what]} {what}" for what in (THE_LINE, ITS_FILE, ELSEWHERE, NOTHING))
+def _classify_suspect(change: Change, result: Result | None) -> str:
+    """Return how close the first suspect line is to the mistake, or "" if no mistake was detected."""
+    if not isinstance(change, Mutant) or result is None or result.outcome not in (judging.CAUGHT, judging.REFUSED):
+        return ""
+    return SUSPECTS[blame.first_named(change, [Location(*result.blamed)] if result.blamed else [])]
 
 
-def _why(mutant: Mutant, result: Result) -> str:
-    if result.outcome == judging.MISSED:
-        return mutant.missed or "nobody knows yet: a hole"
-    return result.line[:SHOWN] or result.preflight_said[:SHOWN]
-
-
-def _harmless(results: Mapping[str, Result]) -> Iterator[str]:
-    yield "| harmless change | gate | asked | note | s |"
-    yield "|---|---|---|---|---|"
-    for change in HARMLESS:
-        result = results.get(change.id)
-        if result is None:
-            yield f"| {change.what} | {NOT_RUN} | | | |"
-        else:
-            asked = " ".join(result.ran)
-            yield f"| {change.what} | {_outcome(change, result)} | {asked} | {_cell(result.line[:SHOWN])} | {result.seconds:.0f} |"
-
-
-def _public(results: Mapping[str, Result]) -> Iterator[str]:
-    wrong = [stack for stack in PUBLIC_STACKS if isinstance(stack, Mutant)]
-    yield f"Public stacks: {len(PUBLIC_STACKS)}, of which {len(wrong)} have a mistake. What the red ones of these name first: {_blamed(wrong, results)}."
-    yield ""
-    yield "| public stack | line | what it has | right is | preflight | gate | what it said | names first | s |"
-    yield "|---|---|---|---|---|---|---|---|---|"
-    for stack in PUBLIC_STACKS:
-        is_wrong = isinstance(stack, Mutant)
-        what = f"| {stack.id} | {stack.line} | {_cell(stack.bad if is_wrong else stack.what)} | {'red' if is_wrong else 'green'} |"
-        result = results.get(stack.id)
-        if result is None:
-            yield f"{what} | {NOT_RUN} | | | |"
-            continue
-        first = _names_first(stack, result) if is_wrong else ""
-        said = _cell(result.line[:SHOWN] or result.preflight_said[:SHOWN])
-        yield f"{what} {LOOKED[result.preflight]} | {_outcome(stack, result)} | {said} | {first} | {result.seconds:.0f} |"
-
-
-def _elsewhere() -> Iterator[str]:
-    yield "| not in the bench | why |"
-    yield "|---|---|"
-    yield from (f"| {ids} | {why} |" for ids, why in NOT_FILES.items())
-
-
-def _cell(text: str) -> str:
-    return text.replace("|", "\\|").replace("\n", " ")
+def _format_gaps() -> Iterator[str]:
+    yield "The gate is expected to miss these mutants:\n"
+    yield from (f"- {mutant.id}: {mutant.missed}." for mutant in MUTANTS if mutant.missed)
+    yield "\nThese mistakes have no mutant:\n"
+    yield from (f"- {reason}." for reason in NOT_FILES.values())

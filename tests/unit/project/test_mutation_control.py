@@ -99,7 +99,7 @@ def test_a_bench_ends_where_the_untouched_reference_is_red(
     *_, last = capsys.readouterr().out.splitlines()
     assert last == "bench: the untouched reference is not green, so nothing that this bench would say can be trusted"
     assert json.loads((tmp_path / "results.json").read_text())[CONTROL.id]["outcome"] == judging.FALSE_ALARM
-    assert f"| {CONTROL.what} | {judging.FALSE_ALARM} † |" in (tmp_path / "README.md").read_text()
+    assert f"| {CONTROL.what} |  | false alarm † | G6 |" in (tmp_path / "README.md").read_text()
 
 
 def test_a_bench_goes_on_behind_a_green_control_and_keeps_it(bench: Any) -> None:

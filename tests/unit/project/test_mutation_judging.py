@@ -86,7 +86,8 @@ def test_the_table_has_a_row_for_every_mutant_and_keeps_what_is_around_it(tmp_pa
     text = page.read_text()
     assert text.startswith("before\n") and text.endswith(f"{table.END}\nafter\n") and "\nold\n" not in text
     assert all(f"| {mutant.id} |" in text for mutant in MUTANTS)
-    assert "1 caught" in text and "Of 1 that no look at the files sees, the gate caught 1." in text
+    assert "1 caught" in text and "Of the 1 that it did not report, the gate caught 1." in text
+    assert "Expired results (†): 1 of 1." in text and IDLE not in text
 
 
 def test_the_table_says_what_red_public_stacks_name_first(tmp_path: Path) -> None:
@@ -120,13 +121,10 @@ def test_the_table_says_what_red_public_stacks_name_first(tmp_path: Path) -> Non
     rows = {
         stack.id: next(row for row in text.splitlines() if row.startswith(f"| {stack.id} |")) for stack in PUBLIC_STACKS
     }
-    assert "name first: 1 the line to blame, 1 another line of its file, 0 another file, 0 no line." in text
-    assert (
-        "| red | named it | caught † |" in rows["nopreempt-weight"]
-        and "| the line to blame |" in rows["nopreempt-weight"]
-    )
-    assert "| green | silent | green † |" in rows["two-vips"]
-    assert f"| green | | {table.NOT_RUN} |" in rows["one-active"]
+    assert "First suspect: 1 right file, 1 right line." in text
+    assert rows["nopreempt-weight"].endswith("| reported | caught † | G7 | right line |")
+    assert "|  | passed † |" in rows["two-vips"]
+    assert f"|  | {table.NOT_RUN} |" in rows["one-active"]
 
 
 def test_a_page_without_its_marks_is_not_written_to(tmp_path: Path) -> None:

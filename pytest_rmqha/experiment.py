@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TypeVar
 
@@ -16,22 +16,24 @@ class Declaration:
 
     seconds: float | None = None
     variant_seconds: Mapping[str, float] = field(default_factory=dict)
+    symptoms: frozenset[str] = frozenset()
 
     def get_seconds(self, variant: str | None) -> float | None:
         return self.variant_seconds.get(variant or "", self.seconds)
 
 
 def experiment(
-    *, seconds: float | None = None, variant_seconds: Mapping[str, float] | None = None
+    *, seconds: float | None = None, variant_seconds: Mapping[str, float] | None = None, symptoms: Iterable[str] = ()
 ) -> Callable[[_Function], _Function]:
-    """Declare the typical duration of an experiment, or of a test that uses none. The decorator is optional.
+    """Describe an experiment, or a test that uses none, for planning. The decorator is optional.
 
     ``seconds`` covers the experiment and all its tests; ``variant_seconds`` overrides it for the named variants. The
-    duration is used to plan, order and shard a run. It is not a time limit.
+    duration is used to plan, order and shard a run. It is not a time limit. ``symptoms`` are the ``Symptom`` values that
+    its tests diagnose: under ``--rmq-config-base`` it runs first if a changed line can cause one of them.
     """
 
     def declare(function: _Function) -> _Function:
-        setattr(function, _ATTRIBUTE, Declaration(seconds, variant_seconds or {}))
+        setattr(function, _ATTRIBUTE, Declaration(seconds, variant_seconds or {}, frozenset(symptoms)))
         return function
 
     return declare

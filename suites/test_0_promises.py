@@ -245,13 +245,13 @@ def test_a_balancers_return_costs_no_outage_of_its_own(observe, blamed):
 
 
 @pytest.mark.rmq_scenario("G1")
-@experiment(seconds=1)
+@experiment(seconds=1, symptoms=[Symptom.IDLE_CLIENT])
 def test_an_idle_client_survives_ninety_seconds(patience, blamed):
     judge(blame(patience.await_verdict(idle_client_survives, SURVIVED), blamed(Symptom.IDLE_CLIENT)))
 
 
 @pytest.mark.rmq_scenario("G2")
-@experiment(seconds=1)
+@experiment(seconds=1, symptoms=[Symptom.SILENT_CLIENT])
 def test_a_client_that_falls_silent_is_noticed(patience, budget, blamed):
     judge(
         blame(

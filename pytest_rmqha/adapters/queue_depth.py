@@ -23,6 +23,10 @@ TIMEOUT = 5.0
 Query = Callable[[BlockingChannel, str], tuple[int, int]]
 
 
+class QueueTimeout(ToolFailed):
+    """The broker did not answer a query for a queue in time."""
+
+
 @dataclass(frozen=True)
 class AmqpEndpoint:
     """The AMQP address of a broker and the credentials for it."""
@@ -47,7 +51,7 @@ class AmqpEndpoint:
         try:
             reply = replies.get(timeout=TIMEOUT)
         except handover.Empty:
-            raise ToolFailed(f"queue {queue} gives no answer at {self.host} within {TIMEOUT:g} s") from None
+            raise QueueTimeout(f"queue {queue} did not respond at {self.host} within {TIMEOUT:g} s") from None
         if isinstance(reply, Exception):
             raise ToolFailed(f"queue {queue} at {self.host}: {type(reply).__name__} {reply}") from reply
         return reply

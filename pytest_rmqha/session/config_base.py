@@ -8,6 +8,7 @@ from dataclasses import asdict, replace
 import pytest
 
 from pytest_rmqha.catalogue import BALANCERS
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.config.diagnosis.suspects import find_symptoms
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
@@ -15,7 +16,7 @@ from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.compare.files import deployed_changes
 from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.session.experiments import ExperimentGroup, words_of
+from pytest_rmqha.session.experiments import ExperimentGroup
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
 from pytest_rmqha.stack import from_settings
@@ -44,7 +45,11 @@ def record_changes(config: pytest.Config) -> list[FileChange]:
 def _truncate(change: FileChange) -> FileChange:
     """Truncate a change for the report: a definitions export can differ in thousands of lines."""
     more = len(change.lines) - MAX_LINES
-    return replace(change, lines=change.lines[:MAX_LINES], note=f"and {more} more lines") if more > 0 else change
+    return (
+        replace(change, lines=change.lines[:MAX_LINES], note=f"and {format_count(more, 'more line')}")
+        if more > 0
+        else change
+    )
 
 
 def _find_changes(settings: Settings, files: Configuration) -> list[FileChange]:
@@ -66,16 +71,16 @@ class Relevance:
         self._symptoms = {
             symptom for change in found for line in change.lines for symptom in find_symptoms(change.name, line[1:])
         }
-        self._chapters = {chapter for change in found for chapter in _chapters(change, files.balancers)}
+        self._chapters = {chapter for change in found for chapter in _find_chapters(change, files.balancers)}
 
     def __call__(self, experiment: ExperimentGroup) -> int:
-        if any(self._symptoms & words_of(item) for item in experiment.items):
+        if self._symptoms & experiment.symptoms:
             return 0
-        turns = {scenario.turn for item in experiment.items for scenario in item.stash[MARKS].scenarios}
-        return 1 if self._chapters & turns else 2
+        chapters = {scenario.turn for item in experiment.items for scenario in item.stash[MARKS].scenarios}
+        return 1 if self._chapters & chapters else 2
 
 
-def _chapters(change: FileChange, balancers: Mapping[str, object]) -> frozenset[int]:
+def _find_chapters(change: FileChange, balancers: Mapping[str, object]) -> frozenset[int]:
     if set(change.members) & balancers.keys():
         return frozenset({BALANCERS})
     return QUEUES if change.name.endswith(".json") else BROKERS

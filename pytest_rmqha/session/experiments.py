@@ -16,7 +16,6 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import get_declaration
 from pytest_rmqha.runs.estimates import Estimate, estimate_without_history
 from pytest_rmqha.session.markers import MARKS
@@ -36,6 +35,7 @@ class ExperimentGroup:
     items: tuple[pytest.Item, ...]
     estimate: Estimate
     faults: tuple[tuple[str, str], ...] = ()
+    symptoms: frozenset[str] = frozenset()
 
     @property
     def ids(self) -> tuple[str, ...]:
@@ -72,7 +72,7 @@ def _build_group(items: list[pytest.Item], keys: tuple[GroupKey, ...]) -> Experi
     sources = [experiment for experiment, _ in experiments] or [
         function for item in items if (function := _get_test_function(item)) is not None
     ]
-    faults = dict.fromkeys(fault for source in sources for fault in find_faults(source))
+    faults = dict.fromkeys((fault.__name__, _summarise(fault)) for source in sources for fault in find_faults(source))
     name = items[0].nodeid
     if experiments:
         first, variant = experiments[0]
@@ -80,7 +80,8 @@ def _build_group(items: list[pytest.Item], keys: tuple[GroupKey, ...]) -> Experi
     marks = items[0].stash[MARKS]
     declared = get_declaration(sources[0]).get_seconds(marks.variant) if sources else None
     estimate = estimate_without_history(declared, marks.profile)
-    return ExperimentGroup(name, tuple(items), estimate, tuple((fault.__name__, _summarise(fault)) for fault in faults))
+    symptoms = frozenset(symptom for source in sources for symptom in get_declaration(source).symptoms)
+    return ExperimentGroup(name, tuple(items), estimate, tuple(faults), symptoms)
 
 
 def find_experiments(item: pytest.Item) -> list[FunctionType]:
@@ -91,14 +92,6 @@ def find_experiments(item: pytest.Item) -> list[FunctionType]:
     given = getattr(getattr(item, "callspec", None), "params", {}).values()
     named = [*_find_reachable(function), *(value for value in given if isinstance(value, FunctionType))]
     return list(dict.fromkeys(experiment for experiment in named if is_experiment(experiment)))
-
-
-def words_of(item: pytest.Item) -> frozenset[str]:
-    """Return the string constants in a test's own code, and the symptoms that it names."""
-    function = _get_test_function(item)
-    codes = list(_walk_code(function.__code__)) if function is not None else []
-    symptoms = [symptom for symptom in Symptom if any(symptom.name in code.co_names for code in codes)]
-    return frozenset((*symptoms, *(text for code in codes for text in code.co_consts if isinstance(text, str))))
 
 
 def find_faults(function: FunctionType) -> list[FunctionType]:

@@ -64,8 +64,8 @@ def watch_for_overload(lease: contextlib.AbstractContextManager[Stage], queues: 
 
 
 def excuse_time_limit(verdict: Verdict, overload: str) -> Verdict:
-    """Make a missed time limit undecided. Checks of safety have no budget, or a budget of zero."""
-    if not overload or verdict.outcome is not Outcome.BROKEN or not verdict.budget:
+    """Make a missed time limit undecided. A check of anything but seconds fails regardless."""
+    if not overload or verdict.outcome is not Outcome.BROKEN or verdict.unit != "s" or not verdict.budget:
         return verdict
     reason = explain_overload(overload, verdict.reason)
     return replace(verdict, outcome=Outcome.UNDECIDED, reason=reason, measured=None, locations=())

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import unquote
 
+from pytest_rmqha.adapters.queue_depth import QueueTimeout
 from pytest_rmqha.errors import PortRefused, ToolFailed
 
 
@@ -72,7 +73,7 @@ class FakeApi:
         except KeyError as error:
             raise ToolFailed(f"no queue {queue}") from error
         if found.get("mute"):
-            raise ToolFailed(f"queue {queue} gives no answer")
+            raise QueueTimeout(f"queue {queue} did not respond")
         return int(found.get("messages_ready", found.get("messages") or 0)), int(found.get("consumers", 0))
 
     def raft_states(self, vhost: str, queue: str) -> Mapping[str, str]:

@@ -18,6 +18,7 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, NoVerdict, ToolFailed
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults import node as node_faults
 from pytest_rmqha.faults import vip as vip_faults
@@ -83,7 +84,7 @@ def the_balancers_no_longer_hear_each_other(stage: Stage) -> TwoHolders:
     return two_balancers_hold_the_vip(stage, short_heartbeat_load(stage), vip_faults.vrrp_dropped)
 
 
-@experiment(seconds=10)
+@experiment(seconds=10, symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS])
 def a_broker_is_frozen(stage: Stage) -> FrozenBroker:
     keeper, *_, victim = stage.cluster.nodes
     if stage.line.metadata_needs_majority:  # freezing the metadata leader affects more than its clients

@@ -33,6 +33,7 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.config.loading.origin import SECONDS
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults import node as node_faults
 from pytest_rmqha.faults.vip import haproxy_killed
@@ -82,7 +83,7 @@ class MonitoringResult:
     waiting: str = ""
 
 
-@experiment(seconds=25)
+@experiment(seconds=25, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.CONNECTIONS_SPREAD, Symptom.MARKED_DOWN])
 def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> MonitoringResult:
     keeper, victim, *_ = stage.cluster.nodes
     workload = load_led_by(stage, keeper)

@@ -20,6 +20,7 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
 from pytest_rmqha.config.keepalived.parser import read
 from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, NoVerdict, ToolFailed
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults import vip as vip_faults
 from pytest_rmqha.faults.fault import Fault
@@ -64,7 +65,7 @@ class Takeovers:
     unseen: str  # why the changes were not counted; empty if they were
 
 
-@experiment(seconds=29)
+@experiment(seconds=29, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.RETURN, Symptom.TAKE_OVER])
 def each_balancer_has_its_turn(stage: Stage) -> Takeovers:
     vip = stage.vip
     watched = _preemption_window(stage)

@@ -16,6 +16,7 @@ from pytest_rmqha.config.haproxy.binds import Listens, listens
 from pytest_rmqha.config.haproxy.parser import split_words
 from pytest_rmqha.config.source.config_file import join_haproxy_configs
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.queues.queue import Queue
@@ -95,7 +96,10 @@ class HealthyStack:
         return tuple(found)
 
 
-@experiment(seconds=6)
+@experiment(
+    seconds=6,
+    symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.CONNECTIONS_SPREAD, Symptom.MARKED_DOWN, Symptom.OPEN_ENDPOINTS],
+)
 def nobody_does_any_harm(stage: Stage) -> HealthyStack:
     workload = stage.workload()
     workload.prepare()

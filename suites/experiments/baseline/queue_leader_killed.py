@@ -18,6 +18,7 @@ from pytest_rmqha import clock
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_list
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, HarnessError, NoVerdict, ToolFailed
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
@@ -69,7 +70,7 @@ class LeaderKills:
     notes: tuple[Note, ...]
 
 
-@experiment(seconds=28)
+@experiment(seconds=28, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.SESSIONS, Symptom.SYNCHRONISED])
 def the_home_of_queues_like_theirs_is_killed(stage: Stage) -> LeaderKills:
     with user_queues(stage) as found:
         plan = make_plan(read_inventory(stage, found.queues), stage.lossy_queues)

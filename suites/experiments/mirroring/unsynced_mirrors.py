@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
 from experiments.probes.logs import lines_since
-from experiments.probes.unreplicated_queues import ACCEPTED
+from experiments.probes.unreplicated_queues import ACCEPTED, describe_failure
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
@@ -114,7 +114,7 @@ def _probe_queue(cluster: Cluster, queue: str, victim: Node) -> str:
     try:
         cluster.any_answering(excluded=(victim,)).api.counts(cluster.vhost, queue)
     except (ToolFailed, KeyError) as error:
-        return str(error)
+        return describe_failure(error)
     return ACCEPTED
 
 

@@ -19,6 +19,7 @@ from experiments.workloads.placement import place_publishers
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
@@ -61,7 +62,7 @@ class LeaderKilled:
     ordinary: DefaultPublisherResult
 
 
-@experiment(seconds=34)
+@experiment(seconds=34, symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS])
 def the_leaders_node_is_killed(stage: Stage) -> LeaderKilled:
     keeper, victim, *_ = stage.cluster.nodes
     cluster = stage.cluster

@@ -13,6 +13,7 @@ from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.expectations import PartitionOutcome, expect_partial_partition
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.network import isolated, pair_cut
 from pytest_rmqha.lease import Stage
@@ -99,14 +100,14 @@ def a_broker_is_cut_off_silently(stage: Stage) -> Isolation:
     return Isolation(workload.history, paused_after, answered, attempted, confirmed, tick_time)
 
 
-@experiment(seconds=15)
+@experiment(seconds=15, symptoms=[Symptom.PARTITION])
 def the_link_of_a_pair_is_cut(stage: Stage) -> PartialPartition:
     """Load only a quorum queue: on RabbitMQ 3.x this cut can lose mirrored messages under any configuration."""
     stage.judges_classic_queues = not stage.line.has_mirrors  # the same race can stop an idle, empty mirrored queue
     return _cut_a_pair(stage, stage.workload(stage.quorum("quorum.load", home=stage.cluster.nodes[0])))
 
 
-@experiment(seconds=15)
+@experiment(seconds=15, symptoms=[Symptom.PARTITION])
 def the_link_between_two_mirrors_is_cut(stage: Stage) -> PartialPartition:
     return _cut_a_pair(stage, load_led_by(stage, stage.cluster.nodes[0]))
 

@@ -14,6 +14,7 @@ from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, HarnessError
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import isolated, one_way_cut, slowed
@@ -83,7 +84,7 @@ class OneWayCut:
     served_again_after: float  # seconds after the heal
 
 
-@experiment(seconds=25)
+@experiment(seconds=25, symptoms=[Symptom.PARTITION])
 def what_one_broker_says_to_another_is_swallowed(stage: Stage) -> OneWayCut:
     sender, receiver, third, *_ = stage.cluster.nodes
     workload = load_led_by(stage, third)
@@ -131,7 +132,7 @@ class SlowLinks:
     elections: int  # Raft terms that passed on the loaded quorum queue
 
 
-@experiment(seconds=23)
+@experiment(seconds=23, symptoms=[Symptom.PARTITION])
 def every_link_gets_200_ms_of_latency(stage: Stage) -> SlowLinks:
     home, *_ = stage.cluster.nodes
     queues = (stage.replicated("ha.load", home=home), stage.quorum("quorum.load", home=home))

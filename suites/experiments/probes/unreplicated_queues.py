@@ -11,6 +11,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
+from pytest_rmqha.adapters.queue_depth import QueueTimeout
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.lease import Stage
@@ -24,9 +25,12 @@ STREAMS = ("durable.persistent", *VANISHING, "nondurable.redeclared")
 ACCEPTED = "accepted"
 BROKER_REFUSAL = re.compile(r"\(4\d\d[,)]")
 UNAVAILABLE = re.compile(r"NOT_FOUND.*(down or inaccessible|process is stopped by supervisor)", re.DOTALL)
-SILENCE = re.compile(r"gives no answer|ReadTimeout")
-"""From 3.11 on, a query for a queue whose node is down gets no timely answer (docs/known-behaviour.md)."""
+HTTP_TIMEOUT = "ReadTimeout"  # the HTTP library's exception, as the management adapter quotes it
 API_TIMEOUT = 5.0
+
+
+class Silence(str):
+    """The response to a query that timed out, as from 3.11 on for a queue whose node is down (docs/known-behaviour.md)."""
 
 
 @dataclass(frozen=True)
@@ -129,14 +133,20 @@ def _capture_response(ask: Callable[[], object]) -> str:
     try:
         ask()
     except ToolFailed as error:
-        return str(error)
+        return describe_failure(error)
     except KeyError as missing:
         return "NOT_FOUND: " + " ".join(missing.__notes__)
     return ACCEPTED
 
 
+def describe_failure(error: Exception) -> str:
+    return Silence(error) if isinstance(error, QueueTimeout) else str(error)
+
+
 def is_out_of_reach(answer: str, *, may_be_silent: bool) -> bool:
-    return bool(UNAVAILABLE.search(answer) or (may_be_silent and SILENCE.search(answer)))
+    return bool(
+        UNAVAILABLE.search(answer) or (may_be_silent and (isinstance(answer, Silence) or HTTP_TIMEOUT in answer))
+    )
 
 
 def try_declare(workload: Workload, queue: str, *, durable: bool = True, passive: bool = False) -> str:

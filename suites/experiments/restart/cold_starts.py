@@ -16,6 +16,7 @@ from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.cluster import killed_whole, start_in_order, stopped_at_once
 from pytest_rmqha.faults.fault import Fault
@@ -51,7 +52,7 @@ class OneAlone:
     healthy_after: float
 
 
-@experiment(seconds=27)
+@experiment(seconds=27, symptoms=[Symptom.FORMED])
 def everything_stops_and_starts_at_once(stage: Stage) -> ColdStart:
     cluster = stage.cluster
     first, allows_non_durable = cluster.nodes[0], stage.line.allows_transient_queues
@@ -81,7 +82,7 @@ def everything_stops_and_starts_at_once(stage: Stage) -> ColdStart:
     return ColdStart(workload.history, healthy_after, durable, states, arrived, before, after, allows_non_durable)
 
 
-@experiment(seconds=27)
+@experiment(seconds=27, symptoms=[Symptom.FORMED])
 def everything_is_killed_and_one_starts_alone(stage: Stage) -> OneAlone:
     first, *others = stage.cluster.nodes
     workload = load_led_by(stage, others[0])

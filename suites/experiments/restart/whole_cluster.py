@@ -21,6 +21,7 @@ from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError, ToolFailed
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.cluster import killed_whole, start_in_order, stopped_whole
 from pytest_rmqha.faults.fault import Fault
@@ -50,7 +51,7 @@ class ClusterRestart:
     brokers: int = 3  # how many of the names are from brokers
 
 
-@experiment(seconds=41)
+@experiment(seconds=41, symptoms=[Symptom.FORMED])
 def the_last_stopped_starts_first(stage: Stage) -> ClusterRestart:
     """Restart in the documented order. If metadata needs a majority, start the others without waiting for the first."""
     cluster = stage.cluster
@@ -121,7 +122,7 @@ def _cluster_renamed(cluster: Cluster, name: str) -> Iterator[None]:
     rename(original)
 
 
-@experiment(seconds=44)
+@experiment(seconds=44, symptoms=[Symptom.FORMED])
 def the_first_stopped_starts_and_the_last_one_joins_in_time(stage: Stage) -> ClusterRestart:
     first, *others = stage.cluster.nodes
     waits: list[PeerWait] = []
@@ -143,7 +144,7 @@ def the_first_stopped_starts_and_the_last_one_joins_in_time(stage: Stage) -> Clu
     return ClusterRestart(workload.history, left, expected, healthy_after, peer_wait=waits[0])
 
 
-@experiment(seconds=21)
+@experiment(seconds=21, symptoms=[Symptom.FORMED])
 def everything_is_killed_at_once(stage: Stage) -> ClusterRestart:
     workload, expected, left, healthy_after = restart_under_load(
         stage, killed_whole(stage.cluster), transient=TRANSIENT, sudden=True

@@ -18,6 +18,7 @@ from pytest_rmqha import clock
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.cluster import start_in_order, stopped_whole
 from pytest_rmqha.lease import Stage
@@ -89,7 +90,7 @@ def the_first_stopped_starts_alone_and_gives_up(stage: Stage) -> WrongOrderResta
     return WrongOrderRestart(workload.history, seen[0], left, expected)
 
 
-@experiment(seconds=145)
+@experiment(seconds=145, symptoms=[Symptom.FORMED])
 def each_start_is_waited_for_in_the_order_of_the_stop(stage: Stage) -> SequentialRestart:
     a, b, c = stage.cluster.nodes
     waits: list[PeerWait] = []

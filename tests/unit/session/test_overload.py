@@ -36,8 +36,17 @@ def test_a_timeout_is_blamed_on_the_machine_only_if_many_queues_saturated_it(mon
     assert ("too slow" in str(raised.value)) == ("rabbitmq.conf" not in str(raised.value)) == (error is NoVerdict)
 
 
-@pytest.mark.parametrize(("budget", "outcome"), [(15, Outcome.UNDECIDED), (0, Outcome.BROKEN), (None, Outcome.BROKEN)])
-def test_only_time_limits_are_excused(budget, outcome):
-    verdict = Verdict(Outcome.BROKEN, "check", "too much", (), 20, budget)
+@pytest.mark.parametrize(
+    ("budget", "unit", "outcome"),
+    [
+        (15, "s", Outcome.UNDECIDED),
+        (15, "messages", Outcome.BROKEN),
+        (15, "", Outcome.BROKEN),
+        (0, "s", Outcome.BROKEN),
+        (None, "s", Outcome.BROKEN),
+    ],
+)
+def test_only_time_limits_are_excused(budget, unit, outcome):
+    verdict = Verdict(Outcome.BROKEN, "check", "too much", (), 20, budget, unit=unit)
 
     assert overload.excuse_time_limit(verdict, "too slow").outcome is outcome

@@ -8,7 +8,9 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.adapters.queue_depth import QueueTimeout
 from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.expectations import Line
 from pytest_rmqha.node import read_partition_strategy
 from pytest_rmqha.workload.history import Connect, Gap, History
@@ -51,20 +53,21 @@ def test_an_expectation_excuses_nothing(suite: Any, version: str) -> None:
     [
         (REFUSED, False, True),
         (REFUSED, True, True),
-        ("queue plain gives no answer at 198.18.40.40 within 5 s", True, True),
+        (QueueTimeout("no response"), True, True),
+        (ToolFailed("no response"), True, False),
         ("PUT http://198.18.40.40:15672/api/queues/v/plain: ReadTimeout", True, True),
-        ("queue plain gives no answer at 198.18.40.40 within 5 s", False, False),
+        (QueueTimeout("no response"), False, False),
         ("accepted", True, False),
         ("(406, 'PRECONDITION_FAILED - inequivalent arg')", True, False),
     ],
 )
 def test_only_a_refusal_by_name_or_an_allowed_silence_is_out_of_reach(
-    suite: Any, answer: str, may_be_silent: bool, out_of_reach: bool
+    suite: Any, answer: str | Exception, may_be_silent: bool, out_of_reach: bool
 ) -> None:
-    assert (
-        suite("experiments.probes.unreplicated_queues").is_out_of_reach(answer, may_be_silent=may_be_silent)
-        is out_of_reach
-    )
+    probe = suite("experiments.probes.unreplicated_queues")
+    response = probe.describe_failure(answer) if isinstance(answer, Exception) else answer
+
+    assert probe.is_out_of_reach(response, may_be_silent=may_be_silent) is out_of_reach
 
 
 @pytest.mark.parametrize(

@@ -1,12 +1,15 @@
-"""Short names for the scenarios: what the plugin calls ``rmq_x`` is ``x`` here."""
+"""Short names for the plugin's fixtures: ``rmq_x`` is available to the scenarios as ``x``."""
 
 import functools
 from collections.abc import Callable
 from typing import Any
 
+import limits
 import pytest
 
 from pytest_rmqha.session.notes import add_notes
+
+blamed = limits.blamed
 
 
 @pytest.fixture
@@ -21,7 +24,7 @@ def stage(rmq_stage: Any) -> Any:
 
 @pytest.fixture
 def line(rmq_stack: Any) -> Any:
-    """What is true of the RabbitMQ line under test."""
+    """Provide the capabilities of the RabbitMQ release series under test."""
     return rmq_stack.line
 
 
@@ -32,5 +35,5 @@ def budget(rmq_budget: Any) -> Any:
 
 @pytest.fixture
 def note(request: pytest.FixtureRequest) -> Callable[..., None]:
-    """``note(Note(...), ...)`` puts assumptions and gaps of this test into the summary and the sign-off document."""
+    """Provide ``note(Note(...), ...)``, which adds assumptions and gaps to the summary and the sign-off document."""
     return functools.partial(add_notes, request.node)

@@ -6,7 +6,7 @@ import functools
 import math
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 import pytest
 
@@ -25,9 +25,18 @@ class Blamed(Protocol):
     def __call__(self, symptom: Symptom, /, host: str | Iterable[str] | None = None) -> Diagnosis | None: ...
 
 
+class Count(NamedTuple):
+    """A count and its limit, which are stored with a verdict but do not decide it."""
+
+    value: int
+    unit: str
+    limit: int = 0
+    is_minimum: bool = False
+
+
 @pytest.fixture
 def blamed(rmq_stack: Any) -> Blamed:
-    """Provide ``blamed(symptom)``, which finds the suspect lines. A test module imports it with ``blamed = limits.blamed``.
+    """Provide ``blamed(symptom)``, which finds the suspect lines.
 
     ``host`` is the service that misbehaved, or several. The diagnosis then quotes that host's log or check result, shows where its
     files differ from its partner's, and leaves the partner's files out.
@@ -44,57 +53,72 @@ def blamed(rmq_stack: Any) -> Blamed:
     return diagnose
 
 
-def kept(name: str, holds: object, reason: str, diagnosis: Diagnosis | None = None) -> Verdict:
-    """Return HELD, or BROKEN with the diagnosis. ``reason`` states what was found and what was expected, in either case."""
-    return blame(observed(name, bool(holds), reason), diagnosis)
+def check(
+    name: str, holds: object, reason: str, diagnosis: Diagnosis | None = None, count: Count | None = None
+) -> Verdict:
+    """Return a verdict that passes if ``holds``. ``reason`` states what was observed and what is required, in either case."""
+    verdict = blame(observed(name, bool(holds), reason), diagnosis)
+    if count is None:
+        return verdict
+    return replace(verdict, measured=count.value, budget=count.limit, unit=count.unit, is_minimum=count.is_minimum)
 
 
-def within(name: str, value: float, budget: Budget | float, what: str, diagnosis: Diagnosis | None = None) -> Verdict:
-    """Check that ``value`` seconds (infinite for never) are below the budget. ``what`` is a clause such as "the VIP moved"."""
+def check_time(
+    name: str,
+    value: float,
+    budget: Budget | float,
+    subject: str,
+    action: str,
+    diagnosis: Diagnosis | None = None,
+    detail: str = "",
+) -> Verdict:
+    """Check that ``subject`` ("the VIP") took less than the limit to ``action`` ("fail over"). Infinity means never."""
     limit, metric = (budget.seconds, budget.measure) if isinstance(budget, Budget) else (budget, "")
-    found = f"{what} after {value:.1f} s" if math.isfinite(value) else f"timed out waiting until {what}"
-    verdict = kept(name, value < limit, f"{found}, budget {limit:g} s", diagnosis)
+    reason = f"{subject} did not {action} within {limit:g} s"
+    if math.isfinite(value):
+        reason = f"{subject} took {value:.1f} s to {action} (limit {limit:g} s)"
+    verdict = check(name, value < limit, f"{reason}; {detail}" if detail else reason, diagnosis)
     return replace(verdict, measured=round(value, 3), budget=limit, measure=metric, unit="s")
 
 
-def timed(verdict: Verdict, limit: Budget) -> Verdict:
+def mark_time_limit(verdict: Verdict, limit: Budget) -> Verdict:
     """Mark a verdict as one on a time limit, which an overloaded machine cannot judge."""
     return replace(verdict, budget=limit.seconds, unit="s")
 
 
 def blame(verdict: Verdict, diagnosis: Diagnosis | None) -> Verdict:
-    """Attach the diagnosis if the verdict is BROKEN."""
+    """Attach the diagnosis if the check failed."""
     if diagnosis is None or verdict.outcome is not Outcome.BROKEN:
         return verdict
     return replace(verdict, locations=diagnosis.locations, findings=diagnosis.findings)
 
 
-def traced(checker: Checker, blamed: Blamed, symptom: Symptom) -> Checker:
-    """Wrap a checker so that its BROKEN verdicts carry the suspect lines for ``symptom``."""
+def attach_diagnosis(checker: Checker, blamed: Blamed, symptom: Symptom) -> Checker:
+    """Wrap a checker so that its failures carry the suspect lines for ``symptom``."""
     diagnosis = blamed(symptom)
 
     @functools.wraps(checker)
-    def check(history: History) -> Verdict:
+    def run(history: History) -> Verdict:
         return blame(checker(history), diagnosis)
 
-    return check
+    return run
 
 
-def costing(checker: Checker, tick_time: float) -> Checker:
+def report_tick_time_cost(checker: Checker, tick_time: float) -> Checker:
     """Wrap a checker of publishing stalls in a silent partition so that it reports the cost of a long tick time."""
 
     @functools.wraps(checker)
-    def check(history: History) -> Verdict:
+    def run(history: History) -> Verdict:
         verdict = checker(history)
-        return at_a_cost(verdict, describe_tick_time_cost(verdict.measured or 0.0, tick_time))
+        return add_cost(verdict, describe_tick_time_cost(verdict.measured or 0.0, tick_time))
 
-    return check
+    return run
 
 
-def at_a_cost(verdict: Verdict, cost: str) -> Verdict:
+def add_cost(verdict: Verdict, cost: str) -> Verdict:
     """Add the cost of a setting, if there is one, whatever the outcome."""
     return replace(verdict, reason=f"{verdict.reason}; {cost}", cost=cost) if cost else verdict
 
 
-def no_diagnosis(_symptom: Symptom, host: str | Iterable[str] | None = None) -> None:
+def skip_diagnosis(_symptom: Symptom, host: str | Iterable[str] | None = None) -> None:
     """Replace ``blamed`` where no diagnosis is wanted."""

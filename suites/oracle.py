@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 import pytest
-from limits import Blamed, costing, no_diagnosis, traced
+from limits import Blamed, attach_diagnosis, report_tick_time_cost, skip_diagnosis
 
 from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.checkers.availability import (
@@ -12,6 +14,8 @@ from pytest_rmqha.checkers.availability import (
     quiet_clients_are_served_within,
 )
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
+from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import Checker
 from pytest_rmqha.errors import NoVerdict
@@ -19,7 +23,7 @@ from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.waiting import Budget
 from pytest_rmqha.workload.history import Stream
 
-BOOTED_AGAIN = pytest.mark.rmq_allows_log(
+ALLOW_FAILED_BOOT = pytest.mark.rmq_allows_log(
     r"(the broker ended with 1 by itself|Crash dump is being written).*"
     r"\(boot failed: (incompatible_feature_flags|mnesia_check), time 1\)",
     reason="a broker that boots at the same moment as its peers can fail once in this way; its service manager restarts it",
@@ -28,10 +32,10 @@ BOOTED_AGAIN = pytest.mark.rmq_allows_log(
 UNIVERSAL: tuple[Checker, ...] = (nothing_confirmed_is_lost, nothing_comes_from_nowhere, repeats_say_so, order_is_kept)
 
 
-def universal(
+def build_checkers(
     budget: Budgets,
     situation: str,
-    blamed: Blamed = no_diagnosis,
+    blamed: Blamed = skip_diagnosis,
     *,
     prober: bool = True,
     stall: Budget | None = None,
@@ -39,33 +43,39 @@ def universal(
 ) -> tuple[Checker, ...]:
     """Return the safety checkers, and limits on the longest gaps between confirms, deliveries and connections.
 
-    ``prober`` says whether the workload had a prober. ``stall`` overrides the publishers' budget where the scenario itself prolongs
+    ``prober`` says whether the workload had a prober. ``stall`` overrides the publishers' limit where the scenario itself prolongs
     the outage. ``tick_time`` is the brokers' ``net_ticktime``, where it determined the length of the outage.
     """
     stall = stall or budget.of(situation, "publishing")
     delivery = budget.following(situation, "delivery", stall)
     connecting = budget.following(situation, "connecting", stall)
-    publishing = costing(publishing_stalls_for_at_most(stall), tick_time)
+    publishing = report_tick_time_cost(publishing_stalls_for_at_most(stall), tick_time)
     stalls = (publishing, delivery_stalls_for_at_most(delivery))
     connects = (quiet_clients_are_served_within(connecting),) if prober else ()
-    return (*keeping(blamed), *(traced(checker, blamed, Symptom.STALL) for checker in (*stalls, *connects)))
+    return (
+        *build_safety_checkers(blamed),
+        *(attach_diagnosis(checker, blamed, Symptom.STALL) for checker in (*stalls, *connects)),
+    )
 
 
-def keeping(blamed: Blamed = no_diagnosis) -> tuple[Checker, ...]:
+def build_safety_checkers(blamed: Blamed = skip_diagnosis) -> tuple[Checker, ...]:
     """Return only the safety checkers, for a workload that is allowed to stall."""
-    return (traced(nothing_confirmed_is_lost, blamed, Symptom.LOSS), *UNIVERSAL[1:])
+    return (attach_diagnosis(nothing_confirmed_is_lost, blamed, Symptom.LOSS), *UNIVERSAL[1:])
 
 
-def lost_of(stream: Stream) -> int:
+def count_lost(stream: Stream) -> int:
     """Count the lost confirmed messages. Raise NoVerdict if they may be in a queue that was not drained."""
     if unseen := stream.unseen.count():
-        raise NoVerdict(
-            f"{unseen} confirmed messages of {stream.name} did not arrive, and {stream.queue} could not be drained"
-        )
+        missing = format_count(unseen, "confirmed message")
+        raise NoVerdict(f"{missing} of {stream.name} did not arrive, and {stream.queue} could not be drained")
     return stream.lost.count()
 
 
-def tried(condition: object, why: str) -> None:
+def require(condition: object, reason: str) -> None:
     """Raise NoVerdict unless a precondition of the scenario holds."""
     if not condition:
-        raise NoVerdict(f"precondition not met: {why}")
+        raise NoVerdict(f"precondition not met: {reason}")
+
+
+def require_confirmed(confirmed: Mapping[str, int], sent: int) -> None:
+    require(set(confirmed.values()) == {sent}, f"expected {sent} confirms per queue, got {format_names(confirmed)}")

@@ -8,7 +8,7 @@ from typing import Any
 
 from experiments.baseline.queue_leader_killed import LED_WITHIN, SYNCED_WITHIN, Round
 from experiments.workloads.queue_load import Messages
-from limits import kept, timed
+from limits import check, mark_time_limit
 
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.checkers.notes import format_count, format_list
@@ -30,65 +30,69 @@ SHOWN = 3
 class QueueChecks:
     stack: Any
 
-    def replicas(self, queues: Sequence[Queue], brokers: int) -> Verdict:
+    def check_replicas(self, queues: Sequence[Queue], brokers: int) -> Verdict:
         short = [queue for queue in queues if len(queue.replicas.in_sync) < queue.replicas_required(brokers)]
         found = [
             f"{queue.type} {queue} has {format_count(len(queue.replicas.in_sync), 'synchronised replica')}, "
-            f"at least {queue.replicas_required(brokers)} are required"
+            f"but requires at least {queue.replicas_required(brokers)}"
             for queue in short
         ]
         text = format_list(found, SHOWN, "; ") or f"{format_count(len(queues), 'durable queue')} with enough replicas"
-        return kept("each_queue_has_its_replicas", not short, text, self.replication_lines(short))
+        return check("each_queue_has_its_replicas", not short, text, self.diagnose_replication(short))
 
-    def leaders(self, seen: Round) -> Verdict:
+    def check_leaders(self, seen: Round) -> Verdict:
         limit = with_grace(LED_WITHIN)
         if seen.leaderless:
             text = f"{format_list(seen.leaderless)} had no leader within {limit} after {seen.victim} was killed"
         else:
             slowest = max(after or 0.0 for after in seen.led_after.values())
             text = (
-                f"{format_count(len(seen.led_after), 'queue')} had a new leader after {slowest:.1f} s, budget {limit}"
+                f"{format_count(len(seen.led_after), 'queue')} had a new leader after {slowest:.1f} s (limit {limit})"
             )
-        diagnosis = self.replication_lines(seen.leaderless)
-        return timed(kept("each_queue_outlives_its_home", not seen.leaderless, text, diagnosis), limit)
+        diagnosis = self.diagnose_replication(seen.leaderless)
+        return mark_time_limit(check("each_queue_outlives_its_home", not seen.leaderless, text, diagnosis), limit)
 
-    def synchronised(self, seen: Round, diagnosis: Diagnosis | None) -> Verdict:
+    def check_synchronised(self, seen: Round, diagnosis: Diagnosis | None) -> Verdict:
         late = format_list([f"{queue} {state}" for queue, state in seen.behind.items()], SHOWN, "; ")
-        text = f"{late or 'every replica was synchronised within'} {SYNCED_WITHIN} after {seen.victim} returned"
-        return timed(kept("in_sync_after_the_return", not late, text, diagnosis), SYNCED_WITHIN)
+        when = f"{SYNCED_WITHIN} after {seen.victim} returned"
+        text = f"not synchronised {when}: {late}" if late else f"every replica was synchronised at most {when}"
+        return mark_time_limit(check("in_sync_after_the_return", not late, text, diagnosis), SYNCED_WITHIN)
 
-    def live_messages(self, seen: Round) -> Verdict:
+    def check_live_messages(self, seen: Round) -> Verdict:
         streams = [(one, one.live) for one in seen.messages if one.live]
-        return self._loss(seen.history, streams, f"when {seen.victim} was killed")
+        return self._check_loss(seen.history, streams, f"when {seen.victim} was killed")
 
-    def backlog(self, rounds: Sequence[Round]) -> Verdict:
+    def check_backlog(self, rounds: Sequence[Round]) -> Verdict:
         streams = [(one, one.backlog) for seen in rounds for one in seen.messages if one.backlog]
         when = f"when consumers disconnected for {ABSENCE:g} s"
-        verdict = self._loss(History(tuple(stream for _, stream in streams)), streams, when)
+        verdict = self._check_loss(History(tuple(stream for _, stream in streams)), streams, when)
         unfilled = [one.target.queue for seen in rounds for one in seen.messages if not one.backlog]
         if unfilled and verdict.outcome is not Outcome.BROKEN:
             reason = f"no backlog was published to {format_list(unfilled)}, because publishers were not served (G4, G5)"
             verdict = Verdict(Outcome.UNDECIDED, verdict.checker, reason)
         return replace(verdict, checker="confirmed_messages_wait")
 
-    def timers(self, targets: Sequence[Target], absence: float, situation: str) -> Verdict:
+    def check_timers(self, targets: Sequence[Target], absence: float, situation: str) -> Verdict:
         """Compare the timers that are too long to wait for with the longest time that consumers may be away."""
-        brief = [target for target in targets if ABSENCE <= target.retention(absence) < absence]
+        expiring = [target for target in targets if ABSENCE <= target.retention(absence) < absence]
         found = [
-            f"{one.queue} is deleted after {one.retention(absence):g} s without consumers, and dead-letters nothing then"
+            f"{one.queue} is deleted after {one.retention(absence):g} s without consumers, without dead-lettering"
             if one.retention(absence) == one.queue.limit("expires") / 1000
             else f"messages of {one.queue} expire after {one.retention(absence):g} s, and no dead-letter queue keeps them"
-            for one in brief
+            for one in expiring
         ]
         text = (
             f"{format_list(found, SHOWN, '; ')}. {IF_INTENDED}" if found else "no message or queue expires in that time"
         )
         text = f"consumers may be away for {absence:g} s ({situation.replace('_', ' ')}): {text}"
-        return kept(
-            "confirmed_messages_wait_for_the_longest_outage", not brief, text, Diagnosis(self._limits(brief, absence))
+        return check(
+            "confirmed_messages_wait_for_the_longest_outage",
+            not expiring,
+            text,
+            Diagnosis(self._locate_limits(expiring, absence)),
         )
 
-    def replication_lines(self, queues: Sequence[Queue]) -> Diagnosis | None:
+    def diagnose_replication(self, queues: Sequence[Queue]) -> Diagnosis | None:
         if not queues:
             return None
         is_unmirrored = queues[0].type == "classic" and "ha-mode" not in queues[0].effective_policy
@@ -99,7 +103,7 @@ class QueueChecks:
         ]
         return Diagnosis((*self.stack.suspects([Symptom.POLICY if is_unmirrored else Symptom.REPLICAS]), *declarations))
 
-    def _loss(self, history: History, streams: Sequence[tuple[Messages, Stream]], when: str) -> Verdict:
+    def _check_loss(self, history: History, streams: Sequence[tuple[Messages, Stream]], when: str) -> Verdict:
         verdict = nothing_confirmed_is_lost(history)
         if verdict.outcome is not Outcome.BROKEN:
             silent = [one.target.queue for one, stream in streams if not stream.confirmed.count()]
@@ -113,19 +117,19 @@ class QueueChecks:
         confirmed = sum(stream.confirmed.count() for stream in history.streams)
         reason = f"{verdict.measured} of {confirmed} confirmed messages were lost {when}"
         reason += f": {format_list(where)}" if where else ""
-        if locations := self._limits([one.target for one, _ in losing], LONG_TIMER):
+        if locations := self._locate_limits([one.target for one, _ in losing], LONG_TIMER):
             return replace(verdict, reason=f"{reason}. {IF_INTENDED}", locations=locations)
         declarations = [line for one, _ in losing[:SHOWN] for line in self._locate(one.target.queue, ["name"])]
         locations = (*self.stack.suspects([Symptom.LOSS, Symptom.DROPPED]), *declarations)
         return replace(verdict, reason=reason, locations=locations)
 
-    def _limits(self, targets: Sequence[Target], absence: float) -> tuple[Location, ...]:
+    def _locate_limits(self, targets: Sequence[Target], absence: float) -> tuple[Location, ...]:
         found = []
         for target in targets[:SHOWN]:
             for queue in (target.queue, *target.dead_letter_queues):
                 found += self._locate(queue, limits_in_reach(queue, absence), fix=RELAX_LIMIT)
             if not target.dead_letter_queues:
-                why = f'leads to no durable queue for a message published with the key "{target.route.key}"'
+                why = f'does not route the key "{target.route.key}" to a durable queue'
                 found += self._locate(target.queue, ["dead-letter-exchange"], why, "Bind a durable queue to it.")
         return tuple(dict.fromkeys(found))
 

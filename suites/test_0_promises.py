@@ -1,4 +1,4 @@
-"""Promises on any configuration: what the catalogue's faults do not ask, judged by budgets that no setting changes."""
+"""Promises that apply to any configuration. Their limits do not depend on its settings."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 
-import limits
 import pytest
 from experiments.baseline import declared_resources
 from experiments.baseline.balancer_failover import each_balancer_has_its_turn
@@ -19,8 +18,8 @@ from experiments.baseline.queue_leader_killed import (
     SERVED_WITHIN,
     the_home_of_queues_like_theirs_is_killed,
 )
-from limits import blame, kept, timed, within
-from oracle import tried, universal
+from limits import Count, blame, check, check_time, mark_time_limit
+from oracle import build_checkers, require
 from queue_checks import QueueChecks
 
 from pytest_rmqha.checkers.notes import ASSUMPTION, Note, format_count, format_list
@@ -37,14 +36,13 @@ from pytest_rmqha.waiting import seconds, with_grace
 
 pytestmark = pytest.mark.rmq_requires("two_nodes", "vip", "two_balancers")
 
-blamed = limits.blamed
 SURVIVED = seconds(90)
 BUSIEST_SHARE = 67
 
 
 @pytest.fixture(scope="session")
-def patience(request: pytest.FixtureRequest, rmq_stack: Any) -> Iterator[IdleClients]:
-    """Idle and silent clients, opened with the first promise and looked at with the last."""
+def idle_clients(request: pytest.FixtureRequest, rmq_stack: Any) -> Iterator[IdleClients]:
+    """Provide idle and silent clients, which connect during the first scenario and are checked in the last."""
     clients = IdleClients(rmq_stack, silent_for=seconds(objectives_of(request.config)(SILENT_CLIENT, "noticed")))
     clients.begin()
     yield clients
@@ -58,20 +56,18 @@ def queues(rmq_stack: Any) -> QueueChecks:
 
 
 @pytest.fixture
-def whole(request: pytest.FixtureRequest, rmq_stack: Any, note: Any) -> declared_resources.DeclaredResources:
-    tried(not rmq_stack.worn, "the stack was left not whole by an earlier scenario, whose verdict that is")
+def resources(request: pytest.FixtureRequest, rmq_stack: Any, note: Any) -> declared_resources.DeclaredResources:
+    require(not rmq_stack.worn, "an earlier scenario left the stack unhealthy; see its result")
     seen = declared_resources.inspect_resources(rmq_stack, request.config.stash[AGREEMENT].lossy_queues)
     if not seen.declares_users and not seen.permitted_users:
-        note(
-            Note(ASSUMPTION, "the configuration declares no user for applications, so one is assumed to be added later")
-        )
+        note(Note(ASSUMPTION, "the configuration declares no application user; one is assumed to be added later"))
     return seen
 
 
 @pytest.mark.rmq_scenario("G10")
 @experiment(seconds=1)
-def test_everything_that_the_files_declare_is_on_every_node(whole, patience, blamed):
-    everything_is_whole(whole, blamed)
+def test_everything_that_the_files_declare_is_on_every_node(resources, idle_clients, blamed):
+    judge_resources(resources, blamed)
 
 
 @pytest.mark.rmq_scenario("G3")
@@ -79,8 +75,8 @@ def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(observe, queues
     seen = observe(nobody_does_any_harm)
 
     note(*seen.notes)
-    tried(seen.queues, "lossy_queues in the agreement matches every queue")
-    judge(queues.replicas(seen.queues, seen.brokers))
+    require(seen.queues, "lossy_queues in the agreement matches every queue")
+    judge(queues.check_replicas(seen.queues, seen.brokers))
 
 
 @pytest.mark.rmq_scenario("G6")
@@ -88,59 +84,35 @@ def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(observe, queues
 def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(observe, blamed):
     seen = observe(nobody_does_any_harm)
 
-    tried(seen.direct, "a broker could not be reached past the balancers either")
+    require(seen.direct, "a broker could not be reached directly, so the balancers cannot be judged")
     is_served = seen.served == CONNECTIONS
-    said = f"{seen.served} of {CONNECTIONS} connections were opened, all are needed"
-    judge(
-        kept(
-            "connections_through_the_vip",
-            is_served,
-            said,
-            None if is_served else blamed(Symptom.CONNECTIONS_SERVED, seen.holders),
-        )
-    )
-    if seen.waiting:  # backups: whether they take over is asked by G5, which kills the one that serves
-        ready = f"{', '.join(seen.waiting)} wait as backups, each has to be UP on every balancer"
-        judge(
-            kept(
-                "the_others_stand_ready",
-                not seen.not_ready,
-                "; ".join((ready, *seen.not_ready)),
-                blamed(Symptom.MARKED_DOWN),
-            )
-        )
-    unfair = seen.describe_imbalance(BUSIEST_SHARE)
-    dealt = f"{seen.served} connections were dealt out as {format_names(seen.by_broker)}"
-    said = (
-        "; ".join((*unfair, dealt)) if unfair else f"{dealt}, each of {seen.brokers - len(seen.waiting)} brokers serves"
-    )
-    judge(
-        kept(
-            "connections_are_spread",
-            not unfair,
-            said,
-            blamed(Symptom.CONNECTIONS_SPREAD, seen.holders) if unfair else None,
-        )
-    )
+    reason = f"{seen.served} of {CONNECTIONS} connections through the VIP were opened; all are required"
+    diagnosis = None if is_served else blamed(Symptom.CONNECTIONS_SERVED, seen.holders)
+    count = Count(seen.served, "connections", CONNECTIONS, is_minimum=True)
+    judge(check("connections_through_the_vip", is_served, reason, diagnosis, count))
+    if seen.waiting:  # G5 checks that backups take over, by killing the active broker
+        rule = f"backup brokers ({', '.join(seen.waiting)}) must be UP on every balancer"
+        reason = f"{rule}: {'; '.join(seen.not_ready) or 'all are UP'}"
+        judge(check("the_others_stand_ready", not seen.not_ready, reason, blamed(Symptom.MARKED_DOWN)))
+    imbalance = seen.describe_imbalance(BUSIEST_SHARE)
+    shares = f"connections by broker: {format_names(seen.by_broker)}"
+    reason = "; ".join((*(imbalance or ["every active broker received a share"]), shares))
+    diagnosis = blamed(Symptom.CONNECTIONS_SPREAD, seen.holders) if imbalance else None
+    judge(check("connections_are_spread", not imbalance, reason, diagnosis))
 
 
 @pytest.mark.rmq_scenario("G9")
 def test_no_default_login_and_no_open_page_through_the_vip(observe, blamed):
     seen = observe(nobody_does_any_harm)
 
-    tried(seen.endpoints_answered, "no door gave an answer")
-    tried(seen.guest_by_amqp != "unknown", "the broker did not say whether guest may log in by AMQP")
-    open_doors = seen.open_endpoints
-    said = "; ".join(open_doors) if open_doors else f"{seen.endpoints_answered} doors answered, none is open"
-    judge(
-        kept(
-            "no_open_doors",
-            not open_doors,
-            f"{len(open_doors)} open doors, budget 0: {said}",
-            blamed(Symptom.OPEN_ENDPOINTS) if open_doors else None,
-        )
-    )
-    tried(not seen.unread, f"nobody knocked where no port can be told: {'; '.join(seen.unread)}")
+    require(seen.endpoints_answered, "no endpoint responded")
+    require(seen.guest_by_amqp != "unknown", "the broker's response did not show whether guest can log in over AMQP")
+    exposed = seen.open_endpoints
+    reason = f"{format_count(seen.endpoints_answered, 'endpoint')} probed; "
+    reason += f"all must require a valid login, but {'; '.join(exposed)}" if exposed else "all require a valid login"
+    diagnosis = blamed(Symptom.OPEN_ENDPOINTS) if exposed else None
+    judge(check("no_open_doors", not exposed, reason, diagnosis, Count(len(exposed), "endpoints")))
+    require(not seen.unread, f"not probed, because the port could not be determined: {'; '.join(seen.unread)}")
 
 
 @pytest.mark.rmq_scenario("G4")
@@ -149,8 +121,12 @@ def test_each_durable_queue_outlives_its_home_node(observe, budget, blamed, queu
 
     note(*seen.notes)
     for kill in seen.rounds:
-        judge(queues.leaders(kill), queues.synchronised(kill, blamed(Symptom.SYNCHRONISED)), queues.live_messages(kill))
-        verify(kill.history, *all_but_loss(budget, blamed))
+        judge(
+            queues.check_leaders(kill),
+            queues.check_synchronised(kill, blamed(Symptom.SYNCHRONISED)),
+            queues.check_live_messages(kill),
+        )
+        verify(kill.history, *build_checkers_except_loss(budget, blamed))
     require_every_kind(seen)
 
 
@@ -159,7 +135,7 @@ def test_confirmed_messages_wait_for_their_consumers_as_long_as_a_fail_over_may_
     seen = observe(the_home_of_queues_like_theirs_is_killed)
 
     note(*seen.notes)
-    judge(queues.backlog(seen.rounds), queues.timers(seen.plan.targets, *budget.objectives.longest_absence))
+    judge(queues.check_backlog(seen.rounds), queues.check_timers(seen.plan.targets, *budget.objectives.longest_absence))
     require_every_kind(seen)
 
 
@@ -168,33 +144,29 @@ def test_the_remaining_brokers_carry_everybody(observe, budget, blamed, queues):
     seen = observe(the_home_of_queues_like_theirs_is_killed)
 
     for kill in seen.rounds:
-        crowd = f"{kill.crowd} of {CROWD} new clients were served while {kill.victim} was dead, all are needed"
+        crowd = f"{kill.crowd} of {CROWD} new clients were served while {kill.victim} was down; all are required"
         served = f"publishers were {'' if kill.served_again else 'not '}served within {with_grace(SERVED_WITHIN)}"
         # No balancer can serve the publishers of a queue without a leader.
-        cause = queues.replication_lines(kill.leaderless) if kill.leaderless else blamed(Symptom.SESSIONS)
+        cause = queues.diagnose_replication(kill.leaderless) if kill.leaderless else blamed(Symptom.SESSIONS)
+        clients = check("the_others_carry_new_clients", kill.crowd == CROWD, crowd, blamed(Symptom.CONNECTIONS_SERVED))
+        load = check("the_others_carry_the_load", kill.served_again, f"{served} while {kill.victim} was down", cause)
         judge(
-            timed(
-                kept("the_others_carry_new_clients", kill.crowd == CROWD, crowd, blamed(Symptom.CONNECTIONS_SERVED)),
-                CROWD_WITHIN,
-            ),
-            timed(
-                kept("the_others_carry_the_load", kill.served_again, f"{served} while {kill.victim} was dead", cause),
-                SERVED_WITHIN,
-            ),
-            queues.live_messages(kill),
+            mark_time_limit(clients, CROWD_WITHIN),
+            mark_time_limit(load, SERVED_WITHIN),
+            queues.check_live_messages(kill),
         )
-        verify(kill.history, *all_but_loss(budget, blamed))
+        verify(kill.history, *build_checkers_except_loss(budget, blamed))
 
 
-def all_but_loss(budget, blamed):
-    """``QueueChecks`` judges loss, because it can name the queue's own lines."""
-    _loss, *others = universal(budget, BROKER_KILL, blamed, prober=False)
+def build_checkers_except_loss(budget, blamed):
+    """Omit the check for loss: ``QueueChecks`` makes it, and can name the queue's own lines."""
+    _loss, *others = build_checkers(budget, BROKER_KILL, blamed, prober=False)
     return others
 
 
 def require_every_kind(seen):
-    tried(seen.plan.kinds, "none of the queues can be loaded; the summary lists them with the reasons")
-    tried(not seen.skipped, f"{format_list(seen.skipped)} could not be loaded; the summary has the reasons")
+    require(seen.plan.kinds, "none of the queues can be loaded; the summary lists them with the reasons")
+    require(not seen.skipped, f"{format_list(seen.skipped)} could not be loaded; the summary has the reasons")
 
 
 @pytest.mark.rmq_scenario("G7")
@@ -203,95 +175,70 @@ def test_each_balancer_carries_the_load_when_it_is_its_turn(observe, budget, bla
 
     for turn in seen.turns:
         took = math.inf if turn.taken_after is None else turn.taken_after
-        who, limit = (
-            f"{turn.successor} took the VIP ({turn.how} on {turn.failed})",
-            budget.of(BALANCER_FAILOVER, "failover"),
-        )
-        lines = blamed(Symptom.TAKE_OVER, turn.slow_host) if took >= limit.seconds else None
-        judge(within("the_vip_is_taken_over", took, limit, who, lines))
+        limit, cause = budget.of(BALANCER_FAILOVER, "failover"), f"fault on {turn.failed}: {turn.how}"
+        diagnosis = blamed(Symptom.TAKE_OVER, turn.slow_host) if took >= limit.seconds else None
+        judge(check_time("the_vip_is_taken_over", took, limit, turn.successor, "take over the VIP", diagnosis, cause))
         for address, after in turn.others.items():
-            who = f"{turn.successor} took {address} ({turn.how} on {turn.failed})"
             took = math.inf if after is None else after
-            lines = blamed(Symptom.TAKE_OVER, turn.successor) if took >= limit.seconds else None
-            judge(within("each_vip_is_taken_over", took, limit, who, lines))
-        said = f"clients of {turn.successor} were {'' if turn.served else 'not '}served within {with_grace(seconds(10))} of its turn"
-        judge(
-            kept(
-                "its_clients_are_served",
-                turn.served,
-                said,
-                None if turn.served else blamed(Symptom.CONNECTIONS_SERVED, turn.successor),
-            )
-        )
-    verify(seen.history, *universal(budget, BALANCER_FAILOVER, blamed))
+            diagnosis = blamed(Symptom.TAKE_OVER, turn.successor) if took >= limit.seconds else None
+            action = f"take over {address}"
+            judge(check_time("each_vip_is_taken_over", took, limit, turn.successor, action, diagnosis, cause))
+        outcome = f"{'served' if turn.served else 'not served'} within {with_grace(seconds(10))}"
+        reason = f"clients were {outcome} of the failover to {turn.successor}"
+        diagnosis = None if turn.served else blamed(Symptom.CONNECTIONS_SERVED, turn.successor)
+        judge(check("its_clients_are_served", turn.served, reason, diagnosis))
+    verify(seen.history, *build_checkers(budget, BALANCER_FAILOVER, blamed))
 
 
 @pytest.mark.rmq_scenario("G8")
 def test_a_balancers_return_costs_no_outage_of_its_own(observe, blamed):
     seen = observe(each_balancer_has_its_turn)
 
-    tried(not seen.unseen, seen.unseen)
+    require(not seen.unseen, seen.unseen)
     count = seen.interrupted_by_return
-    cost = f"{count} interruption{'s' if count != 1 else ''}, budget 0"
-    said = f"the return of {seen.turns[0].failed} cost {cost}; it was watched for {seen.watched:g} s"
-    judge(
-        kept(
-            "the_return_interrupts_nobody",
-            not count,
-            said,
-            blamed(Symptom.RETURN, seen.turns[0].failed) if count else None,
-        )
-    )
+    cost = format_count(count, "interruption")
+    reason = f"the return of {seen.turns[0].failed} caused {cost} in {seen.watched:g} s (limit 0)"
+    diagnosis = blamed(Symptom.RETURN, seen.turns[0].failed) if count else None
+    judge(check("the_return_interrupts_nobody", not count, reason, diagnosis, Count(count, "interruptions")))
 
 
 @pytest.mark.rmq_scenario("G1")
 @experiment(seconds=1, symptoms=[Symptom.IDLE_CLIENT])
-def test_an_idle_client_survives_ninety_seconds(patience, blamed):
-    judge(blame(patience.await_verdict(idle_client_survives, SURVIVED), blamed(Symptom.IDLE_CLIENT)))
+def test_an_idle_client_survives_ninety_seconds(idle_clients, blamed):
+    judge(blame(idle_clients.await_verdict(idle_client_survives, SURVIVED), blamed(Symptom.IDLE_CLIENT)))
 
 
 @pytest.mark.rmq_scenario("G2")
 @experiment(seconds=1, symptoms=[Symptom.SILENT_CLIENT])
-def test_a_client_that_falls_silent_is_noticed(patience, budget, blamed):
-    judge(
-        blame(
-            patience.await_verdict(silent_client_is_noticed, budget.of(SILENT_CLIENT, "noticed")),
-            blamed(Symptom.SILENT_CLIENT),
-        )
-    )
+def test_a_client_that_falls_silent_is_noticed(idle_clients, budget, blamed):
+    verdict = idle_clients.await_verdict(silent_client_is_noticed, budget.of(SILENT_CLIENT, "noticed"))
+    judge(blame(verdict, blamed(Symptom.SILENT_CLIENT)))
 
 
 @pytest.mark.rmq_scenario("G11")
 @experiment(seconds=1)
-def test_everything_that_the_files_declare_is_still_on_every_node_at_the_end(whole, rmq_stack, blamed):
-    tried(
-        faults_since_it_was_built(rmq_stack.timeline.events),
-        "no fault of this session has struck this stack: run it behind scenarios that do, in one session",
-    )
-    everything_is_whole(whole, blamed)
+def test_everything_that_the_files_declare_is_still_on_every_node_at_the_end(resources, rmq_stack, blamed):
+    faults = find_faults_since_build(rmq_stack.timeline.events)
+    require(faults, "no fault has been injected into this stack; run this test after scenarios that inject one")
+    judge_resources(resources, blamed)
 
 
-def faults_since_it_was_built(events):
+def find_faults_since_build(events):
     built = max((e.at for e in events if e.kind == "note" and e.subject == "stack"), default=0.0)
     return [e for e in events if e.kind == "fault.gone" and e.at > built]
 
 
-def everything_is_whole(seen, blamed):
-    everybody = max(seen.members.values(), key=len)
-    alone = [node for node, peers in seen.members.items() if peers != everybody or len(peers) < len(seen.members)]
+def judge_resources(seen, blamed):
+    largest = max(seen.members.values(), key=len)
+    isolated = [node for node, peers in seen.members.items() if peers != largest or len(peers) < len(seen.members)]
     missing = seen.missing
-    more = f" and {len(missing) - 3} more" if len(missing) > 3 else ""
-    gone = f"{len(missing)} are not there, budget 0: {'; '.join(missing[:3])}{more}"
-    judge(
-        observed(
-            "members_are_whole",
-            not alone,
-            f"members as each node sees them: {format_names({n: len(p) for n, p in seen.members.items()})}, each has to see all",
-        ),
-    )
+    sizes = format_names({node: len(peers) for node, peers in seen.members.items()})
+    judge(observed("members_are_whole", not isolated, f"cluster members seen by each node: {sizes}; each must see all"))
     if seen.declared:
-        found = gone if missing else f"all {seen.declared} of them, on each node"
-        judge(kept("declared_things_are_there", not missing, found, blamed(Symptom.DECLARED_THINGS)))
+        found = f"missing: {format_list(missing, 3, '; ')}" if missing else "none is missing"
+        reason = f"the definitions declare {format_count(seen.declared, 'object')}, required on every node; {found}"
+        count = Count(len(missing), "objects")
+        judge(check("declared_things_are_there", not missing, reason, blamed(Symptom.DECLARED_THINGS), count))
     if seen.declares_users:
-        found = f"{format_count(len(seen.permitted_users), 'user')} of the configuration with permissions in a vhost, 1 is needed"
-        judge(kept("somebody_can_log_in", seen.permitted_users, found, blamed(Symptom.LOGINS)))
+        found = f"{format_count(len(seen.permitted_users), 'configured user')} with permissions in a vhost; at least 1 is required"
+        judge(check("somebody_can_log_in", seen.permitted_users, found, blamed(Symptom.LOGINS)))

@@ -1,10 +1,7 @@
-"""Chapter 1, node failure: one broker dies or leaves, and what its queues and its clients are left with."""
+"""Chapter 1, node failure: the effect on queues and clients when one broker is killed, stopped or frozen."""
 
-from __future__ import annotations
-
-import limits
 import pytest
-from expected import survivors_lead
+from expected import check_new_leaders
 from experiments.node_failure.consumer_failover import (
     ASKS,
     BACKLOG,
@@ -36,16 +33,17 @@ from experiments.probes.unreplicated_queues import (
     is_out_of_reach,
 )
 from experiments.workloads.unacknowledged_batch import BATCH
-from limits import at_a_cost, kept, within
-from oracle import tried, universal
+from formatting import format_groups, format_remaining
+from limits import Count, add_cost, check, check_time
+from oracle import build_checkers, require
 
+from pytest_rmqha.checkers.notes import format_count, format_list
 from pytest_rmqha.checkers.observed import format_names, loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BROKER_FREEZE, BROKER_KILL, describe_consumer_timeout_cost
 
 pytestmark = pytest.mark.rmq_requires("majority", "vip")
-blamed = limits.blamed
 RIGHT_AFTER = 2.0  # the engine needs 0.2 s for a kill, on a busy machine more than 1 s
 
 
@@ -54,8 +52,8 @@ RIGHT_AFTER = 2.0  # the engine needs 0.2 s for a kill, on a busy machine more t
 def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(observe, budget, blamed, line):
     seen = observe(the_leaders_node_is_killed)
 
-    judge(*survivors_lead(seen, line))
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    judge(*check_new_leaders(seen, line))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N2")
@@ -63,8 +61,8 @@ def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(
 def test_stopping_the_leader_hands_its_queues_over_without_loss(observe, budget, blamed, line):
     seen = observe(the_leaders_node_is_stopped)
 
-    judge(*survivors_lead(seen, line, ends="shutdown"))
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    judge(*check_new_leaders(seen, line, ends="shutdown"))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N17")
@@ -73,8 +71,8 @@ def test_stopping_the_leader_hands_its_queues_over_without_loss(observe, budget,
 def test_a_leader_whose_host_is_gone_is_replaced_although_nobody_refuses_at_its_address(observe, budget, blamed, line):
     seen = observe(the_leaders_host_is_gone)
 
-    judge(*survivors_lead(seen, line))
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    judge(*check_new_leaders(seen, line))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N5")
@@ -82,17 +80,18 @@ def test_a_leader_whose_host_is_gone_is_replaced_although_nobody_refuses_at_its_
 def test_clients_of_a_killed_node_reconnect_and_a_queue_led_elsewhere_is_untouched(observe, budget, blamed):
     seen = observe(the_leaders_node_is_killed)
 
-    tried(seen.clients_on_victim, "no client of the queue led elsewhere was connected to the killed node")
+    require(seen.clients_on_victim, "no client of the queue led elsewhere was connected to the killed node")
     before, after = seen.leader_elsewhere_before, seen.leader_elsewhere_after
     away = sorted(set(seen.clients_on_victim) - set(seen.reconnected))
-    said = (
-        f"{len(away)} of {len(seen.clients_on_victim)} clients of {seen.victim} did not connect again, budget 0: {away}"
-    )
+    reason = f"clients of {seen.victim} must all reconnect; {len(away)} of {len(seen.clients_on_victim)} did not"
+    reason += f": {format_list(away)}" if away else ""
+    leader = f"a queue on another node was led by {before}, then by {after}; its leader must not change"
+    count = Count(len(away), "clients")
     judge(
-        kept("a_queue_led_elsewhere_is_untouched", before == after, f"its leader was {before}, then {after}"),
-        kept("clients_of_the_killed_node_reconnect", not away, said, blamed(Symptom.SESSIONS)),
+        check("a_queue_led_elsewhere_is_untouched", before == after, leader),
+        check("clients_of_the_killed_node_reconnect", not away, reason, blamed(Symptom.SESSIONS), count),
     )
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N15")
@@ -100,12 +99,12 @@ def test_clients_of_a_killed_node_reconnect_and_a_queue_led_elsewhere_is_untouch
 def test_an_unmirrored_durable_queue_is_out_of_reach_until_its_killed_home_returns(observe, budget, blamed, line):
     seen = observe(the_leaders_node_is_killed)
 
-    assert is_out_of_reach(seen.plain_redeclared, may_be_silent=not line.answers_for_dead_homes), seen.plain_redeclared
-    tried(seen.plain_persistent_before, "the unmirrored queue was empty")
-    wanted, left = seen.plain_persistent_before, seen.plain_counts_after
-    counts = f"messages in it by each node's count: {format_names(left)}; {wanted} had to be"
-    judge(kept("what_its_home_kept_is_there_again", left == dict.fromkeys(left, wanted), counts))
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    assert_unavailable(seen.plain_redeclared, line)
+    require(seen.plain_persistent_before, "the unmirrored queue was empty")
+    expected, left = seen.plain_persistent_before, seen.plain_counts_after
+    counts = f"messages in the unmirrored queue, by node: {format_remaining(left)}; expected {expected}"
+    judge(check("what_its_home_kept_is_there_again", left == dict.fromkeys(left, expected), counts))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N3")
@@ -115,12 +114,14 @@ def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(observe
     seen = observe(a_followers_node_is_killed)
 
     for queue, before in seen.before.items():
-        tried(seen.victim in before.in_sync - {before.leader}, f"{seen.victim} was no follower of {queue} in sync")
-        tried(seen.victim not in seen.during[queue].in_sync, f"{queue} did not miss {seen.victim}")
+        require(seen.victim in before.in_sync - {before.leader}, f"{seen.victim} was not a follower of {queue}")
+        require(seen.victim not in seen.during[queue].in_sync, f"{queue} still listed {seen.victim} as synchronised")
         leaders = (before.leader, seen.during[queue].leader, seen.after[queue].leader)
-        assert set(leaders) == {before.leader}, f"{queue} was led by {leaders} before, during and after the kill"
-        assert seen.victim in seen.after[queue].in_sync, f"{queue} has {seen.after[queue].in_sync} in sync afterwards"
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+        assert set(leaders) == {before.leader}, (
+            f"the leader of {queue} must not change, but was {', then '.join(leader or 'unknown' for leader in leaders)}"
+        )
+        assert seen.victim in seen.after[queue].in_sync, f"{seen.victim} did not resynchronise {queue}"
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N16")
@@ -130,20 +131,20 @@ def test_a_queue_works_through_a_node_that_is_not_its_home_and_the_price_is_meas
     seen = observe(a_followers_node_is_killed)
 
     for passage in seen.measurements:
-        tried(passage.peers == {passage.address}, f"{passage} went through {format_names(passage.peers)}")
+        require(passage.peers == {passage.address}, f"{passage} went through {format_names(passage.peers)}")
     elsewhere = [p for p in seen.measurements if not p.is_home]
-    tried(
+    require(
         elsewhere and len(elsewhere) * 2 == len(seen.measurements),
-        "each queue has to be measured at home and elsewhere",
+        "each queue must be measured through its leader and through another node",
     )
     judge(
         observed(
             "a_queue_works_through_any_node",
             all(p.confirmed == p.delivered == MESSAGES for p in seen.measurements),
-            f"{MESSAGES} messages each, published and consumed: {', '.join(map(str, seen.measurements))}",
+            f"each route must confirm and deliver {MESSAGES} messages: {', '.join(map(str, seen.measurements))}",
         )
     )
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N4")
@@ -152,15 +153,16 @@ def test_a_queue_works_through_a_node_that_is_not_its_home_and_the_price_is_meas
 def test_a_message_confirmed_just_before_the_leader_dies_is_on_the_survivors(observe, budget, blamed):
     seen = observe(the_leaders_node_is_killed_under_unsettled_messages)
 
-    tried(seen.killed_after < RIGHT_AFTER, f"the node was dead {seen.killed_after:.2f} s after the confirm only")
-    assert seen.one_delivered == dict.fromkeys(ONE, 1), f"delivered by survivors: {seen.one_delivered}"
+    require(seen.killed_after < RIGHT_AFTER, f"the kill came too late, {seen.killed_after:.2f} s after the confirm")
+    assert seen.one_delivered == dict.fromkeys(ONE, 1), f"expected 1 delivery each: {format_names(seen.one_delivered)}"
     led = [queue for queue in ONE if seen.leaders[queue] == seen.victim]
-    judge(kept("another_leader_is_elected", not led, f"still led by the killed {seen.victim}, budget 0: {led}"))
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    reason = f"every queue must get a new leader; still led by the killed {seen.victim}: {format_names(led)}"
+    judge(check("another_leader_is_elected", not led, reason, count=Count(len(led), "queues")))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
-def comes_again(line):
-    """Of a batch whose consumer stays connected: a promoted mirror delivers it anew, a quorum queue remembers who holds it."""
+def count_expected_redeliveries(line):
+    """Count the redeliveries to a connected consumer: a promoted mirror repeats its batch, a quorum queue does not."""
     return BATCH if line.has_mirrors else 0
 
 
@@ -172,14 +174,16 @@ def test_a_prefetched_batch_is_requeued_when_the_leader_dies_and_comes_again_as_
 ):
     seen = observe(the_leaders_node_is_killed_under_unsettled_messages)
 
-    again = comes_again(line)
-    assert seen.redelivered == again, f"{seen.redelivered} came again to the consumer that stayed, {again} had to"
-    assert seen.delivery_counts == {1: BATCH}, f"x-delivery-count -> messages: {seen.delivery_counts}"
+    expected = count_expected_redeliveries(line)
+    assert seen.redelivered == expected, f"{format_count(seen.redelivered, 'message')} redelivered; expected {expected}"
+    assert seen.delivery_counts == {1: BATCH}, (
+        f"messages by x-delivery-count: {format_names(seen.delivery_counts)}; expected 1: {BATCH}"
+    )
     for queue, batch in seen.batches.items():
-        assert batch.repeated.count() == BATCH, f"{batch.repeated.count()} of {BATCH} in {queue} came again"
-        assert not batch.unflagged.count, f"{batch.unflagged.count} came again in {queue} without being flagged"
-    assert set(seen.batches) == set(BATCHES)
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+        assert batch.repeated.count() == BATCH, f"{queue} redelivered {batch.repeated.count()} of {BATCH} messages"
+        assert not batch.unflagged.count, f"{queue} omitted the redelivered flag on {batch.unflagged.count} of {BATCH}"
+    assert set(seen.batches) == set(BATCHES), f"batches were observed only in {format_names(set(seen.batches))}"
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N18")
@@ -189,10 +193,10 @@ def test_the_next_in_line_takes_over_when_the_broker_of_a_single_active_consumer
     seen = observe(the_leaders_node_is_killed_under_unsettled_messages)
 
     queue = seen.next_in_line
-    tried(queue.delivered_before, "the consumer on the killed broker had not been the active one")
+    require(queue.delivered_before, "the consumer on the killed broker was not the active one")
     allowed = budget.of(BROKER_KILL, "delivery").seconds + queue.timeout
-    verdict = within("the_next_in_line_takes_over", queue.after, allowed, "the next consumer in line had everything")
-    judge(at_a_cost(verdict, describe_consumer_timeout_cost(queue.timeout)))
+    verdict = check_time("the_next_in_line_takes_over", queue.after, allowed, "the standby consumer", "catch up")
+    judge(add_cost(verdict, describe_consumer_timeout_cost(queue.timeout)))
 
 
 @pytest.mark.rmq_scenario("N10")
@@ -202,17 +206,17 @@ def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(ob
     seen = observe(the_leaders_node_is_frozen_for_half_the_tick_time)
 
     half, noticed = seen.tick_time / 2, seen.tick_time * EARLIEST
-    tried(half <= seen.frozen_for < noticed, f"frozen for {seen.frozen_for:.1f} s, wanted {half} to {noticed} s")
+    require(half <= seen.frozen_for < noticed, f"frozen for {seen.frozen_for:.1f} s, not {half:g} to {noticed:g} s")
     stalled = seen.stalled_for["ha.load"]
     before, after = seen.leaders_before["ha.load"], seen.leaders_after["ha.load"]
-    tried(before == seen.victim, f"ha.load was led by {before}, frozen was {seen.victim}")
-    # A quorum queue's members may elect another leader within a second or two: its publishers wait for that alone.
+    require(before == seen.victim, f"ha.load was led by {before or 'no node'}, not by the frozen {seen.victim}")
+    # A quorum queue's members may elect another leader within a second or two, which ends the stall.
     was_replaced = after != seen.victim and not line.has_mirrors
-    tried(stalled > half / 2 or was_replaced, f"the publisher of the frozen leader's queue stalled for {stalled:.1f} s")
+    require(stalled > half / 2 or was_replaced, f"the frozen leader's publisher stalled for only {stalled:.1f} s")
     if line.has_mirrors:
-        assert after == seen.victim, f"ha.load was led by {before}, now by {after}: taken for dead"
-    assert not any(seen.partitions.values()), f"partitioned: {seen.partitions}"
-    verify(seen.history, *universal(budget, BROKER_FREEZE, blamed))
+        assert after == seen.victim, f"the frozen {before} must still lead ha.load, but {after or 'no node'} does"
+    assert not any(seen.partitions.values()), f"the freeze caused a partition: {format_groups(seen.partitions)}"
+    verify(seen.history, *build_checkers(budget, BROKER_FREEZE, blamed))
 
 
 @pytest.mark.rmq_scenario("N14")
@@ -221,25 +225,36 @@ def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(ob
 def test_stopping_the_app_hands_the_queues_over_while_the_node_stays_reachable(observe, budget, blamed, line):
     seen = observe(the_leaders_app_is_stopped)
 
-    tried(seen.container == "running", f"the container was {seen.container}")
-    tried(seen.runs_inside == "false", f"the Erlang node was asked whether a broker runs in it: {seen.runs_inside}")
-    judge(*survivors_lead(seen, line, ends="shutdown"))
-    assert seen.redelivered == comes_again(line), f"{seen.redelivered} of {BATCH} held messages came again"
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    require(seen.container == "running", f"the container was {seen.container}")
+    require(seen.runs_inside == "false", f"the broker application may still run (the node answered {seen.runs_inside})")
+    judge(*check_new_leaders(seen, line, ends="shutdown"))
+    expected = count_expected_redeliveries(line)
+    assert seen.redelivered == expected, f"{seen.redelivered} of {BATCH} messages were redelivered; expected {expected}"
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
-def only_what_is_durable_and_persistent_outlives_its_homes_absence(seen, line):
+def assert_unavailable(response, line):
+    is_unavailable = is_out_of_reach(response, may_be_silent=not line.answers_for_dead_homes)
+    assert is_unavailable, f"a queue must be unavailable while its node is down, but the response was: {response}"
+
+
+def assert_only_persistent_messages_survive(seen, line):
     home, away, after, delivered = seen.home, seen.away, seen.after, seen.delivered
 
     queues = (DURABLE, NON_DURABLE) if line.allows_transient_queues else (DURABLE,)
-    tried(seen.parked.copies == {queue: {home} for queue in queues}, f"copies before: {seen.parked.copies}")
+    require(
+        seen.parked.copies == {queue: {home} for queue in queues},
+        f"the queues must be on {home} only: {format_groups(seen.parked.copies)}",
+    )
     for answer in (away.passive_response, away.redeclared):
-        assert is_out_of_reach(answer, may_be_silent=not line.answers_for_dead_homes), answer
+        assert_unavailable(answer, line)
     if NON_DURABLE in queues:
-        assert away.non_durable_redeclared == ACCEPTED, away.non_durable_redeclared
-        assert away.non_durable_home not in (None, home), f"declared anew on {away.non_durable_home}"
-    assert set(after.counts.values()) == {PERSISTENT}, f"counts afterwards: {after.counts}"
-    assert after.copies == {home}, f"copies afterwards: {format_names(after.copies)}"
+        assert away.non_durable_redeclared == ACCEPTED, f"redeclaration failed: {away.non_durable_redeclared}"
+        assert away.non_durable_home not in (None, home), f"the redeclared queue did not move away from {home}"
+    assert set(after.counts.values()) == {PERSISTENT}, (
+        f"expected {PERSISTENT} messages: {format_remaining(after.counts)}"
+    )
+    assert after.copies == {home}, f"the queue is on {format_names(after.copies)}; expected only {home}"
     expected = dict.fromkeys(VANISHING, 0) | {
         "durable.persistent": PERSISTENT,
         "nondurable.redeclared": AFTER_REDECLARE,
@@ -247,7 +262,7 @@ def only_what_is_durable_and_persistent_outlives_its_homes_absence(seen, line):
     expected = {
         stream: count for stream, count in expected.items() if stream.startswith("durable") or NON_DURABLE in queues
     }
-    assert delivered == expected, f"delivered: {delivered}"
+    assert delivered == expected, f"delivered: {format_names(delivered)}; expected {format_names(expected)}"
 
 
 @pytest.mark.rmq_scenario("N15")
@@ -256,8 +271,8 @@ def only_what_is_durable_and_persistent_outlives_its_homes_absence(seen, line):
 def test_of_unmirrored_queues_a_kill_of_their_home_leaves_what_is_durable_and_persistent(observe, budget, blamed, line):
     seen = observe(the_leaders_node_is_killed_under_unsettled_messages)
 
-    only_what_is_durable_and_persistent_outlives_its_homes_absence(seen.unmirrored, line)
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    assert_only_persistent_messages_survive(seen.unmirrored, line)
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N15")
@@ -266,8 +281,8 @@ def test_of_unmirrored_queues_a_kill_of_their_home_leaves_what_is_durable_and_pe
 def test_of_unmirrored_queues_a_stop_of_their_home_leaves_what_is_durable_and_persistent(observe, budget, blamed, line):
     seen = observe(the_home_of_queues_without_copies_is_stopped)
 
-    only_what_is_durable_and_persistent_outlives_its_homes_absence(seen.unmirrored, line)
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    assert_only_persistent_messages_survive(seen.unmirrored, line)
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N15")
@@ -278,8 +293,8 @@ def test_of_unmirrored_queues_a_stop_of_their_homes_app_leaves_what_is_durable_a
 ):
     seen = observe(the_leaders_app_is_stopped)
 
-    only_what_is_durable_and_persistent_outlives_its_homes_absence(seen.unmirrored, line)
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    assert_only_persistent_messages_survive(seen.unmirrored, line)
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N6")
@@ -288,12 +303,13 @@ def test_of_unmirrored_queues_a_stop_of_their_homes_app_leaves_what_is_durable_a
 def test_a_consumer_that_asks_for_it_is_cancelled_on_fail_over_and_can_subscribe_again(observe, budget, blamed):
     seen = observe(the_master_of_two_consumers_is_killed)
 
-    times = f"cancelled after the master's death: {seen.cancelled}"
+    reason = f"only a consumer that asks for it must be cancelled; cancellations: {format_names(seen.cancelled)}"
+    served = f"the consumer was {'' if seen.served_again else 'not '}served after it subscribed again"
     judge(
-        observed("who_asks_is_told", seen.cancelled[ASKS] > 0 and not seen.cancelled[DOES_NOT], times),
-        observed("it_subscribes_again", seen.served_again, f"served again: {seen.served_again}"),
+        observed("who_asks_is_told", seen.cancelled[ASKS] > 0 and not seen.cancelled[DOES_NOT], reason),
+        observed("it_subscribes_again", seen.served_again, served),
     )
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N8")
@@ -302,5 +318,5 @@ def test_a_consumer_that_asks_for_it_is_cancelled_on_fail_over_and_can_subscribe
 def test_automatic_acknowledgement_loses_what_was_on_its_way_when_the_leader_died(observe):
     seen = observe(the_leader_is_killed_under_automatic_acknowledgement)
 
-    tried(0 < seen.taken < BACKLOG, f"the consumer had {seen.taken} of {BACKLOG} messages when the leader froze")
+    require(0 < seen.taken < BACKLOG, f"the consumer had {seen.taken} of {BACKLOG} messages when the leader froze")
     judge(loss_is_seen(seen.stream, 1))

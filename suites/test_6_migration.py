@@ -1,8 +1,7 @@
-"""Chapter 6, planned maintenance: a cluster of mirrored queues on its way to quorum queues."""
+"""Chapter 6, planned maintenance: migrating from mirrored queues to quorum queues."""
 
 from __future__ import annotations
 
-import limits
 import pytest
 from experiments.maintenance.quorum_migration import (
     BACKLOG,
@@ -12,14 +11,13 @@ from experiments.maintenance.quorum_migration import (
     Migration,
     a_mirrored_queue_is_moved_to_a_quorum_queue,
 )
-from limits import kept
-from oracle import lost_of, tried, universal
+from limits import Count, check
+from oracle import build_checkers, count_lost, require
 
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.objectives import BROKER_KILL
-
-blamed = limits.blamed
 
 pytestmark = pytest.mark.rmq_requires("majority", "vip", "quorum", "mirrors")
 
@@ -29,27 +27,30 @@ pytestmark = pytest.mark.rmq_requires("majority", "vip", "quorum", "mirrors")
 def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(observe, budget, blamed):
     seen = observe(a_mirrored_queue_is_moved_to_a_quorum_queue)
 
-    judge(*moved_whole(seen))
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    judge(*check_migration(seen))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
-def moved_whole(seen: Migration) -> tuple[Verdict, ...]:
-    """No broker was restarted, nothing is left behind, what the old queue had confirmed came out of the new one, and the VIP stayed."""
-    tried(len(seen.before.members) > 1, f"{OLD} was not mirrored, it was on {format_names(seen.before.members)} alone")
+def check_migration(seen: Migration) -> tuple[Verdict, ...]:
+    """Check that every confirmed message reached the new queue, without a broker restart, leftovers or a VIP move."""
+    require(len(seen.before.members) > 1, f"{OLD} was not mirrored: it was only on {format_names(seen.before.members)}")
     streams = {stream.name: stream for stream in seen.history.streams}
     confirmed = {name: streams[name].confirmed.count() for name in (BACKLOG, f"p.{OLD}", f"p.{NEW}") if name in streams}
-    tried(confirmed.get(BACKLOG) == MESSAGES, f"{confirmed.get(BACKLOG, 0)} of {MESSAGES} messages were to be moved")
-    tried(len(confirmed) == 3 and all(confirmed.values()), f"confirmed by stream: {confirmed}")
-    lost = {name: count for name in confirmed if (count := lost_of(streams[name]))}
-    copies = f"{NEW} has {len(seen.after.members)} members, {len(seen.after.in_sync)} in sync"
-    stayed = f"the VIP was at {seen.holders[0]} at first and at {seen.holders[1]} at last, interrupted {seen.vip_moves} times"
-    plugin = f"the shovel's plug-in runs, and its broker was not restarted for it: {format_names(seen.switched_on)}"
-    switched = [kept("the_shovel_needs_no_restart", all(seen.switched_on.values()), plugin)] if seen.switched_on else []
+    require(confirmed.get(BACKLOG) == MESSAGES, f"{confirmed.get(BACKLOG, 0)} of {MESSAGES} messages were confirmed")
+    require(len(confirmed) == 3 and all(confirmed.values()), f"3 streams need confirms: {format_names(confirmed)}")
+    lost = {name: count for name in confirmed if (count := count_lost(streams[name]))}
+    copies = f"{NEW} has {format_count(len(seen.after.in_sync), 'synchronised member')}; required: {len(seen.before.members)}"
+    stayed = f"the VIP must not move; it was on {seen.holders[0]}, then on {seen.holders[1]}, with {format_count(seen.vip_moves, 'interruption')}"
+    failed = [node for node, is_running in seen.switched_on.items() if not is_running]
+    delivered = f"confirmed messages: {format_names(confirmed)}; lost: {format_names(lost)} (limit 0)"
+    plugin = f"the shovel plugin must start without a broker restart; failed on: {format_names(failed)}"
+    switched = check("the_shovel_needs_no_restart", all(seen.switched_on.values()), plugin)
+    remains = f"{OLD} and its policy must be deleted; remaining: {format_names(seen.remains)}"
     return (
-        *switched,
-        kept("the_old_queue_is_empty", seen.left == 0, f"{seen.left} messages are left in {OLD}"),
-        kept("everything_came_through", not lost, f"confirmed {confirmed}, not delivered {lost or 'none'}"),
-        kept("the_new_queue_is_replicated", len(seen.after.in_sync) >= len(seen.before.members), copies),
-        kept("the_old_queue_is_gone", not seen.remains, f"left of {OLD} and its policy: {format_names(seen.remains)}"),
-        kept("the_vip_stays", seen.holders[0] == seen.holders[1] and not seen.vip_moves, stayed),
+        *([switched] if seen.switched_on else []),
+        check("the_old_queue_is_empty", seen.left == 0, f"{OLD} must be empty; its message count is {seen.left}"),
+        check("everything_came_through", not lost, delivered, count=Count(sum(lost.values()), "messages")),
+        check("the_new_queue_is_replicated", len(seen.after.in_sync) >= len(seen.before.members), copies),
+        check("the_old_queue_is_gone", not seen.remains, remains),
+        check("the_vip_stays", seen.holders[0] == seen.holders[1] and not seen.vip_moves, stayed),
     )

@@ -1,8 +1,5 @@
-"""Chapter 7, balancers and VIP: the address moves once, to one holder, and brokers are marked as they are."""
+"""Chapter 7, balancers and VIP: the VIP fails over once, to one holder, and health checks follow the brokers' state."""
 
-from __future__ import annotations
-
-import limits
 import pytest
 from experiments.balancers.failover import (
     BLACK_HOLE,
@@ -21,10 +18,12 @@ from experiments.balancers.preemption import (
     the_failed_master_returns_and_waits_its_turn,
 )
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
-from limits import blame, kept, within
-from oracle import keeping, tried, universal
+from formatting import format_groups, format_seconds
+from limits import Count, blame, check, check_time
+from oracle import build_checkers, build_safety_checkers, require
 
 from pytest_rmqha.checkers.availability import new_connections_are_served_within
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.observed import format_names, observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.checkers.vip import one_holder_outside_transitions
@@ -33,90 +32,71 @@ from pytest_rmqha.objectives import BALANCER_FAILOVER, BALANCER_HANDOVER, BROKER
 from pytest_rmqha.waiting import seconds, with_grace
 
 pytestmark = pytest.mark.rmq_requires("vip", "quorum")
-blamed = limits.blamed
 TRANSITION = seconds(5)
+PREEMPT_DELAY = 10.0  # compose/variants/preempt-delay
 
 
-def struck_hosts(seen):
+def find_fault_targets(seen):
     """Return the targets of the last fault."""
     return next(e.data["targets"] for e in reversed(seen.events) if e.kind == "fault.injected")
 
 
-def late_hosts(seconds_by_host, limit):
+def find_late_hosts(seconds_by_host, limit):
     return [host for host, took in seconds_by_host.items() if took >= limit.seconds]
 
 
-def the_vip_moved_once_and_nobody_lost_anything(seen, budget, blamed, moves_within=None):
+def judge_failover(seen, budget, blamed, moves_within=None):
     limit = moves_within or budget.of(BALANCER_FAILOVER, "failover")
-    moves = f"the VIP moved {seen.interruptions} times, budget 1"
-    # How long nobody holds it is a service level; our own reference has to be through with everything in one transition.
+    moves = f"the VIP had {format_count(seen.interruptions, 'interruption')}; expected exactly 1 failover"
+    # The time without a holder is a service level. The reference configuration must finish within one transition.
     unheld = None if budget.objectives.is_reference else with_grace(limit)
     take_over = blamed(Symptom.TAKE_OVER, host=seen.slow_host if seen.moved_after >= limit.seconds else None)
+    cause = blamed(Symptom.RETURN, host=find_fault_targets(seen)) if seen.interruptions > 1 else take_over
     judge(
-        kept(
-            "the_vip_moves_once",
-            seen.interruptions == 1,
-            moves,
-            blamed(Symptom.RETURN, host=struck_hosts(seen)) if seen.interruptions > 1 else take_over,
-        ),
-        within("the_vip_is_taken_over", seen.moved_after, limit, "the VIP moved", take_over),
+        check("the_vip_moves_once", seen.interruptions == 1, moves, cause),
+        check_time("the_vip_is_taken_over", seen.moved_after, limit, "the VIP", "fail over", take_over),
         blame(
             one_holder_outside_transitions(seen.events, TRANSITION, window=seen.window, unheld=unheld),
             take_over if seen.moved_after >= limit.seconds else blamed(Symptom.ONE_HOLDER),
         ),
     )
     served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
-    verify(seen.history, *universal(budget, BALANCER_FAILOVER, blamed), served)
+    verify(seen.history, *build_checkers(budget, BALANCER_FAILOVER, blamed), served)
 
 
 @pytest.mark.rmq_scenario("V1")
 def test_stopping_keepalived_moves_the_vip_within_a_second(observe, budget, blamed):
-    in_time = budget.of(BALANCER_HANDOVER, "failover")
-    the_vip_moved_once_and_nobody_lost_anything(observe(keepalived_is_stopped_on_the_holder), budget, blamed, in_time)
+    limit = budget.of(BALANCER_HANDOVER, "failover")
+    judge_failover(observe(keepalived_is_stopped_on_the_holder), budget, blamed, limit)
 
 
 @pytest.mark.rmq_scenario("V2")
 def test_killing_the_holders_host_moves_the_vip_once(observe, budget, blamed):
-    the_vip_moved_once_and_nobody_lost_anything(observe(the_holders_host_is_killed), budget, blamed)
+    judge_failover(observe(the_holders_host_is_killed), budget, blamed)
 
 
 @pytest.mark.rmq_scenario("V4")
 def test_killing_haproxy_on_the_holder_moves_the_vip(observe, budget, blamed):
-    the_vip_moved_once_and_nobody_lost_anything(observe(haproxy_is_killed_on_the_holder), budget, blamed)
+    judge_failover(observe(haproxy_is_killed_on_the_holder), budget, blamed)
 
 
-def one_holder_again_and_its_clients_find_it(seen, budget, blamed):
-    """What every stack owes after a split, whatever made it. ``recovery`` begins when the fault is undone."""
-    tried(len(seen.during) == 2, f"the VIP was never on two hosts at once: {format_names(seen.during)}")
+def judge_split_brain_recovery(seen, budget, blamed):
+    """Judge the recovery from a split brain, whatever caused it. ``recovery`` begins when the fault is healed."""
+    require(len(seen.during) == 2, f"the VIP was never on two hosts at once (holders: {format_names(seen.during)})")
     one = one_holder_outside_transitions(seen.events, TRANSITION, window=seen.recovery)
-    says = f"the client's ARP cache names {'' if seen.neighbour_is_holder else 'no '}holder of the VIP: {format_names(seen.after)}"
+    holders = format_names(seen.after)
+    cache = f"the client's ARP cache {'points' if seen.neighbour_is_holder else 'does not point'} to the VIP's holder ({holders})"
+    diagnosis = blamed(Symptom.ONE_HOLDER)
+    stale = blamed(Symptom.ONE_HOLDER, host=None if seen.neighbour_is_holder else seen.after)
+    took, limit = seen.served_again_after, budget.of(BALANCER_FAILOVER, "recovery")
     judge(
-        blame(one, blamed(Symptom.ONE_HOLDER)),
-        kept(
-            "one_holder_is_left",
-            len(seen.after) == 1,
-            f"held by {format_names(seen.after)}, budget 1",
-            blamed(Symptom.ONE_HOLDER),
-        ),
-        kept(
-            "clients_know_the_holder",
-            seen.neighbour_is_holder,
-            says,
-            blamed(Symptom.ONE_HOLDER, host=None if seen.neighbour_is_holder else seen.after),
-        ),
-        within(
-            "clients_are_served_again",
-            seen.served_again_after,
-            budget.of(BALANCER_FAILOVER, "recovery"),
-            "after the split the last publisher was served again",
-            blamed(Symptom.ONE_HOLDER),
-        ),
+        blame(one, diagnosis),
+        check("one_holder_is_left", len(seen.after) == 1, f"VIP holders: {holders}; expected exactly 1", diagnosis),
+        check("clients_know_the_holder", seen.neighbour_is_holder, cache, stale),
+        check_time("clients_are_served_again", took, limit, "publishers", "resume after the split", diagnosis),
     )
-    verify(
-        seen.history,
-        *universal(budget, BROKER_KILL, blamed),
-        new_connections_are_served_within(budget.of(BROKER_KILL, "connecting")),
-    )
+    served = new_connections_are_served_within(budget.of(BROKER_KILL, "connecting"))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed), served)
 
 
 @pytest.mark.rmq_scenario("V6")
@@ -124,15 +104,15 @@ def one_holder_again_and_its_clients_find_it(seen, budget, blamed):
 def test_balancers_deaf_to_each_other_both_hold_the_vip(observe, budget, blamed):
     seen = observe(the_balancers_no_longer_hear_each_other)
 
-    holders = f"holders while VRRP was dropped: {format_names(seen.during)}, 2 were expected"
-    judge(kept("two_holders_are_seen", len(seen.during) == 2, holders))
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    holders = f"holders of the VIP while VRRP was dropped: {format_names(seen.during)}; expected 2"
+    judge(check("two_holders_are_seen", len(seen.during) == 2, holders))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("V6", kind="promise")
 @pytest.mark.rmq_requires("vip_amqp")
 def test_balancers_that_hear_each_other_again_leave_the_vip_to_one_and_its_clients_find_it(observe, budget, blamed):
-    one_holder_again_and_its_clients_find_it(observe(the_balancers_no_longer_hear_each_other), budget, blamed)
+    judge_split_brain_recovery(observe(the_balancers_no_longer_hear_each_other), budget, blamed)
 
 
 @pytest.mark.rmq_scenario("V11")
@@ -140,28 +120,19 @@ def test_balancers_that_hear_each_other_again_leave_the_vip_to_one_and_its_clien
 def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(observe, budget, blamed):
     seen = observe(the_leaders_node_is_killed)
 
-    last = max(seen.backend_down_after.values())
+    times, limit = seen.backend_down_after, budget.of(BROKER_KILL, "noticed")
+    last, action = max(times.values()), "mark the killed broker DOWN in every backend"
+    diagnosis = blamed(Symptom.MARKED_DOWN, host=find_late_hosts(times, limit))
+    others = f"{'no' if seen.others_stayed_up else 'a'} healthy broker was marked DOWN; all must stay UP"
     judge(
-        within(
-            "a_killed_broker_is_marked_down",
-            last,
-            budget.of(BROKER_KILL, "noticed"),
-            f"the killed broker DOWN in every backend of every balancer ({told_in_seconds(seen.backend_down_after)})",
-            blamed(Symptom.MARKED_DOWN, host=late_hosts(seen.backend_down_after, budget.of(BROKER_KILL, "noticed"))),
-        ),
-        kept(
-            "no_other_is_marked_down",
-            seen.others_stayed_up,
-            "no broker that lived was marked DOWN"
-            if seen.others_stayed_up
-            else "a living broker was marked DOWN, budget 0",
-            blamed(Symptom.MARKED_DOWN),
-        ),
+        check_time("a_killed_broker_is_marked_down", last, limit, "HAProxy", action, diagnosis, format_seconds(times)),
+        check("no_other_is_marked_down", seen.others_stayed_up, others, blamed(Symptom.MARKED_DOWN)),
     )
-    tried(seen.clients_elsewhere, "every client was on the killed broker")
-    cut = f"cut off although connected elsewhere, budget 0: {format_names(seen.broken_elsewhere)}"
-    judge(kept("only_its_own_sessions_break", not seen.broken_elsewhere, cut, blamed(Symptom.SESSIONS)))
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    require(seen.clients_elsewhere, "every client was on the killed broker")
+    cut = f"clients of other brokers must stay connected; disconnected: {format_names(seen.broken_elsewhere)}"
+    count = Count(len(seen.broken_elsewhere), "clients")
+    judge(check("only_its_own_sessions_break", not seen.broken_elsewhere, cut, blamed(Symptom.SESSIONS), count))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("V12")
@@ -169,38 +140,23 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(observe,
 def test_a_frozen_broker_is_marked_down_and_its_clients_move(observe, budget, blamed):
     seen = observe(a_broker_is_frozen)
 
-    tried(seen.clients_on_victim, "no client was connected to the frozen broker")
+    require(seen.clients_on_victim, "no client was connected to the frozen broker")
     stayed = sorted(set(seen.clients_on_victim) - set(seen.moved))
-    clients = (
-        f"clients of the frozen {seen.victim} that were not connected elsewhere {MOVED_WITHIN} after that, budget 0"
-    )
+    last, limit = max(seen.down_after.values()), budget.of(BROKER_FREEZE, "noticed")
+    action = f"mark the AMQP port of the frozen {seen.victim} DOWN on every balancer"
+    detail = f"{format_seconds(seen.down_after)}; its other ports: {format_groups(seen.elsewhere)}"
+    clients = f"clients of the frozen {seen.victim} must move within {MOVED_WITHIN}; not moved: {format_names(stayed)}"
+    others = f"healthy brokers must stay UP; marked DOWN: {format_names(seen.drained)}"
+    late = blamed(Symptom.MARKED_DOWN, host=find_late_hosts(seen.down_after, limit))
+    sessions = blamed(Symptom.SESSIONS, host=seen.holder if stayed else None)
+    drained = blamed(Symptom.MARKED_DOWN, host={server.partition("/")[0] for server in seen.drained})
     judge(
-        within(
-            "a_frozen_broker_is_marked_down",
-            max(seen.down_after.values()),
-            budget.of(BROKER_FREEZE, "noticed"),
-            f"AMQP of {seen.victim} DOWN on every balancer ({told_in_seconds(seen.down_after)}; its other ports: "
-            f"{format_names(seen.elsewhere)})",
-            blamed(Symptom.MARKED_DOWN, host=late_hosts(seen.down_after, budget.of(BROKER_FREEZE, "noticed"))),
-        ),
-        kept(
-            "its_clients_move",
-            not stayed,
-            f"{clients}: {stayed}",
-            blamed(Symptom.SESSIONS, host=seen.holder if stayed else None),
-        ),
-        kept(
-            "no_other_is_marked_down",
-            not seen.drained,
-            f"AMQP servers of living brokers that were marked DOWN meanwhile, budget 0: {format_names(seen.drained)}",
-            blamed(Symptom.MARKED_DOWN, host={server.partition("/")[0] for server in seen.drained}),
-        ),
+        check_time("a_frozen_broker_is_marked_down", last, limit, "HAProxy", action, late, detail),
+        check("its_clients_move", not stayed, clients, sessions, Count(len(stayed), "clients")),
+        check("no_other_is_marked_down", not seen.drained, others, drained, Count(len(seen.drained), "servers")),
     )
-    verify(
-        seen.history,
-        *universal(budget, BROKER_KILL, blamed),
-        new_connections_are_served_within(budget.of(BROKER_KILL, "connecting")),
-    )
+    served = new_connections_are_served_within(budget.of(BROKER_KILL, "connecting"))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed), served)
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -209,22 +165,22 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(observe, budget, bl
 def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(observe, budget, blamed):
     seen = observe(keepalived_alone_is_killed)
 
-    holders = f"holders while keepalived was dead on {seen.before}: {format_names(seen.during)}, 2 were expected"
-    judge(kept("two_holders_are_seen", len(seen.during) == 2 and seen.before in seen.during, holders))
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    holders = f"holders of the VIP after keepalived was killed: {format_names(seen.during)}; expected {seen.before} and its peer"
+    judge(check("two_holders_are_seen", len(seen.during) == 2 and seen.before in seen.during, holders))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V3", kind="promise")
 @pytest.mark.rmq_requires("vip_amqp")
 def test_keepalived_that_is_started_again_leaves_the_vip_to_one_and_its_clients_find_it(observe, budget, blamed):
-    one_holder_again_and_its_clients_find_it(observe(keepalived_alone_is_killed), budget, blamed)
+    judge_split_brain_recovery(observe(keepalived_alone_is_killed), budget, blamed)
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V5", kind="promise")
 def test_a_frozen_haproxy_loses_the_vip_because_the_check_asks_it_for_an_answer(observe, budget, blamed):
-    the_vip_moved_once_and_nobody_lost_anything(observe(haproxy_freezes_on_the_holder), budget, blamed)
+    judge_failover(observe(haproxy_freezes_on_the_holder), budget, blamed)
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -233,23 +189,11 @@ def test_a_frozen_haproxy_loses_the_vip_because_the_check_asks_it_for_an_answer(
 def test_a_frozen_haproxy_keeps_the_vip_and_serves_nobody_when_the_check_asks_the_process_table(observe, blamed):
     seen = observe(haproxy_freezes_behind_a_check_of_the_process_table)
 
-    tried(seen.process_was_there, "the process was not in the table: it was dead, not frozen")
-    assert seen.holders == {seen.frozen}, f"holders while haproxy was frozen on {seen.frozen}: {seen.holders}"
-    judge(
-        observed(
-            "an_outage_is_seen",
-            seen.longest_wait >= BLACK_HOLE,
-            f"a publisher waited {seen.longest_wait:.1f} s for a confirm; it had to be {BLACK_HOLE:g} s and more",
-        )
-    )
-    verify(seen.history, *keeping(blamed))
-
-
-def told_in_seconds(after):
-    return ", ".join(f"{name}: {seconds_:.1f} s" for name, seconds_ in after.items())
-
-
-PREEMPT_DELAY = 10.0  # compose/variants/preempt-delay
+    require(seen.process_was_there, "the HAProxy process had exited instead of being frozen")
+    assert seen.holders == {seen.frozen}, f"the VIP must stay on {seen.frozen}; holders: {format_names(seen.holders)}"
+    reason = f"a publisher waited {seen.longest_wait:.1f} s for a confirm (expected at least {BLACK_HOLE:g} s)"
+    judge(observed("an_outage_is_seen", seen.longest_wait >= BLACK_HOLE, reason))
+    verify(seen.history, *build_safety_checkers(blamed))
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -258,11 +202,11 @@ PREEMPT_DELAY = 10.0  # compose/variants/preempt-delay
 def test_a_failed_master_that_returns_under_nopreempt_interrupts_nobody_a_second_time(observe, budget, blamed):
     seen = observe(the_failed_master_returns_and_waits_its_turn)
 
-    tried(seen.settings == {"nopreempt"}, f"the master's configuration says {format_names(seen.settings)}")
-    assert seen.holder_at_the_end != seen.master
-    assert seen.interruptions == 1, f"{seen.interruptions} interruptions, one of them was the failure"
-    assert seen.returned_after is None
-    what_a_return_may_cost(seen, budget, blamed)
+    require(seen.settings == {"nopreempt"}, f"the master's preemption settings: {format_names(seen.settings)}")
+    assert seen.holder_at_the_end != seen.master, f"{seen.master} took the VIP back despite nopreempt"
+    assert seen.interruptions == 1, f"{format_count(seen.interruptions, 'interruption')}; expected only the failover"
+    assert seen.returned_after is None, f"{seen.master} held the VIP again despite nopreempt"
+    judge_return(seen, budget, blamed)
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -271,11 +215,11 @@ def test_a_failed_master_that_returns_under_nopreempt_interrupts_nobody_a_second
 def test_a_failed_master_that_returns_and_preempts_interrupts_clients_a_second_time(observe, budget, blamed):
     seen = observe(the_failed_master_returns_and_takes_over)
 
-    tried(not seen.settings, f"the master's configuration says {format_names(seen.settings)}")
-    assert seen.holder_at_the_end == seen.master
-    judge(a_second_interruption_is_seen(seen))
-    assert seen.returned_after < PREEMPT_DELAY, f"it took over {seen.returned_after:.1f} s after its boot"
-    what_a_return_may_cost(seen, budget, blamed)
+    require(not seen.settings, f"the master's preemption settings: {format_names(seen.settings)}")
+    assert seen.holder_at_the_end == seen.master, f"{seen.master} did not take the VIP back"
+    judge(check_second_interruption(seen))
+    assert seen.returned_after < PREEMPT_DELAY, f"preemption took {seen.returned_after:.1f} s, despite no delay"
+    judge_return(seen, budget, blamed)
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -284,24 +228,22 @@ def test_a_failed_master_that_returns_and_preempts_interrupts_clients_a_second_t
 def test_a_failed_master_that_returns_with_a_delay_interrupts_clients_a_second_time_and_later(observe, budget, blamed):
     seen = observe(the_failed_master_returns_and_takes_over)
 
-    tried(
-        seen.settings == {f"preempt_delay {PREEMPT_DELAY:g}"}, f"the configuration says {format_names(seen.settings)}"
+    require(
+        seen.settings == {f"preempt_delay {PREEMPT_DELAY:g}"},
+        f"the master's preemption settings: {format_names(seen.settings)}",
     )
-    assert seen.holder_at_the_end == seen.master
-    judge(a_second_interruption_is_seen(seen))
-    assert seen.returned_after >= PREEMPT_DELAY, f"it took over {seen.returned_after:.1f} s after its boot"
-    what_a_return_may_cost(seen, budget, blamed)
+    assert seen.holder_at_the_end == seen.master, f"{seen.master} did not take the VIP back"
+    judge(check_second_interruption(seen))
+    assert seen.returned_after >= PREEMPT_DELAY, f"preemption after {seen.returned_after:.1f} s ignored the delay"
+    judge_return(seen, budget, blamed)
 
 
-def a_second_interruption_is_seen(seen):
-    said = f"{seen.interruptions} interruptions: the failure, and the return, are two"
-    return observed("a_second_interruption_is_seen", seen.interruptions == 2, said)
+def check_second_interruption(seen):
+    reason = f"{format_count(seen.interruptions, 'interruption')}; expected 2: the failover and the return"
+    return observed("a_second_interruption_is_seen", seen.interruptions == 2, reason)
 
 
-def what_a_return_may_cost(seen, budget, blamed):
+def judge_return(seen, budget, blamed):
     judge(one_holder_outside_transitions(seen.events, TRANSITION, window=seen.window))
-    verify(
-        seen.history,
-        *universal(budget, BALANCER_FAILOVER, blamed),
-        new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting")),
-    )
+    served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
+    verify(seen.history, *build_checkers(budget, BALANCER_FAILOVER, blamed), served)

@@ -1,10 +1,7 @@
-"""Chapter 8, clients: what a client may believe, and what it has to do itself."""
-
-from __future__ import annotations
+"""Chapter 8, clients: what a client can rely on, and what it must handle itself."""
 
 import dataclasses
 
-import limits
 import pytest
 from experiments.clients.reconnection import the_clients_broker_is_killed
 from experiments.clients.stale_sessions import the_vip_leaves_consumers_behind
@@ -15,15 +12,15 @@ from experiments.clients.unsafe_clients import (
     unsafe_clients_share_a_broker_that_dies,
 )
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
-from limits import kept, within
-from oracle import keeping, tried, universal
+from formatting import format_seconds
+from limits import check, check_time
+from oracle import build_checkers, build_safety_checkers, require
 
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.observed import loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL
-
-blamed = limits.blamed
 
 pytestmark = pytest.mark.rmq_requires("majority", "vip", "quorum")
 
@@ -33,30 +30,32 @@ def test_a_publish_whose_connection_died_is_unknown_and_a_republish_settles_it(o
     seen = observe(the_leaders_node_is_killed)
 
     flood = seen.flood
-    tried(seen.unknown_after_kill, "no publish was left without an answer")
-    assert flood.republished.count() == seen.unknown_after_kill
-    assert flood.unknown.count() == 0, f"{flood.unknown.count()} republished messages have no answer either"
+    require(seen.unknown_after_kill, "no publish was awaiting its confirm at the kill")
+    assert flood.republished.count() == seen.unknown_after_kill, (
+        f"{flood.republished.count()} of {seen.unknown_after_kill} unconfirmed messages were republished; all are required"
+    )
+    assert flood.unknown.count() == 0, f"{format_count(flood.unknown.count(), 'republished message')} got no confirm"
     arrived_twice = (flood.republished & flood.repeated).count()
     arrived = (flood.republished & flood.delivered).count()
     assert arrived == seen.unknown_after_kill, (
-        f"{arrived} of {seen.unknown_after_kill} arrived, {arrived_twice} of them twice"
+        f"{arrived} of {seen.unknown_after_kill} republished messages arrived ({arrived_twice} twice); all are required"
     )
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
-ITS_NEXT_CONFIRM = "a publisher with its library's defaults had its next confirm"
+PUBLISHER = "a publisher with default client settings"
 
 
-def outage_of(ordinary):
-    long = f"{ordinary.outage:.1f} s" if ordinary.outage else "less than 0.25 s"
+def describe_outage(ordinary):
+    duration = f"{ordinary.outage:.1f} s" if ordinary.outage else "less than 0.25 s"
     return (
-        f"a publisher with its library's defaults had no confirm for {long} when its queue's leader was killed, connected "
-        f"{ordinary.connected_again} times anew and was {'' if ordinary.served_at_last else 'not '}served in the end"
+        f"{PUBLISHER} had no confirm for {duration} after its queue's leader was killed, reconnected "
+        f"{format_count(ordinary.connected_again, 'time')} and {'recovered' if ordinary.served_at_last else 'did not recover'}"
     )
 
 
-def told(verdict):
-    """In the summary as well, promise kept or not."""
+def show_in_summary(verdict):
+    """Show the verdict's message in the summary, whatever the outcome."""
     return dataclasses.replace(verdict, cost=verdict.reason)
 
 
@@ -66,9 +65,11 @@ def test_an_ordinary_publisher_is_served_again_after_its_queues_leader_was_kille
     ordinary = observe(the_leaders_node_is_killed).ordinary
 
     limit = budget.of(BROKER_KILL, "publishing")
+    diagnosis = blamed(Symptom.SESSIONS)
+    recovered = check("an_ordinary_publisher_is_served_in_the_end", ordinary.served_at_last, describe_outage(ordinary))
     judge(
-        within("an_ordinary_publisher_goes_on", ordinary.outage, limit, ITS_NEXT_CONFIRM, blamed(Symptom.SESSIONS)),
-        told(kept("an_ordinary_publisher_is_served_in_the_end", ordinary.served_at_last, outage_of(ordinary))),
+        check_time("an_ordinary_publisher_goes_on", ordinary.outage, limit, PUBLISHER, "get a confirm", diagnosis),
+        show_in_summary(recovered),
     )
 
 
@@ -78,7 +79,7 @@ def test_what_the_death_of_a_quorum_queues_leader_costs_an_ordinary_publisher(ob
     ordinary = observe(the_leaders_node_is_killed).ordinary
 
     measured = ordinary.outage > 0 or ordinary.served_at_last  # a new leader may be there before the next message
-    judge(told(observed("an_ordinary_publishers_outage", measured, outage_of(ordinary))))
+    judge(show_in_summary(observed("an_ordinary_publishers_outage", measured, describe_outage(ordinary))))
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -86,16 +87,14 @@ def test_what_the_death_of_a_quorum_queues_leader_costs_an_ordinary_publisher(ob
 def test_a_consumer_whose_broker_died_is_subscribed_once_again_and_gets_deliveries(observe, budget, blamed):
     seen = observe(the_clients_broker_is_killed)
 
-    tried(
-        seen.consumers_before == seen.wanted, f"{seen.consumers_before} consumers of {seen.wanted} were there at first"
-    )
-    first = f"the first delivery to {seen.returned} came"
-    said = f"{seen.consumers_after} consumers are counted, {seen.wanted} there are"
+    require(seen.consumers_before == seen.wanted, f"{seen.consumers_before} of {seen.wanted} consumers were subscribed")
+    limit = budget.of(BROKER_KILL, "recovery")
+    reason = f"the broker counts {format_count(seen.consumers_after, 'consumer')}; expected {seen.wanted}"
     judge(
-        within("deliveries_flow_again", seen.delivered_again_after, budget.of(BROKER_KILL, "recovery"), first),
-        kept("subscribed_once_again", seen.consumers_after == seen.wanted, said),
+        check_time("deliveries_flow_again", seen.delivered_again_after, limit, seen.returned, "get a delivery again"),
+        check("subscribed_once_again", seen.consumers_after == seen.wanted, reason),
     )
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -104,15 +103,12 @@ def test_a_consumer_whose_broker_died_is_subscribed_once_again_and_gets_deliveri
 def test_a_consumer_whose_vip_moved_away_is_subscribed_again_and_leaves_no_zombie_behind(observe, budget, blamed):
     seen = observe(the_vip_leaves_consumers_behind)
 
-    tried(
-        seen.before == seen.consumers,
-        f"{seen.before} subscriptions of {seen.consumers} were counted while the load ran",
-    )
-    tried(seen.again, "no consumer had to subscribe again when the VIP moved")
-    left = f"{seen.before} subscriptions before, {seen.most} at most after the VIP had moved, {seen.at_last} at last"
-    said = f"{left}, {seen.gone_after:.1f} s after the fault; as many as before are wanted"
-    judge(kept("no_zombie_consumer", seen.at_last == seen.before, said))
-    verify(seen.history, *universal(budget, BALANCER_FAILOVER, blamed))
+    require(seen.before == seen.consumers, f"{seen.before} of {seen.consumers} consumers were subscribed under load")
+    require(seen.again, "no consumer had to subscribe again when the VIP moved")
+    left = f"{format_count(seen.at_last, 'subscription')} {seen.gone_after:.1f} s after the fault"
+    reason = f"{left} (at most {seen.most} meanwhile); expected {seen.before}, as before it"
+    judge(check("no_zombie_consumer", seen.at_last == seen.before, reason))
+    verify(seen.history, *build_checkers(budget, BALANCER_FAILOVER, blamed))
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -121,14 +117,12 @@ def test_a_consumer_whose_vip_moved_away_is_subscribed_again_and_leaves_no_zombi
 def test_a_list_of_brokers_a_short_lived_name_and_the_vip_each_lead_back_in_time(observe, budget, blamed):
     seen = observe(the_clients_broker_is_killed)
 
-    for way, was_there in seen.on_victim_before.items():
-        tried(was_there, f"the client {way} was not connected to the broker that died")
-    side_by_side = ", ".join(f"{way} {took:.1f} s" for way, took in seen.back_after.items())
-    changed = f"the name led elsewhere after {seen.name_changed_after:.1f} s"
-    said = f"the first confirm after the broker's death ({side_by_side}, inf: never; {changed}) came by the slowest way"
-    slowest = max(seen.back_after.values())
-    judge(within("each_way_leads_back", slowest, budget.of(BROKER_KILL, "recovery"), said))
-    verify(seen.history, *universal(budget, BROKER_KILL, blamed))
+    for way, was_connected in seen.on_victim_before.items():
+        require(was_connected, f"the client that connects {way} was not on the killed broker")
+    detail = format_seconds({**seen.back_after, "name change": seen.name_changed_after})
+    slowest, limit = max(seen.back_after.values()), budget.of(BROKER_KILL, "recovery")
+    judge(check_time("each_way_leads_back", slowest, limit, "the slowest client", "get a confirm again", detail=detail))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -136,17 +130,12 @@ def test_a_list_of_brokers_a_short_lived_name_and_the_vip_each_lead_back_in_time
 def test_publishing_without_confirms_loses_messages_and_nobody_is_told(observe):
     seen = observe(unsafe_clients_share_a_broker_that_dies)
 
-    tried(
-        seen.sent_while_frozen >= SENT_WHILE_FROZEN, f"{seen.sent_while_frozen} messages were sent to the dying broker"
-    )
-    tried(seen.unconfirmed.delivered.count(), "nobody read the queue without confirms")
-    tried(not seen.left, f"{seen.left} messages still wait: they are not lost")
-    lost = f"{seen.never_arrived} of {seen.unconfirmed.attempted} messages never arrived"
-    judge(
-        observed(
-            "loss_is_seen", seen.never_arrived > 0, f"{lost}, {seen.sent_while_frozen} were sent in the last moments"
-        )
-    )
+    sent = f"{format_count(seen.sent_while_frozen, 'message')} went to the frozen broker"
+    require(seen.sent_while_frozen >= SENT_WHILE_FROZEN, f"only {sent}")
+    require(seen.unconfirmed.delivered.count(), "no message that was published without confirms was delivered")
+    require(not seen.left, f"the queue still holds {format_count(seen.left, 'message')}")
+    lost = f"{seen.never_arrived} of {seen.unconfirmed.attempted} messages never arrived (expected at least 1)"
+    judge(observed("loss_is_seen", seen.never_arrived > 0, f"{lost}; {sent}"))
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -154,11 +143,11 @@ def test_publishing_without_confirms_loses_messages_and_nobody_is_told(observe):
 def test_automatic_acknowledgement_loses_what_was_on_its_way_to_the_consumer(observe):
     seen = observe(unsafe_clients_share_a_broker_that_dies)
 
-    tried(
+    require(
         0 < seen.taken_before_freeze < seen.backlog,
         f"the consumer had {seen.taken_before_freeze} of {seen.backlog} messages when the broker froze",
     )
-    tried(not seen.left, f"{seen.left} messages still wait: they are not lost")
+    require(not seen.left, f"the queue still holds {format_count(seen.left, 'message')}")
     judge(loss_is_seen(seen.auto_acked, 1))
 
 
@@ -167,24 +156,22 @@ def test_automatic_acknowledgement_loses_what_was_on_its_way_to_the_consumer(obs
 def test_transient_messages_in_a_durable_queue_are_gone_with_their_broker_although_confirmed(observe):
     seen = observe(unsafe_clients_share_a_broker_that_dies)
 
-    kept = seen.beside.delivered.count()
-    tried(
-        kept == BESIDE,
-        f"{kept} of {BESIDE} persistent messages in the same queue were read: it was not read to its end",
-    )
+    delivered = seen.beside.delivered.count()
+    require(delivered == BESIDE, f"the queue was not drained: {delivered} of {BESIDE} persistent messages arrived")
     judge(loss_is_seen(seen.transient, seen.transient.confirmed.count() or 1))
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K11")
 def test_a_message_to_an_exchange_without_bindings_is_taken_and_goes_nowhere(observe):
-    nowhere = observe(unsafe_clients_share_a_broker_that_dies).unroutable
+    unroutable = observe(unsafe_clients_share_a_broker_that_dies).unroutable
 
+    is_unrouted = unroutable.published == {"routed": False}
+    routed = f"the broker {'reported' if is_unrouted else 'did not report'} the message as accepted but unrouted"
+    refusal = f"a get from an undeclared queue must be refused as not found; the response was: {unroutable.got}"
     judge(
-        observed("nobody_gets_it", nowhere.published == {"routed": False}, f"the answer was {nowhere.published}"),
-        observed(
-            "an_undeclared_queue_is_refused", is_not_found(nowhere.got), f"who gets from it reads {nowhere.got!r}"
-        ),
+        observed("nobody_gets_it", is_unrouted, routed),
+        observed("an_undeclared_queue_is_refused", is_not_found(unroutable.got), refusal),
     )
 
 
@@ -193,4 +180,4 @@ def test_a_message_to_an_exchange_without_bindings_is_taken_and_goes_nowhere(obs
 def test_a_careful_client_of_the_same_broker_loses_nothing(observe, blamed):
     seen = observe(unsafe_clients_share_a_broker_that_dies)
 
-    verify(seen.careful, *keeping(blamed))
+    verify(seen.careful, *build_safety_checkers(blamed))

@@ -1,19 +1,15 @@
-"""Chapter 9, resources and mixed load: what a broker that runs short does to everybody."""
+"""Chapter 9, resources: the effect of one broker's resource alarm on every client."""
 
-from __future__ import annotations
-
-import limits
 import pytest
 from experiments.resources import one_broker_has_a_memory_alarm
-from limits import within
-from oracle import keeping, tried
+from limits import check_time
+from oracle import build_safety_checkers, require
 
 from pytest_rmqha.checkers.availability import new_connections_are_served_within
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.objectives import MEMORY_ALARM
-
-blamed = limits.blamed
 
 pytestmark = pytest.mark.rmq_requires("majority", "vip", "quorum")
 
@@ -24,17 +20,19 @@ def test_a_memory_alarm_on_one_broker_blocks_publishers_on_all_and_consumers_on_
     seen = observe(one_broker_has_a_memory_alarm)
 
     reached = {c.peer for c in seen.history.connects if c.ok and c.role in seen.on_each}
-    tried(len(reached) == len(seen.on_each), f"the publishers on single brokers reached {format_names(reached)} only")
-    assert seen.blocked >= seen.publishers, f"not blocked: {seen.publishers - seen.blocked}"
-    assert seen.confirmed_while_blocked == 0, f"{seen.confirmed_while_blocked} messages were confirmed during the alarm"
-    assert seen.consumed_while_blocked == seen.backlog
-    assert seen.unblocked >= seen.publishers, f"not unblocked: {seen.publishers - seen.unblocked}"
-    judge(
-        within(
-            "publishers_are_let_on",
-            seen.unblocked_after,
-            budget.of(MEMORY_ALARM, "recovery"),
-            "publishers were let on after the alarm",
-        )
+    require(len(reached) == len(seen.on_each), f"the direct publishers reached only {format_names(reached)}")
+    assert seen.blocked >= seen.publishers, f"the alarm did not block {format_names(seen.publishers - seen.blocked)}"
+    assert seen.confirmed_while_blocked == 0, (
+        f"{format_count(seen.confirmed_while_blocked, 'message')} confirmed during the alarm; expected 0"
     )
-    verify(seen.history, *keeping(blamed), new_connections_are_served_within(budget.of(MEMORY_ALARM, "connecting")))
+    assert seen.consumed_while_blocked == seen.backlog, (
+        f"{seen.consumed_while_blocked} of {seen.backlog} messages were consumed during the alarm; all are required"
+    )
+    assert seen.unblocked >= seen.publishers, f"still blocked: {format_names(seen.publishers - seen.unblocked)}"
+    limit = budget.of(MEMORY_ALARM, "recovery")
+    judge(check_time("publishers_are_let_on", seen.unblocked_after, limit, "publishers", "resume after the alarm"))
+    verify(
+        seen.history,
+        *build_safety_checkers(blamed),
+        new_connections_are_served_within(budget.of(MEMORY_ALARM, "connecting")),
+    )

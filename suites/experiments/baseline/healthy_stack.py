@@ -92,7 +92,7 @@ class HealthyStack:
         for node, count in self.by_broker.items():
             share = round(100 * count / CONNECTIONS)
             if share > busiest_share and len(serving) > 1:
-                found.append(f"{node} received {share} % of the connections, budget {busiest_share} %")
+                found.append(f"{node} received {share} % of the connections (limit {busiest_share} %)")
         return tuple(found)
 
 

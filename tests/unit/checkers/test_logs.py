@@ -67,7 +67,7 @@ def test_what_a_scenario_causes_is_excused_and_nothing_else() -> None:
 
 DUMP = "2026-01-01T00:00:00Z Crash dump is being written to: /var/log/rabbitmq/erl_crash.dump...done"
 FLAGS = "2026-01-01T00:00:00Z                        {incompatible_feature_flags,"
-BOOTED_AGAIN = AllowedLog(
+ALLOW_FAILED_BOOT = AllowedLog(
     re.compile(
         r"(the broker ended with 1 by itself|Crash dump is being written).*"
         r"\(boot failed: (incompatible_feature_flags|mnesia_check), time 1\)"
@@ -85,7 +85,7 @@ CHECK_FAILED = [
 
 
 def said_beside(*lines: str) -> tuple[str, ...]:
-    return find_unexpected_lines("broker", "\n".join(lines), (BOOTED_AGAIN,))
+    return find_unexpected_lines("broker", "\n".join(lines), (ALLOW_FAILED_BOOT,))
 
 
 def test_a_failed_boot_carries_its_cause_and_is_excused_by_it() -> None:
@@ -134,9 +134,9 @@ def test_a_boot_that_fails_at_the_same_place_again_and_again_lost_no_race() -> N
 
 def test_the_suites_excuse_is_the_one_tried_here(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(str(SUITES))
-    mark = importlib.import_module("oracle").BOOTED_AGAIN.mark
+    mark = importlib.import_module("oracle").ALLOW_FAILED_BOOT.mark
 
-    assert rmq_allows_log(*mark.args, **mark.kwargs).pattern == BOOTED_AGAIN.pattern
+    assert rmq_allows_log(*mark.args, **mark.kwargs).pattern == ALLOW_FAILED_BOOT.pattern
 
 
 def test_many_lines_are_told_in_one_bounded_sentence() -> None:

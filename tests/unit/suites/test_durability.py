@@ -102,7 +102,7 @@ HELD, BROKEN = Outcome.HELD, Outcome.BROKEN
 
 
 def outcomes(suite: Any, seen: Any) -> list[Outcome]:
-    return [verdict.outcome for verdict in suite("test_4_single_mode").what_it_keeps(seen)]
+    return [verdict.outcome for verdict in suite("test_4_single_mode").check_durability(seen)]
 
 
 def test_the_table_of_the_single_mode_holds(suite: Any) -> None:
@@ -141,16 +141,16 @@ def test_a_queue_that_does_not_run_tells_no_state_or_is_missing_is_broken(suite:
     seen = seen_of(suite, states={name: reported for name, reported in states.items() if reported is not None})
 
     assert outcomes(suite, seen) == [HELD, HELD, BROKEN]
-    assert "not running quorum.parked" in suite("test_4_single_mode").what_it_keeps(seen)[-1].reason
+    assert "not running: quorum.parked" in suite("test_4_single_mode").check_durability(seen)[-1].reason
 
 
 def test_what_was_not_there_before_is_no_verdict(suite: Any) -> None:
     seen = seen_of(suite)
-    with pytest.raises(NoVerdict, match=r"0 of 40 of transient\.durable were confirmed"):
+    with pytest.raises(NoVerdict, match=r"0 of 40 transient\.durable messages were confirmed"):
         outcomes(suite, replace(seen, arrived={**seen.arrived, "transient.durable": (0, 0)}))
-    with pytest.raises(NoVerdict, match="it had"):
+    with pytest.raises(NoVerdict, match="objects before the fault"):
         outcomes(suite, replace(seen, objects_before=seen.objects_after))
-    with pytest.raises(NoVerdict, match=r"0 of 100 of persistent\.nondurable were confirmed"):
+    with pytest.raises(NoVerdict, match=r"0 of 100 persistent\.nondurable messages were confirmed"):
         outcomes(suite, replace(seen, arrived={**seen.arrived, "persistent.nondurable": (0, 0)}))
 
 
@@ -197,7 +197,7 @@ def test_one_name_is_the_one_that_was_set_or_the_configurations(
 ) -> None:
     def reported(names: tuple[str, ...], at_the_vip: bool) -> Any:
         seen = SimpleNamespace(names=names, configured_names=configured, management_at_the_vip=at_the_vip, brokers=3)
-        return suite("test_5_membership").one_cluster_name(seen)
+        return suite("test_5_membership").check_cluster_name(seen)
 
     verdict = reported(names, True)
 

@@ -194,7 +194,7 @@ def test_the_first_stopped_waits_alone_and_the_last_one_comes_next(cold: Any, si
 def test_each_of_five_brokers_and_the_vip_say_one_name(suite: Any) -> None:
     def outcome(names: int) -> Outcome:
         seen = SimpleNamespace(names=("n",) * names, configured_names=(), management_at_the_vip=True, brokers=5)
-        return suite("test_5_membership").one_cluster_name(seen).outcome
+        return suite("test_5_membership").check_cluster_name(seen).outcome
 
     assert (outcome(1 + 5 + 1), outcome(1 + 4)) == (Outcome.HELD, Outcome.BROKEN)
 

@@ -14,6 +14,7 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.location import Diagnosis, Location
+from pytest_rmqha.session.overload import excuse_time_limit
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.waiting import seconds
 from tests.mutation.scenarios import SUITES
@@ -30,26 +31,41 @@ def limits(monkeypatch: pytest.MonkeyPatch) -> Any:
 @pytest.mark.parametrize(
     ("value", "outcome", "said"),
     [
-        (3.44, Outcome.HELD, "the VIP moved after 3.4 s, budget 10 s"),
-        (10.0, Outcome.BROKEN, "the VIP moved after 10.0 s, budget 10 s"),
-        (math.inf, Outcome.BROKEN, "timed out waiting until the VIP moved, budget 10 s"),
+        (3.44, Outcome.HELD, "the VIP took 3.4 s to fail over (limit 10 s)"),
+        (10.0, Outcome.BROKEN, "the VIP took 10.0 s to fail over (limit 10 s)"),
+        (math.inf, Outcome.BROKEN, "the VIP did not fail over within 10 s"),
     ],
 )
 def test_a_red_line_names_measure_value_budget_and_place(
     limits: Any, value: float, outcome: Outcome, said: str
 ) -> None:
     for budget in (seconds(10), 10.0):
-        verdict = limits.within("taken_over", value, budget, "the VIP moved", LINES)
+        verdict = limits.check_time("taken_over", value, budget, "the VIP", "fail over", LINES)
 
         assert (verdict.outcome, verdict.checker, verdict.reason) == (outcome, "taken_over", said)
         assert (verdict.measured, verdict.budget, verdict.unit) == (value, 10.0, "s")
         assert verdict.locations == (LINES.locations if outcome is Outcome.BROKEN else ())
 
 
+@pytest.mark.parametrize(("holds", "outcome"), [(True, Outcome.HELD), (False, Outcome.BROKEN)])
+def test_a_count_is_stored_but_neither_decides_nor_excuses_a_check(limits: Any, holds: bool, outcome: Outcome) -> None:
+    verdict = limits.check("a", holds, "3 elections (limit 1)", count=limits.Count(3, "elections", 1))
+
+    assert (verdict.measured, verdict.budget, verdict.unit, verdict.measure) == (3, 1, "elections", "")
+    assert excuse_time_limit(verdict, "too slow").outcome is outcome
+
+
+def test_an_overloaded_machine_excuses_every_kind_of_time_limit(limits: Any) -> None:
+    late = limits.check_time("a", 11.0, seconds(10), "the VIP", "fail over")
+    marked = limits.mark_time_limit(limits.check("a", False, "late"), seconds(10))
+
+    assert {excuse_time_limit(verdict, "too slow").outcome for verdict in (late, marked)} == {Outcome.UNDECIDED}
+
+
 def test_suspects_follow_only_what_is_red(limits: Any) -> None:
-    assert str(limits.kept("a", True, "as it has to be", LINES)) == "HELD a: as it has to be"
+    assert str(limits.check("a", True, "as it has to be", LINES)) == "HELD a: as it has to be"
     assert (
-        str(limits.kept("a", False, "3 of 4", LINES))
+        str(limits.check("a", False, "3 of 4", LINES))
         == "BROKEN a: 3 of 4; on lb1, nothing listens; see haproxy.cfg:3: check"
     )
     for outcome in Outcome:

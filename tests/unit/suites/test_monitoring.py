@@ -145,7 +145,7 @@ def test_the_page_is_the_managements(suite: Any, serving: Any, answer: bytes, is
 
 
 def outcomes(suite: Any, **logins: Any) -> list[bool]:
-    judged = suite("test_7_onlookers").the_management_follows_the_vip(logins, frozenset({"prod"}), None)
+    judged = suite("test_7_onlookers").check_management(logins, frozenset({"prod"}), None)
     return [verdict.outcome is Outcome.HELD for verdict in judged]
 
 
@@ -173,7 +173,7 @@ def test_each_thing_that_is_missing_is_broken(suite: Any, changes: dict[str, Any
 
 def test_sessions_that_are_missing_or_out_of_order_are_two_things(suite: Any) -> None:
     logged = suite("experiments.balancers.balancer_logs").SessionLogCheck
-    judged = suite("test_7_onlookers").each_session_is_logged
+    judged = suite("test_7_onlookers").check_session_log
 
     def held(**sessions: Any) -> list[bool]:
         return [verdict.outcome is Outcome.HELD for verdict in judged(sessions)]

@@ -30,20 +30,20 @@ def named(checkers: Any) -> list[str]:
 def test_the_oracle_judges_what_consumers_wait_beside_what_publishers_do(oracle: Any) -> None:
     of_all = named(oracle.UNIVERSAL)
 
-    assert named(oracle.universal(Budgets(), BROKER_KILL)) == [
+    assert named(oracle.build_checkers(Budgets(), BROKER_KILL)) == [
         *of_all,
         "publishing_stalls_for_at_most(15 s)",
         "delivery_stalls_for_at_most(20 s)",
         "quiet_clients_are_served_within(15 s)",
     ]
-    assert named(oracle.universal(Budgets(), FAULT_ELSEWHERE))[-1] == "quiet_clients_are_served_within(15 s)"
-    assert named(oracle.universal(Budgets(), COLD_START))[-1] == "quiet_clients_are_served_within(120 s)"
-    assert named(oracle.universal(Budgets(), BROKER_KILL, prober=False))[-1] == "delivery_stalls_for_at_most(20 s)"
+    assert named(oracle.build_checkers(Budgets(), FAULT_ELSEWHERE))[-1] == "quiet_clients_are_served_within(15 s)"
+    assert named(oracle.build_checkers(Budgets(), COLD_START))[-1] == "quiet_clients_are_served_within(120 s)"
+    assert named(oracle.build_checkers(Budgets(), BROKER_KILL, prober=False))[-1] == "delivery_stalls_for_at_most(20 s)"
 
 
 @pytest.mark.parametrize(("stall", "delivery"), [(3, 20), (10, 20), (15, 20), (25, 30), (120, 125)])
 def test_consumers_may_wait_5_s_longer_and_never_less_than_20(oracle: Any, stall: float, delivery: float) -> None:
-    found = oracle.universal(Budgets({"publishing": stall}), BROKER_KILL, prober=False)
+    found = oracle.build_checkers(Budgets({"publishing": stall}), BROKER_KILL, prober=False)
     assert named(found)[-2:] == [
         f"publishing_stalls_for_at_most({stall} s)",
         f"delivery_stalls_for_at_most({delivery} s)",
@@ -53,12 +53,12 @@ def test_consumers_may_wait_5_s_longer_and_never_less_than_20(oracle: Any, stall
 def test_what_somebody_states_for_deliveries_wins(oracle: Any) -> None:
     stated = Budgets({"delivery": 7.0, "connecting": 4.0})
 
-    assert named(oracle.universal(stated, BROKER_KILL))[-2:] == [
+    assert named(oracle.build_checkers(stated, BROKER_KILL))[-2:] == [
         "delivery_stalls_for_at_most(7 s)",
         "quiet_clients_are_served_within(4 s)",
     ]
     agreed = Budgets(objectives=Objectives({(BROKER_KILL, "publishing"): 40, (BROKER_KILL, "connecting"): 9}))
-    assert named(oracle.universal(agreed, BROKER_KILL))[-3:] == [
+    assert named(oracle.build_checkers(agreed, BROKER_KILL))[-3:] == [
         "publishing_stalls_for_at_most(40 s)",
         "delivery_stalls_for_at_most(45 s)",
         "quiet_clients_are_served_within(9 s)",
@@ -71,7 +71,7 @@ def test_a_loss_and_a_stall_end_with_the_lines_that_govern_them_and_nothing_else
     history = History((load,), gaps=gaps, unexpected=Sample(1, ("q: m7",)), window=(0.0, 10.0))
     stated = Budgets({"publishing": 2.0, "delivery": 2.0})
 
-    checkers = oracle.universal(stated, BROKER_KILL, lambda symptom: Diagnosis((Location("a.conf", 1, symptom),)))
+    checkers = oracle.build_checkers(stated, BROKER_KILL, lambda symptom: Diagnosis((Location("a.conf", 1, symptom),)))
     reasons = {c.__name__: str(c(history)).partition("\n")[0] for c in checkers}
 
     assert reasons["nothing_confirmed_is_lost"].endswith("; see a.conf:1: loss")
@@ -79,14 +79,14 @@ def test_a_loss_and_a_stall_end_with_the_lines_that_govern_them_and_nothing_else
     assert reasons["delivery_stalls_for_at_most(2 s)"].endswith("; see a.conf:1: stall")
     assert reasons["quiet_clients_are_served_within(15 s)"].endswith("not measured: the connection prober did not run")
     assert reasons["nothing_comes_from_nowhere"] and sum("; see" in reason for reason in reasons.values()) == 3
-    assert named(oracle.keeping()) == named(oracle.UNIVERSAL)
+    assert named(oracle.build_safety_checkers()) == named(oracle.UNIVERSAL)
 
 
 @pytest.mark.parametrize(("tick_time", "says_so"), [(60.0, True), (8.0, False), (0.0, False)])
 def test_a_long_tick_time_is_said_though_the_promise_was_kept(oracle: Any, tick_time: float, says_so: bool) -> None:
     load = Stream("p.q", "q", 3, confirmed=Bitmap.of(1, 2), delivered=Bitmap.of(1, 2), repeated=Bitmap.of())
     history = History((load,), gaps=(Gap("p.q", "publish", 1.0, 69.0),), window=(0.0, 100.0))
-    found = {c.__name__: c for c in oracle.universal(Budgets(), "silent_partition", tick_time=tick_time)}
+    found = {c.__name__: c for c in oracle.build_checkers(Budgets(), "silent_partition", tick_time=tick_time)}
 
     verdict = found["publishing_stalls_for_at_most(90 s)"](history)
 
@@ -105,6 +105,6 @@ def test_what_may_still_be_in_a_queue_is_neither_lost_nor_kept(oracle: Any) -> N
     missing = Stream("pinned", "slow", 3, confirmed=Bitmap.first(3), delivered=Bitmap.first(1))
     (unread,) = History((missing,)).with_more_in({"slow"}).streams
 
-    assert oracle.lost_of(missing) == 2
+    assert oracle.count_lost(missing) == 2
     with pytest.raises(NoVerdict, match="2 confirmed messages of pinned did not arrive, and slow could not be drained"):
-        oracle.lost_of(unread)
+        oracle.count_lost(unread)

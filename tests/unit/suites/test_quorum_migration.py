@@ -51,7 +51,7 @@ def moved(module: Callable[[str], Any], **changed: Any) -> Any:
 
 
 def broken(module: Callable[[str], Any], seen: Any) -> list[str]:
-    return [v.checker for v in module("test_6_migration").moved_whole(seen) if v.outcome is not Outcome.HELD]
+    return [v.checker for v in module("test_6_migration").check_migration(seen) if v.outcome is not Outcome.HELD]
 
 
 def test_a_whole_move_is_green(module: Any) -> None:
@@ -63,7 +63,7 @@ def test_every_way_to_go_wrong_has_a_line_of_its_own(module: Any) -> None:
 
     restarted = {"rmq1": True, "rmq2": False, "rmq3": True}
     assert broken(module, moved(module, switched_on=restarted)) == ["the_shovel_needs_no_restart"]
-    where_it_was_on = module("test_6_migration").moved_whole(moved(module, switched_on={}))
+    where_it_was_on = module("test_6_migration").check_migration(moved(module, switched_on={}))
     assert "the_shovel_needs_no_restart" not in [verdict.checker for verdict in where_it_was_on]
     assert broken(module, moved(module, left=1)) == ["the_old_queue_is_empty"]
     assert broken(module, moved(module, remains=("queues/a on rmq1",))) == ["the_old_queue_is_gone"]

@@ -149,7 +149,7 @@ def upgraded(module: Any, *, confirmed: int = 500, **changed: Any) -> Any:
 
 
 def broken(module: Any, seen: Any) -> list[str]:
-    return [v.checker for v in module("test_6_upgrade").upgraded_whole(seen) if v.outcome is not Outcome.HELD]
+    return [v.checker for v in module("test_6_upgrade").check_upgrade(seen) if v.outcome is not Outcome.HELD]
 
 
 def test_a_whole_upgrade_is_green_and_every_way_to_go_wrong_is_red(module: Any) -> None:

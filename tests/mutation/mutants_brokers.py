@@ -58,7 +58,7 @@ ALL: tuple[Mutant, ...] = (
         "PART + heal",
         (Replaced(CONF, STRATEGY, STRATEGY.replace("pause_minority", "ignore")),),
         ("P2", "P3"),
-        r"partitioned|did not recover|what_a_minority_confirms|nothing_confirmed_is_lost|paused|(?:publishing|delivery)_stalls|not served",
+        r"partitioned|did not recover|what_a_minority_confirms|nothing_confirmed_is_lost|an_isolated_broker_pauses|(?:publishing|delivery)_stalls|not served",
     ),
     Mutant(
         "R02",
@@ -66,7 +66,7 @@ ALL: tuple[Mutant, ...] = (
         "PART + heal",
         (Replaced(CONF, STRATEGY, STRATEGY.replace("pause_minority", "autoheal")),),
         ("P2", "P3"),
-        r"what_a_minority_confirms|nothing_confirmed_is_lost|paused|(?:publishing|delivery)_stalls|not served",
+        r"what_a_minority_confirms|nothing_confirmed_is_lost|an_isolated_broker_pauses|(?:publishing|delivery)_stalls|not served",
     ),
     Mutant(
         "R04",
@@ -82,7 +82,7 @@ ALL: tuple[Mutant, ...] = (
             ),
         ),
         ("P2",),
-        r"partitioned|did not recover|nothing_confirmed_is_lost|paused|(?:publishing|delivery)_stalls|not served",
+        r"partitioned|did not recover|nothing_confirmed_is_lost|an_isolated_broker_pauses|(?:publishing|delivery)_stalls|not served",
     ),
     MutantOfStack(
         "R08",
@@ -90,7 +90,7 @@ ALL: tuple[Mutant, ...] = (
         "LBCUT, FREEZE",
         (Replaced(CONF, HEARTBEAT, "heartbeat = 0\n"),),
         ("G2",),
-        r"silent_client_is_noticed.*(?:budget|limit) \d+ s",
+        r"silent_client_is_noticed.*limit \d+ s",
         around=LONG_IDLE,
     ),
     Mutant(
@@ -113,7 +113,7 @@ ALL: tuple[Mutant, ...] = (
             ),
         ),
         ("B3",),
-        r"broker ended with \d+ by itself|not seen waiting",
+        r"broker ended with \d+ by itself|the_first_stopped_waits",
     ),
     Mutant(
         "R13",
@@ -147,7 +147,7 @@ ALL: tuple[Mutant, ...] = (
         "S",
         (Replaced(CONF, LISTENER, f"{LISTENER}proxy_protocol = true\n"),),
         BRING_UP,
-        r"not UP|listening|clients are not served",
+        r"not UP|listening",
     ),
     Mutant(
         "R22a",
@@ -158,7 +158,7 @@ ALL: tuple[Mutant, ...] = (
             for n in range(3)
         ),
         ("G6",),
-        r"connections_through_the_vip.*0 of",
+        r"connections_through_the_vip: 0 of",
     ),
     Mutant(
         "R23",
@@ -180,7 +180,7 @@ ALL: tuple[Mutant, ...] = (
         "COLD",
         (Added(ENV, FORCES_ITS_BOOT),),
         ("B3",),
-        r"not seen waiting|partitioned|steady state|healthy",
+        r"the_first_stopped_waits|partitioned|the stack did not become healthy",
     ),
     Mutant(
         "P01",

@@ -27,7 +27,7 @@ ALL: tuple[Mutant, ...] = (
         "S",
         (Replaced(CFG, AMQP_SERVERS, AMQP_SERVERS.replace(" check", "")),),
         (*BRING_UP, "V12"),
-        r"amqp_brokers/rmq1.*not UP|no health check for .*amqp_brokers|rmq3 DOWN on every balancer",
+        r"amqp_brokers/rmq1.*not UP|no health check for .*amqp_brokers|a_frozen_broker_is_marked_down.*rmq3",
     ),
     Mutant(
         "H02",
@@ -35,7 +35,7 @@ ALL: tuple[Mutant, ...] = (
         "FREEZE",
         (Replaced(CFG, AMQP_CHECK, ""),),
         ("V12",),
-        r"rmq3 DOWN on every balancer",
+        r"a_frozen_broker_is_marked_down.*rmq3",
     ),
     Mutant(
         "H03",
@@ -43,7 +43,7 @@ ALL: tuple[Mutant, ...] = (
         "FREEZE",
         (Replaced(CFG, DEFAULT_SERVER, DEFAULT_SERVER.replace("inter 1s fall 2", "inter 60s fall 5"), times=2),),
         ("V12",),
-        r"rmq3 DOWN on every balancer|amqp_brokers/rmq1.* not UP",
+        r"a_frozen_broker_is_marked_down.*rmq3|amqp_brokers/rmq1.* not UP",
     ),
     Mutant(
         "H04",
@@ -51,7 +51,7 @@ ALL: tuple[Mutant, ...] = (
         "FREEZE",
         (Replaced(CFG, " on-marked-down shutdown-sessions", "", times=2),),
         ("V12",),
-        r"clients of the frozen rmq3|(?:publishing|delivery)_stalls",
+        r"its_clients_move.*rmq3|(?:publishing|delivery)_stalls",
     ),
     Mutant(
         "H05",
@@ -62,7 +62,7 @@ ALL: tuple[Mutant, ...] = (
             Replaced(CFG, "timeout server 3m", "timeout server 9s"),
         ),
         ("G1",),
-        r"idle_client_survives.*(?:budget|required) \d+ s",
+        r"idle_client_survives.*required \d+ s",
     ),
     Mutant(
         "H07",
@@ -73,7 +73,7 @@ ALL: tuple[Mutant, ...] = (
             Replaced(CFG, "timeout server 3m", "timeout server 3h"),
         ),
         ("G1",),
-        r"idle_client_survives.*(?:budget|required) \d+ s",
+        r"idle_client_survives.*required \d+ s",
     ),
     Mutant(
         "H11",
@@ -81,7 +81,7 @@ ALL: tuple[Mutant, ...] = (
         "FREEZE",
         (Replaced(CFG, AMQP_CHECK, "    option tcp-check\n    tcp-check connect port 15672\n"),),
         ("V12",),
-        r"rmq3 DOWN on every balancer",
+        r"a_frozen_broker_is_marked_down.*rmq3",
     ),
     Mutant(
         "H12",
@@ -92,7 +92,7 @@ ALL: tuple[Mutant, ...] = (
             Replaced(CFG, "    option tcplog\n", "    option httplog\n"),
         ),
         ("G6",),
-        r"connections_through_the_vip.*0 of",
+        r"connections_through_the_vip: 0 of",
     ),
     Mutant(
         "H14",
@@ -118,7 +118,7 @@ ALL: tuple[Mutant, ...] = (
         "S, LBKILL",
         (Replaced(CFG, "    bind 0.0.0.0:5672\n", "    bind 198.18.40.43:5672\n"),),
         ("G6",),
-        r"connections_through_the_vip.*0 of",
+        r"connections_through_the_vip: 0 of",
     ),
     Mutant(
         "H23",
@@ -132,6 +132,6 @@ ALL: tuple[Mutant, ...] = (
             ),
         ),
         BRING_UP,
-        r"haproxy\.cfg:2\d|haproxy does not run|statistics page",
+        r"haproxy\.cfg:2\d|haproxy exited|statistics page",
     ),
 )

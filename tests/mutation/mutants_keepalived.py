@@ -6,7 +6,7 @@ from tests.mutation.edits import Mode, Replaced
 from tests.mutation.mutant import BRING_UP, Mutant
 
 ONE, TWO = "lb1/keepalived.conf", "lb2/keepalived.conf"
-HOLDERS = r"2 holders|both hold the VIP"
+HOLDERS = r"both hold the VIP"
 NOT_TAKEN = r"vip_is_taken_over|lb\d alone to hold the VIP"
 TRACKED = "    track_script {\n        chk_haproxy\n    }\n"
 FALL = "    fall 2\n    rise 2\n"
@@ -132,7 +132,7 @@ ALL: tuple[Mutant, ...] = (
         "S, LBKILL",
         (Replaced("notify.sh", ECHO, ECHO + STARTS_AND_STOPS),),
         BRING_UP,
-        r"statistics page of|haproxy does not run",
+        r"statistics page of|haproxy exited",
     ),
     Mutant(
         "K27",

@@ -18,8 +18,11 @@ DEPLOYED = {
     "keepalived.conf": "vrrp_instance a {\n  advert_int 1\n}\n",
 }
 MEASURED = """
+from pytest_rmqha.experiment import experiment
+
 @pytest.mark.rmq_scenario("P2")
-def test_cut(): holds("partition")
+@experiment(symptoms=["partition"])
+def test_cut(): holds()
 
 @pytest.mark.rmq_scenario("N1")
 def test_killed(): holds()

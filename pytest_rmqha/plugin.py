@@ -53,6 +53,7 @@ pytest_plugins = (
     "pytest_rmqha.session.stage_fixture",
     "pytest_rmqha.session.fixtures",
     "pytest_rmqha.session.masked_reports",
+    "pytest_rmqha.session.terminal_summary",
 )
 
 
@@ -236,7 +237,3 @@ def pytest_testnodedown(node: Any) -> None:
 @pytest.hookimpl(trylast=True)
 def pytest_sessionfinish(session: pytest.Session) -> None:
     ending.finish(session)
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    ending.sum_up(terminalreporter, config)

@@ -8,7 +8,7 @@ from pathlib import Path
 from pytest_rmqha.report.ci.annotations import FORMATS, Checkout, build_annotations
 from pytest_rmqha.report.ci.markdown import summary
 from pytest_rmqha.report.locales.translator import LANGUAGES
-from pytest_rmqha.report.terminal.final_line import last_sentence
+from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.document import build_document
 from pytest_rmqha.runs.folder import folder_of
 from pytest_rmqha.runs.manifest import read_manifest
@@ -45,5 +45,5 @@ def print_summary(arguments: argparse.Namespace) -> int:
     folder = folder_of(arguments.name, arguments.reports)
     found = read_manifest(folder, asked_by="rmqha report summary")
     words = LANGUAGES[arguments.lang or str(found.setting("lang") or "en")]
-    print(summary(build_document(found, folder, words), last_sentence(found)), end="")
+    print(summary(build_document(found, folder, words), format_final_lines(found)), end="")
     return 0

@@ -12,7 +12,8 @@ from pytest_rmqha.report.html import matrix_page, page
 from pytest_rmqha.report.locales import texts_en
 from pytest_rmqha.report.terminal import comparison
 from pytest_rmqha.report.terminal.comparison import format_comparison
-from pytest_rmqha.report.terminal.final_line import last_sentence
+from pytest_rmqha.report.terminal.layout import get_width
+from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
 from pytest_rmqha.results.compare.matrix import Matrix, matrix
 from pytest_rmqha.results.exit_code import SAFE, get_exit_code
@@ -20,9 +21,7 @@ from pytest_rmqha.runs import manifest
 from pytest_rmqha.runs.folder import MANIFEST, folder_of
 from pytest_rmqha.runs.manifest import DOCUMENT, read_manifest
 from pytest_rmqha.runs.merge import ASKED_BY, merge
-from pytest_rmqha.runs.records import Run
 from pytest_rmqha.runs.settings import LANGUAGES
-from pytest_rmqha.session.terminal_summary import details
 
 COMPARE, MATRIX = "rmqha report compare", "rmqha report matrix"
 RUN_HELP = "a run's name in the reports folder, or its folder"
@@ -71,14 +70,8 @@ def run(arguments: argparse.Namespace) -> int:
     merged = merge([read_manifest(folder, asked_by=ASKED_BY) for folder in folders], into.resolve().name)
     manifest.write(into, merged.as_dict())
     page.write(merged, into)
-    for line in details(merged.scenarios, merged.left_out, [], Run(merged.run, into, 0.0, merged.again)):
-        print(line)
-    for gap in merged.gaps:
-        print(f"missing: {gap.text}")
-    print(f"to sign: {into / DOCUMENT}")
     print(f"merged: {format_count(len(merged.merged), 'run')}")
-    for line in last_sentence(merged):
-        print(line)
+    print("\n".join(format_summary(merged, into / DOCUMENT, get_width())))
     return SAFE if merged.exit_status == 0 else get_exit_code(merged)
 
 

@@ -7,10 +7,9 @@ from pathlib import Path
 
 from pytest_rmqha.results.model import Deselected, Measured, Reason, ScenarioRecord
 
-__all__ = ["NOT_CHOSEN", "NOT_REACHED", "Deselected", "Measured", "Run", "ScenarioRecord", "requires_profile"]
+__all__ = ["NOT_CHOSEN", "Deselected", "Measured", "Run", "ScenarioRecord", "requires_profile"]
 
 NOT_CHOSEN = Reason("not chosen on the command line (-k, -m or --deselect)", "not_selected")
-NOT_REACHED = "the session ended before"
 
 
 @dataclass

@@ -1,4 +1,4 @@
-"""Ends a session: sets its exit status, writes the manifest and the document, and prints the summary."""
+"""Ends a session: sets its exit status, and writes the manifest and the sign-off document."""
 
 from __future__ import annotations
 
@@ -7,22 +7,16 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.masking.known import clean
 from pytest_rmqha.report.html import page
-from pytest_rmqha.report.terminal.final_line import INCOMPLETE, NOT_SAFE, SAFE, UNDECIDED
-from pytest_rmqha.results.model import SUCCESSFUL, Deselected
+from pytest_rmqha.results.model import SUCCESSFUL
 from pytest_rmqha.runs import manifest
 from pytest_rmqha.runs.estimates import Estimates
 from pytest_rmqha.runs.manifest import newest_first, read_manifest
-from pytest_rmqha.runs.records import NOT_REACHED
-from pytest_rmqha.session import plan, recorder, resumed_run, selection
+from pytest_rmqha.session import recorder, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
-from pytest_rmqha.session.experiments import group_by_experiment
-from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import (
     ACCEPTED,
     CHOSEN,
-    LEFT_OUT,
     MANIFEST,
     PARALLEL,
     RECORDS,
@@ -30,10 +24,7 @@ from pytest_rmqha.session.stash import (
     SETTINGS,
     is_dry_run,
 )
-from pytest_rmqha.session.terminal_summary import left_out_lines, summary
 from pytest_rmqha.session.uncollected import not_collected
-
-COLOURS = {SAFE: {"green": True}, NOT_SAFE: {"red": True}, UNDECIDED: {"red": True}, INCOMPLETE: {"yellow": True}}
 
 
 def estimates(config: pytest.Config) -> Estimates:
@@ -90,33 +81,3 @@ def _write_document(config: pytest.Config, folder: Path) -> None:
             reporter.write_line(
                 f"\nrmqha: no sign-off document: {problem}; try rmqha report verdict {folder}", yellow=True
             )
-
-
-def sum_up(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    if config.stash.get(PARALLEL, False):
-        terminalreporter.write_line(f"ERROR: {selection.PARALLEL}", red=True)
-    chosen = config.stash.get(CHOSEN, [])
-    left_out, records = config.stash[LEFT_OUT], config.stash[RECORDS]
-    if not chosen and not left_out:
-        return
-    if is_dry_run(config):
-        if chosen and ACCEPTED not in config.stash:  # the session was refused, and pytest prints why
-            return
-        terminalreporter.section("RabbitMQ HA plan")
-        planned = plan.plan_lines(group_by_experiment(chosen), config.stash[SETTINGS], estimates(config))
-        lines = [*planned, *resumed_run.lines(config), *left_out_lines(left_out)]
-    else:
-        done = {record.nodeid for record in records}
-        waiting = [
-            Deselected(item.nodeid, marks.ids, NOT_REACHED, marks.kind)
-            for item in chosen
-            if item.nodeid not in done and (marks := item.stash[MARKS])
-        ]
-        terminalreporter.section("RabbitMQ HA verdict")
-        ended_by = config.stash[CLEAN_STOP].ended_by if CLEAN_STOP in config.stash else ""
-        lines = [f"ENDED: {ended_by}"] if ended_by else []
-        found = config.stash.get(MANIFEST, None)
-        lines += [*resumed_run.lines(config), *summary(records, left_out, waiting, config.stash[RUN], found)]
-    for line in lines:
-        colour = COLOURS.get(line.partition(":")[0].partition(",")[0], {})
-        terminalreporter.write_line(clean(line), bold=bool(colour), **colour)

@@ -17,7 +17,7 @@ from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.masking.known import mask_file
 from pytest_rmqha.report.charts.plot import plot
-from pytest_rmqha.report.terminal.ledger import summary
+from pytest_rmqha.report.terminal.ledger import format_ledger
 from pytest_rmqha.results.metrics import figures as measurements
 from pytest_rmqha.results.metrics.figures import Figures, figures
 from pytest_rmqha.results.metrics.milestones import outages
@@ -153,7 +153,9 @@ def present(seen: Observed, folder: Path) -> Measured:
             plot(seen.history, seen.events, title=seen.name, anchor=clock.utc(seen.began))
         )
         seen.files["ledger.txt"] = directory / f"{seen.name}.txt"
-        seen.files["ledger.txt"].write_text("\n".join(summary(h, seen.events) for h in (*seen.earlier, seen.history)))
+        seen.files["ledger.txt"].write_text(
+            "\n".join(format_ledger(h, seen.events) for h in (*seen.earlier, seen.history))
+        )
         for path in seen.files.values():
             mask_file(path)
     for name, path in seen.files.items():

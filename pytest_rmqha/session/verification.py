@@ -1,8 +1,10 @@
-"""The pytest plugin of ``rmqha verify``: it sets that command's exit codes and its command line for repeating the run."""
+"""The pytest plugin of ``rmqha verify``: its exit codes, its command for repeating the run, and short paths."""
 
 from __future__ import annotations
 
+import os
 from collections.abc import Generator
+from pathlib import Path
 
 import pytest
 
@@ -16,6 +18,28 @@ def pytest_configure(config: pytest.Config) -> None:
     words = [str(argument) for argument in config.invocation_params.args]
     own = words[words.index(__name__) + 1 :] if __name__ in words else words
     config.stash[RUN].rerun = config.stash[SETTINGS].rerun_command(own, "rmqha verify")
+    # pytest shows paths relative to the current directory, from which an installed suite is ../../site-packages/...
+    config.cwd_relative_nodeid = lambda nodeid: nodeid  # type: ignore[method-assign]
+    if reporter := config.pluginmanager.get_plugin("terminalreporter"):
+        reporter.startpath = config.rootpath
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_report_header() -> Generator[None, list[str | list[str]], list[str | list[str]]]:
+    """Omit the root directory and the ini file, which are inside the installed package."""
+    lines = [line for result in (yield) for line in ([result] if isinstance(result, str) else result)[::-1]]
+    return [line for line in lines if not line.startswith(("rootdir:", "configfile:"))]
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Make the paths in a traceback absolute if they lead out of the current directory."""
+    report = yield
+    for traceback, *_ in getattr(report.longrepr, "chain", ()):
+        for entry in traceback.reprentries:
+            if (location := getattr(entry, "reprfileloc", None)) and location.path.startswith(os.pardir):
+                location.path = str(Path(location.path).resolve())
+    return report
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)

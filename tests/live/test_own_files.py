@@ -64,7 +64,7 @@ def test_demonstrations_do_not_run_on_them() -> None:
     done = subprocess.run(plan, cwd=ROOT, capture_output=True, text=True, timeout=60)
 
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "left out, demonstrations run only on the reference stack" in done.stdout
+    assert ": demonstrations run only on the reference stack" in done.stdout
 
 
 @pytest.mark.parametrize(

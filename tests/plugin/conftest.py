@@ -57,6 +57,7 @@ def no_settings_from_outside(monkeypatch: pytest.MonkeyPatch) -> None:
 def session(pytester: pytest.Pytester, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Session:
     """``session(body, *arguments)``: runs pytest on a file with that body."""
     monkeypatch.setenv("PYTHONPATH", str(request.config.rootpath), prepend=os.pathsep)
+    monkeypatch.setenv("COLUMNS", "300")  # so that the summary wraps no expected line
     pytester.makeconftest(CONFTEST)
 
     def run(body: str = "", *arguments: str) -> pytest.RunResult:

@@ -42,9 +42,9 @@ Agreed = Callable[..., pytest.RunResult]
 def agreed(session: Session, pytester: pytest.Pytester) -> Agreed:
     """``agreed(body)``: a session of these tests, where publishers of P2 may wait for 80 s."""
 
-    def run(body: str, *, expires: str = "2099-12-31", scenario: str = "P2") -> pytest.RunResult:
+    def run(body: str, *options: str, expires: str = "2099-12-31", scenario: str = "P2") -> pytest.RunResult:
         (pytester.path / "agreed.yaml").write_text(AGREED.format(expires=expires, scenario=scenario))
-        return session(SLOW + body, "--rmq-agreement=agreed.yaml")
+        return session(SLOW + body, "--rmq-agreement=agreed.yaml", *options)
 
     return run
 
@@ -65,10 +65,10 @@ def test_an_accepted_deviation_is_safe_with_conditions(agreed: Agreed, pytester:
     assert result.ret == pytest.ExitCode.OK
     result.stdout.fnmatch_lines(
         [
-            "*P2: accepted, not kept",
-            "3 Partitions*0 passed, 0 failed, 0 undecided, 1 accepted",
-            "conditions: P2 ACCEPTED stalls: nothing was confirmed; accepted up to 80 s until 2099-12-31 by Ann*",
-            "SAFE, with conditions: 1 promise not kept as agreed, and somebody answers for it: P2.*",
+            "* (P2) * accepted",
+            "accepted deviation: P2: nothing was confirmed; accepted up to 80 s until 2099-12-31 by Ann*",
+            "1 test: 1 of promises; 1 accepted",
+            "SAFE, with conditions: 1 failure accepted as a deviation (P2).*",
         ]
     )
     found = manifest_of(pytester)
@@ -95,7 +95,7 @@ def test_nothing_hides_behind_a_deviation(agreed: Agreed) -> None:
 
     result.assert_outcomes(failed=len(tests), passed=1)
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    result.stdout.fnmatch_lines(["*P2: FAILED*", "conditions: P2 ACCEPTED stalls*"])
+    result.stdout.fnmatch_lines(["P2 failed: *", "accepted deviation: P2: nothing was confirmed*"])
     result.stdout.no_fnmatch_line("SAFE*")
 
 
@@ -107,7 +107,7 @@ def test_what_is_caught_or_comes_in_the_teardown_is_red_all_the_same(agreed: Agr
     down = '\n\n@pytest.fixture\ndef down():\n    yield\n    raise NotHealed("the cut is still there")\n'
     result = agreed(down + scenario("slow()", "it", "down"))
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    result.stdout.fnmatch_lines(["*P2: NO VERDICT*", "conditions: P2 ACCEPTED*"])
+    result.stdout.fnmatch_lines(["P2 is undecided: *", "accepted deviation: P2: *"])
 
 
 def test_a_loss_in_the_same_judgement_stands_first(agreed: Agreed) -> None:
@@ -115,7 +115,7 @@ def test_a_loss_in_the_same_judgement_stands_first(agreed: Agreed) -> None:
     result = agreed(scenario(f'judge({stalls}, Verdict(Outcome.BROKEN, "nothing_confirmed_is_lost", "3 are lost"))'))
 
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    result.stdout.fnmatch_lines(["*P2: FAILED*", "*InvariantNotUpheld: BROKEN nothing_confirmed_is_lost: 3 are lost*"])
+    result.stdout.fnmatch_lines(["P2 failed: *", "  3 are lost"])
 
 
 def test_an_expired_deviation_is_red_and_says_so(agreed: Agreed) -> None:
@@ -140,10 +140,10 @@ def test_a_file_that_is_not_there_is_named(session: Session) -> None:
 
 
 def test_what_a_setting_costs_is_said_of_a_green_run(agreed: Agreed) -> None:
-    result = agreed(scenario('judge(Verdict(Outcome.HELD, "stalls", "68 s", cost="a silent cut costs 68 s"))'))
+    result = agreed(scenario('judge(Verdict(Outcome.HELD, "stalls", "68 s", cost="a silent cut costs 68 s"))'), "-v")
 
     assert result.ret == pytest.ExitCode.OK
-    result.stdout.fnmatch_lines(["good to know: a silent cut costs 68 s"])
+    result.stdout.fnmatch_lines(["cost: a silent cut costs 68 s"])
     result.stdout.no_fnmatch_line("*with conditions*")
 
 
@@ -154,4 +154,4 @@ def test_the_example_of_the_manual_sets_budgets_and_accepts(session: Session, py
     result = session(SLOW + scenario(body, "it", "rmq_budget"), "--rmq-agreement=agreement.yaml")
 
     assert result.ret == pytest.ExitCode.OK
-    result.stdout.fnmatch_lines(["conditions: *by Messaging team*", "SAFE, with conditions: *: P2.*"])
+    result.stdout.fnmatch_lines(["accepted deviation: *by Messaging team*", "SAFE, with conditions: * (P2).*"])

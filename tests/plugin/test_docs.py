@@ -62,7 +62,7 @@ def test_two_ids_of_one_play_are_planned_together(written: Blocks) -> None:
 
 def test_the_variant_and_the_demonstration_are_left_out_of_somebodys_own_stack(written: Blocks) -> None:
     own = ("--rmq-topology=stack/compose.yaml", "--rmq-plan", "--rmq-profile=nightly")
-    assert re.search(r"left out.*X4", run(*own).stdout.str())
+    assert re.search(r"deselected X4: ", run(*own).stdout.str())
 
 
 def test_the_tests_of_the_complete_fault_pass(written: Blocks) -> None:

@@ -50,7 +50,7 @@ def test_a_file_that_can_not_be_collected_is_no_interrupt(
     pytester.makepyfile(test_other="import not_there_at_all")
     result = session(beside, *VERIFY)
     assert result.ret == NO_VERDICT
-    assert bool(beside) == ("INCOMPLETE: nothing red, but" in result.stdout.str())
+    assert bool(beside) == ("INCOMPLETE: nothing failed, but" in result.stdout.str())
 
 
 def test_looking_is_no_run(session: Session) -> None:
@@ -66,4 +66,4 @@ def test_evidence_that_is_lost_leaves_no_verdict(session: Session, pytester: pyt
 
 def test_the_run_is_repeated_by_the_same_command(session: Session) -> None:
     result = session(TWO.format(whole="", two="holds()"), "-q", *VERIFY, "-k", "one", "--rmq-seed=3")
-    result.stdout.fnmatch_lines(["again: rmqha verify -k one --rmq-seed=3"])
+    result.stdout.fnmatch_lines(["to repeat: rmqha verify -k one --rmq-seed=3"])

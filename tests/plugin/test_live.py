@@ -67,7 +67,7 @@ def test_in_a_pipe_plain_lines(fast: Session, capture: str) -> None:
 
 def test_what_a_test_prints_is_captured_as_ever(fast: Session) -> None:
     body = SLOW.replace("    holds()\n", "    broken()\n", 1)
-    result = fast(body)
+    result = fast(body, "--tb=short")
     result.stdout.fnmatch_lines(["*Captured stdout call*", "said by the test"])
     captured = result.stdout.str().split("Captured stdout call")[1].split("RabbitMQ HA verdict")[0]
     assert "awaits" not in captured

@@ -66,6 +66,6 @@ def test_clients_of_a_vip_that_does_not_lead_to_amqp_are_not_asked_for(
     result.stdout.fnmatch_lines(
         [
             "AMQP is not behind the VIP: the test clients try each broker*",
-            "left out, requires AMQP behind the VIP, *: V18*",
+            "deselected V18*: requires AMQP behind the VIP, *",
         ]
     )

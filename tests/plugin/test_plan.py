@@ -101,7 +101,7 @@ def test_upgrade(): holds()
 
 
 def test_an_upgrade_is_planned_where_somebody_names_a_version(session: Session) -> None:
-    left_out = "left out, requires --rmq-upgrade-to: R9"
+    left_out = "deselected R9: requires --rmq-upgrade-to"
     session(UPGRADE, "--rmq-plan", "--rmq-version=4.2").stdout.fnmatch_lines([left_out])
 
     result = session(UPGRADE, "--rmq-plan", "--rmq-version=4.2", "--rmq-upgrade-to=rabbitmq:4.3-management")

@@ -34,14 +34,14 @@ def test_variant(): holds()
 
 
 def test_what_is_left_out_is_listed_with_its_reason(session: Session) -> None:
-    result = session(SCENARIOS, "--rmq-version=4.0")
+    result = session(SCENARIOS, "--rmq-version=4.0", "-v")
 
     result.assert_outcomes(passed=3, deselected=3)
     result.stdout.fnmatch_lines_random(
         [
-            "left out, requires mirrored queues (RabbitMQ 3.8 to 3.13, not 4.0): N6",
-            "left out, requires a RAM node (three has disc nodes only); requires at least 5 brokers (three has 3): C2",
-            "1 scenario runs only with --rmq-profile=nightly: L8",
+            "deselected N6: requires mirrored queues (RabbitMQ 3.8 to 3.13, not 4.0)",
+            "deselected C2: requires a RAM node (three has disc nodes only); requires at least 5 brokers (three has 3)",
+            "deselected L8: requires --rmq-profile=nightly",
         ]
     )
 
@@ -49,24 +49,24 @@ def test_what_is_left_out_is_listed_with_its_reason(session: Session) -> None:
 def test_somebodys_own_configuration_meets_promises_only(session: Session, pytester: pytest.Pytester) -> None:
     pytester.mkdir("theirs").joinpath("haproxy.cfg").write_text("global\n")
 
-    result = session(SCENARIOS, "--rmq-config=theirs", "--rmq-profile=nightly")
+    result = session(SCENARIOS, "--rmq-config=theirs", "--rmq-profile=nightly", "-v")
 
     result.stdout.fnmatch_lines_random(
         [
-            "left out, demonstrations run only on the reference stack: N8 C2 (2 tests)",
-            "left out, variant preempt applies only to the reference configuration: P2",
-            "*: passed (L8)",
+            "deselected N8 C2 (2 tests): demonstrations run only on the reference stack",
+            "deselected P2: variant preempt applies only to the reference configuration",
+            "* (L8) * passed",
         ]
     )
 
 
 def test_what_the_command_line_leaves_out_is_listed_too(session: Session) -> None:
-    result = session(SCENARIOS, "-k", "promise")
+    result = session(SCENARIOS, "-k", "promise", "-v")
     result.stdout.fnmatch_lines_random(
         [
-            "left out, not chosen on the command line*: N6 N8 P2 (3 tests)",
-            "1 scenario runs only with --rmq-profile=nightly: L8",
-            "INCOMPLETE: nothing red, but 2 promises were not asked (-k): N6 P2; *",
+            "deselected N6 N8 P2 (3 tests): not chosen on the command line*",
+            "deselected L8: requires --rmq-profile=nightly",
+            "INCOMPLETE: nothing failed, but 2 promises were deselected on the command line (N6 P2); *",
         ]
     )
 
@@ -75,7 +75,7 @@ def test_files_that_were_named_are_not_the_whole(session: Session) -> None:
     result = session(SCENARIOS, "test_scenarios.py")
     result.stdout.fnmatch_lines(
         [
-            "INCOMPLETE: nothing red, but * promises were not part of the run: *; the run was limited to test_scenarios.py."
+            "INCOMPLETE: nothing failed, but * promises were not collected (*; the run was limited to test_scenarios.py. *"
         ]
     )
 
@@ -157,10 +157,13 @@ def pytest_rmqha_capabilities(config):
         @pytest.mark.rmq_scenario("N1")
         @pytest.mark.rmq_requires("gpu")
         def test_gpu(): holds()
-        """
+        """,
+        "-v",
     )
     result.assert_outcomes(passed=1, deselected=1)
-    result.stdout.fnmatch_lines(["own: passed (X1)", "10 Own scenarios*1 passed*", "left out, no gpu: N1"])
+    result.stdout.fnmatch_lines(
+        ["own (X1) * passed", "10 User-defined scenarios * 1 * 0 * 0 * 0", "deselected N1: no gpu"]
+    )
 
 
 @pytest.mark.parametrize("look", ["--rmq-plan", "--collect-only"])
@@ -181,5 +184,5 @@ def test_the_plan_runs_nothing_and_needs_no_docker(
             "*a synchronised replica takes over from a killed queue leader*",
         ]
     )
-    result.stdout.fnmatch_lines(["left out, requires mirrored queues (*, not 4.3)*"])
+    result.stdout.fnmatch_lines(["deselected *: requires mirrored queues (*, not 4.3)*"])
     assert not (pytester.path / "reports").exists()

@@ -56,9 +56,9 @@ def test_shards_are_a_partition_and_a_play_stays_together(session: Session, pyte
     assert merged.code == 0
     pytest.LineMatcher(merged.out.splitlines()).fnmatch_lines(
         [
-            *(f"*passed ({name})" for name in ("N1", "N2", "N3", "K1")),
             "merged: 3 runs",
-            "INCOMPLETE: nothing red, but * promises were not part of the run: *",
+            *(f"* ({name}) * passed" for name in ("N1", "N2", "N3", "K1")),
+            "INCOMPLETE: nothing failed, but * promises were not collected (*",
         ]
     )
 
@@ -73,7 +73,7 @@ def test_a_measured_run_does_not_move_the_cuts(session: Session, pytester: pytes
     after = session(SCENARIOS, *plan)
 
     before.stdout.fnmatch_lines(
-        ["*in 1 experiment,*", "left out, belongs to shard 2/3: *", "left out, belongs to shard 3/3: *"]
+        ["*in 1 experiment,*", "deselected *: belongs to shard 2/3", "deselected *: belongs to shard 3/3"]
     )
     assert [line for line in before.outlines if "left out" in line] == [x for x in after.outlines if "left out" in x]
 
@@ -135,7 +135,7 @@ def test_a_run_goes_on_where_it_was_stopped(ending: Ending, pytester: pytest.Pyt
     result.stdout.fnmatch_lines(
         [
             f"*seed {stopped['seed']} (resumed from {stopped['run']})*",
-            f"left out, passed already in {stopped['run']}: N1",
+            f"deselected N1: passed already in {stopped['run']}",
         ]
     )
     assert newest(pytester)["seed"] == stopped["seed"]
@@ -157,7 +157,7 @@ def test_a_failed_verdict_stays_red(ending: Ending, pytester: pytest.Pytester) -
 
     assert result.ret == pytest.ExitCode.TESTS_FAILED
     assert ran(result) == {"d"}
-    result.stdout.fnmatch_lines([f"failed already in {run} (a verdict is never retried): N2", "*passed (K1)"])
+    result.stdout.fnmatch_lines([f"failed already in {run} (a verdict is never retried): N2", "* (K1) * passed"])
 
 
 def test_a_chain_of_resumed_runs(ending: Ending, pytester: pytest.Pytester) -> None:

@@ -65,7 +65,7 @@ def test_a_document_that_can_not_be_made_takes_no_verdict_away(session: Session,
 
     assert result.ret == pytest.ExitCode.OK
     result.stdout.fnmatch_lines(
-        ["rmqha: no sign-off document: *is invalid at left_out.0*try rmqha report verdict*", "*: passed (N1)"]
+        ["rmqha: no sign-off document: *is invalid at left_out.0*try rmqha report verdict*", "* (N1) * passed"]
     )
 
 

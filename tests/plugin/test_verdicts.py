@@ -17,9 +17,9 @@ from tests.support.waits import GIVE_UP, until
 @pytest.mark.parametrize(
     ("body", "message"),
     [
-        ("assert True", "*NoVerdict: the scenario asserts nothing*"),
-        ('pytest.skip("not today")', "*NoVerdict: the scenario ended as skipped (not today)*"),
-        ('pytest.xfail("known")', "*NoVerdict: the scenario ended as xfailed (known)*"),
+        ("assert True", "  the scenario asserts nothing*"),
+        ('pytest.skip("not today")', "  the scenario ended as skipped (not today)*"),
+        ('pytest.xfail("known")', "  the scenario ended as xfailed (known)*"),
     ],
 )
 def test_a_scenario_without_a_verdict_is_red(session: Session, body: str, message: str) -> None:
@@ -27,7 +27,7 @@ def test_a_scenario_without_a_verdict_is_red(session: Session, body: str, messag
 
     result.assert_outcomes(failed=1)
     result.stdout.fnmatch_lines([message])
-    result.stdout.fnmatch_lines(["*N1: NO VERDICT, undecided", "1 Node failure*0 passed, 0 failed, 1 undecided"])
+    result.stdout.fnmatch_lines(["N1 is undecided: *", "1 test: 1 of promises; 1 undecided"])
 
 
 def test_a_scenario_that_nobody_could_watch_is_red(session: Session, pytester: pytest.Pytester) -> None:
@@ -37,7 +37,7 @@ def test_a_scenario_that_nobody_could_watch_is_red(session: Session, pytester: p
     )
     assert result.ret == pytest.ExitCode.TESTS_FAILED
     assert 'failures="1"' in (pytester.path / "junit.xml").read_text(), "every report says what the verdict is"
-    result.stdout.fnmatch_lines(["*N1: NO VERDICT, undecided"])
+    result.stdout.fnmatch_lines(["N1 is undecided: *"])
 
 
 @pytest.mark.parametrize("caught", ["broken()", "judge(Verdict(Outcome.UNDECIDED, 'x', 'nothing happened', ()))"])
@@ -54,7 +54,7 @@ def test_a_red_verdict_that_somebody_catches_is_red(session: Session, caught: st
         """
     )
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    result.stdout.fnmatch_lines(["*N1: FAILED" if caught == "broken()" else "*N1: NO VERDICT, undecided"])
+    result.stdout.fnmatch_lines(["N1 failed: *" if caught == "broken()" else "N1 is undecided: *"])
 
 
 def test_a_fixture_that_skips_leaves_the_run_red(session: Session) -> None:
@@ -69,7 +69,7 @@ def test_a_fixture_that_skips_leaves_the_run_red(session: Session) -> None:
     )
     assert result.ret == pytest.ExitCode.TESTS_FAILED
     result.assert_outcomes(errors=1)
-    result.stdout.fnmatch_lines(["*N1: NO VERDICT, undecided"])
+    result.stdout.fnmatch_lines(["N1 is undecided: *"])
 
 
 def test_the_stack_and_the_harness_are_told_apart(session: Session) -> None:
@@ -94,14 +94,14 @@ def test_the_stack_and_the_harness_are_told_apart(session: Session) -> None:
     )
     result.stdout.fnmatch_lines(
         [
-            "*N1 V11: FAILED",
-            "*InvariantNotUpheld: BROKEN nothing_confirmed_is_lost: 3 confirmed*(test_scenarios.py::test_stack)",
-            "*N2: NO VERDICT, the harness failed",
-            "*NotHealed: the pause is still there*",
-            "*N3: NO VERDICT, the harness failed",
-            "*NotHealed: the cut is still there*",
-            "1 Node failure*0 passed, 1 failed, 2 undecided",
-            "7 Balancers and VIP*0 passed, 1 failed, 0 undecided",
+            "N1 failed: *",
+            "V11 failed: *",
+            "  3 confirmed messages were never delivered",
+            "N2 is undecided: *",
+            "  NotHealed: the pause is still there",
+            "N3 is undecided: *",
+            "  NotHealed: the cut is still there",
+            "3 tests: 3 of promises; 2 undecided, 1 failed",
         ]
     )
 
@@ -123,18 +123,22 @@ def test_the_summary_adds_up_what_was_measured(session: Session, pytester: pytes
             holds()
         """,
         "--rmq-seed=5",
+        "-v",
         "--junitxml=junit.xml",
     )
     assert result.ret == pytest.ExitCode.OK
     result.stdout.fnmatch_lines(
         [
-            "queue leader killed: nothing lost, 4.2 s without service* (N1)",
-            "*: 500 messages lost on purpose (demonstration S1)",
-            "promises: worst outage 4.2 s in *test_promise[[]4.25]; messages: 0 lost, 4 duplicated, 2 unknown",
-            "demonstrations: worst outage not measured; messages: 500 lost, 0 duplicated, 0 unknown",
-            "again: pytest *--rmq-seed=5*",
-            f"reports: {pytester.path}/reports/*",
-            "SAFE: every promise was kept. No confirmed message was lost; the longest outage was 4.2 s, with *",
+            "queue leader killed (N1) * 0   4.2 s  passed",
+            "* (S1)  500 (intended)       -  passed",
+            "queue leader killed: 2 duplicated, 1 unconfirmed",
+            "1 Node failure * 1 * 0 * 0 * 0",
+            "3 tests: 2 of promises, 1 demonstration; 3 passed",
+            "to repeat: pytest *--rmq-seed=5*",
+            (
+                "SAFE: every promise passed. No confirmed message was lost. Longest outage: 4.2 s (queue leader killed). "
+                "Report: reports/*/verdict.html"
+            ),
         ]
     )
     junit = (pytester.path / "junit.xml").read_text()
@@ -144,7 +148,7 @@ def test_the_summary_adds_up_what_was_measured(session: Session, pytester: pytes
 
 def test_the_rerun_command_names_a_seed_that_was_drawn(session: Session) -> None:
     result = session('@pytest.mark.rmq_scenario("N1")\ndef test_it(): holds()', "-q", "--rmq-keep=never")
-    result.stdout.re_match_lines([r"again: pytest .*-q --rmq-keep=never --rmq-seed=\d+$"])
+    result.stdout.re_match_lines([r"to repeat: pytest .*-q --rmq-keep=never --rmq-seed=\d+$"])
 
 
 def test_sigterm_tears_down_and_writes_the_reports(session: Session, pytester: pytest.Pytester) -> None:
@@ -186,8 +190,6 @@ def test_sigterm_tears_down_and_writes_the_reports(session: Session, pytester: p
     assert running.returncode == pytest.ExitCode.INTERRUPTED
     assert (pytester.path / "torn-down").exists()
     assert (pytester.path / "junit.xml").exists()
-    assert "not reached, the session ended before: N2 N3" in said
-    assert re.search(
-        r"INCOMPLETE: nothing red, but \d+ promises were not asked \(the session ended before\): G1 ", said
-    )
+    assert "not reached: N2 N3" in said
+    assert re.search(r"INCOMPLETE: nothing failed, but \d+ promises were not reached \(G1 ", said)
     assert list((pytester.path / "reports").glob("*/manifest.json"))

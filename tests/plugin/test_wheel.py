@@ -10,9 +10,20 @@ from pathlib import Path
 
 import pytest
 
+from tests.plugin.conftest import CONFTEST
+
 ROOT = Path(__file__).resolve().parents[2]
 pytestmark = pytest.mark.xdist_group("wheel")  # one of the processes builds it, for all
 SCENARIOS = ("N1", "S1", "P3", "B7", "C9", "V12", "K1")
+NO_ENGINE = """
+
+def pytest_itemcollected(item):
+    item.fixturenames = []
+
+
+def pytest_runtest_setup():
+    raise RuntimeError("no engine")
+"""
 
 
 def said(*command: str | Path, cwd: Path) -> str:
@@ -66,3 +77,25 @@ def test_somebodys_own_project_in_the_folder_does_not_count(fresh: Path, tmp_pat
         (tmp_path / f"{name}.py").write_text("raise SystemExit('this file is not ours')\n")
     plan = said(fresh / "rmqha", "verify", "--rmq-plan", "-k", "not test_theirs", cwd=tmp_path)
     assert [name for name in SCENARIOS if name not in plan] == []
+
+
+@pytest.mark.parametrize("options", [(), ("-v",)])
+def test_no_path_leads_from_the_current_folder_into_the_installation(
+    fresh: Path, tmp_path: Path, options: tuple[str, ...]
+) -> None:
+    """The command line is that of ``rmqha verify``. A plugin fails the scenario before it needs an engine."""
+    (tmp_path / "no_engine.py").write_text(CONFTEST + NO_ENGINE)
+    script = (
+        "import subprocess, sys; from pytest_rmqha.commands.verify import command_line, parse_settings; "
+        "words = command_line(sys.argv[1:], parse_settings(sys.argv[1:]), reports=False); "
+        "subprocess.run([sys.executable, '-m', 'pytest', *words])"
+    )
+    words = ("-p", "no_engine", "-k", "test_each_durable_queue_has", *options)
+
+    output = said(fresh / "python", "-c", script, *words, cwd=tmp_path)
+
+    assert "\nsuites/test_0_promises.py" in output
+    assert "\nERROR suites/test_0_promises.py::" in output
+    assert "../" not in output
+    (manifest,) = tmp_path.glob("reports/*/manifest.json")
+    assert '"nodeid": "suites/test_0_promises.py::' in manifest.read_text()

@@ -59,4 +59,4 @@ def test_the_run_as_a_whole_is_red(inner: Inner) -> None:
 def test_the_summary_names_every_error_and_the_test_it_is_from(inner: Inner) -> None:
     summary = inner.output.partition("RabbitMQ HA verdict")[2]
     for name, (error, _) in PLANTED.items():
-        assert re.search(rf"^ +{error}: .*::{name}\)$", summary, re.MULTILINE), f"{error} of {name}: {summary[-6000:]}"
+        assert f"::{name} ({error})\n" in summary, f"{error} of {name}: {summary[-6000:]}"

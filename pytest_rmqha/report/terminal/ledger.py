@@ -1,9 +1,10 @@
-"""The ledger of a scenario in plain text: totals, latencies, what followed each fault, a line a stream, a line a client."""
+"""Formats the ledger of an experiment: totals, the events after each fault, latencies, streams and client stalls."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pytest_rmqha.report.terminal.layout import format_table
 from pytest_rmqha.results.metrics.fault_intervals import began_at
 from pytest_rmqha.results.metrics.figures import Figures, figures
 from pytest_rmqha.results.metrics.gaps import closed_gaps, is_open, seconds_or_less
@@ -13,53 +14,44 @@ from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import Gap, History, Stream
 
 STREAM_HEADS = (
-    "stream",
-    "queue",
-    "attempted",
-    "confirmed",
-    "refused",
-    "unknown",
-    "delivered",
-    "lost",
-    "undecided",
-    "recovered",
-    "duplicated",
-    "unflagged",
-    "out of order",
+    *("stream", "queue", "attempted", "confirmed", "refused", "unknown", "delivered", "lost", "undecided"),
+    *("recovered", "duplicated", "unflagged", "out of order"),
 )
+NUMBERS = range(2, len(STREAM_HEADS))
+"""Each table has two columns of text, followed by numbers."""
 
 
-def summary(history: History, events: Sequence[Event] = ()) -> str:
+def format_ledger(history: History, events: Sequence[Event] = ()) -> str:
     numbers = figures(history, events)
-    zero = began_at(history, events)
-    blocks = [_totals(numbers), *(_followed(outage, zero) for outage in numbers.outages)]
-    blocks.append(_latencies(history, events))
+    origin = began_at(history, events)
+    blocks = [_format_totals(numbers), *(_format_fault(outage, origin) for outage in numbers.outages)]
+    blocks.append(_format_latencies(history, events))
     if history.streams:
-        blocks.append(_table([STREAM_HEADS, *(_stream(stream) for stream in history.streams)], texts=2))
-    blocks.append(_standstills(history, zero))
+        blocks.append(format_table([STREAM_HEADS, *map(_format_stream, history.streams)], right=NUMBERS))
+    blocks.append(_format_stalls(history, origin))
     if history.unexpected.examples:
         blocks.append(["unexpected messages, examples:", *(f"  {text}" for text in history.unexpected.examples)])
     return "\n\n".join("\n".join(block) for block in blocks if block) + "\n"
 
 
-def _totals(f: Figures) -> list[str]:
-    resent = f" ({f.resent} sent again by the publisher itself)" if f.resent else ""
-    undecided = f"undecided {f.undecided} ({f.why_undecided}), " if f.undecided else ""
+def _format_totals(load: Figures) -> list[str]:
+    resent = f" ({load.resent} republished by the publisher)" if load.resent else ""
+    undecided = f"undecided {load.undecided} ({load.why_undecided}), " if load.undecided else ""
     return [
-        f"attempted {f.attempted}, confirmed {f.confirmed}, refused {f.refused}, unknown {f.unknown}",
-        f"delivered {f.delivered}, lost {f.lost}, {undecided}recovered {f.recovered}, unexpected {f.unexpected}",
-        f"duplicated {f.duplicated}{resent}",
-        f"worst publish gap {_s(f.longest_outage)}, in total {_s(f.outage_total)}",
-        f"worst delivery gap {_s(f.longest_delivery_gap)}, in total {_s(f.delivery_gap_total)}",
-        f"connects: {f.connects} good, {f.failed_connects} failed",
+        f"attempted {load.attempted}, confirmed {load.confirmed}, refused {load.refused}, unknown {load.unknown}",
+        f"delivered {load.delivered}, lost {load.lost}, {undecided}recovered {load.recovered}, unexpected {load.unexpected}",
+        f"duplicated {load.duplicated}{resent}",
+        f"longest publish gap {_seconds(load.longest_outage)}, in total {_seconds(load.outage_total)}",
+        f"longest delivery gap {_seconds(load.longest_delivery_gap)}, in total {_seconds(load.delivery_gap_total)}",
+        f"connection attempts: {load.connects} succeeded, {load.failed_connects} failed",
     ]
 
 
-def _followed(outage: Outage, zero: float) -> list[str]:
-    lines = [f"fault “{outage.fault}” at +{outage.struck - zero:.2f} s; seconds after it:"]
+def _format_fault(outage: Outage, origin: float) -> list[str]:
+    lines = [f"fault “{outage.fault}” at +{outage.struck - origin:.2f} s; seconds after it:"]
     lines += [f"  {m.after:7.2f}  {m.label}" + (f" ({m.detail})" if m.detail else "") for m in outage.milestones]
     if not outage.milestones:
-        lines.append("  nothing was seen")
+        lines.append("  no events were observed")
     if outage.stood is None:
         return lines
     lines.append(f"  the clients' outage by phases, {outage.seconds:.2f} s:")
@@ -69,34 +61,24 @@ def _followed(outage: Outage, zero: float) -> list[str]:
     return lines
 
 
-def _latencies(history: History, events: Sequence[Event]) -> list[str]:
+def _format_latencies(history: History, events: Sequence[Event]) -> list[str]:
     rows = [
-        (words, window, str(found.count), *(milliseconds(getattr(found, rank)) for rank in RANKS))
-        for kind, words in KINDS.items()
+        (label, window, str(found.count), *(milliseconds(getattr(found, rank)) for rank in RANKS))
+        for kind, label in KINDS.items()
         for window, found in latencies(history, events, kind).items()
     ]
-    return _table([("latency, ms", "fault", "messages", *RANKS), *rows], texts=2) if rows else []
+    return format_table([("latency, ms", "fault", "messages", *RANKS), *rows], right=NUMBERS) if rows else []
 
 
-def _stream(s: Stream) -> tuple[str, ...]:
-    counts = (
-        s.attempted,
-        s.confirmed.count(),
-        s.nacked.count() + s.returned.count(),
-        s.unknown.count(),
-        s.delivered.count(),
-        s.lost.count(),
-        s.unseen.count(),
-        s.recovered.count(),
-        s.repeated.count(),
-        s.unflagged.count,
-        s.out_of_order.count,
-    )
-    return (s.name, s.queue, *map(str, counts))
+def _format_stream(stream: Stream) -> tuple[str, ...]:
+    refused = stream.nacked.count() + stream.returned.count()
+    bitmaps = (stream.unknown, stream.delivered, stream.lost, stream.unseen, stream.recovered, stream.repeated)
+    counts = [stream.attempted, stream.confirmed.count(), refused, *(bitmap.count() for bitmap in bitmaps)]
+    return (stream.name, stream.queue, *map(str, (*counts, stream.unflagged.count, stream.out_of_order.count)))
 
 
-def _standstills(history: History, zero: float) -> list[str]:
-    """The worst gap of each client and kind, longest first."""
+def _format_stalls(history: History, origin: float) -> list[str]:
+    """Return the longest stall of each client and kind, the longest first."""
     worst: dict[tuple[str, str], Gap] = {}
     for kind in ("publish", "deliver"):
         for gap in closed_gaps(history, kind):
@@ -104,27 +86,15 @@ def _standstills(history: History, zero: float) -> list[str]:
                 worst[gap.role, kind] = gap
     if not worst:
         return []
-    rows = [("client", "stood still", "seconds", "from", "to")]
+    rows = [("client", "stalled", "seconds", "from", "to")]
     for gap in sorted(worst.values(), key=lambda gap: -gap.seconds):
         what = "no confirm" if gap.kind == "publish" else "no delivery"
-        still = " (end of the load)" if is_open(history, gap) else ""
+        suffix = " (end of the load)" if is_open(history, gap) else ""
         rows.append(
-            (gap.role, what, f"{gap.seconds:.2f}", f"+{gap.start - zero:.2f} s", f"+{gap.end - zero:.2f} s{still}")
+            (gap.role, what, f"{gap.seconds:.2f}", f"+{gap.start - origin:.2f} s", f"+{gap.end - origin:.2f} s{suffix}")
         )
-    return _table(rows, texts=2)
+    return format_table(rows, right=NUMBERS)
 
 
-def _table(rows: Sequence[Sequence[str]], texts: int) -> list[str]:
-    """The first ``texts`` columns to the left, numbers to the right."""
-    widths = [max(len(cell) for cell in column) for column in zip(*rows, strict=True)]
-    return [
-        "  ".join(
-            cell.ljust(width) if place < texts else cell.rjust(width)
-            for place, (cell, width) in enumerate(zip(row, widths, strict=True))
-        ).rstrip()
-        for row in rows
-    ]
-
-
-def _s(value: float | None) -> str:
+def _seconds(value: float | None) -> str:
     return "not measured" if value is None else seconds_or_less(value)

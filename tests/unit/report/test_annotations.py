@@ -111,5 +111,5 @@ def test_the_summary_says_the_result_the_red_rows_and_the_change(
 
 def test_the_summary_of_a_green_run_is_short(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     out = said(capsys, "summary", folder_of(tmp_path, older("one")), "--lang=zh")
-    assert out.startswith("## ✓ RabbitMQ: 安全（SAFE）\n\nSAFE: every promise was kept.")
+    assert out.startswith("## ✓ RabbitMQ: 安全（SAFE）\n\nSAFE: every promise passed.")
     assert "|" not in out

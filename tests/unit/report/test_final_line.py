@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import asdict, replace
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE, promised
-from pytest_rmqha.report.terminal.final_line import last_sentence
+from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.model import FAILED, HARNESS, PASSED, Deselected, Manifest, Measured, ScenarioRecord
-from pytest_rmqha.runs.records import Run
-from pytest_rmqha.session.terminal_summary import summary
 from tests.support.manifests import NOT_CHOSEN, manifest, parse
 
 NOT_UP = "this configuration does not come up"
@@ -48,99 +45,79 @@ def run_of(*records: ScenarioRecord, left_out: tuple[Deselected, ...] = (), **mo
 
 
 def said(*records: ScenarioRecord, **more: Any) -> str:
-    return "\n".join(last_sentence(run_of(*records, **more)))
-
-
-def section(*records: ScenarioRecord) -> list[str]:
-    return summary(
-        run_of(*records).scenarios, [], [], Run("r", Path("reports/r"), 0.0, "pytest suites/"), run_of(*records)
-    )
+    return "\n".join(format_final_lines(run_of(*records, **more)))
 
 
 def test_a_green_run_is_safe_and_says_what_the_worst_was() -> None:
     shares = record("S2", outage=90.0, lost=500, play="restarts")
     assert said(KILL, COLD, SHOWN, shares) == (
-        "SAFE: every promise was kept. No confirmed message was lost; the longest outage was 38 s, "
-        "with cluster restarted in reverse order."
+        "SAFE: every promise passed. No confirmed message was lost. Longest outage: 38.0 s "
+        "(cluster restarted in reverse order)."
     )
 
 
 def test_what_nobody_measured_is_not_said() -> None:
-    assert said(record("G10")) == "SAFE: every promise was kept."
+    assert said(record("G10")) == "SAFE: every promise passed."
 
 
 def test_a_loss_names_its_situation_and_the_line_to_look_at() -> None:
     losing = record("N1", FAILED, says=f"3 were never delivered{SEE} (measured 3, budget 1)", lost=3, play="kill")
     assert said(losing, COLD) == (
-        "NOT SAFE: 3 confirmed messages were lost with queue leader killed. The longest outage was 38 s, "
-        'with cluster restarted in reverse order. Look at reference/definitions.json:12 ("ha-sync-mode": "manual").'
+        "NOT SAFE: 1 promise failed (N1): 3 confirmed messages were lost (queue leader killed). "
+        "See reference/definitions.json:12."
     )
 
 
 def test_another_broken_promise_says_what_was_seen() -> None:
     slow = record("V2", FAILED, says="refused for 34 s; see my files/k.conf:9: advert_int 5", outage=34.0, play="host")
-    assert said(KILL, slow) == (
-        "NOT SAFE: a promise was broken with VIP holder's host killed: refused for 34 s. "
-        "The longest outage was 34 s, at that time. Look at my files/k.conf:9 (advert_int 5)."
-    )
+    assert said(KILL, slow) == ("NOT SAFE: 1 promise failed (V2): refused for 34 s. See my files/k.conf:9.")
 
 
 def test_a_known_defect_of_the_version_is_not_looked_for_in_the_files() -> None:
     text = f"InvariantNotUpheld: A defect of this RabbitMQ version, not of the files: its boot hangs. Seen: rmq1 is away{SEE}"
     assert said(record("B5", FAILED, error=text)) == (
-        "NOT SAFE: a defect of this RabbitMQ version, not of the files: its boot hangs. "
-        "It showed with cluster restarted all at once."
+        "NOT SAFE: 1 promise failed (B5) because of a bug in this RabbitMQ version, not the configuration: its boot hangs."
     )
 
 
 def test_a_stack_that_never_stood_is_told_once() -> None:
     text = f"InvariantNotUpheld: {NOT_UP}: 2 holders; see lb1/keepalived.conf:22: virtual_router_id differs"
     reds = [record(name, FAILED, error=text) for name in ("G1", "N1", "V1")]
-    lines = section(*reds)
-    assert lines[:3] == [
-        "stack not started",
-        "    G1 N1 V1: FAILED",
-        f"       {text}  (t.py::test_G1_promise and 2 more)",
-    ]
-    assert lines[-1] == f"NOT SAFE: {NOT_UP}: 2 holders. Look at lb1/keepalived.conf:22 (virtual_router_id differs)."
+    assert said(*reds) == "NOT SAFE: the stack did not start with this configuration. See lb1/keepalived.conf:22."
 
 
 def test_no_verdict_is_neither_safe_nor_broken() -> None:
     assert said(KILL, record("N2", HARNESS)) == (
-        "UNDECIDED: no promise was seen broken, but 1 promise could not be judged: N2. Go on with --rmq-resume=run-1."
+        "UNDECIDED: no promise failed, but 1 promise was undecided (N2). Continue with --rmq-resume=run-1."
     )
 
 
 def test_a_demonstration_never_speaks_against_the_configuration() -> None:
     blind = record("S1", FAILED, kind=DEMONSTRATION, says="nothing was lost")
-    assert said(KILL, blind).startswith("UNDECIDED: no promise was broken, but a demonstration did not show")
-    assert said(SHOWN).startswith("INCOMPLETE: only demonstrations ran.")
+    assert said(KILL, blind).startswith("UNDECIDED: no promise failed, but a demonstration did not show")
+    assert said(SHOWN).startswith("INCOMPLETE: nothing failed, but only demonstrations ran.")
 
 
 CHOICE = (Deselected("a", ("P2", "G1"), NOT_CHOSEN), Deselected("b", ("S1",), NOT_CHOSEN, DEMONSTRATION))
 
 
 @pytest.mark.parametrize(
-    ("left_out", "again", "holes"),
+    ("left_out", "holes"),
     [
-        (CHOICE, "pytest suites/ -k 'not x'", "2 promises were not asked (-k): G1 P2"),
-        (CHOICE, "pytest suites/ --deselect=a -m gate", "2 promises were not asked (-m --deselect): G1 P2"),
-        (CHOICE, "pytest suites/", "2 promises were not asked (not chosen): G1 P2"),
-        (
-            (Deselected("a", ("N2",), "belongs to shard 2/3"),),
-            "",
-            "1 promise was not asked (left to other shards): N2",
-        ),
+        (CHOICE, "2 promises were deselected on the command line (G1 P2)"),
+        ((Deselected("a", ("N2",), "belongs to shard 2/3"),), "1 promise was left to other shards (N2)"),
     ],
 )
-def test_what_was_not_asked_is_named_and_the_run_is_not_safe(
-    left_out: tuple[Deselected, ...], again: str, holes: str
-) -> None:
-    assert said(KILL, left_out=left_out, again=again) == f"INCOMPLETE: nothing red, but {holes}."
+def test_what_was_not_asked_is_named_and_the_run_is_not_safe(left_out: tuple[Deselected, ...], holes: str) -> None:
+    assert said(KILL, left_out=left_out) == f"INCOMPLETE: nothing failed, but {holes}."
 
-    first, last = said(record("N1", FAILED, says="x"), left_out=left_out, again=again).splitlines()
-    assert first == f"INCOMPLETE, too: {holes}."
-    assert last.startswith("NOT SAFE: a promise was broken with queue leader killed: x.")
+    first, last = said(record("N1", FAILED, says="x"), left_out=left_out).splitlines()
+    assert first == f"The run is also incomplete: {holes}."
+    assert last == "NOT SAFE: 1 promise failed (N1): x."
+
+
+def test_a_long_reason_is_left_out_rather_than_cut() -> None:
+    assert said(record("N1", FAILED, says="word " * 40)) == "NOT SAFE: 1 promise failed (N1)."
 
 
 def test_what_the_stack_cannot_have_and_the_profile_does_not_ask_is_no_gap() -> None:
@@ -154,7 +131,7 @@ def test_what_the_stack_cannot_have_and_the_profile_does_not_ask_is_no_gap() -> 
 def test_what_an_earlier_run_has_kept_is_whole_only_together_with_it() -> None:
     settled = Deselected("c", ("N2",), "passed already in run-0")
     assert said(KILL, left_out=(settled,)) == (
-        "INCOMPLETE: nothing red, but 1 promise was kept in run-0, whose evidence is not here (rmqha report merge): N2."
+        "INCOMPLETE: nothing failed, but 1 promise was tested in run-0 (N2), see rmqha report merge."
     )
 
 
@@ -163,62 +140,32 @@ def test_what_an_earlier_run_has_kept_is_whole_only_together_with_it() -> None:
     [
         (
             {"not_reached": ["a"], "promises": ["N1", "N2"]},
-            "1 promise was not asked (the session ended before): N2. Go on with --rmq-resume=run-1",
+            "1 promise was not reached (N2). Continue with --rmq-resume=run-1",
         ),
-        ({"not_reached": ["a"]}, "the session ended before 1 of its tests. Go on with --rmq-resume=run-1"),
-        ({"promises": ["N1", "N2", "G1"]}, "2 promises were not part of the run: G1 N2"),
+        ({"not_reached": ["a"]}, "the session ended with 1 of its tests not run. Continue with --rmq-resume=run-1"),
+        ({"promises": ["N1", "N2", "G1"]}, "2 promises were not collected (G1 N2)"),
         ({"uncollected": ["a.py"]}, "a.py could not be collected"),
         ({"narrowed": ["only a.py was asked"]}, "only a.py was asked"),
-        ({"lacking": ["x", "y"]}, "2 things are lacking, as said above"),
+        ({"lacking": ["x", "y"]}, "the merged runs leave gaps"),
         ({"exit_status": 3}, "run-1 ended with exit status 3"),
     ],
 )
 def test_it_is_safe_only_where_the_document_says_so(more: dict[str, Any], holes: str) -> None:
-    assert said(KILL, **more) == f"INCOMPLETE: nothing red, but {holes}."
+    assert said(KILL, **more) == f"INCOMPLETE: nothing failed, but {holes}."
 
 
 def test_somebodys_own_scenarios_alone_prove_no_stack_safe() -> None:
     own = said(record("X1"), promises=list(promised("gate")))
-    assert own.startswith(
-        f"INCOMPLETE: nothing red, but {len(promised('gate'))} promises were not part of the run: G1 "
-    )
+    assert own.startswith(f"INCOMPLETE: nothing failed, but {len(promised('gate'))} promises were not collected (G1 ")
 
 
 def test_a_red_of_an_earlier_run_stays() -> None:
     red = Deselected("c", ("N2",), "FAILED already in run-1: a verdict is never retried")
-    assert said(KILL, left_out=(red,)) == "NOT SAFE: N2 failed already in run-1, and a verdict is never retried."
+    assert said(KILL, left_out=(red,)) == "NOT SAFE: N2 already failed in run-1, and a failure is never retried."
 
 
 def test_a_run_without_scenarios_says_nothing() -> None:
     assert said() == said(left_out=CHOICE) == ""
-
-
-def test_it_is_the_last_line_of_the_section() -> None:
-    lines = section(KILL)
-    assert lines[-4:-1] == ["again: pytest suites/", "reports: reports/r", ""]
-    assert lines[-1].startswith("SAFE: ")
-
-
-def test_one_play_is_one_line_with_all_its_ids() -> None:
-    two = [record("N15", outage=38.0, play="cold"), record("N15", outage=4.25, play="kill")]
-    lines = section(KILL, COLD, *two)
-    assert lines[:2] == [
-        "queue leader killed: nothing lost, 4.2 s without service (N1 N15)",
-        "cluster restarted in reverse order: nothing lost, 38.0 s without service (N15 B1)",
-    ], "an id that several plays answer names neither"
-
-
-def test_a_red_play_comes_last_and_tells_each_outcome() -> None:
-    red = record("C14", FAILED, error="InvariantNotUpheld: gone", outage=38.0, play="cold")
-    shares = record("S2", lost=500, outage=90.0, play="restarts")
-    lines = section(red, COLD, KILL, SHOWN, shares)
-    assert lines[1].endswith(": 500 messages lost on purpose, 90.0 s without service (S2; demonstration S1)")
-    assert lines[2:6] == [
-        "cluster restarted in reverse order: nothing lost, 38.0 s without service",
-        "    C14: FAILED",
-        "       InvariantNotUpheld: gone  (t.py::test_C14_promise)",
-        "    B1: passed",
-    ]
 
 
 def test_a_safe_run_says_of_how_many_messages_nobody_knows() -> None:
@@ -226,6 +173,4 @@ def test_a_safe_run_says_of_how_many_messages_nobody_knows() -> None:
         KILL, measured=replace(KILL.measured, undecided=12, why_undecided="big could not be read to the end")
     )
 
-    assert "No confirmed message was seen lost, but of 12 nobody knows (big could not be read to the end);" in said(
-        unread
-    )
+    assert "No confirmed message is known to be lost, but 12 could not be verified." in said(unread)

@@ -18,7 +18,7 @@ from pytest_rmqha.location import Location
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.html.rendering import TEMPLATES
 from pytest_rmqha.report.html.scenario_page import render_scenario
-from pytest_rmqha.report.terminal.final_line import last_sentence
+from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.document import Deviation
 from pytest_rmqha.results.legacy import parse_check
 from pytest_rmqha.results.model import Check, ScenarioRecord
@@ -350,7 +350,7 @@ def test_without_a_workload_nothing_is_shown_as_measured(tmp_path: Path) -> None
 @pytest.mark.parametrize("more", [{}, {"not_reached": ["t::x"]}])
 def test_the_result_is_the_word_of_the_final_line(tmp_path: Path, record: dict[str, Any], more: dict[str, Any]) -> None:
     found = older("old", record, **more)
-    word = last_sentence(parse_manifest(found, tmp_path))[-1].partition(":")[0]
+    word = format_final_lines(parse_manifest(found, tmp_path))[-1].partition(":")[0]
 
     assert made(tmp_path, found).text.strip().startswith(f"{word} – ")
 

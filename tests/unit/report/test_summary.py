@@ -1,98 +1,130 @@
-"""The ledger in plain text."""
+"""The terminal summary: the table of faults, the failures, the notes and the counts."""
 
 from __future__ import annotations
 
-from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.report.terminal.ledger import summary
-from pytest_rmqha.timeline import Event
-from pytest_rmqha.workload.history import Gap, History, Sample, Stream
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
 
-STREAMS = (
-    Stream("p.a", "a", 5, confirmed=Bitmap.of(0, 1, 2), delivered=Bitmap.of(0, 1, 3), repeated=Bitmap.of(1)),
-    Stream("p.longer", "longer", 12345, confirmed=Bitmap.first(12345), delivered=Bitmap.first(12345)),
-)
-EVENTS = [
-    Event(100, "scenario.begin", "kill"),
-    Event(110, "fault.injected", "rmq2 killed"),
-    Event(110.25, "fault.seen", "rmq2 killed"),
-]
-HISTORY = History(
-    STREAMS,
-    Sample(1, ("stray:7",)),
-    gaps=(Gap("p.a", "publish", 110, 114), Gap("p.a", "publish", 120, 121), Gap("c.a", "deliver", 110, 130)),
-    window=(100, 130),
-)
+import pytest
+
+from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE
+from pytest_rmqha.location import Location
+from pytest_rmqha.report.terminal.summary import format_summary
+from pytest_rmqha.results.model import FAILED, PASSED, Check, Deselected, Error, Manifest, Measured, ScenarioRecord
+
+LIMIT = Location("my stack/topology.json", 21, '"x-delivery-limit": 0', "a redelivery drops the message", "remove it")
+LOSS = Check("nothing_confirmed_is_lost", "failed", "54 were lost", locations=(LIMIT,), findings=("rmq1 logged x",))
 
 
-def test_every_question_has_its_answer() -> None:
-    text = summary(HISTORY, EVENTS)
-
-    assert "attempted 12350, confirmed 12348, refused 0, unknown 2" in text
-    assert "delivered 12348, lost 1, recovered 1, unexpected 1" in text
-    assert "duplicated 1\n" in text
-    assert "worst publish gap 4.00 s, in total 5.00 s" in text
-    assert "worst delivery gap 20.00 s" in text
-    assert "fault “rmq2 killed” at +10.00 s; seconds after it:\n     0.25  seen in effect" in text
-    assert "stray:7" in text
+def record(name: str, kind: str = PROMISE, **measured: Any) -> ScenarioRecord:
+    return ScenarioRecord((name,), f"t.py::test_{name}", kind, PASSED, 1.0, Measured(**measured))
 
 
-def test_each_stream_has_a_line_under_its_heads() -> None:
-    lines = summary(HISTORY).splitlines()
-    head = next(number for number, line in enumerate(lines) if line.startswith("stream"))
-
-    assert lines[head + 1].split() == ["p.a", "a", "5", "3", "0", "2", "3", "1", "0", "1", "1", "0", "0"]
-    assert len({len(line) for line in lines[head : head + 3]}) == 1
+def failed(name: str, *checks: Check, exception: Error | None = None, **measured: Any) -> ScenarioRecord:
+    return replace(record(name, **measured), outcome=FAILED, checks=checks, exception=exception)
 
 
-def test_each_client_has_its_worst_gap_on_the_scenarios_own_time() -> None:
-    lines = [" ".join(line.split()) for line in summary(HISTORY, EVENTS).splitlines()]
-
-    assert "p.a no confirm 4.00 +10.00 s +14.00 s" in lines
-    assert "c.a no delivery 20.00 +10.00 s +30.00 s (end of the load)" in lines
-    assert not any("+20.00 s" in line for line in lines)
+def summarise(*records: ScenarioRecord, width: int = 100, verbose: bool = False, **more: Any) -> list[str]:
+    manifest = Manifest(**{"run": "r", "settings": {}, "scenarios": list(records), "left_out": [], **more})
+    return format_summary(manifest, Path("reports/r/verdict.html"), width, verbose=verbose)
 
 
-def test_a_duplicate_that_the_publisher_sent_itself_says_so() -> None:
-    twice = Stream("p.a", "a", 2, delivered=Bitmap.first(2), repeated=Bitmap.of(0, 1), republished=Bitmap.of(1))
+def test_a_safe_run() -> None:
+    lines = summarise(
+        record("G3"),
+        record("G10"),
+        record("N1", play="kill", outage=4.25),
+        record("N5", play="kill", outage=4.25),
+        record("S1", DEMONSTRATION, play="restarts", outage=90.0, lost=500),
+        record("S2", play="restarts", outage=90.0, lost=500),
+        left_out=[Deselected("a", ("N3",), "nightly", code="profile"), Deselected("b", ("C2",), "requires a RAM node")],
+        again="rmqha verify",
+    )
 
-    assert "duplicated 2 (1 sent again by the publisher itself)" in summary(History((twice,)))
-
-
-def test_what_nobody_read_is_told_beside_what_is_lost() -> None:
-    text = summary(History((Stream("p.a", "a", 2, confirmed=Bitmap.first(2)),)).with_more_in({"a"}))
-
-    assert "lost 0, undecided 2 (a could not be drained), recovered 0" in text
-
-
-def test_nothing_at_all_is_said_to_be_not_measured() -> None:
-    text = summary(History(()))
-
-    assert "attempted 0" in text
-    assert "worst publish gap not measured" in text
-
-
-def test_no_gap_is_not_called_zero() -> None:
-    assert "worst publish gap below 0.25 s" in summary(History((), rates={"publish": ((1.0, 5),)}, window=(1, 2)))
-
-
-def test_a_fault_that_nothing_followed_says_so() -> None:
-    assert "nothing was seen" in summary(History(()), EVENTS[:2])
-
-
-def test_an_outage_is_split_and_its_longest_phase_marked() -> None:
-    events = [*EVENTS, Event(112, "leader", "a", "rmq1"), Event(113.5, "client", "p.a", "connected", {"again": True})]
-    lines = [line.strip() for line in summary(HISTORY, events).splitlines()]
-
-    place = lines.index("the clients' outage by phases, 20.00 s:")
-    assert lines[place + 1 : place + 4] == ["2.00  new leader", "1.50  reconnect", "0.50  first confirm"]
-    assert lines[place + 4] == "16.00  not served again  <- longest"
+    assert lines == [
+        "fault                                                      lost  outage  result",
+        "no fault (G3 G10)                                             -       -  passed",
+        "queue leader killed (N1 N5)                                   0   4.2 s  passed",
+        "rolling restart, mirrors unsynchronised (S1 S2)  500 (intended)  90.0 s  passed",
+        "",
+        "2 tests deselected (see -v): 1 by profile, 1 not applicable",
+        "6 tests: 5 of promises, 1 demonstration; 6 passed",
+        "to repeat: rmqha verify",
+        "",
+        (
+            "SAFE: every promise passed. No confirmed message was lost. Longest outage: 4.2 s (queue leader killed). "
+            "Report: reports/r/verdict.html"
+        ),
+    ]
 
 
-def test_latencies_are_a_line_for_each_window() -> None:
-    latencies = {"publish": ((101, ((1500, 99), (80_000, 1))), (112, ((2_000_000, 5),)))}
-    lines = [" ".join(line.split()) for line in summary(History((), latencies=latencies), EVENTS).splitlines()]
+def test_tests_with_the_same_problem_are_shown_once() -> None:
+    lines = summarise(*(failed(name, LOSS, play="kill", lost=54) for name in ("G4", "G5")))
 
-    assert "latency, ms fault messages p50 p90 p99 max" in lines
-    assert "confirm before 100 1.50 1.50 1.50 80.0" in lines
-    assert "confirm during 5 2,000 2,000 2,000 2,000" in lines
-    assert "latency" not in summary(HISTORY, EVENTS)
+    assert lines[1].split()[-3:] == ["54", "-", "FAILED"]
+    assert lines[3:11] == [
+        "G4 failed: each durable queue survives the loss of its home node",
+        "G5 failed: the remaining brokers can serve all clients when one is down",
+        "  54 were lost",
+        "  rmq1 logged x",
+        '  my stack/topology.json:21: "x-delivery-limit": 0',
+        "    Why: a redelivery drops the message",
+        "    Fix: remove it",
+        "",
+    ]
+
+
+def test_a_stack_that_did_not_start_is_one_row_and_one_failure() -> None:
+    error = Error("InvariantNotUpheld", "two VIP holders", stack_not_up=True)
+    lines = summarise(*(failed(name, exception=error) for name in ("G1", "N1", "N2", "V1")))
+
+    assert lines[1].startswith("stack not started (G1 N1 N2 V1) ")
+    assert lines[2:6] == ["", "4 scenarios failed: G1 N1 N2 V1", "  two VIP holders", ""]
+
+
+def test_an_exception_that_is_not_a_check_is_shown_too() -> None:
+    lines = summarise(failed("N1", LOSS, exception=Error("KeyError", "'q'")))
+
+    assert {"  54 were lost", "  KeyError: 'q'"} <= set(lines)
+
+
+def test_text_is_wrapped_without_breaking_a_path() -> None:
+    location = replace(LIMIT, file="a folder with a long name/" * 3 + "x.cfg")
+    lines = summarise(failed("P3", replace(LOSS, message="word " * 50, locations=(location,))), width=60)
+
+    assert " ".join(lines).count("word") == 50
+    assert all(len(line) <= 60 or location.position in line for line in lines)
+    assert any(line.startswith(f"  {location.position}: ") for line in lines)
+    assert lines[-1].startswith("NOT SAFE: ")
+
+
+@pytest.mark.parametrize(("lost", "cell"), [(0, "  12 unverified"), (3, "  3 (allowed), 12 unverified")])
+def test_unverified_messages_are_never_shown_as_no_loss(lost: int, cell: str) -> None:
+    lines = summarise(record("N1", outage=1.5, lost=lost, undecided=12, why_undecided="big could not be read"))
+
+    assert cell in lines[1]
+    assert "unverified messages: big could not be read" in lines
+
+
+def test_a_loss_is_not_intended_if_a_promise_of_the_same_experiment_failed() -> None:
+    lines = summarise(failed("N1", LOSS, play="kill", lost=54), record("N15", DEMONSTRATION, play="kill", lost=54))
+
+    assert "intended" not in lines[1]
+
+
+def test_details_come_with_verbose() -> None:
+    records = [record(name, play="kill", outage=1.5, duplicated=3, unknown=7) for name in ("N1", "N5")]
+    left_out = [Deselected("b", ("C2",), "requires a RAM node")]
+    details = {"queue leader killed: 3 duplicated, 7 unconfirmed", "deselected C2: requires a RAM node"}
+
+    assert details <= set(summarise(*records, left_out=left_out, verbose=True))
+    assert not details & set(summarise(*records, left_out=left_out))
+
+
+def test_access_to_a_kept_stack_is_shown() -> None:
+    assert summarise(kept=["AMQP 198.18.40.46:5672"]) == [
+        "the stack is still running (--rmq-keep):",
+        "  AMQP 198.18.40.46:5672",
+    ]
+    assert summarise() == []

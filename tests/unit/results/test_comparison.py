@@ -52,11 +52,9 @@ def test_the_same_again_has_nothing_to_say(tmp_path: Path, capsys: pytest.Captur
     code, said = compare(capsys, one, two)
 
     assert code == 0
-    assert said[0] == "before: one, topology 3node, version 3.10, profile gate: passed"
+    assert said[0] == "before: one, topology 3node, version 3.10, profile gate: SAFE"
     assert "nothing has changed beyond noise" in said
-    assert said[-2].startswith(
-        "1 measured time is within noise: a time counts as changed when it moved by more than 1 s"
-    )
+    assert said[-2].startswith("1 measured time within noise: a time counts as changed when it moved by more than 1 s")
     assert said[-1] == "no promise is worse than before"
 
 
@@ -71,13 +69,13 @@ def test_a_promise_that_is_broken_now_is_first_and_ends_red(tmp_path: Path, caps
 
     assert code == 1
     head = said.index("promises and demonstrations:")
-    assert said[head + 1].startswith("  BROKEN, was kept: N1 ")
+    assert said[head + 1].startswith("  FAILED (before: passed): N1 ")
     assert said[head + 2].startswith("      nothing was confirmed for 6.3 s, budget 15 s")
-    assert said[head + 3].startswith("  not asked any more, was kept: S2 ")
+    assert said[head + 3].startswith("  not run (before: passed): S2 ")
     assert said[head + 4] == f"      {NO_MIRRORS}"
-    assert said[head + 5].startswith("  kept, newly asked: V1 ")
+    assert said[head + 5].startswith("  passed (before: not run): V1 ")
     assert "  longest publishing stall: 6.3 s, now 22.0 s, limit 15 s (N1)" in said
-    assert said[-1] == "WORSE: N1 kept before, broken now"
+    assert said[-1] == "WORSE: N1 passed before and failed now"
     assert compare(capsys, now, before)[0] == 0, "what is kept again is no trouble"
 
 
@@ -168,13 +166,13 @@ def test_an_interrupted_run_has_no_answer_to_what_it_did_not_reach(
     code, said = compare(capsys, folder_of(tmp_path, whole), folder_of(tmp_path, ended))
 
     assert said[said.index("promises and demonstrations:") + 1 : -2] == [
-        "  not judged, was kept: V1 V2",
+        "  undecided (before: passed): V1 V2",
         "      the run ended before",
-        "  demonstration not judged, was damage seen: S4 ha-promote-on-failure: always promotes an empty mirror and loses all messages",
+        "  demonstration undecided (before: passed): S4 ha-promote-on-failure: always promotes an empty mirror and loses all messages",
         "      the run ended before",
         "",
     ], "and nothing of files that nobody knows"
-    assert (code, said[-1]) == (0, "OPEN: V1 V2 kept before, without an answer now")
+    assert (code, said[-1]) == (0, "OPEN: V1 V2 passed before, but there is no result now")
 
 
 def test_a_merged_run_is_compared_like_any_other(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -184,7 +182,7 @@ def test_a_merged_run_is_compared_like_any_other(tmp_path: Path, capsys: pytest.
     _, said = compare(capsys, folder_of(tmp_path, older("one")), folder_of(tmp_path, merged))
 
     head = said.index("promises and demonstrations:")
-    assert said[head + 1].startswith("  kept, newly asked: V1 ")
+    assert said[head + 1].startswith("  passed (before: not run): V1 ")
     assert said[head + 2] == ""
 
 

@@ -53,12 +53,12 @@ def test_the_terminal_has_a_row_a_promise_and_a_reason_for_what_is_not_kept(
 
     cells = {row[:3].strip(): re.split(r" {2,}", row[56:].strip()) for row in said[: said.index("")]}
     assert said[0].split() == ["3.10", "4.0", "khepri", "4.3"]
-    assert said[1].split() == ["passed", "failed", "passed"]
-    assert cells["N1"] == ["kept", "BROKEN", "not asked"]
-    assert cells["V1"] == ["kept", "not judged", "kept"]
-    assert "4.0 khepri: BROKEN: N1: 3 messages out of order" in said
-    assert f"4.3: not asked: N1: {NO_MIRRORS}" in said
-    assert said[said.index("asked of no line:") + 1] == "  requires --rmq-profile=nightly: N3"
+    assert said[1].split() == ["SAFE", "NOT", "SAFE", "SAFE"]
+    assert cells["N1"] == ["passed", "FAILED", "not run"]
+    assert cells["V1"] == ["passed", "undecided", "passed"]
+    assert "4.0 khepri: FAILED: N1: 3 messages out of order" in said
+    assert f"4.3: not run: N1: {NO_MIRRORS}" in said
+    assert said[said.index("not run on any series:") + 1] == "  requires --rmq-profile=nightly: N3"
     assert (code, said[-1]) == (1, "matrix: not passed: 4.0 khepri")
 
 
@@ -110,7 +110,7 @@ def test_the_shards_of_a_run_are_one_column(tmp_path: Path, capsys: pytest.Captu
 def test_a_shard_that_is_missing_is_red(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     folder_of(tmp_path, shard(1, measured()))
     code, said = matrix(capsys, tmp_path, "part1")
-    assert (code, said[1].split(), said[-1]) == (1, ["incomplete"], "matrix: not passed: 3.10")
+    assert (code, said[1].split(), said[-1]) == (1, ["INCOMPLETE"], "matrix: not passed: 3.10")
 
 
 def test_two_runs_of_one_line_are_told_apart(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -161,10 +161,10 @@ def test_a_red_line_does_not_end_the_series_and_one_without_a_run_has_a_column(
     code = series.main(["3.8", "4.0:khepri", "4.3", "--rmq-deadline=9", "--reports", str(tmp_path)])
 
     said = capsys.readouterr().out.splitlines()
-    table = [line.split() for line in said if line.startswith((" ", "N1"))]
+    table = [line.split() for line in said if line.startswith((" " * 5, "N1"))]
     assert table[0] == ["3.8", "4.0", "khepri", "4.3"]
-    assert table[1] == ["failed", "no", "run", "passed"]
-    assert table[2][-4:] == ["BROKEN", "not", "judged", "kept"]
+    assert table[1] == ["NOT", "SAFE", "no", "run", "SAFE"]
+    assert table[2][-3:] == ["FAILED", "undecided", "passed"]
     assert "4.0 khepri: no run: ERROR: no image" in said
     assert (code, said[-1]) == (1, "matrix: not passed: 3.8, 4.0 khepri")
     page = Read((tmp_path / "matrix.html").read_text(encoding="utf-8"))

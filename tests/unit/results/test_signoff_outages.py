@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.report.terminal.ledger import summary
+from pytest_rmqha.report.terminal.ledger import format_ledger
 from pytest_rmqha.results.legacy import parse_ledger
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.metrics.outages import to_fault_outages
@@ -32,7 +32,7 @@ HISTORY = History((Stream("p.q", "q", 1),), gaps=(Gap("p.q", "publish", 110, 113
 def test_the_ledger_tells_what_the_manifest_notes() -> None:
     found = outages(HISTORY, EVENTS)
     of_manifest = to_fault_outages(found)
-    of_ledger = parse_ledger(summary(HISTORY, EVENTS))
+    of_ledger = parse_ledger(format_ledger(HISTORY, EVENTS))
 
     assert [(one.fault, one.seconds, one.phases, one.lasted) for one in of_manifest] == [
         ("rmq2 “killed”", 3.5, (Phase("new leader", 1.0), Phase("first confirm", 2.5)), 4.0),

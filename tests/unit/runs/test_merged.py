@@ -297,10 +297,10 @@ def test_the_command_writes_and_tells_the_whole(tmp_path: Path, capsys: pytest.C
 
     assert code == 1
     said = capsys.readouterr().out
-    assert "queue leader killed: nothing lost, 1.5 s without service (N1)" in said
-    assert "N2: FAILED" in said
+    assert "queue leader killed (N1) 0 1.5 s passed" in " ".join(said.split())
+    assert "N2 failed: " in said
     assert "merged: 2 runs\n" in said
-    assert said.splitlines()[-1].startswith("NOT SAFE: a promise was broken with queue leader stopped")
+    assert said.splitlines()[-1].startswith("NOT SAFE: 1 promise failed (N2)")
     assert json.loads((into / "manifest.json").read_text())["merged"] == ["run-1", "run-2"]
     assert "manifest.json" in (into / "SHA256SUMS").read_text()
     with pytest.raises(UserInputError, match="a new or empty folder"):
@@ -363,8 +363,8 @@ def test_a_whole_with_a_gap_is_not_called_safe(tmp_path: Path, capsys: pytest.Ca
     one = put(tmp_path / "reports", shard(1, scenario("a"), left_out=[elsewhere("b", 2)], promises=["N1", "N2"]))
     assert command(str(one), "--into", str(tmp_path / "whole")) == 3
     assert capsys.readouterr().out.splitlines()[-1] == (
-        "INCOMPLETE: nothing red, but 1 promise was not asked (left to other shards): N2; "
-        "2 things are lacking, as said above."
+        "INCOMPLETE: nothing failed, but 1 promise was left to other shards (N2); the merged runs leave gaps. "
+        f"Report: {tmp_path}/whole/verdict.html"
     )
 
 

@@ -1,0 +1,54 @@
+"""A verdict is printed once and without a traceback, unless the user asks for one. Other errors keep theirs."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.plugin.conftest import Session
+
+FAILS = '@pytest.mark.rmq_scenario("N1")\ndef test_it(): broken()'
+MESSAGE = "3 confirmed messages were never delivered"
+
+
+def test_a_failed_promise_has_no_traceback_except_in_junit(session: Session, pytester: pytest.Pytester) -> None:
+    result = session(FAILS, "-ra", "--junitxml=junit.xml")
+
+    result.assert_outcomes(failed=1)
+    assert [line for line in result.outlines[:-2] if MESSAGE in line] == [f"  {MESSAGE}"]
+    assert result.outlines[-2].startswith("NOT SAFE: ")
+    assert not any(word in result.stdout.str() for word in ("FAILURES", "verdict.py", "short test summary"))
+    junit = (pytester.path / "junit.xml").read_text()
+    assert MESSAGE in junit and "verdict.py" in junit
+
+
+@pytest.mark.parametrize("option", ["-v", "--tb=auto", "--full-trace"])
+def test_an_option_brings_the_traceback_back(session: Session, option: str) -> None:
+    session(FAILS, option).stdout.fnmatch_lines(["*= FAILURES =*", "*verdict.py:*", "NOT SAFE: *"])
+
+
+def test_other_errors_keep_their_traceback(session: Session) -> None:
+    result = session(
+        """
+        @pytest.mark.rmq_scenario("N1")
+        def test_asserts(): assert 1 + 1 == 3
+
+        @pytest.mark.rmq_scenario("N2")
+        def test_crashes(): {}["q"]
+
+        def test_no_scenario(): broken()
+
+        @pytest.fixture
+        def audit():
+            yield
+            judge(Verdict(Outcome.BROKEN, "audit", "a second failure", ()))
+
+        @pytest.mark.rmq_scenario("N3")
+        def test_twice(audit): broken()
+        """
+    )
+
+    result.assert_outcomes(failed=4, errors=1)
+    result.stdout.fnmatch_lines_random(
+        ["*_ test_asserts _*", "*_ test_crashes _*", "*_ test_no_scenario _*", "E * a second failure"]
+    )
+    result.stdout.no_fnmatch_line("*_ test_twice _*")

@@ -273,7 +273,7 @@ def phase_lanes(outages: Sequence[Outage], axis: svg.Axis) -> Iterator[Lane]:
 
 
 def _span(outage: Outage, axis: svg.Axis) -> tuple[float, float]:
-    since, until = outage.stood or (0.0, 0.0)
+    since, until = outage.stall or (0.0, 0.0)
     return axis.x(outage.struck + since), axis.x(outage.struck + until)
 
 

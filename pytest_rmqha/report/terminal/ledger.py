@@ -52,7 +52,7 @@ def _format_fault(outage: Outage, origin: float) -> list[str]:
     lines += [f"  {m.after:7.2f}  {m.label}" + (f" ({m.detail})" if m.detail else "") for m in outage.milestones]
     if not outage.milestones:
         lines.append("  no events were observed")
-    if outage.stood is None:
+    if outage.stall is None:
         return lines
     lines.append(f"  the clients' outage by phases, {outage.seconds:.2f} s:")
     for phase in outage.phases:

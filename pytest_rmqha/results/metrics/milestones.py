@@ -75,8 +75,8 @@ def _outage(
     milestones = tuple(
         Milestone(m.label, m.after - struck, m.detail, m.counts and _is_waited_for(m, found, stalls)) for m in found
     )
-    stood = (max(min(s.start for s in stalls) - struck, 0.0), max(s.end for s in stalls) - struck) if stalls else None
-    return Outage(fault.title, struck, milestones, stood)
+    stall = (max(min(s.start for s in stalls) - struck, 0.0), max(s.end for s in stalls) - struck) if stalls else None
+    return Outage(fault.title, struck, milestones, stall)
 
 
 def _find_stalls(history: History, faults: Sequence[FaultInterval], fault: FaultInterval) -> list[Gap]:

@@ -50,14 +50,14 @@ class Phase:
 class Outage:
     """The milestones that followed one fault, which was injected at ``struck``.
 
-    ``stood`` is the interval, in seconds after the injection, in which the worst publisher and consumer stalled. It is
+    ``stall`` is the interval, in seconds after the injection, in which the worst publisher and consumer stalled. It is
     None if no client stalled for 0.25 s.
     """
 
     fault: str
     struck: float
     milestones: tuple[Milestone, ...]
-    stood: tuple[float, float] | None = None
+    stall: tuple[float, float] | None = None
 
     @property
     def phases(self) -> tuple[Phase, ...]:
@@ -65,9 +65,9 @@ class Outage:
 
         A phase is named after the milestone that ended it; the time may have passed for a reason that left no event.
         """
-        if self.stood is None:
+        if self.stall is None:
             return ()
-        since, until = self.stood
+        since, until = self.stall
         found: list[Phase] = []
         for milestone in self.milestones:
             if milestone.counts and since < milestone.after <= until:
@@ -81,7 +81,7 @@ class Outage:
     @property
     def seconds(self) -> float:
         """The length of the outage; 0.0 means less than 0.25 s."""
-        return self.stood[1] - self.stood[0] if self.stood else 0.0
+        return self.stall[1] - self.stall[0] if self.stall else 0.0
 
     @property
     def dominating(self) -> Phase | None:
@@ -91,7 +91,7 @@ class Outage:
 
 def worst(outages: Sequence[Outage]) -> Outage | None:
     """Return the longest outage, or None if no client stalled."""
-    return max((one for one in outages if one.stood), key=lambda one: one.seconds, default=None)
+    return max((one for one in outages if one.stall), key=lambda one: one.seconds, default=None)
 
 
 def describe_longest_phase(outages: Sequence[Outage]) -> str:

@@ -57,7 +57,7 @@ class Balancer:
             # Otherwise keepalived's VRRP process may get a SIGTERM when its parent dies, and release the VIP cleanly.
             self.containers.must(self.service, "pkill", "-STOP", "-x", program)
         uptime = self.containers.must(self.service, "sh", "-c", SIGNAL_SCRIPT, "sh", f"-{signal}", "-x", program)
-        return clock.when_up_for(float(uptime.split()[0])) if uptime.strip() else None
+        return clock.uptime_to_monotonic(float(uptime.split()[0])) if uptime.strip() else None
 
     def runs(self, program: str) -> bool:
         """Return whether a process named ``program`` exists and is neither stopped nor a zombie."""

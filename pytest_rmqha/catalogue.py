@@ -398,7 +398,7 @@ CATALOGUE: Mapping[str, Scenario] = {
 }
 
 
-def promised(profile: str) -> tuple[str, ...]:
+def list_promises(profile: str) -> tuple[str, ...]:
     """Return the ids of the promises that a complete run of the profile checks, including those of smaller profiles."""
     included = PROFILES[: PROFILES.index(profile) + 1]
     return tuple(scenario.id for name in included for scenario in SHIPPED if scenario.profile == name)

@@ -16,7 +16,7 @@ def now() -> float:
     return time.monotonic()
 
 
-def when_up_for(seconds: float) -> float | None:
+def uptime_to_monotonic(seconds: float) -> float | None:
     """Convert a ``/proc/uptime`` reading, which includes suspended time, to monotonic time. Return None on macOS."""
     boot = getattr(time, "CLOCK_BOOTTIME", None)
     return None if boot is None else seconds - time.clock_gettime(boot) + time.monotonic()

@@ -21,7 +21,7 @@ LIMIT = "rmqha-limit"
 STREAMS = ("upstream", "downstream")
 
 
-class Proxied:
+class ProxiedPath:
     """A connection path through ``proxies`` on the Toxiproxy ``server``."""
 
     proxies: tuple[str, ...]
@@ -73,7 +73,7 @@ class Proxied:
 
 
 @dataclass(frozen=True)
-class Link(Proxied):
+class Link(ProxiedPath):
     """The path by which broker ``source`` connects to broker ``target``."""
 
     source: Node
@@ -145,7 +145,7 @@ class Redirect(Protocol):
 
 
 @dataclass(frozen=True)
-class Detour(Proxied):
+class Detour(ProxiedPath):
     """A redirection of service ``source``'s traffic for ``target`` through ``via``, both ``address:port``."""
 
     source: str

@@ -133,7 +133,7 @@ class Node:
 
     def start(self) -> None:
         if self.hosts is not None:
-            self.hosts.give_back(self.service)
+            self.hosts.release(self.service)
         self.containers.start(self.service)
 
     def _keep_host_up(self) -> None:

@@ -95,7 +95,7 @@ FOLLOWING = ("delivery", "connecting")
 """Metrics that are derived from ``publishing`` of the same situation unless they have their own row."""
 
 
-def measures_of(situation: str) -> tuple[str, ...]:
+def list_metrics(situation: str) -> tuple[str, ...]:
     """Return the metrics that have an objective in this situation."""
     own = [row.measure for row in TABLE if row.situation == situation]
     return tuple(dict.fromkeys([*own, *(FOLLOWING if "publishing" in own else ())]))
@@ -126,8 +126,8 @@ class Objectives:
 
     def __call__(self, situation: str, measure: str) -> float:
         """Return the limit in seconds, before ``--rmq-budget-scale`` is applied."""
-        if measure not in measures_of(situation):
-            known = ", ".join(measures_of(situation) or SITUATIONS)
+        if measure not in list_metrics(situation):
+            known = ", ".join(list_metrics(situation) or SITUATIONS)
             raise UserInputError("objective", f"{situation}, {measure}", known, "use one of these names")
         if (situation, measure) in self.agreed:
             return self.agreed[situation, measure]
@@ -140,7 +140,7 @@ class Objectives:
     @property
     def longest_absence(self) -> tuple[float, str]:
         """The longest time for which consumers may be without deliveries, and its situation."""
-        return max((self(one, "delivery"), one) for one in SITUATIONS if "delivery" in measures_of(one))
+        return max((self(one, "delivery"), one) for one in SITUATIONS if "delivery" in list_metrics(one))
 
     def rows(self) -> list[dict[str, object]]:
         """Return all effective objectives as JSON-serialisable rows."""
@@ -152,7 +152,7 @@ class Objectives:
                 "agreed": (situation, measure) in self.agreed,
             }
             for situation in SITUATIONS
-            for measure in measures_of(situation)
+            for measure in list_metrics(situation)
         ]
 
 

@@ -16,15 +16,15 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs.manifest import NARROWED
 from pytest_rmqha.runs.records import Run
-from pytest_rmqha.runs.settings import OF_IMAGE, OPTIONS, Option, Settings, images_stated, resolve
+from pytest_rmqha.runs.settings import OF_IMAGE, OPTIONS, Option, Settings, list_compose_images, resolve
 from pytest_rmqha.session import allure_view, collecting, config_base, ending, hookspecs, live, recorder, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.session.markers import MARKERS
 from pytest_rmqha.session.recorder import (
+    build_record,
     is_scenario,
     is_unsuccessful,
-    note_phase,
-    record_of,
+    record_phase,
     refuse_unwatched,
     require_verdict,
     to_no_verdict,
@@ -135,7 +135,7 @@ def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
         return []
     files = config.stash[CONFIGURATION]
     engine = [config.stash[ENGINE]] if ENGINE in config.stash else []
-    stated = images_stated(settings, files.topology)
+    stated = list_compose_images(settings, files.topology)
     images = [f"{role} image: {tag} (from the Compose file)" for role, tag in stated]
     if (source := settings.sources["version"]).startswith(OF_IMAGE):
         images.append(f"RabbitMQ series: {settings.line}, {source}")
@@ -215,11 +215,11 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    record = note_phase(item, call) if is_scenario(item) else None
+    record = record_phase(item, call) if is_scenario(item) else None
     report = yield
     if record is not None or (is_scenario(item) and is_unsuccessful(item)):
         records = item.config.stash[RECORDS]
-        records[:] = [known for known in records if known.nodeid != item.nodeid] + [record or record_of(item)]
+        records[:] = [known for known in records if known.nodeid != item.nodeid] + [record or build_record(item)]
         recorder.write_progress(item.config, [chosen.nodeid for chosen in item.config.stash[CHOSEN]])
     if record is not None:
         allure_view.finish(item, record)

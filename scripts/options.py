@@ -8,7 +8,7 @@ from pathlib import Path
 
 from pytest_rmqha.agreement import form
 from pytest_rmqha.budgets import BUDGETS
-from pytest_rmqha.objectives import ANOTHER_BOOT, SITUATIONS, Objectives, measures_of
+from pytest_rmqha.objectives import ANOTHER_BOOT, SITUATIONS, Objectives, list_metrics
 from pytest_rmqha.runs.settings import OPTIONS, Option
 from pytest_rmqha.session.capabilities import CAPABILITIES
 from pytest_rmqha.session.markers import MARKERS
@@ -78,7 +78,7 @@ def page() -> str:
     lines += [f"| `{name}` | {meaning} |" for name, meaning in BUDGETS.items()]
     lines += [OBJECTIVES.format(more=ANOTHER_BOOT)]
     for situation, description in SITUATIONS.items():
-        limits = ", ".join(format_limit(situation, metric) for metric in measures_of(situation))
+        limits = ", ".join(format_limit(situation, metric) for metric in list_metrics(situation))
         lines.append(f"| `{situation}` | {description} | {limits} |")
     return "\n".join(lines) + "\n"
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.results.experiments import ids_of
+from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.model import SUCCESSFUL, worst
 from pytest_rmqha.runs import manifest as runs_manifest
 
@@ -52,7 +52,7 @@ class SoakRun:
 def read_outcomes(manifest: Mapping[str, Any]) -> tuple[dict[str, str], dict[str, str]]:
     """Return the outcome and the first line of the error of each scenario id in a manifest."""
     tests = runs_manifest.parse_manifest(manifest).scenarios
-    answers = {name: [test for test in tests if name in test.ids] for name in ids_of(tests)}
+    answers = {name: [test for test in tests if name in test.ids] for name in list_ids(tests)}
     outcomes = {name: worst(record.outcome for record in records) for name, records in answers.items()}
     errors = {name: next((r.error for r in records if r.error), "") for name, records in answers.items()}
     return outcomes, {name: error[:LONGEST_ERROR] for name, error in errors.items() if error}

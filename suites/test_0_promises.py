@@ -30,7 +30,7 @@ from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL, SILENT_CLIENT
-from pytest_rmqha.session.agreement import objectives_of
+from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.stash import AGREEMENT
 from pytest_rmqha.waiting import seconds, with_grace
 
@@ -43,7 +43,7 @@ BUSIEST_SHARE = 67
 @pytest.fixture(scope="session")
 def idle_clients(request: pytest.FixtureRequest, rmq_stack: Any) -> Iterator[IdleClients]:
     """Provide idle and silent clients, which connect during the first scenario and are checked in the last."""
-    clients = IdleClients(rmq_stack, silent_for=seconds(objectives_of(request.config)(SILENT_CLIENT, "noticed")))
+    clients = IdleClients(rmq_stack, silent_for=seconds(get_objectives(request.config)(SILENT_CLIENT, "noticed")))
     clients.begin()
     yield clients
     with suppress(HarnessError, KeyError):

@@ -45,7 +45,7 @@ class Placeholders:
                 raise ToolFailed(f"{service} has not stopped: its address is still in use") from error
             raise ToolFailed(f"the placeholder could not take over the address of {service}: {error}") from error
 
-    def give_back(self, service: str) -> None:
+    def release(self, service: str) -> None:
         """Release the address, if it is held, before the broker's container starts."""
         try:
             if (placeholder := self._find(service)) is not None and placeholder.status == "running":

@@ -16,7 +16,7 @@ import pika
 import pika.exceptions
 from pika.adapters.blocking_connection import BlockingChannel
 
-from pytest_rmqha.client.tls import unverified
+from pytest_rmqha.client.tls import create_unverified_context
 from pytest_rmqha.errors import ToolFailed
 
 TIMEOUT = 5.0
@@ -61,7 +61,7 @@ class AmqpEndpoint:
             host=self.host,
             port=self.port,
             virtual_host=vhost,
-            ssl_options=pika.SSLOptions(unverified()) if self.tls else None,
+            ssl_options=pika.SSLOptions(create_unverified_context()) if self.tls else None,
             credentials=pika.PlainCredentials(self.user, self.password),
             socket_timeout=2,
             stack_timeout=TIMEOUT,

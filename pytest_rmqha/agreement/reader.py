@@ -24,7 +24,7 @@ from pytest_rmqha.budgets import BUDGETS
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
 from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.objectives import SITUATIONS, measures_of
+from pytest_rmqha.objectives import SITUATIONS, list_metrics
 from pytest_rmqha.queues.queue import LossyQueues
 
 UNICODE_SPACES = {**dict.fromkeys((0xA0, 0x2007, 0x202F, 0x3000), " "), **dict.fromkeys((0x200B, 0xFEFF))}
@@ -136,7 +136,7 @@ class _Reader:
 
     def _read_objective(self, entry: Mapping[str, yaml.Node]) -> tuple[tuple[str, str], float]:
         situation = self._read_choice(entry["situation"], SITUATIONS, "situation")
-        measure = self._read_metric(entry["measure"], measures_of(situation), f" of {situation}")
+        measure = self._read_metric(entry["measure"], list_metrics(situation), f" of {situation}")
         return (situation, measure), self._read_seconds(entry["seconds"])
 
     def _read_deviation(self, entry: Mapping[str, yaml.Node]) -> Deviation:

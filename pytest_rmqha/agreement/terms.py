@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date
 
-from pytest_rmqha.checkers.verdict import Answer, Verdict
+from pytest_rmqha.checkers.verdict import Acceptance, Verdict
 from pytest_rmqha.objectives import SILENT_CLIENT, Objectives
 from pytest_rmqha.queues.queue import LossyQueues
 from pytest_rmqha.waiting import Budget
@@ -55,19 +55,19 @@ class Agreement:
         }
 
 
-def apply_deviations(agreement: Agreement, scenarios: Sequence[str], verdict: Verdict, day: date) -> Answer:
+def apply_deviations(agreement: Agreement, scenarios: Sequence[str], verdict: Verdict, day: date) -> Acceptance:
     """Accept a failure only if every scenario of the test has an unexpired deviation that covers the measured value."""
     assert verdict.measured is not None
     found = {name: agreement.covering(name, verdict.measure) for name in scenarios}
     known = [deviation for deviation in found.values() if deviation is not None]
     if not known:
-        return Answer()
+        return Acceptance()
     if without := [name for name, deviation in found.items() if deviation is None]:
         also = ", ".join(without)
-        return Answer(False, f"accepted for {known[0].scenario} but not for {also}, which the same test covers")
+        return Acceptance(False, f"accepted for {known[0].scenario} but not for {also}, which the same test covers")
     for deviation in known:
         if day > deviation.expires:
-            return Answer(False, f"the deviation expired after {deviation.expires}")
+            return Acceptance(False, f"the deviation expired after {deviation.expires}")
         if verdict.measured > Budget(deviation.seconds).seconds:
-            return Answer(False, f"exceeds the accepted {Budget(deviation.seconds)}")
-    return Answer(True, "; ".join(dict.fromkeys(str(deviation) for deviation in known)))
+            return Acceptance(False, f"exceeds the accepted {Budget(deviation.seconds)}")
+    return Acceptance(True, "; ".join(dict.fromkeys(str(deviation) for deviation in known)))

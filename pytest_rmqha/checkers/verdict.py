@@ -73,14 +73,14 @@ recorded: list[Callable[[Verdict], object]] = []
 
 
 @dataclass(frozen=True)
-class Answer:
+class Acceptance:
     """Whether a broken service level is accepted, and by whom or why not (empty if the agreement does not mention it)."""
 
     is_accepted: bool = False
-    said: str = ""
+    explanation: str = ""
 
 
-accepting: list[Callable[[Verdict], Answer]] = []
+accepting: list[Callable[[Verdict], Acceptance]] = []
 """Hooks that are asked about every broken service level with a known value."""
 revising: list[Callable[[Verdict], Verdict]] = []
 """Hooks that may replace a verdict before it is judged, using facts that only the session has."""
@@ -137,11 +137,11 @@ def _apply_agreement(verdict: Verdict) -> Verdict:
     if verdict.outcome is not Outcome.BROKEN or not verdict.measure or not has_value:
         return verdict
     answers = [ask(verdict) for ask in tuple(accepting)]
-    reason = "; ".join((verdict.reason, *(answer.said for answer in answers if answer.said)))
+    reason = "; ".join((verdict.reason, *(answer.explanation for answer in answers if answer.explanation)))
     return replace(verdict, reason=reason, is_accepted=any(one.is_accepted for one in answers))
 
 
-def name_of(checker: object) -> str:
+def get_checker_name(checker: object) -> str:
     return str(getattr(checker, "__name__", type(checker).__name__))
 
 
@@ -151,12 +151,12 @@ def _run(checker: Checker, history: History) -> Verdict:
     except Exception as error:
         trace = tuple(line for part in traceback.format_exception(error)[-3:] for line in part.rstrip().splitlines())
         reason = f"the checker crashed: {type(error).__name__}: {error}"
-        return Verdict(Outcome.UNDECIDED, name_of(checker), reason, trace)
+        return Verdict(Outcome.UNDECIDED, get_checker_name(checker), reason, trace)
     if isinstance(answer, Verdict):
         return answer
     hint = "; call it with its budget first" if callable(answer) else ""
     reason = f"the checker returned {type(answer).__name__} instead of a Verdict{hint}"
-    return Verdict(Outcome.UNDECIDED, name_of(checker), reason)
+    return Verdict(Outcome.UNDECIDED, get_checker_name(checker), reason)
 
 
 def truncate_lines(lines: Iterable[str], most: int = MOST_EVIDENCE) -> tuple[str, ...]:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 import pika
 
 from .meter import Meter
-from .tls import unverified
+from .tls import create_unverified_context
 
 CONNECT, HANDSHAKE = 3.0, 5.0
 BACK_OFF = (0.2, 0.3, 0.5, 0.8, 1.0)
@@ -55,7 +55,7 @@ class Target:
             port=self.port,
             virtual_host=self.vhost,
             heartbeat=self.heartbeat,
-            ssl_options=pika.SSLOptions(unverified()) if self.tls else None,
+            ssl_options=pika.SSLOptions(create_unverified_context()) if self.tls else None,
             credentials=pika.PlainCredentials(self.user, self.password),
             connection_attempts=1,
             socket_timeout=CONNECT,

@@ -100,14 +100,14 @@ class Consumer(threading.Thread):
     def _should_run(self) -> bool:
         return not self.stopping.is_set() and time.monotonic() < self._deadline
 
-    def cease(self) -> None:
+    def stop(self) -> None:
         """Stop consuming. Unacknowledged messages are requeued."""
         self.stopping.set()
 
     def end(self) -> None:
         """Stop consuming because the workload is over."""
         self._is_over = True
-        self.cease()
+        self.stop()
 
     def release(self) -> int:
         """Make the consumer's thread acknowledge all held and future messages. Return the number held on this connection.
@@ -190,7 +190,7 @@ class Consumer(threading.Thread):
         self._resubscribe = True
 
     def _on_message(self, channel: Any, method: Any, properties: Any, body: bytes) -> None:
-        if self.arrived > 50 and sabotage.strikes("stall-consumer"):
+        if self.arrived > 50 and sabotage.is_triggered("stall-consumer"):
             return
         self.arrived += 1
         self.last_arrival = time.monotonic()

@@ -38,5 +38,5 @@ class Idle(threading.Thread):
             self.connected = False
             self.stopping.wait(back_off(tries))
 
-    def cease(self) -> None:
+    def stop(self) -> None:
         self.stopping.set()

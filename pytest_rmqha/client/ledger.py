@@ -100,7 +100,7 @@ class Bitmap:
         return cls(zlib.decompress(base64.b64decode(text)))
 
 
-class Examples:
+class SampledCount:
     """A count with at most 20 examples."""
 
     __slots__ = ("count", "examples")
@@ -132,7 +132,7 @@ class StreamLedger:
         self.confirmed, self.nacked, self.returned = Bitmap(), Bitmap(), Bitmap()
         self.delivered, self.repeated, self.republished = Bitmap(), Bitmap(), Bitmap()
         self.late, self.owed = Bitmap(), Bitmap()
-        self.unflagged, self.out_of_order = Examples(), Examples()
+        self.unflagged, self.out_of_order = SampledCount(), SampledCount()
         self.counts = {"confirmed": 0, "nacked": 0, "returned": 0, "delivered": 0}
         self._highest_fresh: dict[tuple[str, int], int] = {}
         self._channels: list[int] = []
@@ -153,7 +153,7 @@ class StreamLedger:
         self.nacked.set(number)
         self.counts["nacked"] += 1
 
-    def give_back(self, number: int) -> None:
+    def record_return(self, number: int) -> None:
         """Record a basic.return for an unroutable message."""
         self.returned.set(number)
         self.counts["returned"] += 1
@@ -225,7 +225,7 @@ class Ledger:
     def __init__(self, load: str = "", earlier: Collection[str] = ()) -> None:
         self.load, self.earlier = load, frozenset(earlier)
         self.streams: dict[str, StreamLedger] = {}
-        self.unexpected = Examples()
+        self.unexpected = SampledCount()
         self.left_over = 0
         self._held: dict[tuple[str, int], str] = {}
         self._only_kept: set[tuple[str, int]] = set()

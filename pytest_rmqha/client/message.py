@@ -9,7 +9,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 
-class Parsed(NamedTuple):
+class ParsedMessage(NamedTuple):
     """``load`` identifies the workload, because each numbers its messages from 0. ``at`` is the monotonic send time in µs."""
 
     stream: str
@@ -18,10 +18,10 @@ class Parsed(NamedTuple):
     at: int = 0
 
 
-FOREIGN = Parsed("", -1)
+FOREIGN = ParsedMessage("", -1)
 
 
-def header_of(stream: str) -> bytes:
+def build_header(stream: str) -> bytes:
     """Return the prefix that all messages of a stream share, so that it is computed only once."""
     return stream.replace("%", "%25").replace(":", "%3A").encode() + b":"
 
@@ -31,14 +31,14 @@ def body(header: bytes, number: int, at: float, size: int, load: bytes = b"") ->
     return (b"%s%d:%d:%s:" % (header, number, int(at * 1e6), load)).ljust(size, b".")
 
 
-def parse(body: bytes) -> Parsed:
+def parse(body: bytes) -> ParsedMessage:
     """Parse a body. Return ``FOREIGN`` instead of raising if it is not a test message."""
     parts = body.split(b":", 4)
     if len(parts) < 4 or not parts[1].isdigit() or not parts[2].isdigit():
         return FOREIGN
     try:
         load = parts[3].decode() if len(parts) > 4 else ""
-        return Parsed(_stream_of(parts[0]), int(parts[1]), load, int(parts[2]))
+        return ParsedMessage(_stream_of(parts[0]), int(parts[1]), load, int(parts[2]))
     except UnicodeDecodeError:
         return FOREIGN
 

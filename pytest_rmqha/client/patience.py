@@ -21,7 +21,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from .tls import unverified
+from .tls import create_unverified_context
 
 HANDSHAKE, BACK_OFF = 5.0, 1.0
 HEADER, HEARTBEAT, END = b"AMQP\x00\x00\x09\x01", b"\x08\x00\x00\x00\x00\x00\x00\xce", b"\xce"
@@ -30,7 +30,7 @@ TURNS = itertools.count()
 METHOD, START, START_OK, TUNE, TUNE_OK, OPEN, OPEN_OK = 1, 10, 11, 30, 31, 40, 41
 
 
-class Refused(Exception):
+class HandshakeFailed(Exception):
     """The AMQP handshake failed."""
 
 
@@ -63,7 +63,7 @@ def read_exactly(wire: socket.socket, size: int) -> bytes:
     while len(data) < size:
         part = wire.recv(size - len(data))
         if not part:
-            raise Refused("the connection was closed")
+            raise HandshakeFailed("the connection was closed")
         data += part
     return data
 
@@ -74,7 +74,7 @@ def read_method(wire: socket.socket, wanted: int) -> bytes:
     payload = read_exactly(wire, size + 1)[:-1]
     got = struct.unpack(">HH", payload[:4]) if kind == METHOD else (kind, 0)
     if got != (10, wanted):
-        raise Refused(f"expected method 10.{wanted}, got {got[0]}.{got[1]} {payload[4:80]!r}")
+        raise HandshakeFailed(f"expected method 10.{wanted}, got {got[0]}.{got[1]} {payload[4:80]!r}")
     return payload[4:]
 
 
@@ -84,7 +84,7 @@ def opened(settings: dict[str, Any], name: str) -> tuple[socket.socket, int]:
     wire = socket.create_connection((hosts[next(TURNS) % len(hosts)], settings["port"]), timeout=HANDSHAKE)
     try:
         if settings.get("tls"):
-            wire = unverified().wrap_socket(wire)
+            wire = create_unverified_context().wrap_socket(wire)
         wire.sendall(HEADER)
         read_method(wire, START)
         wire.sendall(frame(START_OK, start_ok(name, settings["user"], settings["password"])))
@@ -142,7 +142,7 @@ def wait(kind: str, number: int, settings: dict[str, Any], log: Log) -> None:
         name = f"patience.{kind}.{number}.{generation}"
         try:
             wire, heartbeat = opened(settings, name)
-        except (OSError, Refused, struct.error):
+        except (OSError, HandshakeFailed, struct.error):
             time.sleep(BACK_OFF)
             continue
         generation += 1

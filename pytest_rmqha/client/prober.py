@@ -31,5 +31,5 @@ class Prober(threading.Thread):
                 threading.Thread(target=close_quietly, args=(connection,), daemon=True).start()
             self.stopping.wait(max(0.05, self.every - (time.monotonic() - began)))
 
-    def cease(self) -> None:
+    def stop(self) -> None:
         self.stopping.set()

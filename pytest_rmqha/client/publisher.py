@@ -54,7 +54,7 @@ class Publisher(threading.Thread):
         self.stopping = threading.Event()
         self.connected = False
         self._role = ledger.name
-        self._header, self._load = message.header_of(ledger.name), ledger.load.encode()
+        self._header, self._load = message.build_header(ledger.name), ledger.load.encode()
         self._properties = pika.BasicProperties(
             delivery_mode=2 if self.persistent else 1, headers=options.get("headers") or None
         )
@@ -99,7 +99,7 @@ class Publisher(threading.Thread):
             self.stopping.wait(back_off(tries))
         self.meter.end(self.name, "publish", self._stopped_at if answered else None)
 
-    def cease(self) -> None:
+    def stop(self) -> None:
         self._stopped_at = self._stopped_at or time.monotonic()
         self.stopping.set()
 
@@ -218,7 +218,7 @@ class Publisher(threading.Thread):
         event("blocked" if on else "unblocked", self.name)
 
     def _may_send(self) -> int:
-        if self.stopping.is_set() or self._blocked or sabotage.strikes("never-publish"):
+        if self.stopping.is_set() or self._blocked or sabotage.is_triggered("never-publish"):
             return 0
         room = self.window - len(self._waiting)
         if self.rate:
@@ -284,4 +284,4 @@ class Publisher(threading.Thread):
         return tuple(itertools.takewhile(lambda tag: tag <= last, self._waiting))
 
     def _returned(self, _channel: Any, _method: Any, _properties: Any, body: bytes) -> None:
-        self.ledger.give_back(message.parse(body).number)
+        self.ledger.record_return(message.parse(body).number)

@@ -45,7 +45,7 @@ _delayed: list[tuple[bytes, bool]] = []
 _reported: set[str] = set()
 
 
-def strikes(name: str) -> bool:
+def is_triggered(name: str) -> bool:
     """Return whether the defect is enabled, and report its first use. Call this only where the defect takes effect."""
     if name not in ON:
         return False
@@ -60,13 +60,13 @@ def arrivals(body: bytes, redelivered: bool) -> list[tuple[bytes, bool]]:
     if not ON:
         return [(body, redelivered)]
     seen = next(_deliveries)
-    if strikes("deaf-ledger"):
+    if is_triggered("deaf-ledger"):
         return []
-    if seen == AT and strikes("lose-one"):
+    if seen == AT and is_triggered("lose-one"):
         return []
-    if seen == AT and strikes("invent-one"):
+    if seen == AT and is_triggered("invent-one"):
         return [(body, redelivered), (b"phantom:7:0:", False)]
-    if seen == AT and strikes("duplicate-unflagged"):
+    if seen == AT and is_triggered("duplicate-unflagged"):
         return [(body, redelivered), (body, False)]
     if "reorder-one" in ON:
         return _reordered(body, redelivered, seen)
@@ -78,11 +78,11 @@ def _reordered(body: bytes, redelivered: bool, seen: int) -> list[tuple[bytes, b
     if seen == AT:
         _delayed.append((body, redelivered))
         return []
-    if _delayed and _delayed[0][0].split(b":", 1)[0] == body.split(b":", 1)[0] and strikes("reorder-one"):
+    if _delayed and _delayed[0][0].split(b":", 1)[0] == body.split(b":", 1)[0] and is_triggered("reorder-one"):
         return [(body, redelivered), _delayed.pop()]
     return [(body, redelivered)]
 
 
 def after_confirms(count: int) -> None:
-    if count >= AT and strikes("die-mid-scenario"):
+    if count >= AT and is_triggered("die-mid-scenario"):
         os._exit(3)

@@ -32,11 +32,11 @@ REQUIRED_FIELDS = {
     "probe": ("role",),
     "get": ("queue",),
 }
-Answer = dict[str, Any]
+Response = dict[str, Any]
 Role = Consumer | Idle | Prober
 
 
-class Refused(Exception):
+class InvalidRequest(Exception):
     """The request is invalid. The message is returned to the caller."""
 
 
@@ -56,8 +56,8 @@ class Session:
         self.publishers: dict[str, Publisher] = {}
         self.roles: dict[str, Role] = {}
 
-    def do(self, verb: str, request: dict[str, Any]) -> Answer:
-        verbs: dict[str, Callable[[dict[str, Any]], Answer]] = {
+    def do(self, verb: str, request: dict[str, Any]) -> Response:
+        verbs: dict[str, Callable[[dict[str, Any]], Response]] = {
             "hello": lambda _r: {"protocol": PROTOCOL, "monotonic": time.monotonic()},
             "open": self._open,
             "declare": self._declare,
@@ -75,18 +75,18 @@ class Session:
             "reset": lambda _r: self._reset(),
         }
         if verb not in verbs:
-            raise Refused(f"unknown verb {verb!r}; expected one of {', '.join(verbs)}, bye")
+            raise InvalidRequest(f"unknown verb {verb!r}; expected one of {', '.join(verbs)}, bye")
         missing = [name for name in REQUIRED_FIELDS.get(verb, ()) if name not in request]
         if missing:
-            raise Refused(f"{verb} needs {', '.join(missing)}")
+            raise InvalidRequest(f"{verb} needs {', '.join(missing)}")
         return verbs[verb](request)
 
     def _at(self, request: dict[str, Any]) -> Target:
         if self.target is None:
-            raise Refused("no endpoint is set; send 'open' first")
+            raise InvalidRequest("no endpoint is set; send 'open' first")
         return replace(self.target.at(request.get("host")), vhost=request.get("vhost", self.target.vhost))
 
-    def _open(self, r: dict[str, Any]) -> Answer:
+    def _open(self, r: dict[str, Any]) -> Response:
         port, heartbeat = int(r.get("port", 5672)), int(r.get("heartbeat", 20))
         direct = (int(r["direct"][0]), bool(r["direct"][1])) if r.get("direct") else None
         self.target = Target(
@@ -94,7 +94,7 @@ class Session:
         )
         return {}
 
-    def _declare(self, r: dict[str, Any]) -> Answer:
+    def _declare(self, r: dict[str, Any]) -> Response:
         connection = open_blocking(self._at(r), "declarer", self.meter)
         try:
             channel = connection.channel()
@@ -109,11 +109,11 @@ class Session:
             close_quietly(connection)
         return {}
 
-    def _publish(self, r: dict[str, Any]) -> Answer:
+    def _publish(self, r: dict[str, Any]) -> Response:
         name = str(r["stream"])
         old = self.publishers.get(name)
         if old is not None and old.is_alive():
-            raise Refused(f"stream {name} already has a publisher")
+            raise InvalidRequest(f"stream {name} already has a publisher")
         self._start_publisher(Publisher(self.ledger.stream(name, str(r["queue"])), self._at(r), self.meter, r))
         return {}
 
@@ -121,7 +121,7 @@ class Session:
         self.publishers[publisher.name] = publisher
         publisher.start()
 
-    def _republish(self, r: dict[str, Any]) -> Answer:
+    def _republish(self, r: dict[str, Any]) -> Response:
         """Publish the unanswered messages of a stream again through ``host``, and wait for the answers."""
         name = str(r["stream"])
         self._end([self._publisher(name)], [], 5)
@@ -134,21 +134,21 @@ class Session:
         publisher.join(timeout=float(r.get("within", 20)))
         return {"republished": len(unknown), "unanswered": ledger.unanswered().count()}
 
-    def _consume(self, r: dict[str, Any]) -> Answer:
+    def _consume(self, r: dict[str, Any]) -> Response:
         self._start(Consumer(str(r["role"]), self.ledger, self.lock, self._at(r), self.meter, r))
         return {}
 
-    def _release(self, r: dict[str, Any]) -> Answer:
+    def _release(self, r: dict[str, Any]) -> Response:
         consumer = self.roles.get(str(r["role"]))
         if not isinstance(consumer, Consumer):
-            raise Refused(f"no consumer {r['role']!r}; known roles: {', '.join(self.roles) or 'none'}")
+            raise InvalidRequest(f"no consumer {r['role']!r}; known roles: {', '.join(self.roles) or 'none'}")
         return {"released": consumer.release()}
 
-    def _idle(self, r: dict[str, Any]) -> Answer:
+    def _idle(self, r: dict[str, Any]) -> Response:
         self._start(Idle(str(r["role"]), self._at(r), self.meter))
         return {}
 
-    def _probe(self, r: dict[str, Any]) -> Answer:
+    def _probe(self, r: dict[str, Any]) -> Response:
         every, timeout = float(r.get("every", 0.5)), float(r.get("timeout", 5))
         self._start(Prober(str(r["role"]), self._at(r), self.meter, every, timeout))
         return {}
@@ -156,21 +156,21 @@ class Session:
     def _start(self, role: Role) -> None:
         old = self.roles.get(role.name)
         if old is not None and old.is_alive():
-            raise Refused(f"role {role.name} is already running")
+            raise InvalidRequest(f"role {role.name} is already running")
         self.roles[role.name] = role
         role.start()
 
-    def _stop(self, r: dict[str, Any]) -> Answer:
+    def _stop(self, r: dict[str, Any]) -> Response:
         """Stop a ``stream``, waiting ``within`` seconds for outstanding answers, or a ``role``. ``*`` selects all."""
         if "stream" in r:
             streams = list(self.publishers) if r["stream"] == "*" else [str(r["stream"])]
             return {"answered": self._end([self._publisher(n) for n in streams], [], float(r.get("within", 10)))}
         if "role" not in r:
-            raise Refused("stop needs stream or role")
+            raise InvalidRequest("stop needs stream or role")
         names = list(self.roles) if r["role"] == "*" else [str(r["role"])]
         for name in names:
             if name not in self.roles:
-                raise Refused(f"no role {name!r}; known roles: {', '.join(self.roles) or 'none'}")
+                raise InvalidRequest(f"no role {name!r}; known roles: {', '.join(self.roles) or 'none'}")
         is_over = r["role"] == "*"
         publishers = list(self.publishers.values()) if is_over else []
         self._end(publishers, [self.roles[name] for name in names], 1, is_over)
@@ -187,7 +187,7 @@ class Session:
             if is_over and isinstance(thread, Consumer):
                 thread.end()
             else:
-                thread.cease()
+                thread.stop()
         until = time.monotonic() + within
         answered = [publisher.settle(until - time.monotonic()) for publisher in publishers]
         until = time.monotonic() + CLOSING
@@ -197,10 +197,10 @@ class Session:
 
     def _publisher(self, name: str) -> Publisher:
         if name not in self.publishers:
-            raise Refused(f"no stream {name!r}; known streams: {', '.join(self.publishers) or 'none'}")
+            raise InvalidRequest(f"no stream {name!r}; known streams: {', '.join(self.publishers) or 'none'}")
         return self.publishers[name]
 
-    def _progress(self) -> Answer:
+    def _progress(self) -> Response:
         streams = {
             name: {**s.counts, "attempted": s.attempted, **_publisher_status(self.publishers.get(name))}
             for name, s in list(self.ledger.streams.items())
@@ -211,7 +211,7 @@ class Session:
         }
         return {"streams": streams, "roles": roles}
 
-    def _drain(self, r: dict[str, Any]) -> Answer:
+    def _drain(self, r: dict[str, Any]) -> Response:
         """Let the consumers run until nothing has arrived for ``quiet`` seconds, or ``for`` seconds have passed.
 
         Once no consumed queue is missing a message, only duplicates can still arrive, and they are given ``REPEATS`` seconds.
@@ -242,7 +242,7 @@ class Session:
                 found[stream.queue] += stream.missing().count()
         return dict(+found)
 
-    def _get(self, r: dict[str, Any]) -> Answer:
+    def _get(self, r: dict[str, Any]) -> Response:
         """Fetch, record as late and acknowledge messages until the queue is empty or ``limit`` or ``within`` is reached."""
         connection = open_blocking(self._at(r), "getter", self.meter)
         until = time.monotonic() + float(r.get("within", 60))
@@ -265,7 +265,7 @@ class Session:
             close_quietly(connection)
         return {"found": found, "is_empty": is_empty}
 
-    def _reset(self) -> Answer:
+    def _reset(self) -> Response:
         self._end(list(self.publishers.values()), list(self.roles.values()), 0.5, True)
         self._begin()
         return {}

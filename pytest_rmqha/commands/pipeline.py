@@ -10,7 +10,7 @@ from pytest_rmqha.report.ci.markdown import summary
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.document import build_document
-from pytest_rmqha.runs.folder import folder_of
+from pytest_rmqha.runs.folder import find_run_folder
 from pytest_rmqha.runs.manifest import read_manifest
 
 REPORTS_HELP = "folder in which run names are looked up (default: reports)"
@@ -35,14 +35,14 @@ def add(acts: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def print_annotations(arguments: argparse.Namespace) -> int:
-    found = read_manifest(folder_of(arguments.name, arguments.reports), asked_by="rmqha report annotations")
+    found = read_manifest(find_run_folder(arguments.name, arguments.reports), asked_by="rmqha report annotations")
     files = Checkout(str(found.setting("config") or ""), Path.cwd())
     print(FORMATS[arguments.format](build_annotations(found, files), files), end="")
     return 0
 
 
 def print_summary(arguments: argparse.Namespace) -> int:
-    folder = folder_of(arguments.name, arguments.reports)
+    folder = find_run_folder(arguments.name, arguments.reports)
     found = read_manifest(folder, asked_by="rmqha report summary")
     words = LANGUAGES[arguments.lang or str(found.setting("lang") or "en")]
     print(summary(build_document(found, folder, words), format_final_lines(found)), end="")

@@ -18,7 +18,7 @@ from pytest_rmqha.results.compare.comparison import RunFolder, compare
 from pytest_rmqha.results.compare.matrix import Matrix, matrix
 from pytest_rmqha.results.exit_code import SAFE, get_exit_code
 from pytest_rmqha.runs import manifest
-from pytest_rmqha.runs.folder import MANIFEST, folder_of
+from pytest_rmqha.runs.folder import MANIFEST, find_run_folder
 from pytest_rmqha.runs.manifest import DOCUMENT, read_manifest
 from pytest_rmqha.runs.merge import ASKED_BY, merge
 from pytest_rmqha.runs.settings import LANGUAGES
@@ -66,7 +66,7 @@ def run(arguments: argparse.Namespace) -> int:
     into: Path = arguments.into
     if into.is_file() or (into / MANIFEST).exists():
         raise UserInputError(f"{ASKED_BY} --into", str(into), "a new or empty folder", "name another one")
-    folders = [folder_of(name, arguments.reports) for name in arguments.runs]
+    folders = [find_run_folder(name, arguments.reports) for name in arguments.runs]
     merged = merge([read_manifest(folder, asked_by=ASKED_BY) for folder in folders], into.resolve().name)
     manifest.write(into, merged.as_dict())
     page.write(merged, into)
@@ -79,7 +79,7 @@ def verdict(arguments: argparse.Namespace) -> int:
     """Write the documents. The exit code reports whether they were written, not the results of the runs."""
     into: Path | None = arguments.into
     for name in arguments.runs:
-        folder = folder_of(name, arguments.reports)
+        folder = find_run_folder(name, arguments.reports)
         found = read_manifest(folder, asked_by="rmqha report verdict")
         file = into / f"{folder.resolve().name}.html" if into else folder / DOCUMENT
         try:
@@ -97,7 +97,7 @@ def verdict(arguments: argparse.Namespace) -> int:
 
 
 def run_compare(arguments: argparse.Namespace) -> int:
-    folders = [folder_of(name, arguments.reports) for name in (arguments.before, arguments.now)]
+    folders = [find_run_folder(name, arguments.reports) for name in (arguments.before, arguments.now)]
     if folders[0].resolve() == folders[1].resolve():
         raise UserInputError(
             COMPARE, f"{arguments.now} twice", "two runs", "name the earlier one first, then the later"
@@ -109,7 +109,7 @@ def run_compare(arguments: argparse.Namespace) -> int:
 
 
 def run_matrix(arguments: argparse.Namespace) -> int:
-    folders = [folder_of(name, arguments.reports) for name in arguments.runs]
+    folders = [find_run_folder(name, arguments.reports) for name in arguments.runs]
     again = [
         folder for number, folder in enumerate(folders) if folder.resolve() in {f.resolve() for f in folders[:number]}
     ]

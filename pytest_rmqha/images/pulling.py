@@ -22,7 +22,7 @@ IMAGE_ERRORS = ("not found", "manifest unknown", "denied", "unauthorized", "name
 CONNECTION_ERRORS = ("no such host", "lookup ", "connection refused", "timeout", "unreachable")
 
 
-def registry_of(image: str) -> str:
+def parse_registry(image: str) -> str:
     """Return the registry of an image: the part before the first slash, if that looks like a host."""
     first, slash, _ = image.partition("/")
     return first if slash and ("." in first or ":" in first or first == "localhost") else DEFAULT_REGISTRY
@@ -32,7 +32,7 @@ def apply_prefix(prefix: str | None, image: str) -> str:
     """Return the image name with its registry replaced by ``prefix``."""
     if not prefix:
         return image
-    return f"{prefix.rstrip('/')}/{image.removeprefix(registry_of(image) + '/')}"
+    return f"{prefix.rstrip('/')}/{image.removeprefix(parse_registry(image) + '/')}"
 
 
 def split_tag(image: str) -> tuple[str, str]:
@@ -52,7 +52,7 @@ def is_image_error(error: str) -> bool:
 
 def is_exact(image: str) -> bool:
     """Return whether the name includes a registry or a digest, in which case no prefix is applied."""
-    return registry_of(image) != DEFAULT_REGISTRY or image.startswith(f"{DEFAULT_REGISTRY}/") or "@" in image
+    return parse_registry(image) != DEFAULT_REGISTRY or image.startswith(f"{DEFAULT_REGISTRY}/") or "@" in image
 
 
 class _LimitedClient(docker.APIClient):
@@ -89,7 +89,7 @@ class Puller:
     def pull(self, image: str, *, exactly: bool = False) -> str | None:
         """Return the name of the pulled image, or report the reason and return None."""
         name = image if exactly else self.name(image)
-        host = registry_of(name)
+        host = parse_registry(name)
         if host in self.failed_registries:
             self.say(f"not pulling {name}: an earlier pull from {host} failed ({self.failed_registries[host]})")
             return None

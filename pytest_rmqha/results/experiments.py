@@ -74,7 +74,7 @@ def chapter(name: str) -> int:
     return scenario.chapter if scenario else max(catalogue.CHAPTERS) + 1
 
 
-def ids_of(records: Iterable[ScenarioRecord]) -> list[str]:
+def list_ids(records: Iterable[ScenarioRecord]) -> list[str]:
     return sorted({name for record in records for name in record.ids}, key=place)
 
 
@@ -86,19 +86,19 @@ def group_experiments(
     for record in records:
         fallback = STARTED if _failed_at_startup(record) else record.nodeid.partition("[")[0]
         groups.setdefault(record.measured.play or fallback, []).append(record)
-    uses = Counter(name for group in groups.values() for name in ids_of(group))
+    uses = Counter(name for group in groups.values() for name in list_ids(group))
     found = [
         Experiment(tuple(group), _find_situation(group, uses), tuple((outages or {}).get(name, ())))
         for name, group in groups.items()
     ]
-    return sorted(found, key=lambda one: place(ids_of(one.records)[0]))
+    return sorted(found, key=lambda one: place(list_ids(one.records)[0]))
 
 
 def _find_situation(group: Sequence[ScenarioRecord], uses: Counter[str]) -> str:
     """Return the situation of the most specific id. One that several experiments share, such as N15, says least."""
     if _failed_at_startup(group[0]):
         return STARTED
-    known = [scenario for scenario in catalogue.SHIPPED if scenario.id in ids_of(group)]
+    known = [scenario for scenario in catalogue.SHIPPED if scenario.id in list_ids(group)]
     return min(known, key=lambda one: (uses[one.id], place(one.id))).situation if known else ""
 
 

@@ -16,7 +16,7 @@ PROBE = 64 * 2**10
 MANIFEST = "manifest.json"
 
 
-def folder_of(run: str, reports: Path) -> Path:
+def find_run_folder(run: str, reports: Path) -> Path:
     """Return the folder of a run that is given by its name in ``reports``, or by the path of its folder or manifest."""
     if "/" not in run and run != "..":
         return reports / run

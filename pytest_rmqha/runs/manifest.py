@@ -17,7 +17,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from pytest_rmqha.catalogue import promised
+from pytest_rmqha.catalogue import list_promises
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import mask_file, masked_data
 from pytest_rmqha.results import legacy
@@ -71,7 +71,7 @@ def build(
             "again": run.rerun,
             "settings": settings.as_dict(),
             "versions": tool_versions(),
-            "promises": promised(settings.profile),
+            "promises": list_promises(settings.profile),
             "scenarios": records,
             "left_out": left_out,
             "not_reached": [nodeid for nodeid in selected if nodeid not in done],

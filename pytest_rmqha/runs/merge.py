@@ -49,7 +49,7 @@ def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
     left_out, not_run = runs.find_deselected()
     inherited = list(runs.find_inherited())
     not_reached = runs.find_not_reached() + [gap for gap in inherited if gap.code == "not_reached"]
-    absent = map(Gap, shards.missing([asdict(manifest.shard) for manifest in manifests if manifest.shard]))
+    absent = map(Gap, shards.describe_missing([asdict(manifest.shard) for manifest in manifests if manifest.shard]))
     exits = (Gap(text) for manifest in manifests if (text := describe_unexplained_exit(manifest)))
     gaps = list(dict.fromkeys([*absent, *not_reached, *not_run, *inherited, *exits]))
     passed = bool(records) and not gaps and all(record.outcome in SUCCESSFUL for record in records)

@@ -13,7 +13,7 @@ from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.model import FAILED, PASSED, Manifest, Reason, StackIdentity
 from pytest_rmqha.runs import identity
-from pytest_rmqha.runs.folder import folder_of
+from pytest_rmqha.runs.folder import find_run_folder
 from pytest_rmqha.runs.identity import our_version
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.settings import DEFAULT, Settings
@@ -42,7 +42,7 @@ class Resumed:
 def read_earlier(settings: Settings) -> Manifest | None:
     if settings.resume is None:
         return None
-    return read_manifest(folder_of(settings.resume, settings.reports), asked_by=OPTION)
+    return read_manifest(find_run_folder(settings.resume, settings.reports), asked_by=OPTION)
 
 
 def inherit_seed(settings: Settings, manifest: Manifest | None) -> Settings:

@@ -37,7 +37,7 @@ def masked(file: ConfigFile, mask: Callable[[str], str]) -> str | None:
     return mask("".join(f"{redact(line.rstrip())}\n" for _, line in file.bare_lines)) if is_kept else None
 
 
-def text_of(folder: Path, member: str, name: str) -> str | None:
+def read_saved_text(folder: Path, member: str, name: str) -> str | None:
     """Return the saved text, or None for an old run, a merge or a type of file that is never saved."""
     if any(part in ("", "..") or len(PurePosixPath(part).parts) != 1 or "/" in part for part in (member, name)):
         return None

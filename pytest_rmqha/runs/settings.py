@@ -205,7 +205,7 @@ def image_overrides(settings: Settings, topology: Topology) -> dict[str, str]:
     return dict(topology.images) | _get_option_images(settings)
 
 
-def images_stated(settings: Settings, topology: Topology) -> list[tuple[str, str]]:
+def list_compose_images(settings: Settings, topology: Topology) -> list[tuple[str, str]]:
     """Return (role, image) for the images that come from the Compose file."""
     return [(role, image) for role, image in topology.images if role not in _get_option_images(settings)]
 

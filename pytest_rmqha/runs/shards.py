@@ -48,7 +48,7 @@ def why_elsewhere(part: int, count: int) -> Reason:
     return Reason(f"belongs to shard {part}/{count}", "shard", shard=f"{part}/{count}")
 
 
-def missing(shards: Sequence[Mapping[str, object]]) -> list[str]:
+def describe_missing(shards: Sequence[Mapping[str, object]]) -> list[str]:
     """Return a message for each missing shard, or one if the shards do not belong together."""
     if not shards:
         return []

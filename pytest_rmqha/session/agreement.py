@@ -10,14 +10,14 @@ import pytest
 
 from pytest_rmqha.agreement.reader import read_agreement
 from pytest_rmqha.agreement.terms import Agreement, apply_deviations
-from pytest_rmqha.checkers.verdict import Answer, Verdict, accepting
+from pytest_rmqha.checkers.verdict import Acceptance, Verdict, accepting
 from pytest_rmqha.objectives import Objectives
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import AGREEMENT, RUN, SETTINGS, TOPOLOGY
 from pytest_rmqha.waiting import grant_grace
 
 
-def agree(config: pytest.Config, scenarios: Collection[str]) -> None:
+def load_session_agreement(config: pytest.Config, scenarios: Collection[str]) -> None:
     """Load ``--rmq-agreement``. Raise UserInputError if the file is invalid."""
     settings = config.stash[SETTINGS]
     config.stash[AGREEMENT] = read_agreement(settings.agreement, scenarios) if settings.agreement else Agreement()
@@ -27,10 +27,10 @@ def agree(config: pytest.Config, scenarios: Collection[str]) -> None:
 
 def record_agreement(config: pytest.Config) -> None:
     """Record the effective agreement in the manifest. The topology must be known."""
-    config.stash[RUN].facts["agreement"] = config.stash[AGREEMENT].as_dict(objectives_of(config))
+    config.stash[RUN].facts["agreement"] = config.stash[AGREEMENT].as_dict(get_objectives(config))
 
 
-def objectives_of(config: pytest.Config) -> Objectives:
+def get_objectives(config: pytest.Config) -> Objectives:
     """Return the objectives of the session. A session without scenarios has no topology and assumes three brokers."""
     agreed = config.stash.get(AGREEMENT, Agreement()).objectives
     brokers = len(config.stash[TOPOLOGY].brokers) if TOPOLOGY in config.stash else 3
@@ -43,7 +43,7 @@ def accept_deviations(item: pytest.Item) -> Iterator[None]:
     agreement = item.config.stash.get(AGREEMENT, Agreement())
     day = datetime.fromtimestamp(item.config.stash[RUN].started).date()
 
-    def ask(verdict: Verdict) -> Answer:
+    def ask(verdict: Verdict) -> Acceptance:
         return apply_deviations(agreement, item.stash[MARKS].ids, verdict, day)
 
     accepting.append(ask)

@@ -120,7 +120,7 @@ CAPABILITIES: Mapping[str, Lack] = {
 }
 
 
-def lacking(
+def explain_missing(
     needed: tuple[str, ...], topology: Topology, series: Line | str, more: Mapping[str, Lack] | None = None
 ) -> str:
     """Return why the stack lacks the capabilities, or "". A series given by name uses its default store."""

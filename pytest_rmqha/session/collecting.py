@@ -54,7 +54,7 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
     try:
         if not scenarios:
             resumed_run.refuse_empty_selection(config)
-        agreement.agree(config, {**CATALOGUE, **get_user_scenarios(config)})
+        agreement.load_session_agreement(config, {**CATALOGUE, **get_user_scenarios(config)})
         topology = config.hook.pytest_rmqha_topology(config=config)
         config.stash[TOPOLOGY] = topology
         agreement.record_agreement(config)
@@ -62,7 +62,7 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
         files = from_settings.configuration(config.stash[SETTINGS], topology)
         from_settings.validate_files(files)
         config.stash[CONFIGURATION] = files
-        settled = resumed_run.settled(config).settled
+        settled = resumed_run.load_settled(config).settled
         found = selection.select(scenarios, config.stash[SETTINGS], files, capabilities, settled)
         selection.refuse_conflicting_markers(found.runs)
         resumed_run.refuse_partial_selection(config, found.runs)

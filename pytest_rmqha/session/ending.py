@@ -24,7 +24,7 @@ from pytest_rmqha.session.stash import (
     SETTINGS,
     is_dry_run,
 )
-from pytest_rmqha.session.uncollected import not_collected
+from pytest_rmqha.session.uncollected import list_collection_errors
 
 
 def estimates(config: pytest.Config) -> Estimates:
@@ -50,7 +50,7 @@ def finish(session: pytest.Session) -> None:
     run = config.stash[RUN]
     if ended_by := config.stash[CLEAN_STOP].ended_by:
         run.facts["ended_by"] = ended_by
-    if uncollected := not_collected(config):
+    if uncollected := list_collection_errors(config):
         run.facts["uncollected"] = uncollected
     config.stash[MANIFEST] = recorder.build_manifest(config, chosen, int(session.exitstatus))
     if not chosen:

@@ -54,7 +54,7 @@ def take_tail(text: str, path: str) -> str:
 
 
 @contextlib.contextmanager
-def attached(folder: Path, name: str) -> Iterator[None]:
+def attach_on_failure(folder: Path, name: str) -> Iterator[None]:
     """Attach the saved evidence if the block raises."""
     try:
         yield

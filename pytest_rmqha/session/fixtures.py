@@ -17,7 +17,7 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.links import Links
 from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.session.agreement import objectives_of
+from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.recorder import is_scenario
 from pytest_rmqha.session.stash import SETTINGS, TOPOLOGY
@@ -54,7 +54,7 @@ def rmq_budget(request: pytest.FixtureRequest) -> Budgets:
     ``rmq_budget("publishing", default)`` falls back to ``default``, and ``rmq_budget.of("broker_killed", "publishing")``
     to the objective for that situation.
     """
-    return Budgets(request.node.stash[MARKS].budgets, objectives_of(request.config))
+    return Budgets(request.node.stash[MARKS].budgets, get_objectives(request.config))
 
 
 @pytest.fixture

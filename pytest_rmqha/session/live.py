@@ -50,7 +50,7 @@ def begin(config: pytest.Config, items: Sequence[pytest.Item], estimates: Estima
 def follow(config: pytest.Config, timeline: Timeline) -> None:
     """Show the phases of this timeline."""
     if LIVE in config.stash:
-        timeline.subscribe(config.stash[LIVE].status.heard)
+        timeline.subscribe(config.stash[LIVE].status.on_event)
 
 
 def rates_from(config: pytest.Config, rates: Callable[[], str]) -> None:

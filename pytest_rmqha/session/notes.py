@@ -23,7 +23,7 @@ def add_notes(item: pytest.Item, *notes: Note) -> None:
     item.stash.setdefault(_NOTES, []).extend(notes)
 
 
-def notes_of(item: pytest.Item) -> tuple[Note, ...]:
+def collect_notes(item: pytest.Item) -> tuple[Note, ...]:
     """Return the test's notes. Each record carries the known risks, so that no selection, shard or merge drops them."""
     stash = item.config.stash
     if _NOTES not in stash and CONFIGURATION in stash:

@@ -32,7 +32,7 @@ from pytest_rmqha.results.model import (
 from pytest_rmqha.runs import manifest
 from pytest_rmqha.session.agreement import accept_deviations
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.notes import notes_of
+from pytest_rmqha.session.notes import collect_notes
 from pytest_rmqha.session.stash import LEFT_OUT, MEASURED, RECORDS, RUN, SETTINGS
 
 MAX_MESSAGE = 2000
@@ -142,7 +142,7 @@ def is_unsuccessful(item: pytest.Item) -> bool:
     return worst(item.stash[PHASES].outcomes) not in SUCCESSFUL
 
 
-def note_phase(item: pytest.Item, call: pytest.CallInfo[None]) -> ScenarioRecord | None:
+def record_phase(item: pytest.Item, call: pytest.CallInfo[None]) -> ScenarioRecord | None:
     """Record one phase, and return the record after the last. JUnit reads the properties from the teardown report."""
     phases = item.stash.setdefault(PHASES, Phases())
     error = call.excinfo.value if call.excinfo else None
@@ -151,12 +151,12 @@ def note_phase(item: pytest.Item, call: pytest.CallInfo[None]) -> ScenarioRecord
     if error is not None and phases.error is None:
         phases.error = to_error(error)
     if call.when == "teardown":
-        item.user_properties += properties(found := record_of(item))
+        item.user_properties += properties(found := build_record(item))
         return found
     return None
 
 
-def record_of(item: pytest.Item) -> ScenarioRecord:
+def build_record(item: pytest.Item) -> ScenarioRecord:
     """Return the record so far. A failure is recorded at once, because the session can end before teardown does."""
     phases = item.stash[PHASES]
     marks = item.stash[MARKS]
@@ -173,7 +173,7 @@ def record_of(item: pytest.Item) -> ScenarioRecord:
         costs=tuple(dict.fromkeys(verdict.cost for verdict in phases.verdicts if verdict.cost)),
         checks=tuple(map(to_check, phases.verdicts)),
         exception=phases.error,
-        notes=notes_of(item),
+        notes=collect_notes(item),
     )
 
 

@@ -27,7 +27,7 @@ def begin(config: pytest.Config, settings: Settings) -> Settings:
     return resume.inherit_seed(settings, config.stash[EARLIER])
 
 
-def settled(config: pytest.Config) -> Resumed:
+def load_settled(config: pytest.Config) -> Resumed:
     """Return what the earlier run has settled, if any, and record the digests that a later run will compare."""
     settings, earlier = config.stash[SETTINGS], config.stash[EARLIER]
     digest = identity.config_digest(settings, config.stash[CONFIGURATION])

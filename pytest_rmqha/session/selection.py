@@ -20,7 +20,7 @@ from pytest_rmqha.runs import shards
 from pytest_rmqha.runs.parsers import Shard
 from pytest_rmqha.runs.records import NOT_CHOSEN, Deselected, requires_profile
 from pytest_rmqha.runs.settings import PROFILES, Settings
-from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, lacking
+from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, explain_missing
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS, Marks, read
 from pytest_rmqha.topology import Services
@@ -101,7 +101,7 @@ def explain_deselection(
         and any(shipped.variant_folder(marks.variant).glob("rabbitmq*"))
     ):
         return f"variant {marks.variant} requires the broker configuration of RabbitMQ {REFERENCE}"
-    return lacking(marks.requires, files.topology, settings.line, more)
+    return explain_missing(marks.requires, files.topology, settings.line, more)
 
 
 def _check_vip_services(marks: Marks, services: Services) -> str:

@@ -86,12 +86,12 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, o
         result = yield
     except BaseException as error:
         _present_stage(pyfuncitem)
-        with failure_evidence.attached(run.folder, pyfuncitem.stash[STAGE].name):
+        with failure_evidence.attach_on_failure(run.folder, pyfuncitem.stash[STAGE].name):
             if not leased.__exit__(type(error), error, error.__traceback__):
                 raise
         return None
     _present_stage(pyfuncitem)
-    with failure_evidence.attached(run.folder, pyfuncitem.stash[STAGE].name):
+    with failure_evidence.attach_on_failure(run.folder, pyfuncitem.stash[STAGE].name):
         leased.__exit__(None, None, None)
     return result
 

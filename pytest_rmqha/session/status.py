@@ -102,7 +102,7 @@ class Status:
                 self._is_up = True
                 self._current, self._phase = None, "between scenarios"
 
-    def heard(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Update the phase from a timeline event."""
         phase = self._phase_of(event)
         if phase is None:

@@ -22,7 +22,7 @@ def narrowed(config: pytest.Config) -> list[str]:
     return found + [f"{option} excluded files" for name, option in NARROWING.items() if config.getoption(name, None)]
 
 
-def not_collected(config: pytest.Config) -> list[str]:
+def list_collection_errors(config: pytest.Config) -> list[str]:
     """Return the node ids that have collection errors."""
     reporter = config.pluginmanager.get_plugin("terminalreporter")
     errors = reporter.stats.get("error", ()) if reporter is not None else ()

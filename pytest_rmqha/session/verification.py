@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha.results.exit_code import NO_VERDICT, get_exit_code, get_exit_code_without_run
 from pytest_rmqha.session.stash import MANIFEST, RUN, SETTINGS
-from pytest_rmqha.session.uncollected import not_collected
+from pytest_rmqha.session.uncollected import list_collection_errors
 
 
 @pytest.hookimpl(trylast=True)
@@ -58,4 +58,4 @@ def _code(config: pytest.Config, status: int) -> int:
     manifest = config.stash.get(MANIFEST, None)
     if manifest is not None:
         return get_exit_code(manifest)
-    return NO_VERDICT if not_collected(config) else get_exit_code_without_run(status)
+    return NO_VERDICT if list_collection_errors(config) else get_exit_code_without_run(status)

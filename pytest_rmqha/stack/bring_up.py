@@ -23,7 +23,7 @@ from pytest_rmqha.stack.accounts import ADMIN, CHECK_USER
 from pytest_rmqha.stack.definitions import import_file
 from pytest_rmqha.stack.member_setup import Member, generate_certificates
 from pytest_rmqha.stack.network import require_isolation
-from pytest_rmqha.stack.override import DATA, TOXIPROXY_HOST, host_of, proxies_for
+from pytest_rmqha.stack.override import DATA, TOXIPROXY_HOST, build_proxies, host_address
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.topology import Topology
 from pytest_rmqha.waiting import Budget, await_match, format_value, seconds, truncate
@@ -116,7 +116,7 @@ def _copy(stack: Parts, member: Member, secrets: Sequence[FileToPut], files: Seq
 def start_links(stack: Parts) -> None:
     assert stack.proxies is not None
     stack.project.start("rmqha-toxiproxy")
-    require_reachable(stack.engine, "rmqha-toxiproxy", host_of(stack.topology, TOXIPROXY_HOST), 8474)
+    require_reachable(stack.engine, "rmqha-toxiproxy", host_address(stack.topology, TOXIPROXY_HOST), 8474)
     prefix = stack.topology.subnet.split("/")[1]
     # The gateway forwards nothing, but it answers: check scripts ping it.
     addresses = [*(link.address for link in stack.link_map), stack.topology.gateway]
@@ -129,7 +129,7 @@ def start_links(stack: Parts) -> None:
         )
     version, what = stack.proxies.version, "the Toxiproxy API"
     await_match(version, bool, what=what, within=seconds(10), every=0.05, error=ToolFailed, ignore=(ToolFailed,))
-    stack.proxies.populate(proxies_for(stack.link_map))
+    stack.proxies.populate(build_proxies(stack.link_map))
 
 
 def refuse_ram_nodes(topology: Topology, line: Line) -> None:

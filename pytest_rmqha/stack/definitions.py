@@ -33,7 +33,7 @@ def refuse_too_many_queues(count: int) -> None:
 def import_file(api: BrokerApi, file: ConfigFile, timeline: Timeline) -> None:
     """Import one file. Raise UserInputError if the broker rejects it, and NoVerdict if the import times out."""
     __tracebackhide__ = True  # definitions hold passwords
-    for progress, body in batches(parse_definitions(file)):
+    for progress, body in split_into_batches(parse_definitions(file)):
         with timeline.waiting(f"bring-up: importing {file.name}: {progress}"):
             try:
                 api.ask("POST", "definitions", body, timeout=BATCH_WITHIN.seconds)
@@ -51,7 +51,7 @@ def import_file(api: BrokerApi, file: ConfigFile, timeline: Timeline) -> None:
                 ) from None
 
 
-def batches(definitions: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
+def split_into_batches(definitions: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
     """Split definitions into requests, each with a description of what it holds."""
     parameters = definitions.get("parameters") or []
     early = [one for one in parameters if one.get("component") in NEEDED_BY_QUEUES]

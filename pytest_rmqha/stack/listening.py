@@ -12,7 +12,7 @@ from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.errors import BudgetSpent, StackNotUp, UserInputError
 from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.node import Node
-from pytest_rmqha.stack.override import CLIENT_HOST, host_of
+from pytest_rmqha.stack.override import CLIENT_HOST, host_address
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.waiting import await_match, format_value, seconds
 
@@ -23,7 +23,7 @@ LOGS_EVERY = 15
 
 def require_reachable_client(stack: Parts) -> None:
     """Check that the load client's container is reachable. It has no listener, so a refused connection suffices."""
-    require_reachable(stack.engine, "rmqha-client", host_of(stack.topology, CLIENT_HOST), 8474)
+    require_reachable(stack.engine, "rmqha-client", host_address(stack.topology, CLIENT_HOST), 8474)
 
 
 def await_listeners(stack: Parts, check: Callable[[], None] = lambda: None) -> None:

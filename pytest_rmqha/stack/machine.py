@@ -13,7 +13,7 @@ from pytest_rmqha.images.store import ensure, find_missing
 from pytest_rmqha.runs.settings import Settings, image_overrides
 from pytest_rmqha.stack import doctor, from_settings
 from pytest_rmqha.stack.doctor import Check
-from pytest_rmqha.stack.next_version import image_of
+from pytest_rmqha.stack.next_version import list_broker_images
 
 Say = Callable[[str], None]
 
@@ -61,7 +61,7 @@ def check_requirements(checks: Sequence[Check], say: Say) -> list[Check]:
 def get_images(settings: Settings, *, registry: str | None, say: Say) -> None:
     topology = from_settings.declared_topology(settings, with_docker=True)
     settings = from_settings.resolve_series(settings, topology)
-    specs = [*image_specs(settings.version, image_overrides(settings, topology)), *image_of(settings)]
+    specs = [*image_specs(settings.version, image_overrides(settings, topology)), *list_broker_images(settings)]
     for spec in find_missing(specs):
         try:
             ensure([spec], registry=registry, say=say)

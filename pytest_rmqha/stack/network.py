@@ -28,7 +28,8 @@ def network_settings(topology: Topology, compose: Mapping[str, Any], other_vips:
     subnet = ipaddress.ip_network(topology.subnet)
     taken = {topology.gateway, topology.vip, *other_vips, *(member.address for member in topology.members)}
     taken |= {
-        (body["networks"][topology.network] or {}).get("ipv4_address") for body in attached(topology, compose).values()
+        (body["networks"][topology.network] or {}).get("ipv4_address")
+        for body in list_attached_services(topology, compose).values()
     }
     bridge = next(address for host in range(LAST_SPARE_HOST, 0, -1) if (address := str(subnet[host])) not in taken)
     pool = {"subnet": topology.subnet, "gateway": bridge, "aux_addresses": {DEFAULT_GATEWAY: topology.gateway}}
@@ -41,7 +42,7 @@ def network_settings(topology: Topology, compose: Mapping[str, Any], other_vips:
     }
 
 
-def attached(topology: Topology, compose: Mapping[str, Any]) -> dict[str, Any]:
+def list_attached_services(topology: Topology, compose: Mapping[str, Any]) -> dict[str, Any]:
     """Return the services of the Compose file that are on the members' network and on no other."""
     services = compose.get("services") or {}
     return {
@@ -51,7 +52,7 @@ def attached(topology: Topology, compose: Mapping[str, Any]) -> dict[str, Any]:
 
 def unpublish_ports(topology: Topology, compose: Mapping[str, Any]) -> str:
     """Return an override that removes published ports, or an empty string. Removing needs a YAML tag, which JSON lacks."""
-    names = [name for name, body in attached(topology, compose).items() if body.get("ports")]
+    names = [name for name, body in list_attached_services(topology, compose).items() if body.get("ports")]
     return "services:\n" + "".join(f"  {json.dumps(name)}:\n    ports: !reset []\n" for name in names) if names else ""
 
 

@@ -50,7 +50,7 @@ def resolve_upgrade(settings: Settings, running: str) -> Settings:
     return replace(settings, upgrade_line=find_series(version) or "")
 
 
-def image_of(settings: Settings) -> tuple[ImageSpec, ...]:
+def list_broker_images(settings: Settings) -> tuple[ImageSpec, ...]:
     if settings.upgrade_to is None:
         return ()
     own = {} if settings.upgrade_to in SERIES else {"broker": settings.upgrade_to}
@@ -59,7 +59,7 @@ def image_of(settings: Settings) -> tuple[ImageSpec, ...]:
 
 def require_upgrade_image(settings: Settings) -> None:
     """Raise UserInputError if the target image is missing or does not declare its RabbitMQ version."""
-    for spec in image_of(settings):
+    for spec in list_broker_images(settings):
         image_store.require_present([spec])
         if not settings.upgrade_line:
             raise UserInputError(
@@ -72,7 +72,7 @@ def require_upgrade_image(settings: Settings) -> None:
 
 def next_version(settings: Settings, topology: Topology) -> NextVersion | None:
     """Return the upgrade target, if any. The cluster keeps its metadata store if the target series supports it."""
-    images = image_of(settings)
+    images = list_broker_images(settings)
     if not images:
         return None
     store = settings.line.store if settings.line.store in Line(settings.upgrade_line).stores else None

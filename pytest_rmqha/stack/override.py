@@ -16,7 +16,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import KHEPRI_FLAG, MNESIA, Line
 from pytest_rmqha.stack.hosts import LinkAddress, known_hosts
-from pytest_rmqha.stack.network import NO_DNS, attached, network_settings
+from pytest_rmqha.stack.network import NO_DNS, list_attached_services, network_settings
 from pytest_rmqha.topology import Topology
 
 DISTRIBUTION_PORTS = {"epmd": 4369, "dist": 25672}
@@ -33,7 +33,7 @@ PROXY_VARIABLES = tuple(
 def link_addresses(topology: Topology) -> tuple[LinkAddress, ...]:
     """Return one address per ordered pair of brokers, starting at host 201 of the subnet."""
     return tuple(
-        LinkAddress(source.service, target.service, host_of(topology, LINK_FIRST + number), target.address)
+        LinkAddress(source.service, target.service, host_address(topology, LINK_FIRST + number), target.address)
         for number, (source, target) in enumerate(topology.links)
     )
 
@@ -63,7 +63,7 @@ def require_free_addresses(topology: Topology, more_vips: Sequence[str] = ()) ->
             )
 
 
-def proxies_for(links: tuple[LinkAddress, ...]) -> list[dict[str, Any]]:
+def build_proxies(links: tuple[LinkAddress, ...]) -> list[dict[str, Any]]:
     """Return the body of Toxiproxy's ``/populate``: an epmd and a distribution proxy for each link."""
     return [
         {
@@ -77,7 +77,7 @@ def proxies_for(links: tuple[LinkAddress, ...]) -> list[dict[str, Any]]:
     ]
 
 
-def host_of(topology: Topology, number: int) -> str:
+def host_address(topology: Topology, number: int) -> str:
     return str(ipaddress.ip_network(topology.subnet)[number])
 
 
@@ -164,18 +164,18 @@ def override(
             "labels": {**labels, "rmqha.role": "toxiproxy"},
             "command": ["-host=0.0.0.0"],
             "sysctls": {"net.ipv4.ip_forward": 0},  # it holds the gateway's address
-            "networks": {network: {"ipv4_address": host_of(topology, TOXIPROXY_HOST)}},
+            "networks": {network: {"ipv4_address": host_address(topology, TOXIPROXY_HOST)}},
         }
     services["rmqha-client"] = {
         "image": images["client"],
         "labels": {**labels, "rmqha.role": "client"},
         "init": True,
         "stdin_open": True,
-        "networks": {network: {"ipv4_address": host_of(topology, CLIENT_HOST)}},
+        "networks": {network: {"ipv4_address": host_address(topology, CLIENT_HOST)}},
     }
     stated_services = compose.get("services") or {}
     added = [name for name in ("rmqha-toxiproxy", "rmqha-client") if name in services]
-    for name in [*attached(topology, compose), *added]:
+    for name in [*list_attached_services(topology, compose), *added]:
         _add_defaults(services[name], stated_services.get(name) or {})
     for role, members in (("broker", topology.brokers), ("balancer", topology.balancers)):
         for member in members:

@@ -41,7 +41,7 @@ from pytest_rmqha.stack.override import (
     cookie_variable,
     data_volumes,
     flags_at_first_boot,
-    host_of,
+    host_address,
     link_addresses,
     override,
     pin_distribution_port,
@@ -143,7 +143,7 @@ class Parts:
         self.balancers = tuple(self._make_balancer(spec, hosts) for spec in self.topology.balancers)
         self.vip = Vip(self.topology.vip, self.balancers) if self.topology.vip else None
         self.other_vips = tuple(Vip(address, self.balancers) for address in self._vips_beside())
-        self.proxies = proxies = Proxies(host_of(self.topology, TOXIPROXY_HOST)) if self.link_map else None
+        self.proxies = proxies = Proxies(host_address(self.topology, TOXIPROXY_HOST)) if self.link_map else None
         self.links = None if proxies is None else Links(tuple(self._make_link(one, proxies) for one in self.link_map))
         self.steady = SteadyState(self.cluster, self.balancers, self.vip, self.links, self.other_vips)
         self._detour_numbers: dict[str, int] = {}
@@ -206,7 +206,7 @@ class Parts:
             raise HarnessError("this topology has no link proxies; mark the scenario with rmq_requires('links')")
         name = f"{source}>{target}"
         port = FIRST_DETOUR_PORT + self._detour_numbers.setdefault(name, len(self._detour_numbers))
-        via = f"{host_of(self.topology, TOXIPROXY_HOST)}:{port}"
+        via = f"{host_address(self.topology, TOXIPROXY_HOST)}:{port}"
         redirect = NetworkRedirect(self.engine, source, self.images["balancer"], target, via)
         return Detour(source, target, via, (name,), self.proxies, redirect)
 
@@ -217,7 +217,7 @@ class Parts:
 
     def join_network(self) -> None:
         """Join the run's network if this process is in a runner container."""
-        own_container.join(self.engine, host_of(self.topology, RUNNER_HOST))
+        own_container.join(self.engine, host_address(self.topology, RUNNER_HOST))
 
     def connect(self) -> None:
         """Attach the load client, create its user, and start watching the balancers and the VIP."""

@@ -22,7 +22,7 @@ import requests
 from pytest_rmqha.adapters.engine import RUN_LABEL, FileToPut
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.stack import bring_up
-from pytest_rmqha.stack.override import TOXIPROXY_HOST, host_of, proxies_for
+from pytest_rmqha.stack.override import TOXIPROXY_HOST, build_proxies, host_address
 from pytest_rmqha.stack.stack import Stack
 
 PROXIES, LONGEST, EVERY = "rmqha-toxiproxy", 180.0, 0.1
@@ -128,8 +128,8 @@ class BareStack:
         self._docker(
             "run", "--rm", *self._label, *inside, "--entrypoint", "sh", stack.images["balancer"], "-ec", script
         )
-        url = f"http://{host_of(stack.topology, TOXIPROXY_HOST)}:8474/populate"
-        body = proxies_for(stack.link_map)
+        url = f"http://{host_address(stack.topology, TOXIPROXY_HOST)}:8474/populate"
+        body = build_proxies(stack.link_map)
         _until(lambda: requests.post(url, json=body, timeout=2).status_code == 201)
 
     def _queues(self) -> None:

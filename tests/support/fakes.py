@@ -173,7 +173,7 @@ class FakeHosts:
     def hold(self, service: str) -> None:
         self.held.add(service)
 
-    def give_back(self, service: str) -> None:
+    def release(self, service: str) -> None:
         self.held.discard(service)
 
     def answer(self, address: str, port: int) -> str:

@@ -115,18 +115,18 @@ def read_binds(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> I
 def _find_reachable_backends(section: Section, port: int | None) -> frozenset[str]:
     """Return the backends that may serve test clients on this port, up to the first rule that is certain to match."""
     found = set()
-    for _, words in section.all_stated("use_backend"):
+    for _, words in section.find_all("use_backend"):
         is_used = is_met(words, section, Client(port=port)) if len(words) > 1 else False
         found |= {words[1]} if is_used is not False else set()
         if is_used:
             return frozenset(found)
-    default = section.stated("default_backend")
+    default = section.find_last("default_backend")
     return frozenset(found | {*default[1][1:2]} if default else found)
 
 
 def _redirects(section: Section, port: int | None) -> bool:
     """Return whether the section may redirect the test clients from HTTP to HTTPS."""
-    rules = [*section.all_stated("redirect"), *section.all_stated("http-request", "redirect")]
+    rules = [*section.find_all("redirect"), *section.find_all("http-request", "redirect")]
     to_tls = [words for _, words in rules if _TO_TLS.search(" ".join(words))]
     return any(is_met(words, section, Client(tls=False, port=port)) is not False for words in to_tls)
 
@@ -190,24 +190,24 @@ def _parse_port(address: str) -> int | None:
 
 
 @dataclass(frozen=True)
-class Listens:
+class ListeningPorts:
     """The ports that HAProxy listens on.
 
-    ``ports`` holds only the first 100 ports of each of the ``ranges``, to limit probing. ``unread`` holds ``FILE:LINE:
+    ``ports`` holds only the first 100 ports of each of the ``ranges``, to limit probing. ``unparsed`` holds ``FILE:LINE:
     TEXT`` for lines whose port is unknown, for example because of a variable.
     """
 
     ports: frozenset[int]
-    unread: tuple[str, ...]
+    unparsed: tuple[str, ...]
     ranges: tuple[tuple[int, int], ...] = ()
 
     def lacks(self, port: int) -> bool:
         """Return whether the port is certainly unused. Any unparsed line might bind it."""
         is_bound = port in self.ports or any(first <= port <= last for first, last in self.ranges)
-        return not is_bound and not self.unread
+        return not is_bound and not self.unparsed
 
 
-def listens(files: Iterable[ConfigFile], environment: Mapping[str, str] | None = None) -> Listens:
+def listens(files: Iterable[ConfigFile], environment: Mapping[str, str] | None = None) -> ListeningPorts:
     """Return the TCP ports that the enabled proxies in each haproxy.cfg bind.
 
     Address lists, port ranges and the legacy ``listen NAME ADDRESS:PORT`` are supported. ``environment`` holds the
@@ -226,7 +226,7 @@ def listens(files: Iterable[ConfigFile], environment: Mapping[str, str] | None =
                     source, line = file.place(number)
                     unread.append(f"{'/'.join(source.origin.parts[-2:])}:{line}: {text.strip()}")
     ports = {port for first, last in ranges for port in range(first, min(last, first + MAX_PORTS_PER_RANGE - 1) + 1)}
-    return Listens(frozenset(ports), tuple(dict.fromkeys(unread)), tuple(dict.fromkeys(ranges)))
+    return ListeningPorts(frozenset(ports), tuple(dict.fromkeys(unread)), tuple(dict.fromkeys(ranges)))
 
 
 def is_open(section: Section) -> bool:

@@ -67,7 +67,7 @@ def _evaluate_terms(words: Sequence[str], section: Section, client: Client) -> I
 
 def _evaluate_acl(name: str, section: Section, client: Client) -> bool | None:
     """Evaluate a named ACL, which matches if any of its lines does."""
-    patterns = [words[2:] for _, words in section.all_stated("acl", name)]
+    patterns = [words[2:] for _, words in section.find_all("acl", name)]
     return _any(_evaluate_test(test, client) for test in patterns) if patterns else _KNOWN.get(name)
 
 

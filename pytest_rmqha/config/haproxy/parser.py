@@ -176,13 +176,13 @@ class Section:
     inherits: Section | None = None
     lines: list[tuple[int, str, list[str]]] = field(default_factory=list)
 
-    def stated(self, *key: str) -> tuple[int, list[str]] | None:
+    def find_last(self, *key: str) -> tuple[int, list[str]] | None:
         """Return (line, words) for the last line that starts with ``key``, here or else in the inherited defaults."""
-        return next(reversed(self.all_stated(*key)), None)
+        return next(reversed(self.find_all(*key)), None)
 
-    def all_stated(self, *key: str) -> list[tuple[int, list[str]]]:
+    def find_all(self, *key: str) -> list[tuple[int, list[str]]]:
         """Return (line, words) for every line that starts with ``key``, inherited ones first."""
-        above = self.inherits.all_stated(*key) if self.inherits else []
+        above = self.inherits.find_all(*key) if self.inherits else []
         return above + [(number, words) for number, _, words in self.lines if tuple(words[: len(key)]) == key]
 
     def ancestors(self) -> Iterator[Section]:
@@ -192,7 +192,7 @@ class Section:
 
     @property
     def servers(self) -> list[Server]:
-        above = self.inherits.all_stated("default-server") if self.inherits else []
+        above = self.inherits.find_all("default-server") if self.inherits else []
         default_options, found = [word for _, words in above for word in words[1:]], []
         for words in (words for _, _, words in self.lines if words):
             at = _SERVER_ADDRESS_AT.get(words[0])
@@ -205,17 +205,17 @@ class Section:
     @property
     def side(self) -> str:
         """Return the kind, but "frontend" for a ``listen`` section that passes every client to a backend."""
-        forwards = self.stated("default_backend") or (self.stated("use_backend") and not self.servers)
+        forwards = self.find_last("default_backend") or (self.find_last("use_backend") and not self.servers)
         return "frontend" if self.kind == "listen" and forwards else self.kind
 
     @property
     def is_http(self) -> bool:
-        mode = self.stated("mode")
+        mode = self.find_last("mode")
         return mode is not None and mode[1][1:2] == ["http"]
 
     @property
     def is_disabled(self) -> bool:
-        off, on = self.stated("disabled"), self.stated("enabled")
+        off, on = self.find_last("disabled"), self.find_last("enabled")
         return off is not None and (on is None or on[0] < off[0])
 
 
@@ -301,14 +301,14 @@ def find_unused_backends(sections: Sequence[Section]) -> list[Section]:
 
 def _list_health_checks(section: Section) -> Iterator[str]:
     """Yield the names of the ``healthcheck`` sections that the servers use (HAProxy 3.4 and later)."""
-    for _, words in (*section.all_stated("default-server"), *section.all_stated("server")):
+    for _, words in (*section.find_all("default-server"), *section.find_all("server")):
         yield from (name for key, name in itertools.pairwise(words) if key == "healthcheck")
 
 
 def list_backends(section: Section) -> list[str]:
     """Return the backends to which a frontend may send a client."""
-    default = section.stated("default_backend")
-    chosen = [words for _, words in section.all_stated("use_backend")] + ([default[1]] if default else [])
+    default = section.find_last("default_backend")
+    chosen = [words for _, words in section.find_all("use_backend")] + ([default[1]] if default else [])
     return [words[1] for words in chosen if len(words) > 1]
 
 
@@ -365,10 +365,10 @@ def find_idle_timeouts(
     for section in (section for section in relevant if not section.is_http):
         backends = [s for s in relevant if s.kind in ("backend", "listen") and s.name in list_backends(section)]
         ends = backends if section.side == "frontend" and backends else [section]
-        is_tunnel = all(end.stated("timeout", "tunnel") for end in ends)
+        is_tunnel = all(end.find_last("timeout", "tunnel") for end in ends)
         sides = {"frontend": ("client",), "backend": ("server",)}.get(section.side, ("client", "server"))
         for end, side in [(e, "tunnel") for e in ends] if is_tunnel else [(section, side) for side in sides]:
-            directive = end.stated("timeout", side)
+            directive = end.find_last("timeout", side)
             limit = parse_duration(directive[1][2]) if directive and len(directive[1]) > 2 else None
             if directive and limit:
                 found[directive[0]] = (directive[0], side, limit)

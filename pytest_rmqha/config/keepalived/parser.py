@@ -48,13 +48,13 @@ class Statement:
 class Reading:
     """The files and lines that keepalived reads, in order.
 
-    ``unread`` holds lines that could not be parsed, ``skipped`` the includes that keepalived ignores (with the
+    ``unparsed`` holds lines that could not be parsed, ``skipped`` the includes that keepalived ignores (with the
     reason), ``elsewhere`` the includes that are not in the folder, and ``included`` each include with its path.
     """
 
     files: list[ConfigFile] = field(default_factory=list)
     lines: list[ReadLine] = field(default_factory=list)
-    unread: list[ReadLine] = field(default_factory=list)
+    unparsed: list[ReadLine] = field(default_factory=list)
     skipped: list[tuple[ReadLine, str]] = field(default_factory=list)
     elsewhere: list[ReadLine] = field(default_factory=list)
     included: list[tuple[ReadLine, str]] = field(default_factory=list)
@@ -62,7 +62,7 @@ class Reading:
     @property
     def is_complete(self) -> bool:
         """Return whether every line that keepalived reads is available and was parsed."""
-        return not self.unread and not self.elsewhere
+        return not self.unparsed and not self.elsewhere
 
 
 def read(files: Sequence[ConfigFile], host: str | None = None) -> Reading:
@@ -118,7 +118,7 @@ class _Reader:
         except ValueError:
             wanted = []
         if depth >= MAX_DEPTH or not wanted:
-            self.found.unread.append(line)
+            self.found.unparsed.append(line)
             return
         self.found.included += [(line, one) for one in wanted if "$" not in one]
         found = [other for one in wanted for target, other in sorted(self.places.items()) if matches(target, one)]
@@ -147,7 +147,7 @@ class _Reader:
             self.parameters[name] = value.removesuffix("\\").rstrip(" \t")
             self.unfinished = name if value.endswith("\\") else ""
         elif text.startswith("~"):
-            self.found.unread.append(line)
+            self.found.unparsed.append(line)
         elif expansions < MAX_DEPTH and (replaced := _USES.sub(self._get_parameter, text)) != text:
             for part in filter(None, (strip_keepalived_comment(part).strip(" \t") for part in replaced.split("\n"))):
                 self._process_line(ReadLine(line.file, line.number, part), depth, expansions + 1)

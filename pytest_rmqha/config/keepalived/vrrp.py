@@ -22,7 +22,7 @@ Weights = Mapping[str, tuple[ReadLine, int]]
 
 
 @dataclass(frozen=True)
-class Tracked:
+class TrackedChecks:
     """The checks that an instance tracks, by name.
 
     ``weights`` holds (line, weight). ``left_out`` holds (line, reason) for checks that keepalived ignores because of
@@ -38,7 +38,7 @@ class Tracked:
 class VrrpInstance:
     """A VRRP instance. ``values`` maps keywords to (line, value); addresses have no prefix length.
 
-    ``advertised`` holds the VIPs in its advertisements. ``deaf`` is the line, if any, that makes the holder drop
+    ``advertised`` holds the VIPs in its advertisements. ``no_accept_line`` is the line, if any, that makes the holder drop
     packets sent to the VIP. ``is_complete`` is set if all included files are available.
     """
 
@@ -47,10 +47,10 @@ class VrrpInstance:
     values: Mapping[str, tuple[ReadLine, str]]
     peers: frozenset[str]
     vips: frozenset[str]
-    tracked: Tracked = field(default_factory=Tracked)
+    tracked: TrackedChecks = field(default_factory=TrackedChecks)
     version: str = "2"
     advertised: frozenset[str] = frozenset()
-    deaf: ReadLine | None = None
+    no_accept_line: ReadLine | None = None
     is_complete: bool = True
 
     @property
@@ -62,7 +62,7 @@ class VrrpInstance:
         """Return the ``unicast_src_ip``, if set."""
         return normalise_address(self.values["unicast_src_ip"][1]) if "unicast_src_ip" in self.values else ""
 
-    def speaks_from(self, own: str, others: Collection[str]) -> str:
+    def expected_source(self, own: str, others: Collection[str]) -> str:
         """Return the source address that peers should expect: ``own``, unless one outside ``others`` is configured."""
         return self.source if self.source and self.source not in others else own
 
@@ -83,7 +83,7 @@ class VrrpInstance:
 class Vrrp:
     """A balancer's VRRP configuration. ``security`` is the line that enables script security, if any.
 
-    ``unread`` holds lines that could not be parsed, ``skipped`` those that keepalived ignores (with the reason),
+    ``unparsed`` holds lines that could not be parsed, ``skipped`` those that keepalived ignores (with the reason),
     and ``unused`` the lines of checks that no instance tracks.
     """
 
@@ -91,7 +91,7 @@ class Vrrp:
     security: ReadLine | None
     script_user: bool
     instances: tuple[VrrpInstance, ...]
-    unread: tuple[ReadLine, ...]
+    unparsed: tuple[ReadLine, ...]
     skipped: tuple[tuple[ReadLine, str], ...] = ()
     unused: frozenset[ReadLine] = frozenset()
 
@@ -118,7 +118,7 @@ def read_vrrp(files: Sequence[ConfigFile], host: str | None = None) -> Vrrp | No
         instances.append(replace(instance, is_complete=reading.is_complete))
     ignored = [(line, f"{name} is already defined, so keepalived ignores this block") for name, line in duplicates]
     skipped = (*reading.skipped, *ignored)
-    unread, unused = tuple(reading.unread), find_unused_check_lines(known)
+    unread, unused = tuple(reading.unparsed), find_unused_check_lines(known)
     return Vrrp(reading.files[0], security, user, tuple(instances), unread, skipped, unused)
 
 
@@ -152,7 +152,7 @@ def _build_instance(
     name: str,
     heading: ReadLine,
     inside: Sequence[Statement],
-    tracked: Tracked,
+    tracked: TrackedChecks,
     version: str,
     strict: ReadLine | None,
 ) -> VrrpInstance:
@@ -204,7 +204,7 @@ def normalise_address(word: str) -> str:
 
 def find_tracked_checks(
     name: str, inside: Sequence[Statement], known: Sequence[Statement], is_complete: bool = True
-) -> Tracked:
+) -> TrackedChecks:
     """Return an instance's checks. ``inside`` holds its own statements, and ``known`` those of the entire file."""
     group = _find_sync_group(name, known)
     unknown = {s.words[0]: s.line for s in _find_undefined_checks((*inside, *group), known) if is_complete}
@@ -216,10 +216,10 @@ def find_tracked_checks(
     elif group and not any(s.words[0] in ("sync_group_tracking_weight", "global_tracking") for s in group):
         reason = f"it has a weight, and {name} is in a sync group"
     else:
-        return Tracked({**from_group, **own}, {}, unknown)
+        return TrackedChecks({**from_group, **own}, {}, unknown)
     left_out = {check: (line, reason) for check, (line, weight) in own.items() if weight}
     kept = {check: one for check, one in own.items() if check not in left_out}
-    return Tracked({**from_group, **kept}, left_out, unknown)
+    return TrackedChecks({**from_group, **kept}, left_out, unknown)
 
 
 def find_unused_check_lines(known: Sequence[Statement]) -> frozenset[ReadLine]:

@@ -63,7 +63,7 @@ def check_heartbeats(broker: Files, balancer: Files, series: str) -> list[Findin
 def check_settings(broker: Files) -> Iterator[Finding]:
     """Report settings that could not be checked, and files that RabbitMQ ignores."""
     settings = read_settings(broker)
-    for file, number, reason in (*settings.unread, *find_unevaluated(broker)):
+    for file, number, reason in (*settings.unparsed, *find_unevaluated(broker)):
         yield make_finding(file, number, reason, "", UNCHECKED)
     for file, number, reason in settings.skipped:
         yield make_finding(file, number, reason, "cuttlefish_conf.erl")
@@ -93,7 +93,7 @@ def check_vrrp(
     read = {name: vrrp for name, files in balancers.items() if (vrrp := read_vrrp(files, names[name])) is not None}
     for name, vrrp in read.items():
         found += _check_balancer(vrrp, vip, [one for other in read if other != name for one in read[other].instances])
-        is_read = vrrp.instances and not vrrp.unread
+        is_read = vrrp.instances and not vrrp.unparsed
         if vip and is_read and not any(vip in one.vips for one in vrrp.instances):
             text = f"no instance lists the VIP {vip}, so {name} never takes it over"
             found.append(_warn_at(vrrp.instances[0].line, text))
@@ -106,7 +106,7 @@ def check_vrrp(
             for local, peer in ((m, i) for m in vrrp.instances for i in peer_vrrp.instances if m.vips & i.vips):
                 if name < other:
                     found += [*_compare_settings(local, peer, other), *_compare_addresses(local, peer, other)]
-                source = peer.speaks_from(addresses.get(other, ""), addresses.values())
+                source = peer.expected_source(addresses.get(other, ""), addresses.values())
                 if name != other and (local.peers or peer.peers) and source not in local.peers:
                     text = f"unicast_peer of {local.name} does not list {source} ({other})"
                     found.append(_warn_at(local.line, f"{text}, so both balancers will hold the VIP"))
@@ -117,7 +117,7 @@ def _check_balancer(vrrp: Vrrp, vip: str, peer_instances: list[VrrpInstance]) ->
     if vrrp.security and not vrrp.script_user:
         text = "enable_script_security is set without script_user, so scripts run as keepalived_script or not at all"
         yield _warn_at(vrrp.security, text)
-    for line in vrrp.unread:
+    for line in vrrp.unparsed:
         yield make_finding(line.file, line.number, f"could not be parsed: {line.text}", "", UNCHECKED)
     for line, reason in vrrp.skipped:
         yield _warn_at(line, reason)
@@ -132,9 +132,9 @@ def _check_balancer(vrrp: Vrrp, vip: str, peer_instances: list[VrrpInstance]) ->
         for check, line, reason in ignored:
             text = f"keepalived ignores the check {check} because {reason}; a frozen HAProxy keeps the VIP"
             yield _warn_at(line, text)
-        if instance.deaf:
-            text = f"{instance.deaf.text.split()[0]} makes {instance.name} drop packets that clients send to its VIPs"
-            yield _warn_at(instance.deaf, text)
+        if instance.no_accept_line:
+            text = f"{instance.no_accept_line.text.split()[0]} makes {instance.name} drop packets that clients send to its VIPs"
+            yield _warn_at(instance.no_accept_line, text)
         if vip and (others := sorted(address for address in instance.vips if not is_ipv4(address))):
             text = f"{', '.join(others)} of {instance.name} is not monitored, because only IPv4 is supported"
             yield make_finding(instance.line.file, instance.line.number, text, "", UNCHECKED)

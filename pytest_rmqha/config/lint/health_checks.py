@@ -32,8 +32,8 @@ def check_httpchk_credentials(haproxy: ConfigFile, management: Iterable[int] = (
         servers = [server.words for server in section.servers]
         if httpchk is None or not servers:
             continue
-        lines = [httpchk, *section.all_stated("http-check")]
-        check_lines = [*servers, *(words for _, words in (*lines, *section.all_stated("default-server")))]
+        lines = [httpchk, *section.find_all("http-check")]
+        check_lines = [*servers, *(words for _, words in (*lines, *section.find_all("default-server")))]
         if not any(port.search(" ".join(words)) for words in check_lines):
             continue
         paths = [(number, word) for number, words in lines for word in words if _API_PATH.match(word)]
@@ -51,7 +51,7 @@ def check_httpchk_port(haproxy: ConfigFile, amqp: Iterable[int] = ()) -> Iterato
     amqp_ports = {*DEFAULT_AMQP_PORTS, *amqp}
     for section in (section for section in read_sections(haproxy) if section.kind in ("backend", "listen")):
         httpchk = _find_httpchk(section)
-        connects = [word for _, line in section.all_stated("http-check", "connect") for word in line]
+        connects = [word for _, line in section.find_all("http-check", "connect") for word in line]
         for server in section.servers:
             if "check" not in server.options or "healthcheck" in server.options:
                 continue
@@ -69,7 +69,7 @@ def _find_port(options: Sequence[str]) -> str:
 
 def _find_httpchk(section: Section) -> tuple[int, list[str]] | None:
     """Return the ``option httpchk`` line if it is the last check option, which is the one that applies."""
-    kinds = [(number, words) for number, words in section.all_stated("option") if _is_check_option(words)]
+    kinds = [(number, words) for number, words in section.find_all("option") if _is_check_option(words)]
     return kinds[-1] if kinds and kinds[-1][1][1] == "httpchk" else None
 
 

@@ -78,6 +78,6 @@ def _has_strict_limits(haproxy: ConfigFile) -> bool:
 
 def _find_maxconn(haproxy: ConfigFile) -> tuple[int, int]:
     """Return (line, value) of the global ``maxconn``, or (0, 0) if HAProxy derives it from the limit."""
-    directives = [s.stated("maxconn") for s in read_sections(haproxy) if s.kind == "global"]
+    directives = [s.find_last("maxconn") for s in read_sections(haproxy) if s.kind == "global"]
     found = [(n, int(words[1])) for n, words in filter(None, directives) if words[1:2] and words[1].isdecimal()]
     return found[-1] if found else (0, 0)

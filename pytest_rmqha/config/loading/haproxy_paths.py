@@ -44,7 +44,7 @@ def find_haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, st
         sections = read_sections(cfg, environment)
         global_sections = [section for section in sections if section.kind == "global"]
         workdir = _find_workdir(cfg, global_sections)
-        drops_crt = any(section.stated("ssl-load-extra-del-ext") for section in global_sections)
+        drops_crt = any(section.find_last("ssl-load-extra-del-ext") for section in global_sections)
         crt_base, ca_base = (_find_base(global_sections, key, workdir) for key in ("crt-base", "ca-base"))
         for section in sections:
             own = _find_base([section], "crt-base", workdir, crt_base) if section.kind == "crt-store" else crt_base
@@ -89,7 +89,7 @@ def _expand_certificate(base: str, name: str, drops_crt: bool) -> list[str]:
 
 def _find_workdir(cfg: ConfigFile, global_sections: Sequence[Section]) -> str:
     """Return the base of relative paths: ``default-path``, or else /, the working directory of a service."""
-    found = [line for section in global_sections if (line := section.stated("default-path"))]
+    found = [line for section in global_sections if (line := section.find_last("default-path"))]
     number, words = found[-1] if found else (0, [])
     folder = PurePosixPath(cfg.place(number)[0].target).parent
     places = {"config": str(folder), "parent": str(folder.parent), "origin": words[2] if len(words) > 2 else "/"}
@@ -97,7 +97,7 @@ def _find_workdir(cfg: ConfigFile, global_sections: Sequence[Section]) -> str:
 
 
 def _find_base(sections: Sequence[Section], key: str, workdir: str, otherwise: str | None = None) -> str:
-    found = [line[1][1] for section in sections if (line := section.stated(key)) and len(line[1]) > 1]
+    found = [line[1][1] for section in sections if (line := section.find_last(key)) and len(line[1]) > 1]
     return _resolve(workdir, found[-1]) if found else otherwise if otherwise is not None else workdir
 
 

@@ -122,14 +122,14 @@ class _Collector:
         scripts = (file for file in self.found.values() if file.content.startswith(b"#!"))
         return sorted({str(PurePosixPath(file.target).parent) for file in scripts} - {SCRIPT_FOLDER})
 
-    def _follow(self, unread: list[ConfigFile], haproxy: HaproxyPaths) -> None:
+    def _follow(self, unparsed: list[ConfigFile], haproxy: HaproxyPaths) -> None:
         """Add the files that the ``unread`` files refer to, transitively."""
-        while unread:
-            file = unread.pop()
+        while unparsed:
+            file = unparsed.pop()
             is_list = file.target in haproxy.lists
             paths = expand_crt_list(file, haproxy) if is_list else find_references(file, self.environment)
             for path in paths:
-                unread += self._add_path(path, self._is_user_supplied(file.origin))
+                unparsed += self._add_path(path, self._is_user_supplied(file.origin))
 
     def _add_path(self, path: str, from_user: bool) -> list[ConfigFile]:
         """Add the files at a path, once. A reference in a user's file matches only the user's files."""

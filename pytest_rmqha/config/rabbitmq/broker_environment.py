@@ -142,7 +142,7 @@ def may_be_set(name: str, files: Sequence[ConfigFile], environment: Mapping[str,
 def find_unevaluated(files: Sequence[ConfigFile]) -> Iterator[tuple[ConfigFile, int, str]]:
     """Yield (file, line, reason) for relevant values that need a shell. Node names are validated separately."""
     conf = read_env_conf(files, get_member(files).environment)
-    yield from conf.unread
+    yield from conf.unparsed
     for one in filter(_is_relevant, conf.conditional):
         yield one.file, one.line, f"cannot determine without a shell whether {one.name} is set; assuming it is not"
     for one in filter(_is_relevant, conf.last.values()):

@@ -52,12 +52,12 @@ class Setting:
 class Settings:
     """A broker's effective settings, and the files they came from in reading order.
 
-    ``unread`` holds (file, line, reason) for what could not be parsed, and ``skipped`` for what RabbitMQ ignores.
+    ``unparsed`` holds (file, line, reason) for what could not be parsed, and ``skipped`` for what RabbitMQ ignores.
     """
 
     files: tuple[ConfigFile, ...]
     values: Mapping[str, Setting]
-    unread: tuple[tuple[ConfigFile, int, str], ...] = ()
+    unparsed: tuple[tuple[ConfigFile, int, str], ...] = ()
     skipped: tuple[tuple[ConfigFile, int, str], ...] = ()
 
 
@@ -66,7 +66,7 @@ class _Reader:
     places: Sequence[ConfigFile]
     read: list[ConfigFile] = field(default_factory=list)
     values: dict[str, Setting] = field(default_factory=dict)
-    unread: list[tuple[ConfigFile, int, str]] = field(default_factory=list)
+    unparsed: list[tuple[ConfigFile, int, str]] = field(default_factory=list)
     skipped: list[tuple[ConfigFile, int, str]] = field(default_factory=list)
 
     def read_conf(self, file: ConfigFile, depth: int = 0) -> None:
@@ -80,7 +80,7 @@ class _Reader:
                 self.values.pop(what.key, None)
                 self.values[what.key] = what
             elif depth >= MAX_INCLUDE_DEPTH:
-                self.unread.append((file, number, f"includes are nested more than {MAX_INCLUDE_DEPTH} levels deep"))
+                self.unparsed.append((file, number, f"includes are nested more than {MAX_INCLUDE_DEPTH} levels deep"))
             elif included := self._find_included(what):
                 for other in included:
                     self.read_conf(other, depth + 1)
@@ -94,7 +94,7 @@ class _Reader:
         place = resolve_path(file, elsewhere[1])
         found = next((other for other in self.places if other.target == place), None)
         if found is None:
-            self.unread.append((file, line, f"the value is read from {place}, which is not in the folder"))
+            self.unparsed.append((file, line, f"the value is read from {place}, which is not in the folder"))
         return found.text.removesuffix("\n").removesuffix("\r") if found else value
 
     def expand_references(self, environment: Mapping[str, str]) -> None:
@@ -114,7 +114,7 @@ class _Reader:
             if name in environment and name not in entries:
                 return environment[name]
             reason = f"the value uses the variable {name}, which the Compose file does not set"
-            self.unread.append((setting.file, setting.line, reason))
+            self.unparsed.append((setting.file, setting.line, reason))
             return found[0]
 
         return VARIABLE.sub(substitute, setting.value)
@@ -128,7 +128,7 @@ class _Reader:
         try:
             variables = parse_erlang_settings(file.text)
         except ErlangSyntaxError as error:
-            self.unread.append((file, error.line, f"could not be parsed: {error.why}"))
+            self.unparsed.append((file, error.line, f"could not be parsed: {error.why}"))
             return
         for variable, entries in variables:
             self.values = {key: one for key, one in self.values.items() if get_erlang_variable(key) != variable}
@@ -188,4 +188,4 @@ def _read_settings(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, st
     if not any(key.startswith("listeners.tcp") for key in reading.values) and (one := _find_variable_listener(files)):
         reading.values[one.key] = arguments[one.key] = one
     reading.read += dict.fromkeys(one.file for one in arguments.values())
-    return Settings(tuple(reading.read), reading.values, tuple(reading.unread), tuple(reading.skipped))
+    return Settings(tuple(reading.read), reading.values, tuple(reading.unparsed), tuple(reading.skipped))

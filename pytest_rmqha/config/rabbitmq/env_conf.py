@@ -37,13 +37,13 @@ class EnvConf:
     """The result of reading rabbitmq-env.conf.
 
     ``made`` holds the certain assignments in order, and ``conditional`` the conditional ones. ``sourced`` holds (file,
-    sourced path). ``unread`` holds (file, line, reason) for commands that could assign anything.
+    sourced path). ``unparsed`` holds (file, line, reason) for commands that could assign anything.
     """
 
     made: list[Assignment] = field(default_factory=list)
     conditional: list[Assignment] = field(default_factory=list)
     sourced: list[tuple[ConfigFile, str]] = field(default_factory=list)
-    unread: list[tuple[ConfigFile, int, str]] = field(default_factory=list)
+    unparsed: list[tuple[ConfigFile, int, str]] = field(default_factory=list)
     files: dict[str, ConfigFile] = field(default_factory=dict)
 
     @property
@@ -123,7 +123,7 @@ class _Reader:
         if words[0] in (".", "source") and len(words) > 1:
             self._source(os.path.normpath(self._expand(words[1])), file, line, is_sure)
         elif words[0] == "eval" or (words[0] == "export" and any(word.startswith(("$", "`")) for word in words)):
-            self.found.unread.append((file, line, f"cannot determine without a shell what this {words[0]} sets"))
+            self.found.unparsed.append((file, line, f"cannot determine without a shell what this {words[0]} sets"))
         for name, text in _find_assignments(words):
             one = Assignment(name, self._expand(text), self._expand(text, but=name), file, line)
             self.variables[name] = one.value if is_sure else None
@@ -137,9 +137,9 @@ class _Reader:
             self.found.sourced.append((file, path))
         if path not in self.places:
             reason = f"{path} is not in the folder, so it is not checked; add it, and source it by its absolute path"
-            self.found.unread.append((file, line, reason))
+            self.found.unparsed.append((file, line, reason))
         elif self.places[path] in self.within:
-            self.found.unread.append((file, line, f"{path} sources itself"))
+            self.found.unparsed.append((file, line, f"{path} sources itself"))
         else:
             self.read(self.places[path], is_sure)
 

@@ -78,7 +78,7 @@ class Export(ConfigFile):
 
 
 @dataclass(frozen=True)
-class Joined(ConfigFile):
+class JoinedFiles(ConfigFile):
     """Files that a program reads as one text. Lines are numbered continuously; ``place`` maps them back."""
 
     parts: tuple[ConfigFile, ...] = ()
@@ -119,7 +119,7 @@ def join_files(parts: Sequence[ConfigFile]) -> ConfigFile:
     if len(parts) == 1:
         return first
     content = b"\n".join(part.content for part in parts)
-    return Joined(first.name, first.origin, first.target, content, first.mode, tuple(parts))
+    return JoinedFiles(first.name, first.origin, first.target, content, first.mode, tuple(parts))
 
 
 def convert_to_utf8(content: bytes) -> bytes:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from pytest_rmqha.catalogue import PROMISE
 from pytest_rmqha.checkers.notes import format_count, format_list
-from pytest_rmqha.results.experiments import Experiment, group_experiments, ids_of
+from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
 from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest, ScenarioRecord
 from pytest_rmqha.results.overall import BROKEN, CONDITIONS, KEPT, OpenItem, OverallResult, overall_result
 
@@ -44,7 +44,7 @@ def format_final_lines(manifest: Manifest) -> list[str]:
     if result.state == KEPT:
         return [f"{SAFE}: every promise passed.{_describe_cost(experiments)}"]
     if result.state == CONDITIONS:
-        ids = ids_of(record for record in records if record.outcome == ACCEPTED)
+        ids = list_ids(record for record in records if record.outcome == ACCEPTED)
         accepted = f"{format_count(len(ids), 'failure')} accepted as a deviation ({_list_ids(ids)})"
         return [f"{SAFE}, with conditions: {accepted}.{_describe_cost(experiments)}"]
     if word == INCOMPLETE:
@@ -105,7 +105,7 @@ def _describe_cost(experiments: Sequence[Experiment]) -> str:
 
 def _describe_failure(failed: Sequence[ScenarioRecord], experiments: Sequence[Experiment]) -> str:
     """Describe the worst failure and its first suspect line. A known RabbitMQ bug is not blamed on the configuration."""
-    ids = ids_of(failed)
+    ids = list_ids(failed)
     count = f"{format_count(len(ids), 'promise')} failed ({_list_ids(ids)})"
     blamed = [record for record in failed if not (record.exception and record.exception.known_defects)]
     if not blamed:

@@ -15,7 +15,7 @@ from pytest_rmqha.masking.known import clean
 from pytest_rmqha.masking.words import sanitise
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.layout import format_table, wrap
-from pytest_rmqha.results.experiments import Experiment, chapter, group_experiments, ids_of, is_demonstration, place
+from pytest_rmqha.results.experiments import Experiment, chapter, group_experiments, is_demonstration, list_ids, place
 from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, SUCCESSFUL, Deselected, Manifest, ScenarioRecord, worst
 from pytest_rmqha.results.overall import count_results
 
@@ -70,7 +70,7 @@ def _format_faults(experiments: Sequence[Experiment], width: int) -> list[str]:
     room = max(width - sum(2 + max(map(len, column)) for column in zip(heads, *cells, strict=True)), 20)
     rows = [("fault", *heads)]
     for one, values in zip(shown, cells, strict=True):
-        with_ids = f"{one.title} ({' '.join(ids_of(one.records))})"
+        with_ids = f"{one.title} ({' '.join(list_ids(one.records))})"
         first, *rest = wrap(with_ids if len(with_ids) <= room else one.title, room)
         rows += [(first, *values), *((line, "", "", "") for line in rest)]
     return format_table(rows, right=(1, 2))
@@ -98,7 +98,7 @@ def _format_failures(manifest: Manifest, width: int, verbose: bool) -> Iterator[
     """Yield a block for each problem, with all the tests that have it. Failures come before undecided tests."""
     tests: dict[tuple[str, str, Diagnosis], list[ScenarioRecord]] = {}
     unsuccessful = (record for record in manifest.scenarios if record.outcome not in SUCCESSFUL)
-    for record in sorted(unsuccessful, key=lambda one: (one.outcome != FAILED, place(ids_of([one])[0]))):
+    for record in sorted(unsuccessful, key=lambda one: (one.outcome != FAILED, place(list_ids([one])[0]))):
         for message, diagnosis in dict.fromkeys(_find_problems(record)):
             tests.setdefault((_name_outcome(record.outcome), message, diagnosis), []).append(record)
     for (result, message, diagnosis), records in tests.items():
@@ -133,7 +133,7 @@ def _find_problems(record: ScenarioRecord) -> list[tuple[str, Diagnosis]]:
 
 
 def _list_headings(records: Sequence[ScenarioRecord], result: str, manifest: Manifest) -> Iterator[str]:
-    ids = ids_of(records)
+    ids = list_ids(records)
     result = "is undecided" if result == "undecided" else result
     if len(ids) > MAX_TITLES:
         yield f"{len(ids)} scenarios {result.replace('is ', 'are ')}: {' '.join(ids)}"
@@ -157,7 +157,7 @@ def _format_details(
             parts = (f"{repeated} duplicated", f"{unconfirmed} unconfirmed", one.dominating)
             measurements += wrap(f"{one.title}: {', '.join(filter(None, parts))}", width)
     counts: dict[int, Counter[str]] = {}
-    for name in ids_of(records):
+    for name in list_ids(records):
         outcome = worst(record.outcome for record in records if name in record.ids)
         counts.setdefault(chapter(name), Counter())[_name_outcome(outcome)] += 1
     heads = ("passed", "failed", "undecided", "accepted")

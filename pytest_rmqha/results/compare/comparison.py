@@ -8,7 +8,7 @@ from pathlib import Path
 
 from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE
 from pytest_rmqha.results.compare import files, setup, times
-from pytest_rmqha.results.compare.outcomes import BROKEN, KEPT, UNKNOWN, Answer, answers_of, ids_of
+from pytest_rmqha.results.compare.outcomes import BROKEN, KEPT, UNKNOWN, Answer, collect_ids, collect_results
 from pytest_rmqha.results.compare.times import PhaseChange, Time
 from pytest_rmqha.results.model import ACCEPTED, FileChange, Manifest
 from pytest_rmqha.results.overall import OverallResult, overall_result
@@ -83,7 +83,7 @@ def compare(before: RunFolder, now: RunFolder) -> Comparison:
 
 def _answers(first: Manifest, other: Manifest, kind: str) -> list[AnswerChange]:
     """Return the scenarios whose state changed. A change of the reason alone is not reported."""
-    known = ids_of((first, other), kind)
-    before, now = (answers_of(manifest, known, kind) for manifest in (first, other))
+    known = collect_ids((first, other), kind)
+    before, now = (collect_results(manifest, known, kind) for manifest in (first, other))
     pairs = {name: (before.get(name, UNKNOWN), now.get(name, UNKNOWN)) for name in {**before, **now}}
     return [AnswerChange(name, a, b, kind) for name, (a, b) in pairs.items() if a.state != b.state]

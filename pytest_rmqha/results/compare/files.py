@@ -16,7 +16,7 @@ from pytest_rmqha.config.source.comments import strip_comment
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.masking.words import redact
 from pytest_rmqha.results.model import FileChange, Manifest
-from pytest_rmqha.runs.saved_config import IMPORTED, masked, text_of
+from pytest_rmqha.runs.saved_config import IMPORTED, masked, read_saved_text
 
 CHANGED, ADDED, GONE = "changed", "new", "gone"
 
@@ -34,12 +34,12 @@ def changes(first: Manifest, other: Manifest, before: Path, now: Path) -> list[F
         return []
 
     def texts(member: str, name: str) -> Texts:
-        return text_of(before, member, name), text_of(now, member, name)
+        return read_saved_text(before, member, name), read_saved_text(now, member, name)
 
-    return differing(_sums(first), _sums(other), texts)
+    return describe_differences(_sums(first), _sums(other), texts)
 
 
-def differing(
+def describe_differences(
     was: Sums, here: Sums, texts: Callable[[str, str], Texts], lost: str = "its text is not in both runs' folders"
 ) -> list[FileChange]:
     """``texts`` returns the old and the new text of a member's file. ``lost`` is the note to use if one is unavailable."""
@@ -94,7 +94,7 @@ def deployed_changes(base: Configuration, now: Configuration, mask: Callable[[st
         before, after = (masked(file, mask) if file else "" for file in its)
         return before, after
 
-    return differing(_configuration_digests(was), _configuration_digests(here), texts, NOT_SHOWN)
+    return describe_differences(_configuration_digests(was), _configuration_digests(here), texts, NOT_SHOWN)
 
 
 def _configuration_digests(files: Files) -> Sums:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from pytest_rmqha import catalogue
 from pytest_rmqha.expectations.line import SERIES, Line, parse_version
 from pytest_rmqha.results.compare.comparison import RunFolder
-from pytest_rmqha.results.compare.outcomes import NOT_JUDGED, UNKNOWN, Answer, Ids, answers_of, ids_of
+from pytest_rmqha.results.compare.outcomes import NOT_JUDGED, UNKNOWN, Answer, Ids, collect_ids, collect_results
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.overall import BROKEN as FAILED
 from pytest_rmqha.results.overall import OverallResult, overall_result
@@ -68,7 +68,7 @@ class Matrix:
 def matrix(runs: Sequence[RunFolder], missing: Mapping[str, str] | None = None) -> Matrix:
     """``missing`` says why a series has no run. Raise UserInputError for shards that do not belong together."""
     manifests = [run.manifest for run in runs]
-    known = ids_of(manifests)
+    known = collect_ids(manifests)
     columns = [_column(group, known) for group in _grouped(runs)]
     columns += [Column(name, missing=why) for name, why in (missing or {}).items()]
     columns.sort(key=lambda column: (parse_version(column.name.partition(" ")[0]), column.name))
@@ -86,7 +86,7 @@ def matrix(runs: Sequence[RunFolder], missing: Mapping[str, str] | None = None) 
     return Matrix(_disambiguate(columns), asked, nowhere, titles)
 
 
-def line_of(manifest: Manifest) -> str:
+def format_column_name(manifest: Manifest) -> str:
     """Return the name of the column, such as ``4.0 khepri`` or ``3.10``."""
     version, store = str(manifest.setting("version")), str(manifest.setting("store") or "")
     return line_name(Line(version, store)) if version in SERIES else version
@@ -101,7 +101,7 @@ def _grouped(runs: Iterable[RunFolder]) -> list[list[RunFolder]]:
     for run in runs:
         shard = run.manifest.shard
         key = (shard.of, shard.count, run.manifest.setting("topology")) if shard else run.folder
-        found.setdefault((line_of(run.manifest), key), []).append(run)
+        found.setdefault((format_column_name(run.manifest), key), []).append(run)
     return list(found.values())
 
 
@@ -111,10 +111,10 @@ def _column(runs: Sequence[RunFolder], known: Ids) -> Column:
     merged = first if is_single else merge([run.manifest for run in runs], " ".join(run.name for run in runs))
     result = overall_result(merged)
     return Column(
-        line_of(first),
+        format_column_name(first),
         tuple(runs),
-        answers_of(merged, known),
-        tuple(answers_of(run.manifest, known) for run in runs),
+        collect_results(merged, known),
+        tuple(collect_results(run.manifest, known) for run in runs),
         result,
         str(merged.stack.get("rabbitmq", "")),
         merged.exit_status != 0 or result.state == FAILED,

@@ -33,7 +33,7 @@ class Answer:
 UNKNOWN = Answer(NOT_ASKED, PASSED_OVER)
 
 
-def ids_of(manifests: Iterable[Manifest], kind: str = PROMISE) -> Ids:
+def collect_ids(manifests: Iterable[Manifest], kind: str = PROMISE) -> Ids:
     """Return the ids of all known tests. A run records the tests that it did not reach without their ids."""
     found: dict[str, tuple[str, ...]] = {}
     for manifest in manifests:
@@ -42,8 +42,8 @@ def ids_of(manifests: Iterable[Manifest], kind: str = PROMISE) -> Ids:
     return found
 
 
-def answers_of(manifest: Manifest, known: Ids, kind: str = PROMISE) -> dict[str, Answer]:
-    """Return id -> result, in catalogue order. ``known`` comes from ``ids_of``, for all compared runs."""
+def collect_results(manifest: Manifest, known: Ids, kind: str = PROMISE) -> dict[str, Answer]:
+    """Return id -> result, in catalogue order. ``known`` comes from ``collect_ids``, for all compared runs."""
     tests: dict[str, list[ScenarioRecord]] = {}
     for record in manifest.scenarios:
         if record.kind == kind:

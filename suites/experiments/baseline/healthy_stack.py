@@ -12,7 +12,7 @@ from experiments.probes.backup_servers import backup_brokers, describe_unready
 from experiments.probes.polling import poll_until
 from experiments.workloads.user_queues import is_judged, user_queues
 from pytest_rmqha.checkers.notes import Note, format_count
-from pytest_rmqha.config.haproxy.binds import Listens, listens
+from pytest_rmqha.config.haproxy.binds import ListeningPorts, listens
 from pytest_rmqha.config.haproxy.parser import split_words
 from pytest_rmqha.config.source.config_file import join_haproxy_configs
 from pytest_rmqha.errors import ToolFailed
@@ -107,7 +107,7 @@ def nobody_does_any_harm(stage: Stage) -> HealthyStack:
     direct = served > 0 or _connect_idle_clients(workload.wire, {"direct": stage.cluster.nodes[0].address}) > 0
     by_broker = _count_by_broker(stage, served)
     workload.stop(role="*", within=30)
-    unread = _read_listeners(stage).unread
+    unread = _read_listeners(stage).unparsed
     waiting = backup_brokers(stage)
     with user_queues(stage) as found:
         queues = tuple(queue for queue in found.queues if is_judged(stage, queue))
@@ -153,7 +153,7 @@ def _count_by_broker(stage: Stage, served: int) -> Mapping[str, int]:
     )
 
 
-def _read_listeners(stage: Stage) -> Listens:
+def _read_listeners(stage: Stage) -> ListeningPorts:
     files = (file for member in stage.stack.config_files.values() for file in member)
     known = (variable for balancer in stage.stack.topology.balancers for variable in balancer.environment)
     return listens(files, dict(known))

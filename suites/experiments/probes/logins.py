@@ -7,7 +7,7 @@ import math
 from dataclasses import dataclass
 
 from pytest_rmqha import clock
-from pytest_rmqha.client.tls import unverified
+from pytest_rmqha.client.tls import create_unverified_context
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.topology import ServiceEndpoint
@@ -82,7 +82,7 @@ def _await_page(stage: Stage) -> bool:
 def is_management_page(address: str, endpoint: ServiceEndpoint) -> bool:
     """Return whether / serves the management UI, which needs no login (3.8 to 4.3). Raise OSError if unreachable."""
     if endpoint.tls:
-        connection = http.client.HTTPSConnection(address, endpoint.port, timeout=3, context=unverified())
+        connection = http.client.HTTPSConnection(address, endpoint.port, timeout=3, context=create_unverified_context())
     else:
         connection = http.client.HTTPConnection(address, endpoint.port, timeout=3)
     try:

@@ -171,7 +171,7 @@ def test_a_deviation_covers_its_scenario_up_to_its_value_and_its_last_day(
     found = apply_deviations(Agreement(deviations=(DEVIATION,)), ids, broken(measured), day)
 
     assert found.is_accepted is accepted
-    assert found.said.startswith(said) and bool(found.said) is bool(said)
+    assert found.explanation.startswith(said) and bool(found.explanation) is bool(said)
 
 
 def test_another_measure_is_not_covered() -> None:

@@ -127,7 +127,7 @@ def test_a_connection_is_opened_with_the_heartbeat_that_is_offered() -> None:
 
 @pytest.mark.parametrize(("before", "named"), [(patience.TUNE, "10.30"), (patience.OPEN_OK, "10.41")])
 def test_a_refusal_says_how_far_the_connection_came(before: int, named: str) -> None:
-    with pytest.raises(patience.Refused, match=rf"expected method {named}, got 10\.50.*ACCESS_REFUSED"):
+    with pytest.raises(patience.HandshakeFailed, match=rf"expected method {named}, got 10\.50.*ACCESS_REFUSED"):
         patience.opened(Broker(closes_before=before).asked(), "refused")
 
 

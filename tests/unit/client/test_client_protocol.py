@@ -22,7 +22,7 @@ from pytest_rmqha.client.consumer import Consumer, Starvation
 from pytest_rmqha.client.ledger import Ledger, StreamLedger
 from pytest_rmqha.client.meter import Meter
 from pytest_rmqha.client.publisher import Publisher
-from pytest_rmqha.client.session import Refused, Session
+from pytest_rmqha.client.session import InvalidRequest, Session
 from tests.support.waits import GIVE_UP
 
 CLIENT = Path(message.__file__).parent
@@ -47,15 +47,15 @@ def planted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
 
 @pytest.mark.parametrize("stream", ["p", "p.ha.orders", "p:orders:eu", "p.q ü%25", "%3A:%", ""])
 def test_a_message_says_whose_it_is(stream: str) -> None:
-    header = message.header_of(stream)
+    header = message.build_header(stream)
 
     assert message.parse(message.body(header, 42, 1.5, 64)) == (stream, 42, "", 1_500_000)
     assert message.parse(message.body(header, 42, 1.5, 64, b"0af3")) == (stream, 42, "0af3", 1_500_000)
 
 
 def test_a_message_has_the_wanted_size() -> None:
-    assert len(message.body(message.header_of("p"), 1, 1.0, 64)) == 64
-    assert message.body(message.header_of("p"), 1, 1.0, 0) == b"p:1:1000000::"
+    assert len(message.body(message.build_header("p"), 1, 1.0, 64)) == 64
+    assert message.body(message.build_header("p"), 1, 1.0, 0) == b"p:1:1000000::"
 
 
 @pytest.mark.parametrize("body", [b"", b"hello", b"p:", b"p:1", b"p:1:2", b"p:-1:2:", b"p:x:2:", b"\xff:1:2:"])
@@ -103,7 +103,7 @@ def test_an_event_says_when_and_who(capsys: pytest.CaptureFixture[str]) -> None:
     ],
 )
 def test_what_cannot_be_done_is_refused_with_a_reason(verb: str, request_: dict[str, Any], said: str) -> None:
-    with pytest.raises(Refused, match=said):
+    with pytest.raises(InvalidRequest, match=said):
         Session().do(verb, request_)
 
 
@@ -393,7 +393,7 @@ def test_what_came_to_another_before_the_death_was_noticed_is_not_owed() -> None
     assert list(stream.missing().ones()) == [1]
 
 
-@pytest.mark.parametrize(("how", "owed"), [("cease", [0, 1]), ("end", [0])])
+@pytest.mark.parametrize(("how", "owed"), [("stop", [0, 1]), ("end", [0])])
 def test_a_cancelled_session_owes_and_one_that_is_stopped_and_none_that_ends_with_its_load(
     how: str, owed: list[int]
 ) -> None:

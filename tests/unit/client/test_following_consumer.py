@@ -24,7 +24,7 @@ def test_where_a_message_of_orders_counts_as_kept(found_in, died_in, missing):
     stream.confirm(stream.attempt())
     consumer = Consumer("reader", ledger, threading.Lock(), None, Meter(), {"queue": found_in, "follow": True})
     properties = SimpleNamespace(headers={"x-first-death-queue": died_in} if died_in else None)
-    body = message.body(message.header_of("live"), 0, 1.0, 64, b"load")
+    body = message.body(message.build_header("live"), 0, 1.0, 64, b"load")
 
     consumer._on_message(Mock(), SimpleNamespace(redelivered=False, delivery_tag=1), properties, body)
 

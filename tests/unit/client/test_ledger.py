@@ -40,7 +40,7 @@ def test_each_attempt_ends_as_confirmed_nacked_returned_or_unknown() -> None:
     assert stream.confirm(0)
     assert not stream.confirm(0)
     stream.nack(1)
-    stream.give_back(2)
+    stream.record_return(2)
     assert not stream.confirm(2)
 
     seen = dumped(ledger).streams[0]
@@ -216,7 +216,7 @@ def test_the_first_numbers(count: int) -> None:
 
 def test_a_returned_message_that_is_then_confirmed_is_returned() -> None:
     stream = attempted(2)
-    stream.give_back(0)
+    stream.record_return(0)
     stream.confirm(0)
     stream.confirm(1)
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.clock import now, when_up_for
+from pytest_rmqha.clock import now, uptime_to_monotonic
 from pytest_rmqha.node import ERL_CALL_SCRIPT, EVALUATED
 from tests.support.fakes import Answer, World
 
@@ -43,4 +43,4 @@ def test_the_hosts_uptime_is_a_moment_on_our_clock() -> None:
     """Both are read here; a container of this host reads the same file."""
     up = float(Path("/proc/uptime").read_text().split()[0])
 
-    assert when_up_for(up) == pytest.approx(now(), abs=0.5)
+    assert uptime_to_monotonic(up) == pytest.approx(now(), abs=0.5)

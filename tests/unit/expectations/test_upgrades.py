@@ -95,7 +95,7 @@ def test_the_line_of_the_next_image_is_known_before_anything_starts(held: dict[s
     settings = resolve_series(asked(image="team/rabbit:old", upgrade_to="team/rabbit:new"), three)
 
     assert (settings.version, settings.upgrade_line) == ("3.13", "4.1")
-    assert [spec.tag for spec in next_version.image_of(settings)] == ["team/rabbit:new"]
+    assert [spec.tag for spec in next_version.list_broker_images(settings)] == ["team/rabbit:new"]
     next_version.require_upgrade_image(settings)
 
 

@@ -23,7 +23,7 @@ from pytest_rmqha.images.pulling import (
     apply_prefix,
     is_exact,
     is_image_error,
-    registry_of,
+    parse_registry,
     split_tag,
 )
 from pytest_rmqha.images.spec import PACKAGED, ROLES, image_specs
@@ -228,7 +228,7 @@ def test_a_prefix_takes_the_place_of_the_registry(prefix: str | None, image: str
     ],
 )
 def test_whom_a_name_asks(image: str, host: str) -> None:
-    assert registry_of(image) == host
+    assert parse_registry(image) == host
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE, promised
+from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE, list_promises
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.model import FAILED, HARNESS, PASSED, Deselected, Manifest, Measured, ScenarioRecord
 from tests.support.manifests import NOT_CHOSEN, manifest, parse
@@ -155,8 +155,10 @@ def test_it_is_safe_only_where_the_document_says_so(more: dict[str, Any], holes:
 
 
 def test_somebodys_own_scenarios_alone_prove_no_stack_safe() -> None:
-    own = said(record("X1"), promises=list(promised("gate")))
-    assert own.startswith(f"INCOMPLETE: nothing failed, but {len(promised('gate'))} promises were not collected (G1 ")
+    own = said(record("X1"), promises=list(list_promises("gate")))
+    assert own.startswith(
+        f"INCOMPLETE: nothing failed, but {len(list_promises('gate'))} promises were not collected (G1 "
+    )
 
 
 def test_a_red_of_an_earlier_run_stays() -> None:

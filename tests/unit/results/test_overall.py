@@ -131,9 +131,9 @@ def test_the_catalogue_knows_which_promises_the_suites_answer() -> None:
                 found[ast.literal_eval(profile)] |= _promised(marks["rmq_scenario"])
 
     said = "a profile in catalogue.SHIPPED differs from the markers in suites/"
-    assert set(catalogue.promised("gate")) == found["gate"], said
-    assert set(catalogue.promised("nightly")) == found["gate"] | found["nightly"], said
-    assert set(catalogue.promised("weekly")) == set().union(*found.values()), said
+    assert set(catalogue.list_promises("gate")) == found["gate"], said
+    assert set(catalogue.list_promises("nightly")) == found["gate"] | found["nightly"], said
+    assert set(catalogue.list_promises("weekly")) == set().union(*found.values()), said
 
 
 def _marks(function: ast.FunctionDef) -> dict[str, ast.Call]:

@@ -11,7 +11,7 @@ import pytest
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.model import Manifest, Reason
 from pytest_rmqha.runs import identity
-from pytest_rmqha.runs.folder import folder_of
+from pytest_rmqha.runs.folder import find_run_folder
 from pytest_rmqha.runs.identity import config_digest
 from pytest_rmqha.runs.parsers import BadValue, read_run
 from pytest_rmqha.runs.resume import find_differences, inherit_seed, resume
@@ -129,8 +129,8 @@ def test_a_run_is_a_name_or_a_path(tmp_path: Path) -> None:
     assert read_run("../x/run", tmp_path / "y") == str(tmp_path / "x" / "run")
     with pytest.raises(BadValue):
         read_run("two words", tmp_path)
-    assert folder_of("run", tmp_path) == tmp_path / "run"
-    assert folder_of("/x/run/manifest.json", tmp_path) == folder_of("/x/run", tmp_path) == Path("/x/run")
+    assert find_run_folder("run", tmp_path) == tmp_path / "run"
+    assert find_run_folder("/x/run/manifest.json", tmp_path) == find_run_folder("/x/run", tmp_path) == Path("/x/run")
 
 
 def test_the_digest_follows_the_files_that_members_read(tmp_path: Path) -> None:

@@ -42,9 +42,11 @@ def stack(folder: Path, dump_policy: str = "on-failure") -> Stack:
 def test_the_text_is_kept_without_passwords(tmp_path: Path) -> None:
     Stack.keep_files(stack(tmp_path))
 
-    assert saved_config.text_of(tmp_path, "rmq1", "rabbitmq.conf") == "default_pass = ***\ncluster_name = shop\n"
-    assert saved_config.text_of(tmp_path, "lb1", "haproxy.cfg") == "stats auth ops:***\n\n"
-    assert saved_config.text_of(tmp_path, saved_config.IMPORTED, "topology.json") == '{"cookie": "***"}\n'
+    assert (
+        saved_config.read_saved_text(tmp_path, "rmq1", "rabbitmq.conf") == "default_pass = ***\ncluster_name = shop\n"
+    )
+    assert saved_config.read_saved_text(tmp_path, "lb1", "haproxy.cfg") == "stats auth ops:***\n\n"
+    assert saved_config.read_saved_text(tmp_path, saved_config.IMPORTED, "topology.json") == '{"cookie": "***"}\n'
 
 
 def test_a_file_of_a_folder_is_kept_and_takes_nobodys_place(tmp_path: Path) -> None:
@@ -54,9 +56,9 @@ def test_a_file_of_a_folder_is_kept_and_takes_nobodys_place(tmp_path: Path) -> N
 
     saved_config.keep(tmp_path, {"rmq1": [other, more, main]}, str)
 
-    assert saved_config.text_of(tmp_path, "rmq1", "rabbitmq.conf") == "heartbeat = 20\n"
-    assert saved_config.text_of(tmp_path, "rmq1", "9.conf") == "default_pass = ***\n"
-    assert saved_config.text_of(tmp_path, "rmq1", "../rmq1/9.conf") is None
+    assert saved_config.read_saved_text(tmp_path, "rmq1", "rabbitmq.conf") == "heartbeat = 20\n"
+    assert saved_config.read_saved_text(tmp_path, "rmq1", "9.conf") == "default_pass = ***\n"
+    assert saved_config.read_saved_text(tmp_path, "rmq1", "../rmq1/9.conf") is None
 
 
 def test_files_whose_passwords_nobody_can_find_are_not_kept(tmp_path: Path) -> None:
@@ -64,7 +66,7 @@ def test_files_whose_passwords_nobody_can_find_are_not_kept(tmp_path: Path) -> N
 
     kept = sorted(path.name for path in tmp_path.rglob("*") if path.is_file())
     assert kept == ["haproxy.cfg", "rabbitmq.conf", "topology.json"]
-    assert saved_config.text_of(tmp_path, "rmq1", "advanced.config") is None
+    assert saved_config.read_saved_text(tmp_path, "rmq1", "advanced.config") is None
 
 
 def test_who_wants_no_evidence_gets_none(tmp_path: Path) -> None:
@@ -75,7 +77,7 @@ def test_who_wants_no_evidence_gets_none(tmp_path: Path) -> None:
 @pytest.mark.parametrize("member", ["..", "a/b", "", "/etc"])
 def test_a_manifest_can_not_name_a_file_elsewhere(tmp_path: Path, member: str) -> None:
     (tmp_path / "rabbitmq.conf").write_text("not of the run")
-    assert saved_config.text_of(tmp_path / "run", member, "rabbitmq.conf") is None
+    assert saved_config.read_saved_text(tmp_path / "run", member, "rabbitmq.conf") is None
 
 
 def test_files_are_kept_even_if_the_stack_never_stands() -> None:

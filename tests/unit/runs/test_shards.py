@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.runs.parsers import BadValue, Shard, read_shard
-from pytest_rmqha.runs.shards import assign_shards, digest, find_shards_for_check, missing, why_elsewhere
+from pytest_rmqha.runs.shards import assign_shards, describe_missing, digest, find_shards_for_check, why_elsewhere
 
 DURATIONS = {f"experiment_{number}": 1.0 + number * 17 % 73 for number in range(50)}
 
@@ -52,11 +52,11 @@ def part(index: int, count: int = 3, of: str = "x") -> dict[str, object]:
 
 
 def test_what_is_missing_is_said() -> None:
-    assert missing([]) == []
-    assert missing([part(1), part(2), part(3), part(2)]) == []
-    assert missing([part(1), part(3)]) == ["shard 2/3 is not among the runs"]
+    assert describe_missing([]) == []
+    assert describe_missing([part(1), part(2), part(3), part(2)]) == []
+    assert describe_missing([part(1), part(3)]) == ["shard 2/3 is not among the runs"]
     for other in (part(2, of="y"), part(2, count=4)):
-        assert "do not belong together" in missing([part(1), other])[0]
+        assert "do not belong together" in describe_missing([part(1), other])[0]
 
 
 def test_the_digest_is_of_the_tests_whatever_their_order() -> None:

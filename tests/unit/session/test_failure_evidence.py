@@ -11,7 +11,7 @@ from pytest_rmqha.session.failure_evidence import (
     MAX_CHARACTERS,
     MAX_LINES,
     attach,
-    attached,
+    attach_on_failure,
     has_evidence,
     save_for_experiment,
     save_for_start_up,
@@ -92,10 +92,10 @@ def test_a_long_log_is_its_end_and_says_where_the_rest_is() -> None:
 
 def test_only_a_way_out_that_is_red_attaches(tmp_path: Path, report: dict[str, str]) -> None:
     keep(tmp_path, "p", "of another test with this name", "rmq1")
-    with attached(tmp_path, "p"):
+    with attach_on_failure(tmp_path, "p"):
         pass
     assert report == {}
-    with pytest.raises(KeyboardInterrupt), attached(tmp_path, "p"):
+    with pytest.raises(KeyboardInterrupt), attach_on_failure(tmp_path, "p"):
         raise KeyboardInterrupt
     assert "error.txt" in report
 

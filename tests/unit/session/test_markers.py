@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha import catalogue
 from pytest_rmqha.expectations import Line
-from pytest_rmqha.session.capabilities import CAPABILITIES, lacking
+from pytest_rmqha.session.capabilities import CAPABILITIES, explain_missing
 from pytest_rmqha.session.markers import MARKERS, Marks, read
 from pytest_rmqha.topology import BrokerSpec, Topology
 
@@ -124,12 +124,12 @@ def three(*node_types: str) -> Topology:
     ],
 )
 def test_what_is_lacking_is_said(needed: tuple[str, ...], line: Line | str, reason: str) -> None:
-    assert lacking(needed, three("disc", "disc", "disc"), line) == reason
+    assert explain_missing(needed, three("disc", "disc", "disc"), line) == reason
 
 
 def test_two_brokers_have_no_majority_when_one_dies() -> None:
     assert (
-        lacking(("majority",), three("disc", "disc"), "3.10")
+        explain_missing(("majority",), three("disc", "disc"), "3.10")
         == "requires at least 3 brokers, so that a majority remains when one fails (three has 2)"
     )
 

@@ -26,7 +26,7 @@ def status(hands: Hands, wait: Wait | None = None, **more: object) -> Status:
 
 
 def happens(one: Status, hands: Hands, kind: str, subject: str = "x") -> None:
-    one.heard(Event(hands.at, kind, subject))
+    one.on_event(Event(hands.at, kind, subject))
 
 
 def test_the_phases_of_a_scenario() -> None:

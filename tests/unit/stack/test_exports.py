@@ -11,7 +11,7 @@ from pytest_rmqha.adapters.management import NoAnswer
 from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.errors import NoVerdict, ToolFailed, UserInputError
-from pytest_rmqha.stack.definitions import MAX_QUEUES, batches, import_file
+from pytest_rmqha.stack.definitions import MAX_QUEUES, import_file, split_into_batches
 from pytest_rmqha.stack.from_settings import validate_files
 from pytest_rmqha.timeline import Timeline
 from tests.support.definitions import bind, export, inventory, policy, queue
@@ -42,7 +42,7 @@ def test_batches_hold_everything_once_and_shovels_come_after_their_queues():
     parameters = [("parameters", {"component": name}) for name in ("shovel", "operator_policy")]
     definitions = export(*(queue(f"q{n}") for n in range(120)), bind("x", "q0"), *parameters)
 
-    progress, bodies = zip(*batches(definitions), strict=True)
+    progress, bodies = zip(*split_into_batches(definitions), strict=True)
 
     assert "queues 101 to 120 of 120" in progress
     assert [entry for body in bodies for entry in body.get("queues", ())] == definitions["queues"]

@@ -12,13 +12,13 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations import Line
 from pytest_rmqha.stack.hosts import LinkAddress, known_hosts
 from pytest_rmqha.stack.override import (
+    build_proxies,
     cookie_variable,
     flags_at_first_boot,
-    host_of,
+    host_address,
     link_addresses,
     override,
     pin_distribution_port,
-    proxies_for,
     require_free_addresses,
 )
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
@@ -82,7 +82,7 @@ def test_one_broker_has_no_links() -> None:
 
 
 def test_a_link_is_an_epmd_and_a_distribution_proxy() -> None:
-    assert proxies_for(link_addresses(topology(2))[:1]) == [
+    assert build_proxies(link_addresses(topology(2))[:1]) == [
         {
             "name": "rmq1>rmq2:epmd",
             "listen": "198.18.40.201:4369",
@@ -218,7 +218,7 @@ def test_whatever_the_file_makes_is_labelled_for_clean_up_removes_nothing_else()
 
 
 def test_a_host_is_counted_from_the_subnets_beginning() -> None:
-    assert host_of(topology(), 7) == "198.18.40.7"
+    assert host_address(topology(), 7) == "198.18.40.7"
 
 
 @pytest.mark.parametrize(

@@ -34,7 +34,7 @@ def a_load() -> Ledger:
     for number in (0, 1, 6):
         stream.confirm(number)
     stream.nack(2)
-    stream.give_back(3)
+    stream.record_return(3)
     stream.confirm(3)
     ledger.arrive("p.q", 0, False, b"")
     ledger.arrive("p.q", 4, False, b"")

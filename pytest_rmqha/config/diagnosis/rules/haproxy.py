@@ -141,7 +141,7 @@ def rejects_clients(line: str, context: Context) -> bool:
     """Return whether the condition may match the test clients, and no earlier ``tcp-request`` has decided on them."""
     client, own = Client(get_member(context.own).address), split_words(line)
     for section in context.client_sections:
-        requests = [words for _, words in section.all_stated("tcp-request") if len(words) > 2]
+        requests = [words for _, words in section.find_all("tcp-request") if len(words) > 2]
         for words in requests if own in requests else ():
             met = is_met(words, section, client)
             if words == own or (met and words[2] in ("accept", "reject")):
@@ -292,7 +292,7 @@ def only_connects(_: str, context: Context) -> bool:
     names = {server.value_of("track").partition("/")[0] for server in context.amqp_servers}
     tracked = [section for section in context.sections if section.name in names]
     keys = (("option", "httpchk"), ("http-check",), ("tcp-check", "expect"))
-    return not tracked or "" in names or not all(any(section.stated(*key) for key in keys) for section in tracked)
+    return not tracked or "" in names or not all(any(section.find_last(*key) for key in keys) for section in tracked)
 
 
 @rule(
@@ -383,7 +383,7 @@ def rises_slowly(line: str, _: Context) -> bool:
 )
 def is_open_page(line: str, context: Context) -> bool:
     words = split_words(line)
-    uris = [(s, s.stated("stats", "uri")) for s in context.sections if s.kind in PROXIES and s.is_http]
+    uris = [(s, s.find_last("stats", "uri")) for s in context.sections if s.kind in PROXIES and s.is_http]
     return words[1] != "auth" and not all(_is_protected(section) for section, uri in uris if uri and uri[1] == words)
 
 
@@ -391,7 +391,7 @@ def _is_protected(section: Section) -> bool:
     """Return whether the section requires a login, or listens on loopback only."""
     keys = (("stats", "auth"), ("stats", "http-request"), ("http-request", "auth"), ("http-request", "deny"))
     is_loopback = {address.startswith(LOOPBACK) for _, _, address in list_bind_addresses(section)}
-    return any(section.stated(*key) for key in keys) or is_loopback == {True}
+    return any(section.find_last(*key) for key in keys) or is_loopback == {True}
 
 
 def _broker_servers(line: str, context: Context) -> list[Server]:

@@ -42,7 +42,7 @@ _SLOW_ADVERTS = r"\s*advert_int\s+(?!0*1(\.0*)?(\s|$))0*[1-9]"
     fix="Remove this line, or add accept to the instance.",
 )
 def drops_vip_traffic(line: str, context: Context) -> bool:
-    return any(one.deaf is not None and one.deaf.text == line for one in context.instances)
+    return any(one.no_accept_line is not None and one.no_accept_line.text == line for one in context.instances)
 
 
 @rule(
@@ -255,7 +255,7 @@ def differs_between_balancers(line: str, context: Context) -> bool:
         return any(one.source == normalise_address(files.address) for one, _, files in pairs)
     if key == "unicast_peer":
         own = [get_member(context.own).address]
-        sources = [(one, other.speaks_from(normalise_address(files.address), own)) for one, other, files in pairs]
+        sources = [(one, other.expected_source(normalise_address(files.address), own)) for one, other, files in pairs]
         return not pairs or any(not address or address not in one.peers for one, address in sources)
     if key == "virtual_ipaddress":
         return any(one.advertised != other.advertised for one, other, _ in pairs)

@@ -169,7 +169,7 @@ def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
             ("client", 10800),
             ("server", 7200),
         ]
-        assert (listens([cfg]).ports, listens([cfg]).unread) == (frozenset({5672, 8404}), ())
+        assert (listens([cfg]).ports, listens([cfg]).unparsed) == (frozenset({5672, 8404}), ())
         assert find_backup_servers(cfg) == {"amqp/a"}
 
 
@@ -192,7 +192,7 @@ def test_variables_are_those_of_the_file_and_of_the_environment(stated: str, add
     cfg = file("haproxy.cfg", f"global\n  {stated}\nlisten a\n  bind {address}\n  server b 192.0.2.1:5672\n")
 
     found = listens([cfg], {"GIVEN": "9000"})
-    assert (found.ports, bool(found.unread)) == ({port} if port else frozenset(), port is None)
+    assert (found.ports, bool(found.unparsed)) == ({port} if port else frozenset(), port is None)
     assert [bound.port for bound in read_binds([cfg], {"GIVEN": "9000"})] == [port]
 
 

@@ -12,7 +12,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 
 def told(text: str, name: str = "haproxy.cfg") -> tuple[set[int], tuple[str, ...]]:
     found = listens([ConfigFile(name, Path("/mine/lb1") / name, "/etc/haproxy/haproxy.cfg", text.encode(), 0o644)])
-    return set(found.ports), found.unread
+    return set(found.ports), found.unparsed
 
 
 @pytest.mark.parametrize(

@@ -228,7 +228,7 @@ def test_variables_of_the_balancers_count() -> None:
     found = find_services({"a": []}, {"lb1": cfg}, VIP, {"lb1": {"PORT": "5670"}})
 
     assert found.amqp_at_vip == ServiceEndpoint(5670)
-    assert (listens(cfg, {"PORT": "5670"}).ports, listens(cfg).unread) == (
+    assert (listens(cfg, {"PORT": "5670"}).ports, listens(cfg).unparsed) == (
         {5670},
         ('mine/haproxy.cfg:2: bind "*:${PORT}"',),
     )

@@ -18,14 +18,14 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.faults.network import isolated, pair_cut
-from pytest_rmqha.session.capabilities import lacking
+from pytest_rmqha.session.capabilities import explain_missing
 from pytest_rmqha.stack.from_settings import validate_files
 from pytest_rmqha.stack.hosts import known_hosts
 from pytest_rmqha.stack.override import (
+    build_proxies,
     link_addresses,
     override,
     pin_distribution_port,
-    proxies_for,
     require_free_addresses,
 )
 from tests.support.fakes import World
@@ -64,7 +64,7 @@ def test_each_of_twenty_links_has_an_address_that_is_nobody_elses(files: Configu
     addresses = [link.address for link in links]
 
     assert (addresses[0], addresses[-1], len(set(addresses))) == ("198.19.8.201", "198.19.8.220", 20)
-    assert len({proxy["listen"] for proxy in proxies_for(links)}) == 40
+    assert len({proxy["listen"] for proxy in build_proxies(links)}) == 40
     taken = replace(files.topology.balancers[0], address="198.19.8.220")
     with pytest.raises(
         UserInputError, match=r"address of lb1: got 198\.19\.8\.220; .* 198\.19\.8\.198 to 198\.19\.8\.220"
@@ -96,8 +96,8 @@ def test_brokers_talk_to_each_other_where_the_link_proxies_listen(files: Configu
 
 
 def test_scenarios_of_exactly_three_brokers_are_left_out_with_the_reason(files: Configuration) -> None:
-    assert lacking(("five_nodes", "majority", "links", "vip"), files.topology, "3.10") == ""
-    assert lacking(("three_nodes",), files.topology, "3.10") == (
+    assert explain_missing(("five_nodes", "majority", "links", "vip"), files.topology, "3.10") == ""
+    assert explain_missing(("three_nodes",), files.topology, "3.10") == (
         "requires exactly 3 brokers, each with its own role and a replica of every queue (five has 5)"
     )
 

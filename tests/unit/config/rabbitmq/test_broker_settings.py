@@ -52,7 +52,9 @@ def test_an_included_file_counts_where_it_is_included() -> None:
     more = file("more/x.conf", "heartbeat = 3\ncluster_name = c\ninclude x.conf\n")
 
     assert places(main, more) == {"cluster_name": ("c", "x.conf", 2), "heartbeat": ("2", "rabbitmq.conf", 4)}
-    assert [why for _, _, why in read_settings([main, more]).unread] == ["includes are nested more than 10 levels deep"]
+    assert [why for _, _, why in read_settings([main, more]).unparsed] == [
+        "includes are nested more than 10 levels deep"
+    ]
 
 
 @pytest.mark.parametrize(
@@ -105,7 +107,7 @@ def test_a_value_may_stand_in_a_file_of_its_own_and_is_not_shown() -> None:
     files = [conf, file("secrets/pass", "hunter2x\n")]
 
     assert places(*files)["default_pass"] == ("hunter2x", "rabbitmq.conf", 1)
-    assert [(n, why) for _, n, why in read_settings(files).unread] == [
+    assert [(n, why) for _, n, why in read_settings(files).unparsed] == [
         (2, "the value is read from /run/x, which is not in the folder")
     ]
     assert "hunter2x" not in suspects("open doors", [files])
@@ -126,7 +128,7 @@ def test_a_value_may_be_a_variable_or_another_setting() -> None:
         "b": "$(b)",
         "c": "$(NONE)",
     }
-    assert (conf, 5, "the value uses the variable NONE, which the Compose file does not set") in settings.unread
+    assert (conf, 5, "the value uses the variable NONE, which the Compose file does not set") in settings.unparsed
 
 
 def test_none_switches_off_what_another_file_listens_on() -> None:

@@ -1,4 +1,4 @@
-"""*Your own stack in five minutes*, as the README has it: each command as it stands there, the last one as a plan."""
+"""Runs the commands of the README's section *Test your own configuration*, the last one as a plan."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ ROOT = Path(__file__).resolve().parents[2]
 
 def commands() -> list[str]:
     text = (ROOT / "README.md").read_text()
-    block = re.search(r"## Your own stack in five minutes\n+```\n(.*?)```", text, re.DOTALL)
+    block = re.search(r"## Test your own configuration\n+```\n(.*?)```", text, re.DOTALL)
     assert block is not None, "the README has no such block any more"
     return [line.split("#")[0].strip() for line in block[1].splitlines()]
 
 
-def test_the_five_minutes_of_the_readme(tmp_path: Path) -> None:
-    make, export, edit, check, run = commands()
-    assert make == "make images environment" and edit.startswith("$EDITOR my-stack/")
+def test_the_commands_of_the_readme(tmp_path: Path) -> None:
+    export, edit, check, run = commands()
+    assert edit.startswith("$EDITOR my-stack/")
 
     for command in (export, check, f"{run} --rmq-plan"):
         program, *arguments = shlex.split(command)

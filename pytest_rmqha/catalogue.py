@@ -428,3 +428,7 @@ def place(name: str) -> tuple[int, tuple[str, int]]:
     """Return a sort key that orders ids by chapter and number, with user-defined ids last."""
     known = CATALOGUE.get(name)
     return (known.chapter if known else max(CHAPTERS) + 1), order(name)
+
+
+# Released names.
+promised = list_promises

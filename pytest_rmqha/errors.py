@@ -81,3 +81,7 @@ class UserInputError(Exception):
 
     def __str__(self) -> str:
         return clean(f"{self.what}: got {self.got}; expected {self.allowed}. To do: {self.remedy}.")
+
+
+# Released names.
+NobodyListens = PortRefused

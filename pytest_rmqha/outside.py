@@ -124,3 +124,7 @@ class ClientWire(Protocol):
     """The connection to the load client. Each request has one response; a failed request raises ToolFailed."""
 
     def ask(self, verb: str, within: float = 30, **arguments: Any) -> Mapping[str, Any]: ...
+
+
+# Released names.
+Said = CommandResult

@@ -117,3 +117,7 @@ class Services:
 
 
 DEFAULT_SERVICES = Services()
+
+
+# Released names.
+Way = ServiceEndpoint

@@ -186,3 +186,7 @@ def format_value(value: object, *, nested: bool = False) -> str:
 def truncate(text: str, longest: int = MAX_CHARACTERS) -> str:
     """Limit a text to ``longest`` characters, and state its full length if it was cut."""
     return text if len(text) <= longest else f"{text[:longest]} [truncated, {len(text)} characters in total]"
+
+
+# Released names.
+shortened = truncate

@@ -43,3 +43,7 @@ def format_names(found: Iterable[object], nothing: str = "none") -> str:
 
 def _format_value(value: object) -> str:
     return str(value) if isinstance(value, str) or not isinstance(value, Iterable) else format_names(value)
+
+
+# Released names.
+named = format_names

@@ -183,3 +183,10 @@ def format_ranges(numbers: Iterable[int], shown: int = RUNS_SHOWN) -> str:
     if count > shown:
         ranges.append(f"and {count - shown} more")
     return ", ".join(ranges)
+
+
+# Released names.
+Answer = Acceptance
+name_of = get_checker_name
+bounded = truncate_lines
+runs = format_ranges

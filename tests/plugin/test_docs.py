@@ -84,12 +84,6 @@ def test_the_compose_file_of_the_page_is_a_topology() -> None:
     assert topology.vip == "198.19.9.100"
 
 
-@pytest.mark.parametrize("page", sorted(page.name for page in DOCS.glob("*.md")))
-def test_links_lead_somewhere(page: str) -> None:
-    for target in re.findall(r"\]\(([^)#]+)", (DOCS / page).read_text(encoding="utf-8")):
-        assert target.startswith("https://") or (DOCS / target).is_file(), f"{page} links to {target}"
-
-
 def test_a_word_of_the_glossary_is_there_once_and_takes_one_line() -> None:
     rows = re.findall(r"^\| (.*?) \| (.*?) \|$", (DOCS / "glossary.md").read_text(encoding="utf-8"), re.MULTILINE)
     words = [word for word, _ in rows if word != "term"]

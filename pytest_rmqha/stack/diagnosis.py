@@ -17,6 +17,7 @@ from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.stack.symptoms import BalancerState, Quote, quote_broker, quote_haproxy, quote_keepalived
+from pytest_rmqha.waiting import truncate
 
 MAX_QUOTE = 220
 _ADDRESS = re.compile(r"\b(?!127\.|0\.)\d+(?:\.\d+){3}\b")
@@ -42,7 +43,7 @@ def diagnose(
 
 def _format_quote(label: str, line: str) -> str:
     line = " ".join(line.split())
-    return f"{label} “{line[:MAX_QUOTE]}{'…' if len(line) > MAX_QUOTE else ''}”" if line else label
+    return f"{label} “{truncate(line, MAX_QUOTE)}”" if line else label
 
 
 class _Case:

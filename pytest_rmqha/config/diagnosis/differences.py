@@ -14,6 +14,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile, get_member
 from pytest_rmqha.location import Location
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.masking.values import Values
+from pytest_rmqha.waiting import truncate
 
 Members = Mapping[str, Sequence[ConfigFile]]
 MAX_QUOTE = 100
@@ -111,7 +112,7 @@ class _Comparison:
     def _quote(self, *lines: str) -> str:
         secrets = Values(extract_secrets([*self.own, *self.other]))
         text = " ".join(secrets.masked(clean(line.removesuffix(" {"))) for line in lines)
-        return text if len(text) <= MAX_QUOTE else f"{text[:MAX_QUOTE]}…"
+        return truncate(text, MAX_QUOTE)
 
 
 def _select(files: Sequence[ConfigFile]) -> dict[str, ConfigFile]:

@@ -14,6 +14,7 @@ from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.expectations.line import QUORUM_MEMBERS
 from pytest_rmqha.expectations.problems import Measure, Problem, blaming, find_misbehaving_hosts
 from pytest_rmqha.links import Links
+from pytest_rmqha.queues.size import extend_for_queues, slow_down_for_queues
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.vip import Vip
 from pytest_rmqha.waiting import Budget, await_match, format_error, format_value
@@ -44,6 +45,7 @@ class SteadyState:
     other_vips: tuple[Vip, ...] = ()
     broken_off: str = ""
     with_classic_queues: bool = True
+    queue_count: int = 0
 
     def problems(self, *, metadata: bool = True) -> list[Problem]:
         """Return the current problems. Pass ``metadata=False`` for mixed versions, whose exports differ."""
@@ -77,6 +79,7 @@ class SteadyState:
         poll and may raise to end the wait.
         """
         seen: list[Problem] = []
+        within = extend_for_queues(within, self.queue_count)
 
         def is_healthy() -> bool:
             check()
@@ -84,7 +87,7 @@ class SteadyState:
             return not seen
 
         try:
-            await_match(is_healthy, bool, what=what, within=within, every=0.3)
+            await_match(is_healthy, bool, what=what, within=within, every=slow_down_for_queues(0.3, self.queue_count))
         except BudgetSpent:
             state = f"did not become healthy within {within}" if within.seconds else "is not healthy"
             summary = f"the stack {state} {when}".rstrip()

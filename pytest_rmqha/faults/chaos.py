@@ -15,6 +15,7 @@ from pytest_rmqha.clock import now
 from pytest_rmqha.errors import FaultNotInjected, HarnessError, InvariantNotUpheld, NotHealed
 from pytest_rmqha.expectations.problems import blaming
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.queues.size import extend_for_queues, slow_down_for_queues
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.waiting import await_match
 
@@ -40,6 +41,7 @@ class Chaos:
         on_step: Step = _no_step,
         clock: Callable[[], float] = now,
         sleep: Callable[[float], None] = time.sleep,
+        queue_count: int = 0,
     ) -> None:
         self.unhealed: list[Fault] = []
         self.stayed_down = False
@@ -47,6 +49,7 @@ class Chaos:
         self._on_step = on_step
         self._clock = clock
         self._sleep = sleep
+        self._queue_count = queue_count
         self._active: list[Fault] = []
         self._landed: list[Fault] = []
         self._refused: list[Fault] = []
@@ -171,14 +174,17 @@ class Chaos:
         self._note("fault.seen", fault, after=self._clock() - began)
 
     def _await(self, probe: Callable[[], bool], fault: Fault, state: str, error: type[Exception]) -> None:
-        within = fault.within if error is FaultNotInjected else fault.gone_within
+        within, every = fault.within, 0.1
+        if error is NotHealed:
+            within = extend_for_queues(fault.gone_within, self._queue_count)
+            every = slow_down_for_queues(every, self._queue_count)
         with self._timeline.waiting(f"“{fault}” {state}"):
             await_match(
                 probe,
                 bool,
                 what=f"“{fault}” to be {state}",
                 within=within,
-                every=0.1,
+                every=every,
                 error=error,
                 ignore=(HarnessError,),
                 clock=self._clock,

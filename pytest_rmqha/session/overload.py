@@ -15,9 +15,8 @@ from pathlib import Path
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.lease import Stage
+from pytest_rmqha.queues.size import MANY_QUEUES
 
-MANY_QUEUES = 100
-"""Up to this number, two cores meet every time limit."""
 SATURATED = 0.85
 
 

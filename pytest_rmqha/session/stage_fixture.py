@@ -21,7 +21,7 @@ from pytest_rmqha.session.markers import MARKS, Marks
 from pytest_rmqha.session.observation import Observations, Observed, show
 from pytest_rmqha.session.overload import excuse_time_limit, watch_for_overload
 from pytest_rmqha.session.stack_fixture import STACK
-from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, MEASURED, RUN, SETTINGS
+from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN, SETTINGS
 from pytest_rmqha.stack import variants
 from pytest_rmqha.stack.stack import Stack
 
@@ -34,7 +34,7 @@ _LEASE: pytest.StashKey[Any] = pytest.StashKey()
 
 
 def _create_chaos(stack: Stack) -> Chaos:
-    return Chaos(stack.timeline, on_step=allure.step)
+    return Chaos(stack.timeline, on_step=allure.step, queue_count=stack.steady.queue_count)
 
 
 @pytest.fixture
@@ -123,8 +123,7 @@ def rmq_observe(
         def open_lease() -> Iterator[Stage]:
             make_ready(rmq_stack, marks)
             leased = lease(rmq_stack, play.__name__, lambda: _create_chaos(rmq_stack), marks.allowed_logs)
-            files = request.config.stash.get(CONFIGURATION, None)
-            with watch_for_overload(leased, files.queue_count if files else 0) as stage:
+            with watch_for_overload(leased, rmq_stack.steady.queue_count) as stage:
                 stage.demonstrates = request.config.stash[SETTINGS].is_reference
                 stage.lossy_queues = request.config.stash[AGREEMENT].lossy_queues
                 yield stage

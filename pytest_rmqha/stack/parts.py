@@ -145,7 +145,14 @@ class Parts:
         self.other_vips = tuple(Vip(address, self.balancers) for address in self._vips_beside())
         self.proxies = proxies = Proxies(host_address(self.topology, TOXIPROXY_HOST)) if self.link_map else None
         self.links = None if proxies is None else Links(tuple(self._make_link(one, proxies) for one in self.link_map))
-        self.steady = SteadyState(self.cluster, self.balancers, self.vip, self.links, self.other_vips)
+        self.steady = SteadyState(
+            self.cluster,
+            self.balancers,
+            self.vip,
+            self.links,
+            self.other_vips,
+            queue_count=self.configuration.queue_count,
+        )
         self._detour_numbers: dict[str, int] = {}
         self.load_client = LoadClient(self.engine, self.timeline)
         self.watchers = Watchers(self.timeline, self.balancers, self.vip, other_vips=self.other_vips)

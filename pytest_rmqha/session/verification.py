@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.results.exit_code import NO_VERDICT, get_exit_code, get_exit_code_without_run
-from pytest_rmqha.session.stash import MANIFEST, RUN, SETTINGS
+from pytest_rmqha.session.stash import ENGINE, MANIFEST, RUN, SETTINGS
 from pytest_rmqha.session.uncollected import list_collection_errors
 
 
@@ -29,6 +29,13 @@ def pytest_report_header() -> Generator[None, list[str | list[str]], list[str | 
     """Omit the root directory and the ini file, which are inside the installed package."""
     lines = [line for result in (yield) for line in ([result] if isinstance(result, str) else result)[::-1]]
     return [line for line in lines if not line.startswith(("rootdir:", "configfile:"))]
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_report_collectionfinish(config: pytest.Config) -> None:
+    """Omit the engine, which the command printed before it prepared the images."""
+    if ENGINE in config.stash:
+        del config.stash[ENGINE]
 
 
 @pytest.hookimpl(wrapper=True)

@@ -67,3 +67,20 @@ def test_evidence_that_is_lost_leaves_no_verdict(session: Session, pytester: pyt
 def test_the_run_is_repeated_by_the_same_command(session: Session) -> None:
     result = session(TWO.format(whole="", two="holds()"), "-q", *VERIFY, "-k", "one", "--rmq-seed=3")
     result.stdout.fnmatch_lines(["to repeat: rmqha verify -k one --rmq-seed=3"])
+
+
+def test_verify_does_not_name_the_engine_a_second_time(session: Session) -> None:
+    body = """
+        from pytest_rmqha.session import collecting
+
+        def settle(config, items, original=collecting.settle):
+            original(config, items)
+            config.stash[collecting.ENGINE] = "docker engine: here"
+
+        collecting.settle = settle
+
+        @pytest.mark.rmq_scenario("N1")
+        def test_it(): holds()
+        """
+    assert "docker engine: here" in session(body).outlines
+    assert "docker engine: here" not in session(body, *VERIFY).outlines

@@ -18,7 +18,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.images.spec import PACKAGED
 from pytest_rmqha.results.compare.comparison import RunFolder
-from pytest_rmqha.results.compare.matrix import line_name, matrix
+from pytest_rmqha.results.compare.matrix import matrix, name_series
 from pytest_rmqha.runs.folder import MANIFEST
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.settings import PROFILES
@@ -52,7 +52,7 @@ class RunResult:
 
 def run_series(line: Line, reports: Path, arguments: Sequence[str]) -> tuple[RunResult, bool]:
     """Run one release series. Return its result, and whether the user interrupted it."""
-    name = line_name(line)
+    name = name_series(line)
     folder = reports / "matrix" / name.replace(" ", "-")
     folder.mkdir(parents=True, exist_ok=True)
     output = folder / "output.txt"
@@ -71,10 +71,10 @@ def run_series(line: Line, reports: Path, arguments: Sequence[str]) -> tuple[Run
 
 def run_all(lines: Sequence[Line], reports: Path, arguments: Sequence[str]) -> dict[str, RunResult]:
     """Run each release series in turn, and return the results by name."""
-    found = {line_name(line): RunResult(None, NOT_STARTED) for line in lines}
+    found = {name_series(line): RunResult(None, NOT_STARTED) for line in lines}
     with interrupts(), contextlib.suppress(Interrupted):
         for line in lines:
-            found[line_name(line)], interrupted = run_series(line, reports, arguments)
+            found[name_series(line)], interrupted = run_series(line, reports, arguments)
             if interrupted:
                 break
     return found

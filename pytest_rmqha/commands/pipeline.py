@@ -6,9 +6,8 @@ import argparse
 from pathlib import Path
 
 from pytest_rmqha.report.ci.annotations import FORMATS, Checkout, build_annotations
-from pytest_rmqha.report.ci.markdown import summary
+from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.locales.translator import LANGUAGES
-from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.document import build_document
 from pytest_rmqha.runs.folder import find_run_folder
 from pytest_rmqha.runs.manifest import read_manifest
@@ -16,9 +15,9 @@ from pytest_rmqha.runs.manifest import read_manifest
 REPORTS_HELP = "folder in which run names are looked up (default: reports)"
 
 
-def add(acts: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Add both commands. They exit with 0 whatever the result of the run."""
-    annotate = acts.add_parser("annotations", help="print each failure at the suspect lines of your repository")
+    annotate = commands.add_parser("annotations", help="print each failure at the suspect lines of your repository")
     annotate.add_argument(
         "--format",
         choices=FORMATS,
@@ -26,12 +25,12 @@ def add(acts: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         help="GitHub workflow commands or a GitLab code quality report (default: github)",
     )
     annotate.set_defaults(run=print_annotations)
-    markdown = acts.add_parser("summary", help="print a short summary as Markdown")
+    markdown = commands.add_parser("summary", help="print a short summary as Markdown")
     markdown.add_argument("--lang", choices=tuple(LANGUAGES), help="language of the summary (default: the run's)")
     markdown.set_defaults(run=print_summary)
-    for act in (annotate, markdown):
-        act.add_argument("name", metavar="RUN", help="a run's name in the reports folder, or its folder")
-        act.add_argument("--reports", default="reports", metavar="DIR", type=Path, help=REPORTS_HELP)
+    for command in (annotate, markdown):
+        command.add_argument("name", metavar="RUN", help="a run's name in the reports folder, or its folder")
+        command.add_argument("--reports", default="reports", metavar="DIR", type=Path, help=REPORTS_HELP)
 
 
 def print_annotations(arguments: argparse.Namespace) -> int:
@@ -44,6 +43,5 @@ def print_annotations(arguments: argparse.Namespace) -> int:
 def print_summary(arguments: argparse.Namespace) -> int:
     folder = find_run_folder(arguments.name, arguments.reports)
     found = read_manifest(folder, asked_by="rmqha report summary")
-    words = LANGUAGES[arguments.lang or str(found.setting("lang") or "en")]
-    print(summary(build_document(found, folder, words), format_final_lines(found)), end="")
+    print(format_markdown(build_document(found, folder, arguments.lang)), end="")
     return 0

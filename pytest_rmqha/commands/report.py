@@ -43,7 +43,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     comparing.add_argument("before", metavar="BEFORE", help=f"the earlier run: {RUN_HELP}")
     comparing.add_argument("now", metavar="NOW", help="the later run")
     table = commands.add_parser(
-        "matrix", help="tabulate results by RabbitMQ release series; exit code 1 unless all runs passed"
+        "matrix", help="tabulate results by RabbitMQ release series; exit code 1 if a run failed or is undecided"
     )
     table.add_argument("runs", nargs="+", metavar="RUN", help="one run of each series, or all of its shards")
     table.add_argument(
@@ -105,7 +105,7 @@ def run_compare(arguments: argparse.Namespace) -> int:
     before, now = (RunFolder(read_manifest(folder, asked_by=COMPARE), folder) for folder in folders)
     found = compare(before, now)
     print("\n".join(format_comparison(found)))
-    return 1 if found.broken else 0
+    return 1 if found.newly_failed else 0
 
 
 def run_matrix(arguments: argparse.Namespace) -> int:
@@ -124,5 +124,11 @@ def show(found: Matrix, page_file: Path) -> int:
     matrix_page.write(found, page_file)
     print("\n".join(comparison.format_matrix(found)))
     print(f"page: {page_file}")
-    print(f"matrix: {'not passed: ' + ', '.join(found.red) if found.red else 'all passed'}")
-    return 1 if found.red else 0
+    incomplete = [one.name for one in found.columns if one.overall and one.overall.open]
+    if found.failed:
+        print(f"matrix: not passed: {', '.join(found.failed)}")
+    else:
+        print(
+            f"matrix: nothing failed, but incomplete: {', '.join(incomplete)}" if incomplete else "matrix: all passed"
+        )
+    return 1 if found.failed else 0

@@ -9,18 +9,11 @@ from pathlib import Path
 
 from pytest_rmqha import catalogue
 from pytest_rmqha.checkers.notes import Note, merge_notes
-from pytest_rmqha.report.locales.translator import Words
+from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.results.evidence import Evidence, read_evidence
-from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, STALL_CHECKS, UNDECIDED, Manifest, ScenarioRecord
-from pytest_rmqha.results.overall import (
-    BROKEN,
-    CONDITIONS,
-    INCOMPLETE,
-    OpenItem,
-    OverallResult,
-    count_results,
-    overall_result,
-)
+from pytest_rmqha.results.experiments import Impact
+from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, UNDECIDED, Manifest, ScenarioRecord
+from pytest_rmqha.results.overall import INCOMPLETE, OpenItem, OverallResult, overall_result
 
 RESULTS = (FAILED, UNDECIDED, ACCEPTED, PASSED)
 SIGNS = {
@@ -64,7 +57,11 @@ class Document:
 
     @property
     def verdict(self) -> str:
-        return name_verdict(self.overall)
+        return self.overall.verdict
+
+    @property
+    def impact(self) -> Impact:
+        return Impact.of(self.manifest.scenarios)
 
     @property
     def sign(self) -> str:
@@ -75,10 +72,10 @@ class Document:
         return sorted(found, key=lambda record: min(map(catalogue.place, record.ids), default=(0, ("", 0))))
 
     def result(self, record: ScenarioRecord) -> str:
-        """Return the outcome that users see, one of ``RESULTS``. A skip or an error of the harness is undecided."""
+        """Return the outcome that users see, after the deviations of this document."""
         if record.outcome == FAILED and any(one.nodeid == record.nodeid for one in self.deviations):
             return ACCEPTED
-        return record.outcome if record.outcome in RESULTS else UNDECIDED
+        return name_outcome(record.outcome)
 
     def title(self, name: str) -> str:
         """Return the translated title of a scenario, or the recorded title of a user-defined one."""
@@ -111,65 +108,24 @@ class Document:
                 groups.setdefault(key, []).append(record)
         return list(groups.values())
 
-    def count_tests(self, *, kind: str | None = None, outcome: str | None = None) -> int:
-        """Count tests as pytest does, not scenario ids."""
-        tests = count_results([replace(one, outcome=self.result(one)) for one in self.manifest.scenarios]).tests
-        return sum(number for key, number in tests.items() if kind in (None, key[0]) and outcome in (None, key[1]))
-
     def describe_counts(self) -> str:
-        words = self.words
-        kinds = words(
-            "counts",
-            tests=words.count("n_tests", self.count_tests()),
-            promises=self.count_tests(kind=catalogue.PROMISE),
-            demonstrations=words.count("n_demonstrations", self.count_tests(kind=catalogue.DEMONSTRATION)),
-        )
-        counts = {result: self.count_tests(outcome=result) for result in RESULTS}
-        outcomes = [words("n_with_outcome", n=number, outcome=words(key)) for key, number in counts.items() if number]
-        return f"{kinds} {' · '.join(outcomes)}".strip()
-
-    def count_lost(self) -> int | None:
-        """Return the confirmed messages that the checks of promises found lost, or None if none were checked.
-
-        ``Measured.lost`` would include the workloads that lose messages on purpose, for a demonstration.
-        """
-        lost: dict[tuple[str, str], int] = {}
-        for record in self.promises:
-            # Tests of one experiment repeat a count. Different checks of one test count different messages.
-            own: Counter[str] = Counter()
-            for check in set(record.checks):
-                if check.counts_lost and check.total and check.value is not None:
-                    own[check.name] += int(check.value)
-            for name, number in own.items():
-                key = (record.measured.play or record.nodeid, name)
-                lost[key] = max(lost.get(key, 0), number)
-        return sum(lost.values()) if lost else None
-
-    def count_unverified(self) -> tuple[int, str]:
-        """Return the number of confirmed messages that were neither delivered nor proved lost, and the reason."""
-        found = {
-            one.measured.play or one.nodeid: one.measured for one in self._select_regular() if one.measured.undecided
-        }
-        return sum(one.undecided for one in found.values()), next((one.why_undecided for one in found.values()), "")
-
-    def find_longest_outage(self) -> tuple[float | None, str]:
-        """Return the longest outage in a test of a promise, or None if none was measured, and the id of that test."""
-        outages = [(c.value, one) for one in self.promises for c in one.checks if c.name in STALL_CHECKS]
-        outages += [(one.measured.outage, one) for one in self._select_regular()]
-        measured = [(seconds, record.ids[0]) for seconds, record in outages if seconds is not None]
-        return max(measured, key=lambda outage: outage[0]) if measured else (None, "")
-
-    def _select_regular(self) -> list[ScenarioRecord]:
-        """Return the tests of promises whose measurements include no demonstration's workload."""
-        intended = {record.measured.play for record in self.demonstrations if record.measured.play}
-        return [record for record in self.promises if record.measured.play not in intended]
+        return describe_counts(self.words, [replace(one, outcome=self.result(one)) for one in self.manifest.scenarios])
 
 
-def name_verdict(result: OverallResult) -> str:
-    """Return the key of the word with which the final line of the terminal summary also starts."""
-    if result.state != INCOMPLETE:
-        return {BROKEN: "not_safe", CONDITIONS: "conditions"}.get(result.state, "safe")
-    return "undecided" if any(item.why in ("undecided", "blind") for item in result.open) else "incomplete"
+def name_outcome(outcome: str) -> str:
+    """Return the outcome that users see, one of ``RESULTS``. A skip or an error of the harness is undecided."""
+    return outcome if outcome in RESULTS else UNDECIDED
+
+
+def describe_counts(words: Words, records: Sequence[ScenarioRecord]) -> str:
+    """Count the tests by kind and by result. As in pytest and Allure, a test with several scenario ids counts once."""
+    total, comma = words.count("n_tests", len(records)), words("comma")
+    kinds, results = Counter(one.kind for one in records), Counter(name_outcome(one.outcome) for one in records)
+    by_kind = (
+        words.count(f"n_{key}s", kinds[key]) for key in (catalogue.PROMISE, catalogue.DEMONSTRATION) if kinds[key]
+    )
+    by_result = (words("n_with_outcome", n=results[key], outcome=words(key)) for key in RESULTS if results[key])
+    return words("counts", tests=total, kinds=comma.join(by_kind), results=comma.join(by_result)) if records else total
 
 
 def applied_deviations(manifest: Manifest) -> tuple[Deviation, ...]:
@@ -184,11 +140,14 @@ def applied_deviations(manifest: Manifest) -> tuple[Deviation, ...]:
     )
 
 
-def build_document(manifest: Manifest, folder: Path, words: Words, deviations: Sequence[Deviation] = ()) -> Document:
-    """Return the document of the run in ``folder``. If its evidence was altered, the run cannot count as passed."""
+def build_document(
+    manifest: Manifest, folder: Path, lang: str | None, deviations: Sequence[Deviation] = ()
+) -> Document:
+    """Return the document of the run in ``folder``, by default in the run's language. Altered evidence is never SAFE."""
+    words = LANGUAGES.get(lang or str(manifest.setting("lang")), LANGUAGES["en"])
     evidence = read_evidence(folder)
     result = overall_result(manifest, {one.nodeid for one in deviations})
     if evidence.altered:
         altered = OpenItem("altered", detail=", ".join(evidence.altered[:20]))
-        result = replace(result, state=BROKEN if result.state == BROKEN else INCOMPLETE, open=(altered, *result.open))
+        result = replace(result, state=FAILED if result.state == FAILED else INCOMPLETE, open=(altered, *result.open))
     return Document(manifest, words, result, evidence, (*deviations, *applied_deviations(manifest)))

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.results.overall import BROKEN, CONDITIONS, KEPT, overall_result
+from pytest_rmqha.results.model import FAILED, PASSED, Manifest
+from pytest_rmqha.results.overall import CONDITIONS, overall_result
 
 SAFE, UNSAFE, INTERRUPTED, NO_VERDICT, WRONG_USE, NOTHING_RAN = range(6)
 """From 2 on, the numbers are pytest's."""
@@ -16,7 +16,7 @@ def get_exit_code(manifest: Manifest) -> int:
     A run whose remaining tests belong to other runs, such as a shard, returns 0, so that a pipeline continues to the merge.
     """
     result = overall_result(manifest)
-    if result.state == BROKEN:
+    if result.state == FAILED:
         return UNSAFE
     if not manifest.scenarios and not manifest.not_reached:
         return NOTHING_RAN
@@ -25,7 +25,7 @@ def get_exit_code(manifest: Manifest) -> int:
         return INTERRUPTED
     if manifest.exit_status == WRONG_USE:
         return WRONG_USE
-    is_safe = result.state in (KEPT, CONDITIONS) or {one.why for one in result.open} <= IN_ANOTHER_RUN
+    is_safe = result.state in (PASSED, CONDITIONS) or {one.why for one in result.open} <= IN_ANOTHER_RUN
     return SAFE if is_safe else NO_VERDICT
 
 

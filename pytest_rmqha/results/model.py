@@ -32,7 +32,9 @@ STALL_CHECKS = frozenset({"publishing_stalls_for_at_most", "delivery_stalls_for_
 
 Number = Annotated[float, WithJsonSchema({"anyOf": [{"type": "number"}, {"enum": ["Infinity", "-Infinity", "NaN"]}]})]
 """JSON has no literals for non-finite numbers, so they are stored as strings."""
-Kind = Annotated[str, WithJsonSchema({"enum": ["promise", "demonstration"]})]
+Kind = Annotated[
+    str, Field(pattern="^(promise|demonstration)$"), WithJsonSchema({"enum": ["promise", "demonstration"]})
+]
 Outcome = Annotated[str, Field(pattern=f"^({'|'.join(WORST_FIRST)})$"), WithJsonSchema({"enum": list(WORST_FIRST)})]
 ReasonCode = Literal[
     "not_applicable", "profile", "demonstration", "not_selected", "shard", "passed_earlier", "failed_earlier"
@@ -126,7 +128,7 @@ class ScenarioRecord:
     ``costs`` describe what settings cost, whether or not the test passed.
     """
 
-    ids: tuple[str, ...]
+    ids: Annotated[tuple[str, ...], Field(min_length=1)]
     nodeid: str
     kind: Kind
     outcome: Outcome
@@ -142,9 +144,10 @@ class ScenarioRecord:
 
     @property
     def problems(self) -> tuple[Check | Error, ...]:
-        """The checks that did not pass or, if there are none, the exception that ended the test."""
+        """The checks that did not pass. If none of them explains the outcome, also the exception that ended the test."""
         checks = tuple(check for check in self.checks if check.outcome != PASSED)
-        return checks or ((self.exception,) if self.exception else ())
+        is_explained = any(not check.accepted for check in checks)
+        return checks if is_explained or self.exception is None else (*checks, self.exception)
 
     @property
     def locations(self) -> tuple[Location, ...]:

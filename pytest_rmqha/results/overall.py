@@ -6,15 +6,14 @@ incomplete, because a loss could have gone undetected elsewhere too.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 
 from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE, place
-from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, SUCCESSFUL, Deselected, Manifest, ScenarioRecord, worst
+from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, SUCCESSFUL, Deselected, Manifest, ScenarioRecord
 from pytest_rmqha.runs.merge import describe_unexplained_exit
 
-KEPT, CONDITIONS, BROKEN, INCOMPLETE = STATES = ("passed", "conditions", "failed", "incomplete")
+CONDITIONS, INCOMPLETE = "conditions", "incomplete"
 OPEN = (
     *("nothing", "undecided", "blind", "not_chosen", "shard", "elsewhere", "not_reached", "not_collected"),
     *("uncollected", "narrowed", "lacking", "ended"),
@@ -35,51 +34,33 @@ class OpenItem:
 
 @dataclass(frozen=True)
 class OverallResult:
-    """``state`` is one of ``STATES``. ``promises`` counts scenario ids, and ``kept`` those whose tests all passed.
+    """``state`` is ``PASSED``, ``CONDITIONS``, ``FAILED`` or ``INCOMPLETE``.
 
-    ``broken`` lists the promises that failed and are not accepted as a deviation.
+    ``failed`` lists the promises that failed and are not accepted as a deviation.
     """
 
     state: str
-    promises: int
-    kept: int
-    broken: tuple[str, ...] = ()
+    failed: tuple[str, ...] = ()
     open: tuple[OpenItem, ...] = ()
 
-
-@dataclass(frozen=True)
-class Counts:
-    """The size of a run, keyed by (kind, outcome).
-
-    ``tests`` counts what pytest and Allure count. ``scenarios`` counts distinct ids, each with the worst outcome of its tests.
-    One test can cover several ids, several tests can cover one id, and an id can be both a promise and a demonstration.
-    """
-
-    tests: Counter[tuple[str, str]]
-    scenarios: Counter[tuple[str, str]]
-
-
-def count_results(records: Sequence[ScenarioRecord]) -> Counts:
-    outcomes: dict[tuple[str, str], list[str]] = {}
-    for record in records:
-        for name in record.ids:
-            outcomes.setdefault((record.kind, name), []).append(record.outcome)
-    tests = Counter((record.kind, record.outcome) for record in records)
-    return Counts(tests, Counter((kind, worst(found)) for (kind, _), found in outcomes.items()))
+    @property
+    def verdict(self) -> str:
+        """The result that users see: safe, conditions, not_safe, undecided or incomplete."""
+        if self.state == INCOMPLETE and any(item.why in ("undecided", "blind") for item in self.open):
+            return "undecided"
+        return {PASSED: "safe", FAILED: "not_safe"}.get(self.state, self.state)
 
 
 def overall_result(manifest: Manifest, accepted: Collection[str] = ()) -> OverallResult:
     """Return the result of a run. A failure of a test in ``accepted`` (node ids) counts as a condition."""
     promises = [record for record in manifest.scenarios if record.kind == PROMISE]
     failed = [record for record in promises if record.outcome == FAILED]
-    broken = [name for record in failed if record.nodeid not in accepted for name in record.ids]
-    broken += [name for one in manifest.left_out if one.has_failed and one.kind == PROMISE for name in one.ids]
+    failed_ids = [name for record in failed if record.nodeid not in accepted for name in record.ids]
+    failed_ids += [name for one in manifest.left_out if one.has_failed and one.kind == PROMISE for name in one.ids]
     still_open = tuple(_find_open(manifest, promises))
     conditions = any(r.outcome == ACCEPTED or (r in failed and r.nodeid in accepted) for r in promises)
-    state = BROKEN if broken else INCOMPLETE if still_open else CONDITIONS if conditions else KEPT
-    tested = {name for record in promises for name in record.ids} | set(broken)
-    not_passed = {name for record in promises if record.outcome != PASSED for name in record.ids} | set(broken)
-    return OverallResult(state, len(tested), len(tested - not_passed), _sort_ids(broken), still_open)
+    state = FAILED if failed_ids else INCOMPLETE if still_open else CONDITIONS if conditions else PASSED
+    return OverallResult(state, _sort_ids(failed_ids), still_open)
 
 
 def _find_open(manifest: Manifest, promises: list[ScenarioRecord]) -> Iterator[OpenItem]:

@@ -18,9 +18,9 @@ MANIFEST = "manifest.json"
 
 def find_run_folder(run: str, reports: Path) -> Path:
     """Return the folder of a run that is given by its name in ``reports``, or by the path of its folder or manifest."""
-    if "/" not in run and run != "..":
-        return reports / run
     place = Path(run)
+    if "/" not in run and run != ".." and ((reports / run).exists() or not place.exists()):
+        return reports / run
     return place.parent if place.name == MANIFEST else place
 
 

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Generator
 
 import pytest
 
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.masking.known import clean
-from pytest_rmqha.report.terminal.final_line import INCOMPLETE, NOT_SAFE, SAFE, UNDECIDED
+from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.layout import get_width
 from pytest_rmqha.report.terminal.summary import format_deselected, format_summary
 from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.results.overall import overall_result
 from pytest_rmqha.runs.manifest import DOCUMENT
 from pytest_rmqha.session import ending, plan, resumed_run, selection
 from pytest_rmqha.session.experiments import group_by_experiment
@@ -20,16 +20,19 @@ from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.recorder import PHASES, to_error
 from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, LEFT_OUT, MANIFEST, PARALLEL, RUN, SETTINGS, is_dry_run
 
-COLOURS = {SAFE: "green", NOT_SAFE: "red", UNDECIDED: "red", INCOMPLETE: "yellow"}
+COLOURS = {"safe": "green", "conditions": "green", "not_safe": "red", "undecided": "red", "incomplete": "yellow"}
 EXPLAINED: pytest.StashKey[set[tuple[str, str]]] = pytest.StashKey()
 """The node id and phase of each report whose error the summary explains."""
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> None:
-    """Note a verdict that ends a scenario. Only a test's first error is recorded, so later ones keep their traceback."""
+    """Note a verdict that ends a scenario. The record has one line of a test's first error; any more needs the traceback."""
     error = call.excinfo.value if call.excinfo and PHASES in item.stash else None
-    if isinstance(error, InvariantNotUpheld | NoVerdict) and to_error(error) == item.stash[PHASES].error:
+    if not isinstance(error, InvariantNotUpheld | NoVerdict):
+        return
+    has_more = hasattr(error, "__notes__") or (not error.verdicts and "\n" in str(error).strip())
+    if not has_more and to_error(error) == item.stash[PHASES].error:
         item.config.stash.setdefault(EXPLAINED, set()).add((item.nodeid, call.when))
 
 
@@ -62,16 +65,17 @@ def _write(reporter: pytest.TerminalReporter, config: pytest.Config) -> None:
     if is_refused or not (chosen or left_out):
         return
     reporter.section(f"RabbitMQ HA {'plan' if is_dry_run(config) else 'verdict'}")
-    lines = resumed_run.lines(config)
-    if MANIFEST in config.stash:
-        lines += _format_run(config, config.stash[MANIFEST])
+    lines, markup = resumed_run.lines(config), {}
+    if manifest := config.stash.get(MANIFEST, None):
+        lines += _format_run(config, manifest)
+        if format_final_lines(manifest):
+            markup = {"bold": True, COLOURS[overall_result(manifest).verdict]: True}
     else:
         planned = group_by_experiment(chosen) if is_dry_run(config) else []
         lines[:0] = plan.plan_lines(planned, config.stash[SETTINGS], ending.estimates(config))
         lines += format_deselected(left_out)
-    for line in lines:
-        colour = COLOURS.get(re.split("[:,]", line)[0])
-        reporter.write_line(clean(line), **({"bold": True, colour: True} if colour else {}))
+    for number, line in enumerate(lines, 1):
+        reporter.write_line(clean(line), **(markup if number == len(lines) else {}))
 
 
 def _format_run(config: pytest.Config, manifest: Manifest) -> list[str]:

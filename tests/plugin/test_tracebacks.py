@@ -52,3 +52,26 @@ def test_other_errors_keep_their_traceback(session: Session) -> None:
         ["*_ test_asserts _*", "*_ test_crashes _*", "*_ test_no_scenario _*", "E * a second failure"]
     )
     result.stdout.no_fnmatch_line("*_ test_twice _*")
+
+
+@pytest.mark.parametrize(
+    "statement", ['error = Failure("its log ends with:\\nmore")', 'error = Failure("x"); error.add_note("more")']
+)
+def test_an_error_with_further_lines_or_notes_keeps_its_traceback(session: Session, statement: str) -> None:
+    result = session(
+        f"""
+        from pytest_rmqha.errors import InvariantNotUpheld as Failure
+
+        @pytest.mark.rmq_scenario("N1")
+        def test_it():
+            {statement}
+            raise error
+        """
+    )
+    result.stdout.fnmatch_lines(["E * more", "NOT SAFE: *"])
+
+
+def test_only_the_final_line_is_coloured(session: Session) -> None:
+    result = session(FAILS.replace("broken()", 'judge(Verdict(Outcome.BROKEN, "x", "no"))'), "--color=yes")
+    coloured = [line for line in result.outlines if "\x1b[31m" in line and "N1" in line]
+    assert coloured == [result.outlines[-2]] and "NOT SAFE" in coloured[0]

@@ -27,7 +27,7 @@ def test_a_scenario_without_a_verdict_is_red(session: Session, body: str, messag
 
     result.assert_outcomes(failed=1)
     result.stdout.fnmatch_lines([message])
-    result.stdout.fnmatch_lines(["N1 is undecided: *", "1 test: 1 of promises; 1 undecided"])
+    result.stdout.fnmatch_lines(["N1 is undecided: *", "1 test: 1 promise test; 1 undecided"])
 
 
 def test_a_scenario_that_nobody_could_watch_is_red(session: Session, pytester: pytest.Pytester) -> None:
@@ -101,7 +101,7 @@ def test_the_stack_and_the_harness_are_told_apart(session: Session) -> None:
             "  NotHealed: the pause is still there",
             "N3 is undecided: *",
             "  NotHealed: the cut is still there",
-            "3 tests: 3 of promises; 2 undecided, 1 failed",
+            "3 tests: 3 promise tests; 1 failed, 2 undecided",
         ]
     )
 
@@ -133,7 +133,7 @@ def test_the_summary_adds_up_what_was_measured(session: Session, pytester: pytes
             "* (S1)  500 (intended)       -  passed",
             "queue leader killed: 2 duplicated, 1 unconfirmed",
             "1 Node failure * 1 * 0 * 0 * 0",
-            "3 tests: 2 of promises, 1 demonstration; 3 passed",
+            "3 tests: 2 promise tests, 1 demonstration; 3 passed",
             "to repeat: pytest *--rmq-seed=5*",
             (
                 "SAFE: every promise passed. No confirmed message was lost. Longest outage: 4.2 s (queue leader killed). "

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.checkers.notes import summarise_notes
 from pytest_rmqha.masking.words import sanitise
+from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.document import Document
 from pytest_rmqha.results.model import FAILED, PASSED, ScenarioRecord
 
@@ -15,60 +16,63 @@ MAX_DIFF_LINES = 60
 """For each file. A job summary is limited to a few hundred kilobytes."""
 
 
-def summary(doc: Document, verdict: Sequence[str]) -> str:
-    """``verdict`` holds the final lines of the terminal summary."""
+def format_markdown(doc: Document) -> str:
     words = doc.words
     lines = [
         f"## {doc.sign} RabbitMQ: {words(f'verdict_{doc.verdict}')}",
-        *(text(line) for line in verdict),
+        *(_escape(line) for line in format_final_lines(doc.manifest, doc.overall)),
         doc.describe_counts(),
-        *(f"- {code(line)}" for line in doc.manifest.refused),
-        *_failures(doc),
+        *(f"- {_format_code(line)}" for line in doc.manifest.refused),
+        *_format_failures(doc),
         *(
-            f"- {text(line)}"
+            f"- {_escape(line)}"
             for line in summarise_notes(note for record in doc.manifest.scenarios for note in record.notes)
         ),
-        *_changed(doc),
-        f"{words('run_again')}: {code(doc.manifest.again)}",
+        *_format_changes(doc),
+        f"{words('run_again')}: {_format_code(doc.manifest.again)}",
     ]
     return "\n\n".join(lines) + "\n"
 
 
-def text(words: str) -> str:
+def _escape(words: str) -> str:
     """Return the text on one line, with Markdown syntax escaped."""
     return _SPECIAL.sub(r"\\\1", sanitise(" ".join(words.split())))
 
 
-def code(words: str) -> str:
+def _format_code(words: str) -> str:
     """Return the text as a code span, with a fence longer than any that it contains."""
     content = sanitise(" ".join(words.split()))
     fence = "`" * (1 + max((len(run) for run in re.findall("`+", content)), default=0))
     return f"{fence} {content} {fence}" if "`" in content else f"`{content}`"
 
 
-def _failures(doc: Document) -> Iterator[str]:
+def _format_failures(doc: Document) -> Iterator[str]:
     """Yield the table of the promises that did not pass. Those with the same result and message share a row."""
     records = sorted((r for r in doc.promises if r.outcome != PASSED), key=lambda record: doc.result(record) != FAILED)
     rows: dict[tuple[str, str, str], list[str]] = {}
     for record in records:
-        rows.setdefault((doc.words(doc.result(record)), *_describe(record)), []).extend(record.ids)
+        rows.setdefault((doc.words(doc.result(record)), *_describe(doc, record)), []).extend(record.ids)
     if rows:
         heads = " | ".join(doc.words(key) for key in ("promise", "result", "what_happened", "where_to_look"))
-        content = [f"| {_promises(doc, ids)} | {' | '.join(cells)} |" for cells, ids in rows.items()]
+        content = [f"| {_format_titles(doc, ids)} | {' | '.join(cells)} |" for cells, ids in rows.items()]
         yield "\n".join([f"| {heads} |", "|---|---|---|---|", *content])
 
 
-def _promises(doc: Document, ids: Sequence[str]) -> str:
-    return "<br>".join(f"**{text(name)}** {text(doc.title(name))}" for name in dict.fromkeys(ids))
+def _format_titles(doc: Document, ids: Sequence[str]) -> str:
+    return "<br>".join(f"**{_escape(name)}** {_escape(doc.title(name))}" for name in dict.fromkeys(ids))
 
 
-def _describe(record: ScenarioRecord) -> tuple[str, str]:
+def _describe(doc: Document, record: ScenarioRecord) -> tuple[str, str]:
     """Return the cells for what happened and where to look."""
-    messages = dict.fromkeys(text(problem.summary) for problem in record.problems)
-    return "<br>".join(messages), "<br>".join(code(str(one)).replace("|", "\\|") for one in record.locations)
+    messages = dict.fromkeys(_escape(problem.summary) for problem in record.problems)
+    places = []
+    for one in record.locations:
+        places.append(_format_code(str(one)).replace("|", "\\|"))
+        places += [_escape(doc.words("fix", text=one.fix))] if one.fix else []
+    return "<br>".join(messages), "<br>".join(places)
 
 
-def _changed(doc: Document) -> Iterator[str]:
+def _format_changes(doc: Document) -> Iterator[str]:
     """Yield a collapsed diff for each file that differs from the deployed configuration."""
     for change in doc.manifest.config_changes or ():
         lines = [sanitise(line) for line in change.lines]
@@ -76,8 +80,8 @@ def _changed(doc: Document) -> Iterator[str]:
             *lines[:MAX_DIFF_LINES],
             *([f"and {len(lines) - MAX_DIFF_LINES} more lines"] if len(lines) > MAX_DIFF_LINES else []),
         ]
-        head = text(doc.words("file_of", file=change.name, members=" ".join(change.members)))
-        content = text(change.note or ("" if lines else change.what))
+        head = _escape(doc.words("file_of", file=change.name, members=" ".join(change.members)))
+        content = _escape(change.note or ("" if lines else change.what))
         fence = "`" * max(3, 1 + max((len(run) for run in re.findall("`+", "".join(shown))), default=0))
         diff = f"\n\n{fence}diff\n" + "\n".join(shown) + f"\n{fence}" if shown else ""
         yield f"<details><summary>{head}</summary>{diff}\n\n{content}\n</details>"

@@ -8,7 +8,9 @@ from datetime import datetime
 
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.document import Document
+from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.model import (
+    PASSED,
     STALL_CHECKS,
     UNDECIDED,
     UNIVERSAL_CHECKS,
@@ -28,13 +30,15 @@ TRANSLATED_REASONS = ("profile", "not_selected", "shard", "demonstration", "pass
 
 def list_figures(doc: Document) -> Iterator[tuple[str, str]]:
     """Yield the label and value of each headline figure."""
-    words, manifest = doc.words, doc.manifest
-    yield words("tests_passed"), words("n_of_m", n=doc.count_tests(outcome="passed"), m=doc.count_tests())
-    lost, (unverified, why) = doc.count_lost(), doc.count_unverified()
-    note = f" ({words('messages_undecided', n=f'{unverified:,}', why=why)})" if unverified else ""
-    yield words("messages_lost") + note, words("not_measured") if lost is None else f"{lost:,}"
-    seconds, name = doc.find_longest_outage()
-    yield words("longest_outage") + (f" ({name})" if seconds else ""), words.outage(seconds)
+    words, manifest, impact = doc.words, doc.manifest, doc.impact
+    passed = sum(record.outcome == PASSED for record in manifest.scenarios)
+    yield words("tests_passed"), words("n_of_m", n=passed, m=len(manifest.scenarios))
+    why = next((one.why_undecided for one in impact.experiments if one.undecided), "")
+    note = f" ({words('messages_undecided', n=f'{impact.unverified:,}', why=why)})" if impact.unverified else ""
+    yield words("messages_lost") + note, words("not_measured") if impact.lost is None else f"{impact.lost:,}"
+    longest = impact.longest
+    name = f" ({list_ids(longest.records)[0]})" if longest and longest.outage else ""
+    yield words("longest_outage") + name, words.outage(longest.outage if longest else None)
     start, end = _parse_time(manifest.started), _parse_time(manifest.finished)
     duration = words("minutes", n=f"{(end - start).total_seconds() / 60:.0f}") if start and end else None
     yield words("duration"), duration or words("not_measured")
@@ -110,13 +114,12 @@ def translate_reason(words: Words, test: Deselected) -> str:
 def split_checks(record: ScenarioRecord) -> tuple[list[Check], list[Check]]:
     """Return the checks to show by their message, and those to show as a value with its limit.
 
-    Messages are shown if a check is undecided, or if the scenario has no value of its own.
+    A check that applies to every workload and has no value is omitted if it passed.
     """
-    decided = [check for check in record.checks if check.outcome != UNDECIDED]
+    decided = (check for check in record.checks if check.outcome != UNDECIDED)
     values = [check for check in decided if check.value is not None and (check.limit or check.counts_lost)]
-    has_own_value = any(check.name not in UNIVERSAL_CHECKS for check in values)
-    own = [] if has_own_value else [check for check in decided if check.name not in UNIVERSAL_CHECKS]
-    return [c for c in record.checks if c.outcome == UNDECIDED or (c in own and c not in values)], values
+    others = (check for check in record.checks if check not in values)
+    return [check for check in others if check.outcome != PASSED or check.name not in UNIVERSAL_CHECKS], values
 
 
 def list_observations(record: ScenarioRecord) -> list[str]:
@@ -158,6 +161,6 @@ def _find_version(banner: object) -> str:
 
 def _parse_time(text: str) -> datetime | None:
     try:
-        return datetime.fromisoformat(text)
+        return datetime.fromisoformat(text).replace(tzinfo=None)  # UTC, with or without an offset
     except ValueError:
         return None

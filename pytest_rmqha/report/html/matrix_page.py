@@ -11,12 +11,8 @@ from pytest_rmqha.report.html.rendering import quote_path, render
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.results.compare.comparison import RunFolder
 from pytest_rmqha.results.compare.matrix import Matrix
-from pytest_rmqha.results.compare.outcomes import BROKEN, KEPT, NOT_ASKED, NOT_JUDGED
-from pytest_rmqha.results.document import SIGNS, name_verdict
-from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, UNDECIDED
+from pytest_rmqha.results.document import SIGNS
 from pytest_rmqha.runs.manifest import DOCUMENT
-
-OUTCOMES = {KEPT: PASSED, ACCEPTED: ACCEPTED, BROKEN: FAILED, NOT_JUDGED: UNDECIDED, NOT_ASKED: "not_run"}
 
 
 def write(matrix: Matrix, file: Path) -> None:
@@ -24,8 +20,8 @@ def write(matrix: Matrix, file: Path) -> None:
     try:
         file.parent.mkdir(parents=True, exist_ok=True)
         links = {run.folder: _link_document(run, file.parent) for column in matrix.columns for run in column.runs}
-        helpers = {"words": LANGUAGES["en"], "outcomes": OUTCOMES, "signs": SIGNS, "name_verdict": name_verdict}
-        file.write_text(render("matrix.html", matrix=matrix, links=links, **helpers), encoding="utf-8")
+        html = render("matrix.html", matrix=matrix, links=links, words=LANGUAGES["en"], signs=SIGNS)
+        file.write_text(html, encoding="utf-8")
     except OSError as error:
         remedy = f"name another file with --into: {error.strerror}"
         raise UserInputError("the matrix page", str(file), "a writable file", remedy) from None

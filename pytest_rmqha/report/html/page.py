@@ -8,7 +8,6 @@ from pathlib import Path
 from pytest_rmqha.report.charts.outage_chart import build_outage_chart
 from pytest_rmqha.report.html import content
 from pytest_rmqha.report.html.rendering import quote_path, render
-from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.results.document import Deviation, Document, build_document
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.runs.manifest import DOCUMENT
@@ -23,9 +22,8 @@ def write(
     deviations: Sequence[Deviation] = (),
 ) -> Document:
     """Write the document of the run in ``folder``, by default into that folder and in the language of the run."""
-    words = LANGUAGES[lang or str(manifest.setting("lang") or "en")]
-    doc = build_document(manifest, folder, words, deviations)
+    doc = build_document(manifest, folder, lang, deviations)
     chart = build_outage_chart(doc)
-    html = render("verdict.html", doc=doc, words=words, chart=chart, content=content, quote_path=quote_path)
+    html = render("verdict.html", doc=doc, words=doc.words, chart=chart, content=content, quote_path=quote_path)
     (into or folder / DOCUMENT).write_text(html, encoding="utf-8")
     return doc

@@ -10,15 +10,15 @@ from pytest_rmqha.masking.words import sanitise
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.terminal.final_line import name_result
 from pytest_rmqha.report.terminal.layout import format_table, wrap
-from pytest_rmqha.results.compare.comparison import AnswerChange, Comparison, RunFolder
+from pytest_rmqha.results.compare.comparison import Comparison, ResultChange, RunFolder
 from pytest_rmqha.results.compare.matrix import Column, Matrix
-from pytest_rmqha.results.compare.outcomes import BROKEN, KEPT, NOT_ASKED, NOT_JUDGED
+from pytest_rmqha.results.compare.outcomes import NOT_RUN
 from pytest_rmqha.results.compare.times import RULE
-from pytest_rmqha.results.model import ACCEPTED
+from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, UNDECIDED
 
 MAX_DIFF_LINES, TITLE_WIDTH = 20, 56
 WORDS = LANGUAGES["en"]
-RESULTS = {BROKEN: "FAILED", NOT_JUDGED: "undecided", NOT_ASKED: "not run", ACCEPTED: "accepted", KEPT: "passed"}
+RESULTS = {FAILED: "FAILED", UNDECIDED: "undecided", NOT_RUN: "not run", ACCEPTED: "accepted", PASSED: "passed"}
 """The worst result comes first."""
 
 
@@ -46,20 +46,20 @@ def format_comparison(comparison: Comparison) -> list[str]:
 
 def _describe_run(run: RunFolder) -> str:
     settings = (f"{name} {run.manifest.setting(name)}" for name in ("topology", "version", "profile"))
-    return sanitise(f"{run.name}, {', '.join(settings)}: {name_result(run.standing)}")
+    return sanitise(f"{run.name}, {', '.join(settings)}: {name_result(run.overall)}")
 
 
 def _conclude(comparison: Comparison) -> str:
-    if comparison.broken:
-        return f"WORSE: {' '.join(one.id for one in comparison.broken)} passed before and failed now"
-    worse = " ".join(one.id for one in comparison.answers if one.is_worse)
+    if comparison.newly_failed:
+        return f"WORSE: {' '.join(one.id for one in comparison.newly_failed)} passed before and failed now"
+    worse = " ".join(one.id for one in comparison.results if one.is_worse)
     return f"OPEN: {worse} passed before, but there is no result now" if worse else "no promise is worse than before"
 
 
 def _list_results(comparison: Comparison) -> Iterator[str]:
     """Group the scenarios that changed in the same way, because a run that ended early has dozens of them."""
     groups: dict[tuple[str, str], list[str]] = {}
-    for one in sorted(comparison.answers, key=lambda one: list(RESULTS).index(one.now.state)):
+    for one in sorted(comparison.results, key=lambda one: list(RESULTS).index(one.now.state)):
         groups.setdefault((_describe_change(one), one.now.reason), []).append(one.id)
     own = {**comparison.before.manifest.own_scenarios, **comparison.now.manifest.own_scenarios}
     for (change, reason), ids in groups.items():
@@ -69,7 +69,7 @@ def _list_results(comparison: Comparison) -> Iterator[str]:
             yield f"    {reason}"
 
 
-def _describe_change(change: AnswerChange) -> str:
+def _describe_change(change: ResultChange) -> str:
     kind = "demonstration " if change.kind == DEMONSTRATION else ""
     return f"{kind}{RESULTS[change.now.state]} (before: {RESULTS[change.before.state]})"
 
@@ -101,14 +101,14 @@ def format_matrix(matrix: Matrix) -> list[str]:
     """Return the table, followed by the reason for each result other than a pass."""
     columns = matrix.columns
     rows = [["", *(column.name for column in columns)]]
-    rows.append(["", *(name_result(column.standing) if column.standing else column.state for column in columns)])
-    for name in matrix.questions:
+    rows.append(["", *(name_result(column.overall) if column.overall else "no run" for column in columns)])
+    for name in matrix.ids:
         title, *rest = wrap(WORDS.title(name) or matrix.titles.get(name, ""), TITLE_WIDTH, f"{name:<3} ", "    ")
-        rows.append([title, *(RESULTS[column.answer(name).state] for column in columns)])
+        rows.append([title, *(RESULTS[column.result(name).state] for column in columns)])
         rows += [[line, *[""] * len(columns)] for line in rest]
     lines = [*format_table(rows), "", *(line for column in columns for line in _list_reasons(column, matrix))]
-    if matrix.nowhere:
-        lines += ["not run on any series:", *(f"  {why}: {' '.join(ids)}" for why, ids in matrix.nowhere.items())]
+    if matrix.never_run:
+        lines += ["not run on any series:", *(f"  {why}: {' '.join(ids)}" for why, ids in matrix.never_run.items())]
     return list(map(sanitise, lines))
 
 
@@ -116,7 +116,7 @@ def _list_reasons(column: Column, matrix: Matrix) -> list[str]:
     if column.missing:
         return [f"{column.name}: no run: {column.missing}"]
     groups: dict[tuple[str, str], list[str]] = {}
-    for name in matrix.questions:
-        if (answer := column.answer(name)).state != KEPT:
-            groups.setdefault((RESULTS[answer.state], answer.reason), []).append(name)
+    for name in matrix.ids:
+        if (result := column.result(name)).state != PASSED:
+            groups.setdefault((RESULTS[result.state], result.reason), []).append(name)
     return [f"{column.name}: {result}: {' '.join(ids)}: {reason}" for (result, reason), ids in groups.items()]

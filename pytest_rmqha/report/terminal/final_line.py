@@ -6,27 +6,23 @@ from collections.abc import Sequence
 
 from pytest_rmqha.catalogue import PROMISE
 from pytest_rmqha.checkers.notes import format_count, format_list
-from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
-from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest, ScenarioRecord
-from pytest_rmqha.results.overall import BROKEN, CONDITIONS, KEPT, OpenItem, OverallResult, overall_result
+from pytest_rmqha.report.locales.translator import LANGUAGES
+from pytest_rmqha.results.experiments import Impact, list_ids
+from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, Manifest, ScenarioRecord
+from pytest_rmqha.results.overall import CONDITIONS, OpenItem, OverallResult, overall_result
 
-SAFE, NOT_SAFE, UNDECIDED, INCOMPLETE = "SAFE", "NOT SAFE", "UNDECIDED", "INCOMPLETE"
 MAX_IDS = 8
 MAX_REASON = 120
 """A longer failure message is left to the list of failures, which wraps it."""
 
 
 def name_result(result: OverallResult) -> str:
-    """Return SAFE, NOT SAFE, UNDECIDED or INCOMPLETE."""
-    if result.state in (KEPT, CONDITIONS):
-        return SAFE
-    if result.state == BROKEN:
-        return NOT_SAFE
-    return UNDECIDED if any(one.ids and one.why in ("undecided", "blind") for one in result.open) else INCOMPLETE
+    """Return the words with which the final line starts, such as NOT SAFE."""
+    return LANGUAGES["en"](f"verdict_{result.verdict}")
 
 
-def format_final_lines(manifest: Manifest) -> list[str]:
-    """Return the final line, or nothing for a run without scenarios.
+def format_final_lines(manifest: Manifest, result: OverallResult | None = None) -> list[str]:
+    """Return the final line, or nothing for a run without scenarios. ``result`` defaults to that of the manifest.
 
     If a run that is NOT SAFE or UNDECIDED is also incomplete, a line that says so comes first.
     """
@@ -34,26 +30,26 @@ def format_final_lines(manifest: Manifest) -> list[str]:
     is_partial = manifest.not_reached or manifest.gaps or manifest.uncollected
     if not (records or is_partial or any(one.is_settled for one in left_out)):
         return []
-    result = overall_result(manifest)
-    word, experiments = name_result(result), group_experiments(records)
+    result = result or overall_result(manifest)
+    word, impact = name_result(result), Impact.of(records)
     open_ids = {one.why: one.ids for one in result.open}
     clauses = [*map(_describe_gap, result.open), "the merged runs leave gaps" if manifest.gaps else ""]
     gaps = "; ".join(filter(None, clauses))
     can_resume = not manifest.merged and ("undecided" in open_ids or "not_reached" in open_ids)
     resume = f" Continue with --rmq-resume={manifest.run}." if can_resume else ""
-    if result.state == KEPT:
-        return [f"{SAFE}: every promise passed.{_describe_cost(experiments)}"]
+    if result.state == PASSED:
+        return [f"{word}: every promise passed.{_describe_impact(impact)}"]
     if result.state == CONDITIONS:
         ids = list_ids(record for record in records if record.outcome == ACCEPTED)
         accepted = f"{format_count(len(ids), 'failure')} accepted as a deviation ({_list_ids(ids)})"
-        return [f"{SAFE}, with conditions: {accepted}.{_describe_cost(experiments)}"]
-    if word == INCOMPLETE:
+        return [f"{word}: {accepted}.{_describe_impact(impact)}"]
+    if result.verdict == "incomplete":
         return [f"{word}: nothing failed, but {gaps or 'only demonstrations ran'}.{resume}"]
     if failed := [record for record in records if record.kind == PROMISE and record.outcome == FAILED]:
-        text = _describe_failure(failed, experiments)
-    elif word == NOT_SAFE:
+        text = _describe_failure(failed, impact)
+    elif result.failed:
         earlier = next(one.run for one in left_out if one.has_failed)
-        text = f"{_list_ids(result.broken)} already failed in {earlier}, and a failure is never retried."
+        text = f"{_list_ids(result.failed)} already failed in {earlier}, and a failure is never retried."
     elif undecided := open_ids.get("undecided"):
         text = f"no promise failed, but {_count_promises(undecided, 'undecided')}.{resume}"
     else:
@@ -72,6 +68,7 @@ def _describe_gap(item: OpenItem) -> str:
         "not_collected": _count_promises(item.ids, "not collected"),
         "elsewhere": _count_promises(item.ids, f"tested in {item.detail}") + ", see rmqha report merge",
         "uncollected": f"{item.detail} could not be collected",
+        "altered": f"files were changed or removed after the run ({item.detail})",
         "narrowed": item.detail,
         "ended": item.detail,
     }.get(item.why, "")
@@ -89,21 +86,19 @@ def _describe_loss(lost: int) -> str:
     return f"{format_count(lost, 'confirmed message')} {'was' if lost == 1 else 'were'} lost"
 
 
-def _describe_cost(experiments: Sequence[Experiment]) -> str:
-    """Describe the loss and the longest outage of a safe run. Demonstrations cause theirs on purpose, and do not count."""
-    measured = [one for one in experiments if one.outage is not None and not one.has_demonstration]
-    if not measured:
-        return ""
-    lost, unverified = sum(one.lost for one in measured), sum(one.undecided for one in measured)
-    loss = "No confirmed message " + ("is known to be lost" if unverified else "was lost")
-    loss = f"{_describe_loss(lost)}, which no promise forbids" if lost else loss
-    loss += f", but {unverified} could not be verified" if unverified else ""
-    longest = max(measured, key=lambda one: one.outage or 0.0)
-    outage = f"Longest outage: {longest.outage:.1f} s ({longest.title})" if longest.outage else "No outage"
-    return f" {loss}. {outage}."
+def _describe_impact(impact: Impact) -> str:
+    """Describe the loss and the longest outage of a safe run, as far as they were measured."""
+    text, lost, unverified = "", impact.lost, impact.unverified
+    if lost is not None or unverified:
+        loss = "No confirmed message " + ("is known to be lost" if unverified else "was lost")
+        loss = f"{_describe_loss(lost)}, which no promise forbids" if lost else loss
+        text = f" {loss}, but {unverified} could not be verified." if unverified else f" {loss}."
+    if longest := impact.longest:
+        text += f" Longest outage: {longest.outage:.1f} s ({longest.title})." if longest.outage else " No outage."
+    return text
 
 
-def _describe_failure(failed: Sequence[ScenarioRecord], experiments: Sequence[Experiment]) -> str:
+def _describe_failure(failed: Sequence[ScenarioRecord], impact: Impact) -> str:
     """Describe the worst failure and its first suspect line. A known RabbitMQ bug is not blamed on the configuration."""
     ids = list_ids(failed)
     count = f"{format_count(len(ids), 'promise')} failed ({_list_ids(ids)})"
@@ -111,13 +106,14 @@ def _describe_failure(failed: Sequence[ScenarioRecord], experiments: Sequence[Ex
     if not blamed:
         defects = "; ".join(failed[0].exception.known_defects if failed[0].exception else ())
         return f"{count} because of a bug in this RabbitMQ version, not the configuration{_format_reason(defects)}."
-    affected = [one for one in experiments if any(record in one.records for record in blamed)]
-    losing = [one for one in affected if one.lost and not one.has_demonstration]
-    worst = max(losing, key=lambda one: one.lost, default=affected[0])
-    blamed.sort(key=lambda record: record not in worst.records)
+    nodeids = {record.nodeid for record in blamed}
+    affected = [one for one in impact.experiments if any(record.nodeid in nodeids for record in one.records)]
+    losing = [one for one in affected if one.lost]
+    worst = max(losing, key=lambda one: one.lost or 0, default=affected[0])
+    blamed.sort(key=lambda record: all(record.nodeid != other.nodeid for other in worst.records))
     if losing:
         when = f"({worst.title})" if len(losing) == 1 else f"in {len(losing)} experiments"
-        text = f"{count}: {_describe_loss(sum(one.lost for one in losing))} {when}."
+        text = f"{count}: {_describe_loss(sum(one.lost or 0 for one in losing))} {when}."
     elif any(record.exception and record.exception.stack_not_up for record in blamed):
         text = "the stack did not start with this configuration."
     else:

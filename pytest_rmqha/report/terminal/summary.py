@@ -7,20 +7,19 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from pytest_rmqha.catalogue import CATALOGUE, CHAPTERS, DEMONSTRATION, PROMISE
+from pytest_rmqha.catalogue import CATALOGUE, CHAPTERS
 from pytest_rmqha.checkers.notes import format_count, summarise_notes
 from pytest_rmqha.expectations.scenarios import describe_test
 from pytest_rmqha.location import MAX_SHOWN, Diagnosis
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.masking.words import sanitise
+from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.layout import format_table, wrap
+from pytest_rmqha.results.document import describe_counts, name_outcome
 from pytest_rmqha.results.experiments import Experiment, chapter, group_experiments, is_demonstration, list_ids, place
-from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, SUCCESSFUL, Deselected, Manifest, ScenarioRecord, worst
-from pytest_rmqha.results.overall import count_results
+from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, Deselected, Manifest, ScenarioRecord, worst
 
-RESULTS = {PASSED: "passed", FAILED: "failed", ACCEPTED: "accepted"}
-"""Every other outcome is shown as undecided."""
 WITHOUT_FAULT = frozenset(CATALOGUE[name].situation for name in ("G3", "G10", "G11"))
 VERDICT_ERRORS = ("InvariantNotUpheld", "NoVerdict", "")
 DESELECTED = {
@@ -54,10 +53,6 @@ def format_summary(manifest: Manifest, document: Path | None, width: int = 100, 
     return [clean(line) for block in blocks if block for line in ("", *block)][1:]
 
 
-def _name_outcome(outcome: str) -> str:
-    return RESULTS.get(outcome, "undecided")
-
-
 def _format_faults(experiments: Sequence[Experiment], width: int) -> list[str]:
     """Return the table. The experiments without a fault share the first row."""
     idle = tuple(record for one in experiments if one.situation in WITHOUT_FAULT for record in one.records)
@@ -82,7 +77,7 @@ def _format_lost(experiment: Experiment) -> str:
         lost += " (intended)" if experiment.has_demonstration else " (allowed)"
     if experiment.undecided:
         return f"{lost + ', ' if experiment.lost else ''}{experiment.undecided} unverified"
-    return lost if experiment.lost or experiment.outage is not None else "-"
+    return "-" if experiment.lost is None else lost
 
 
 def _format_outage(seconds: float | None) -> str:
@@ -90,7 +85,7 @@ def _format_outage(seconds: float | None) -> str:
 
 
 def _format_result(experiment: Experiment) -> str:
-    word = _name_outcome(experiment.outcome)
+    word = name_outcome(experiment.outcome)
     return word if experiment.outcome in SUCCESSFUL else word.upper()
 
 
@@ -100,7 +95,7 @@ def _format_failures(manifest: Manifest, width: int, verbose: bool) -> Iterator[
     unsuccessful = (record for record in manifest.scenarios if record.outcome not in SUCCESSFUL)
     for record in sorted(unsuccessful, key=lambda one: (one.outcome != FAILED, place(list_ids([one])[0]))):
         for message, diagnosis in dict.fromkeys(_find_problems(record)):
-            tests.setdefault((_name_outcome(record.outcome), message, diagnosis), []).append(record)
+            tests.setdefault((name_outcome(record.outcome), message, diagnosis), []).append(record)
     for (result, message, diagnosis), records in tests.items():
         lines = [line for text in _list_headings(records, result, manifest) for line in wrap(text, width, rest="    ")]
         lines += [line for text in (message, *diagnosis.findings) for line in wrap(text, width, "  ")]
@@ -159,7 +154,7 @@ def _format_details(
     counts: dict[int, Counter[str]] = {}
     for name in list_ids(records):
         outcome = worst(record.outcome for record in records if name in record.ids)
-        counts.setdefault(chapter(name), Counter())[_name_outcome(outcome)] += 1
+        counts.setdefault(chapter(name), Counter())[name_outcome(outcome)] += 1
     heads = ("passed", "failed", "undecided", "accepted")
     rows = [
         (f"{number} {CHAPTERS.get(number, 'User-defined scenarios')}", *(str(count[head]) for head in heads))
@@ -184,18 +179,13 @@ def _list_notes(manifest: Manifest, experiments: Sequence[Experiment], verbose: 
 
 
 def _list_counts(manifest: Manifest, verbose: bool) -> Iterator[str]:
-    """Count tests, as pytest does."""
     if verbose:
         yield from format_deselected(manifest.left_out)
     elif reasons := Counter(DESELECTED.get(one.code, "not applicable") for one in manifest.left_out):
         parts = ", ".join(f"{number} {reason}" for reason, number in reasons.most_common())
         yield f"{format_count(reasons.total(), 'test')} deselected (see -v): {parts}"
-    if tests := count_results(manifest.scenarios).tests:
-        kinds = Counter(kind for kind, _ in tests.elements())
-        results = Counter(_name_outcome(outcome) for _, outcome in tests.elements())
-        shown = f", {format_count(kinds[DEMONSTRATION], 'demonstration')}" if kinds[DEMONSTRATION] else ""
-        by_result = ", ".join(f"{number} {result}" for result, number in results.most_common())
-        yield f"{format_count(tests.total(), 'test')}: {kinds[PROMISE]} of promises{shown}; {by_result}"
+    if manifest.scenarios:
+        yield describe_counts(LANGUAGES["en"], manifest.scenarios)
 
 
 def format_deselected(left_out: Sequence[Deselected]) -> list[str]:

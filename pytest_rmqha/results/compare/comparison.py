@@ -8,14 +8,12 @@ from pathlib import Path
 
 from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE
 from pytest_rmqha.results.compare import files, setup, times
-from pytest_rmqha.results.compare.outcomes import BROKEN, KEPT, UNKNOWN, Answer, collect_ids, collect_results
+from pytest_rmqha.results.compare.outcomes import NOT_COLLECTED, Result, collect_ids, collect_results
 from pytest_rmqha.results.compare.times import PhaseChange, Time
-from pytest_rmqha.results.model import ACCEPTED, FileChange, Manifest
+from pytest_rmqha.results.model import FAILED, SUCCESSFUL, FileChange, Manifest
 from pytest_rmqha.results.overall import OverallResult, overall_result
 from pytest_rmqha.runs import identity
 from pytest_rmqha.runs.identity import Row
-
-GOOD = frozenset({KEPT, ACCEPTED})
 
 
 @dataclass(frozen=True)
@@ -28,23 +26,28 @@ class RunFolder:
         return self.manifest.run
 
     @property
-    def standing(self) -> OverallResult:
+    def overall(self) -> OverallResult:
         return overall_result(self.manifest)
 
 
 @dataclass(frozen=True)
-class AnswerChange:
+class ResultChange:
     """A scenario whose result differs. ``kind`` is promise or demonstration."""
 
     id: str
-    before: Answer
-    now: Answer
+    before: Result
+    now: Result
     kind: str = PROMISE
 
     @property
     def is_worse(self) -> bool:
         """Whether a promise passed before, and was tested again without passing."""
-        return self.kind == PROMISE and self.before.state in GOOD and self.now.is_asked and self.now.state not in GOOD
+        return (
+            self.kind == PROMISE
+            and self.before.state in SUCCESSFUL
+            and self.now.was_run
+            and self.now.state not in SUCCESSFUL
+        )
 
 
 @dataclass(frozen=True)
@@ -53,7 +56,7 @@ class Comparison:
 
     before: RunFolder
     now: RunFolder
-    answers: tuple[AnswerChange, ...]
+    results: tuple[ResultChange, ...]
     times: Mapping[Time, tuple[PhaseChange, ...]]
     within_noise: int
     setup: tuple[Row, ...]
@@ -61,8 +64,8 @@ class Comparison:
     files: tuple[FileChange, ...]
 
     @property
-    def broken(self) -> tuple[AnswerChange, ...]:
-        return tuple(one for one in self.answers if one.is_worse and one.now.state == BROKEN)
+    def newly_failed(self) -> tuple[ResultChange, ...]:
+        return tuple(one for one in self.results if one.is_worse and one.now.state == FAILED)
 
 
 def compare(before: RunFolder, now: RunFolder) -> Comparison:
@@ -72,7 +75,7 @@ def compare(before: RunFolder, now: RunFolder) -> Comparison:
     return Comparison(
         before,
         now,
-        (*_answers(first, other, PROMISE), *_answers(first, other, DEMONSTRATION)),
+        (*_find_changes(first, other, PROMISE), *_find_changes(first, other, DEMONSTRATION)),
         {one: tuple(times.phases(one, first.outages, other.outages)) for one in moved},
         len(measured) - len(moved),
         tuple(setup.differences(first, other)),
@@ -81,9 +84,9 @@ def compare(before: RunFolder, now: RunFolder) -> Comparison:
     )
 
 
-def _answers(first: Manifest, other: Manifest, kind: str) -> list[AnswerChange]:
+def _find_changes(first: Manifest, other: Manifest, kind: str) -> list[ResultChange]:
     """Return the scenarios whose state changed. A change of the reason alone is not reported."""
     known = collect_ids((first, other), kind)
     before, now = (collect_results(manifest, known, kind) for manifest in (first, other))
-    pairs = {name: (before.get(name, UNKNOWN), now.get(name, UNKNOWN)) for name in {**before, **now}}
-    return [AnswerChange(name, a, b, kind) for name, (a, b) in pairs.items() if a.state != b.state]
+    pairs = {name: (before.get(name, NOT_COLLECTED), now.get(name, NOT_COLLECTED)) for name in {**before, **now}}
+    return [ResultChange(name, a, b, kind) for name, (a, b) in pairs.items() if a.state != b.state]

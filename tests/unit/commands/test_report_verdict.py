@@ -56,3 +56,14 @@ def test_a_place_that_can_not_be_written_to_is_said(reports: Path, capsys: pytes
 def test_a_run_that_is_not_there_is_said(reports: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["report", "verdict", "four", "--reports", str(reports)]) == 2
     assert "rmqha report verdict: got four" in capsys.readouterr().err
+
+
+def test_a_folder_in_the_current_directory_needs_no_slash(reports: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(reports)
+    assert cli.main(["report", "verdict", "one"]) == 0
+
+
+def test_a_time_without_an_offset_is_read_as_utc(tmp_path: Path) -> None:
+    folder = folder_of(tmp_path, older(started="2025-01-01T00:00", finished="2025-01-01T00:07+00:00"))
+    assert cli.main(["report", "verdict", str(folder)]) == 0
+    assert "7 min" in (folder / "verdict.html").read_text(encoding="utf-8")

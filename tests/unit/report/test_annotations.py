@@ -113,3 +113,19 @@ def test_the_summary_of_a_green_run_is_short(tmp_path: Path, capsys: pytest.Capt
     out = said(capsys, "summary", folder_of(tmp_path, older("one")), "--lang=zh")
     assert out.startswith("## ✓ RabbitMQ: 安全（SAFE）\n\nSAFE: every promise passed.")
     assert "|" not in out
+
+
+def test_the_summary_of_a_run_with_altered_evidence_is_not_safe(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    folder = folder_of(tmp_path, older("one"))
+    (folder / "timeline.jsonl").unlink()
+
+    out = said(capsys, "summary", folder)
+
+    assert "INCOMPLETE: nothing failed, but files were changed or removed after the run (timeline.jsonl)." in out
+    assert "SAFE" not in out
+
+
+def test_an_unknown_language_of_a_run_falls_back_to_english(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert "Repeat the run" in said(capsys, "summary", folder_of(tmp_path, older("one", settings={"lang": "fr"})))

@@ -84,7 +84,7 @@ def test_the_document_says_what_holds_for_what(tmp_path: Path) -> None:
     text = made(tmp_path, found).text
 
     wanted = (
-        "SAFE Every promise of the profile “gate” was tested and has passed. 12 tests: 12 of promises, 0 demonstrations.",
+        "SAFE Every promise of the profile “gate” was tested and has passed. 12 tests: 12 promise tests; 12 passed",
         "tests passed 12 of 12",
         "confirmed messages lost 0 longest outage (N1) 6.3 s",
         "2025-01-01 00:00 to 2025-01-01 01:00 UTC",
@@ -324,7 +324,7 @@ def test_tests_are_counted_as_pytest_counts_them_and_keep_the_catalogues_title(t
         ScenarioRecord(("S1", "S2"), "t::test_two_restarts", "demonstration", "passed", 1),
     )
 
-    assert "3 tests: 2 of promises, 1 demonstration. 1 undecided · 2 passed" in text
+    assert "3 tests: 2 promise tests, 1 demonstration; 1 undecided, 2 passed" in text
     assert "test_cut_cleanly" in text and "cut cleanly" not in text and "two restarts" not in text
 
 

@@ -49,7 +49,7 @@ def test_a_safe_run() -> None:
         "rolling restart, mirrors unsynchronised (S1 S2)  500 (intended)  90.0 s  passed",
         "",
         "2 tests deselected (see -v): 1 by profile, 1 not applicable",
-        "6 tests: 5 of promises, 1 demonstration; 6 passed",
+        "6 tests: 5 promise tests, 1 demonstration; 6 passed",
         "to repeat: rmqha verify",
         "",
         (

@@ -167,9 +167,9 @@ def test_an_interrupted_run_has_no_answer_to_what_it_did_not_reach(
 
     assert said[said.index("promises and demonstrations:") + 1 : -2] == [
         "  undecided (before: passed): V1 V2",
-        "      the run ended before",
+        "      the run ended early",
         "  demonstration undecided (before: passed): S4 ha-promote-on-failure: always promotes an empty mirror and loses all messages",
-        "      the run ended before",
+        "      the run ended early",
         "",
     ], "and nothing of files that nobody knows"
     assert (code, said[-1]) == (0, "OPEN: V1 V2 passed before, but there is no result now")

@@ -67,6 +67,11 @@ def test_green_lines_end_green(lines: Path, capsys: pytest.CaptureFixture[str]) 
     assert (code, said[-2:]) == (0, [f"page: {lines}/matrix.html", "matrix: all passed"])
 
 
+def test_an_incomplete_run_is_not_reported_as_passed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    folder_of(tmp_path, older("part", promises=["N1", "V4"]))
+    assert matrix(capsys, tmp_path, "part")[1][-1] == "matrix: nothing failed, but incomplete: 3.10"
+
+
 def test_each_cell_leads_to_the_document_of_its_run(lines: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """The runs had none yet: they get one."""
     matrix(capsys, lines, "new", "middle", "old")

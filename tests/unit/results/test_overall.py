@@ -24,33 +24,33 @@ def result_of(data: dict[str, Any], accepted: Collection[str] = ()) -> OverallRe
 
 def test_a_run_that_was_asked_everything_and_kept_it_has_passed() -> None:
     found = result_of(older())
-    assert (found.state, found.promises, found.kept, found.broken, found.open) == ("passed", 12, 12, (), ())
+    assert (found.state, found.failed, found.open) == ("passed", (), ())
 
 
 @pytest.mark.parametrize("outcome", ["failed", "harness", "undecided"])
 def test_a_demonstration_never_counts_against_the_stack(outcome: str) -> None:
     shown = {**scenario("s", outcome, ids=("S1",)), "kind": "demonstration"}
     found = result_of(older("old", measured(), shown))
-    assert (found.state, found.broken, found.kept) == ("incomplete", (), 12)
+    assert (found.state, found.failed, found.verdict) == ("incomplete", (), "undecided")
     assert [(one.why, one.ids) for one in found.open] == [("blind", ("S1",))], "a loss may go unseen"
 
 
 def test_one_broken_promise_is_a_failure_whatever_else_is_open() -> None:
     found = result_of(older("old", measured(outcome="failed"), not_reached=["x"]))
-    assert (found.state, found.broken, found.kept) == ("failed", ("N1",), 11)
+    assert (found.state, found.failed, found.verdict) == ("failed", ("N1",), "not_safe")
     assert [one.why for one in found.open] == ["not_reached"]
 
 
 def test_an_id_is_kept_when_all_its_tests_have_passed() -> None:
     both = (measured(("P2",)), {**measured(("P2",), outcome="failed"), "nodeid": "another"})
     found = result_of(older("old", *both))
-    assert (found.promises, found.kept, found.broken) == (12, 11, ("P2",))
+    assert found.failed == ("P2",)
 
 
 def test_what_somebody_has_accepted_makes_conditions() -> None:
     red = measured(outcome="failed")
     found = result_of(older("old", red), {red["nodeid"]})
-    assert (found.state, found.broken, found.kept) == ("conditions", (), 11)
+    assert (found.state, found.failed, found.verdict) == ("conditions", (), "conditions")
 
 
 @pytest.mark.parametrize(
@@ -98,7 +98,7 @@ def test_a_demonstration_that_was_not_chosen_leaves_nothing_open() -> None:
 def test_a_red_verdict_of_the_run_that_was_resumed_stays() -> None:
     red = left_out("n", "FAILED already in run-1: a verdict is never retried")
     found = result_of(older(left_out=[red], exit_status=1))
-    assert (found.state, found.broken, found.promises, found.kept) == ("failed", ("N2",), 13, 12)
+    assert (found.state, found.failed) == ("failed", ("N2",))
 
 
 def test_a_demonstration_that_failed_in_the_run_before_is_still_blind() -> None:

@@ -16,7 +16,6 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.location import Location
 from pytest_rmqha.results.legacy import parse_check
 from pytest_rmqha.results.model import Check, Manifest, Measured, ScenarioRecord
-from pytest_rmqha.results.overall import count_results
 from pytest_rmqha.runs import manifest as manifests
 from tests.support.manifests import merge, parse, scenario, validate
 from tests.support.run_folders import folder_of, older
@@ -101,8 +100,10 @@ def test_a_byte_order_mark_is_ignored(tmp_path: Path) -> None:
         (json.dumps(older(format="x")).encode(), "is invalid at format"),
         (json.dumps(older("old", scenario("a", "green"))).encode(), r"is invalid at scenarios\.11\.outcome"),
         (json.dumps(older(format=3, left_out=[1])).encode(), r"is invalid at left_out\.0"),
+        (json.dumps(older("old", scenario("a", ids=()))).encode(), r"is invalid at scenarios\.11\.ids"),
+        (json.dumps(older("old", scenario("a", "failed") | {"kind": "x"})).encode(), r"at scenarios\.11\.kind"),
     ],
-    ids=range(7),
+    ids=range(9),
 )
 def test_an_unusable_manifest_is_refused_with_the_reason(tmp_path: Path, content: bytes, message: str) -> None:
     folder = folder_of(tmp_path, older())
@@ -110,10 +111,3 @@ def test_an_unusable_manifest_is_refused_with_the_reason(tmp_path: Path, content
     with pytest.raises(UserInputError, match=message):
         read(folder)
     assert manifests.newest_first(tmp_path) == []
-
-
-def test_tests_and_scenario_ids_are_counted_separately() -> None:
-    tests = scenario("a", ids=("N1", "N2", "N3")), scenario("b", "failed", ids=("N2",))
-    counts = count_results(parse(older() | {"scenarios": tests}).scenarios)
-    assert counts.tests == {("promise", "passed"): 1, ("promise", "failed"): 1}
-    assert counts.scenarios == {("promise", "passed"): 2, ("promise", "failed"): 1}

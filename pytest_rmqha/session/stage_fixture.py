@@ -20,6 +20,7 @@ from pytest_rmqha.session.leasing import ENDS_THE_SESSION, blame_version, lease
 from pytest_rmqha.session.markers import MARKS, Marks
 from pytest_rmqha.session.observation import Observations, Observed, show
 from pytest_rmqha.session.overload import excuse_time_limit, watch_for_overload
+from pytest_rmqha.session.sampling import reduce_queues
 from pytest_rmqha.session.stack_fixture import STACK
 from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN, SETTINGS
 from pytest_rmqha.stack import variants
@@ -42,6 +43,7 @@ def rmq_stage(request: pytest.FixtureRequest, rmq_stack: Stack) -> Stage:
     """The stage, leased for this test alone. The stack is healed and audited within the test's call phase."""
     marks = request.node.stash[MARKS]
     make_ready(rmq_stack, marks)
+    reduce_queues(request.node, rmq_stack)
     leased = lease(rmq_stack, request.node.name, lambda: _create_chaos(rmq_stack), marks.allowed_logs)
     stage = leased.__enter__()
     request.node.stash[STAGE] = stage
@@ -122,6 +124,7 @@ def rmq_observe(
         @contextlib.contextmanager
         def open_lease() -> Iterator[Stage]:
             make_ready(rmq_stack, marks)
+            reduce_queues(request.node, rmq_stack)
             leased = lease(rmq_stack, play.__name__, lambda: _create_chaos(rmq_stack), marks.allowed_logs)
             with watch_for_overload(leased, rmq_stack.steady.queue_count) as stage:
                 stage.demonstrates = request.config.stash[SETTINGS].is_reference

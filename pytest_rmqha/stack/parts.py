@@ -63,6 +63,7 @@ class Parts:
     """The components of one stack. Creating it starts nothing.
 
     ``worn`` means that a scenario left it unhealthy, so it needs a rebuild. ``took`` has the seconds per bring-up step.
+    ``deleted_queues`` are the vhosts and names of the user's queues that the run deleted as surplus.
     """
 
     run: str
@@ -81,6 +82,7 @@ class Parts:
     worn: bool = False
     failed_rebuilds: int = 0
     next_version: NextVersion | None = None
+    deleted_queues: set[tuple[str, str]] = field(default_factory=set)
 
     def __post_init__(self) -> None:
         self.engine = Engine(self.run)

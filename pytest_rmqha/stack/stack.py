@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pytest_rmqha.adapters import leftovers
 from pytest_rmqha.checkers.logs import AllowedLog
@@ -84,6 +84,8 @@ class Stack(Parts):
         self.logs.earlier.clear()
         self.variant = variant
         self.config_files = self.files_of_members()
+        self.deleted_queues.clear()
+        self.steady = replace(self.steady, queue_count=self.configuration.queue_count)
         self.up()
         self.leases, self.worn, self.failed_rebuilds = 0, False, 0
 

@@ -42,7 +42,7 @@ class DeclaredResources:
 def inspect_resources(stack: Any, lossy: Sequence[LossyQueues] = ()) -> DeclaredResources:
     cluster: Cluster = stack.cluster
     files = stack.configuration.definitions
-    expected = [*expected_entries(files, lossy)]
+    expected = [*expected_entries(files, lossy, stack.deleted_queues)]
     missing = [f"{resource} on {node}" for node in cluster.nodes for resource in missing_on(node, expected)]
     export = cluster.nodes[0].api.definitions()
     return DeclaredResources(
@@ -67,10 +67,12 @@ def self_deleting_queues(files: Sequence[ConfigFile]) -> set[tuple[str, str]]:
     }
 
 
-def expected_entries(files: Sequence[ConfigFile], lossy: Sequence[LossyQueues]) -> Iterator[Declared]:
-    """Yield the entries that must always exist: all but self-deleting and lossy ones, and their bindings."""
+def expected_entries(
+    files: Sequence[ConfigFile], lossy: Sequence[LossyQueues], deleted: Iterable[tuple[str, str]] = ()
+) -> Iterator[Declared]:
+    """Yield the entries that must always exist: all but self-deleting, lossy and ``deleted`` ones, and their bindings."""
     entries = [(file, name, one) for file in files for name, group in read_definitions(file).items() for one in group]
-    optional = {("queues", *key) for key in self_deleting_queues(files)}
+    optional = {("queues", *key) for key in (*self_deleting_queues(files), *deleted)}
     for file, section, entry in entries:
         key = str(entry.get("vhost")), str(entry.get("name"))
         # An export lists whatever clients had declared at that moment; they declare it again when they reconnect.

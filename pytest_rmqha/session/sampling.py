@@ -1,0 +1,78 @@
+"""Deletes queues that others represent, before the first fault, if the machine cannot take all of them through it.
+
+Each Raft vote is synced to disk by one process per broker. With 1,000 quorum queues on two cores, the votes of some 330
+simultaneous elections take longer than the election time-out, and the elections never end.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from dataclasses import replace
+from urllib.parse import quote
+
+import pytest
+
+from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_count
+from pytest_rmqha.errors import BudgetSpent, HarnessError
+from pytest_rmqha.outside import BrokerApi
+from pytest_rmqha.queues.plan import Inventory, make_plan
+from pytest_rmqha.queues.queue import EFFECTIVE_POLICY, Queue
+from pytest_rmqha.queues.sample import find_surplus
+from pytest_rmqha.queues.size import MANY_QUEUES
+from pytest_rmqha.session.notes import add_notes
+from pytest_rmqha.session.stash import AGREEMENT, SETTINGS
+from pytest_rmqha.stack.stack import Stack
+from pytest_rmqha.waiting import await_match, seconds
+
+BATCH = 50
+TIMEOUT = 30
+
+
+def reduce_queues(item: pytest.Item, stack: Stack) -> None:
+    """Reduce a new cluster to ``MANY_QUEUES`` per core, and note the deleted queues on the test.
+
+    A stack that outlives the run keeps all queues, or the next run would miss them.
+    """
+    cores = os.cpu_count() or 1
+    limit, settings = MANY_QUEUES * cores, item.config.stash[SETTINGS]
+    if stack.steady.queue_count <= limit or stack.leases or settings.reuse or settings.keep != "never":
+        return
+    api = stack.cluster.any_answering().api
+    try:
+        inventory = _read_inventory(api)
+    except BudgetSpent:  # without its policy, a queue's kind is unknown
+        return
+    surplus = find_surplus(make_plan(inventory, item.config.stash[AGREEMENT].lossy_queues), limit)
+    if not surplus:
+        return
+    text = (
+        f"deleted before the first fault, because {format_count(cores, 'core')} can take about {limit} queues through one. "
+        "Queues with the same settings were tested; the time that a failover takes with all queues was not"
+    )
+    add_notes(item, Note(NOT_TESTED, text, tuple(map(str, surplus))))
+    stack.deleted_queues |= {(queue.vhost, queue.name) for queue in surplus}
+    stack.steady = replace(stack.steady, queue_count=len(inventory.queues) - len(surplus))
+    for first in range(0, len(surplus), BATCH):
+        batch = surplus[first : first + BATCH]
+        with stack.timeline.waiting(f"deleting surplus queues {first + 1} to {first + len(batch)} of {len(surplus)}"):
+            _delete(api, batch)
+
+
+def _read_inventory(api: BrokerApi) -> Inventory:
+    entries = await_match(
+        api.queues,
+        lambda found: all(EFFECTIVE_POLICY in entry for entry in found),
+        what="the policies of each queue in the API",
+        within=seconds(TIMEOUT),
+        every=2,
+        ignore=(HarnessError,),
+    )
+    sections = (api.get(section, TIMEOUT) for section in ("exchanges", "bindings", "policies"))
+    consumed = {Queue.from_api(entry) for entry in entries if entry.get("consumers")}
+    return replace(Inventory([*map(Queue.from_api, entries)], *sections), consumed=consumed)
+
+
+def _delete(api: BrokerApi, queues: Sequence[Queue]) -> None:
+    for queue in queues:
+        api.ask("DELETE", f"queues/{quote(queue.vhost, safe='')}/{quote(queue.name, safe='')}", timeout=TIMEOUT)

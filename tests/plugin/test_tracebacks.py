@@ -75,3 +75,14 @@ def test_only_the_final_line_is_coloured(session: Session) -> None:
     result = session(FAILS.replace("broken()", 'judge(Verdict(Outcome.BROKEN, "x", "no"))'), "--color=yes")
     coloured = [line for line in result.outlines if "\x1b[31m" in line and "N1" in line]
     assert coloured == [result.outlines[-2]] and "NOT SAFE" in coloured[0]
+
+
+def test_a_failure_names_its_test_only_if_others_share_the_id(session):
+    body = "".join(
+        f'@pytest.mark.rmq_scenario("{name}")\ndef test_{test}(): {call}()\n\n'
+        for name, test, call in (("N1", "passes", "holds"), ("N1", "shares", "broken"), ("N2", "alone", "broken"))
+    )
+
+    named = [line for line in session(body).stdout.lines if line.startswith("  test: ")]
+
+    assert named == ["  test: test_scenarios.py::test_shares (InvariantNotUpheld)"]

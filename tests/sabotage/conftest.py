@@ -28,7 +28,7 @@ class Inner:
 def inner(tmp_path_factory: pytest.TempPathFactory) -> Inner:
     place = tmp_path_factory.mktemp("planted")
     command = [
-        sys.executable, "-m", "pytest", str(HERE / "planted"), "-v", "--rmq-topology=3node", f"--rmq-reports={place}/reports",
+        sys.executable, "-m", "pytest", str(HERE / "planted"), "--rmq-topology=3node", f"--rmq-reports={place}/reports",
         f"--junitxml={place}/junit.xml", "-p", "no:cacheprovider", "-q", "--tb=short", "--rmq-dump=never",
     ]  # fmt: skip
     done = ended(command, cwd=HERE.parents[1], output=place / "output.txt", within=1200)

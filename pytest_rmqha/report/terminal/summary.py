@@ -96,6 +96,7 @@ def _format_failures(manifest: Manifest, width: int, verbose: bool) -> Iterator[
     for record in sorted(unsuccessful, key=lambda one: (one.outcome != FAILED, place(list_ids([one])[0]))):
         for message, diagnosis in dict.fromkeys(_find_problems(record)):
             tests.setdefault((name_outcome(record.outcome), message, diagnosis), []).append(record)
+    tests_per_id = Counter(name for record in manifest.scenarios for name in record.ids)
     for (result, message, diagnosis), records in tests.items():
         lines = [line for text in _list_headings(records, result, manifest) for line in wrap(text, width, rest="    ")]
         lines += [line for text in (message, *diagnosis.findings) for line in wrap(text, width, "  ")]
@@ -106,8 +107,9 @@ def _format_failures(manifest: Manifest, width: int, verbose: bool) -> Iterator[
             lines += wrap(one.fix, width, "    Fix: ", "      ") if one.fix else []
         if hidden := len(diagnosis.locations) - len(locations):
             lines.append(f"  and {format_count(hidden, 'more suspect line')} (-v)")
-        if verbose:
-            lines += [f"  test: {r.nodeid}" + (f" ({r.exception.type})" if r.exception else "") for r in records]
+        # An id that several tests share does not say which of them failed.
+        named = [record for record in records if verbose or any(tests_per_id[name] > 1 for name in record.ids)]
+        lines += [f"  test: {r.nodeid}" + (f" ({r.exception.type})" if r.exception else "") for r in named]
         yield lines
 
 

@@ -21,7 +21,7 @@ from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.waiting import with_grace
 from pytest_rmqha.workload.history import History, Stream
 
-IF_INTENDED = "If that is intended, list the queue under lossy_queues in the agreement"
+IF_INTENDED = "If that is intended, list the queue under lossy_queues in the --rmq-agreement file"
 RELAX_LIMIT = "Raise or remove the limit, or dead-letter to a durable queue."
 SHOWN = 3
 

@@ -42,7 +42,7 @@ class Placeholders:
             placeholder.start()
         except ENGINE_ERRORS as error:
             if "already in use" in str(error):
-                raise ToolFailed(f"{service} has not stopped: its address is still in use") from error
+                raise ToolFailed(f"{service} has not stopped: its IP address is still in use") from error
             raise ToolFailed(f"the placeholder could not take over the address of {service}: {error}") from error
 
     def release(self, service: str) -> None:

@@ -6,7 +6,7 @@ the queues, including any that messages may have been moved to, before running t
 
 from __future__ import annotations
 
-from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.checkers.notes import format_count, format_list
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, format_ranges
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.workload.history import History
@@ -86,7 +86,10 @@ def repeats_say_so(history: History) -> Verdict:
             for s in history.streams
             if s.unflagged.count
         )
-        reason = f"{format_count(unflagged, 'duplicate')} arrived without the redelivered flag; {format_count(repeated, 'message')} arrived more than once"
+        queues = format_list(sorted({f"queue {stream.queue}" for stream in history.streams if stream.unflagged.count}))
+        reason = (
+            f"the broker delivered {format_count(unflagged, 'duplicate')} without the redelivered flag, in {queues}"
+        )
         return Verdict(Outcome.BROKEN, REPEAT, reason, evidence, unflagged, 0, unit="messages")
     found = "every duplicate had the redelivered flag" if repeated else "no message arrived more than once"
     reason = f"{found} ({delivered} delivered, {repeated} duplicated)"

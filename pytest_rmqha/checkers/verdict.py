@@ -160,7 +160,7 @@ def _run(checker: Checker, history: History) -> Verdict:
 
 
 def truncate_lines(lines: Iterable[str], most: int = MOST_EVIDENCE) -> tuple[str, ...]:
-    """Return at most ``most`` lines, and one more that counts the rest. Bounding twice changes nothing."""
+    """Return at most ``most`` lines, and one more that counts the rest. The function is idempotent."""
     kept = tuple(lines)
     if len(kept) <= most or (len(kept) == most + 1 and kept[-1].startswith("and ")):
         return kept

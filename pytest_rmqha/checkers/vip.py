@@ -46,6 +46,12 @@ class Stretch:
             return Outcome.HELD
         return Outcome.UNDECIDED if self.unknown and len(self.holders) < 2 else Outcome.BROKEN
 
+    @property
+    def state(self) -> str:
+        if self.outcome is Outcome.UNDECIDED:
+            return f"no answer from {' and '.join(sorted(self.unknown))}"
+        return f"held by {' and '.join(sorted(self.holders))}" if self.holders else "no holder"
+
     def describe(self, since: float) -> str:
         held = " and ".join(sorted(self.holders)) or "no holder"
         unsure = f", {', '.join(sorted(self.unknown))} did not answer" if self.unknown else ""
@@ -101,21 +107,23 @@ def one_holder_outside_transitions(
     by_address = {address: stretches(known, address, window) for address in _addresses(known)}
     if not any(stretch.holders for found in by_address.values() for stretch in found):
         return Verdict(Outcome.UNDECIDED, ONE_HOLDER, "not measured: no balancer was seen holding a VIP")
-    outcome, longest, evidence = Outcome.HELD, 0.0, []
+    outcome, longest, evidence, states = Outcome.HELD, 0.0, [], ""
     for address, found in by_address.items():
         for transition in _transitions(found):
             spared = (
                 min(unheld.seconds, sum(part.seconds for part in transition if _is_unheld(part))) if unheld else 0.0
             )
             length = max(0.0, transition[-1].end - transition[0].start - spared)
-            longest = max(longest, length)
+            if length > longest:
+                longest, states = length, ", then ".join(dict.fromkeys(part.state for part in transition))
             if length > allowed.seconds:
                 certain = sum(part.seconds for part in transition if part.outcome is Outcome.BROKEN)
                 outcome = max(outcome, Outcome.BROKEN if certain > allowed.seconds else Outcome.UNDECIDED)
                 evidence += [f"{address}: {part.describe(found[0].start)}" for part in transition]
     count = sum(interruptions(found) for found in by_address.values())
     excluded = f", excluding up to {unheld} for failover" if unheld else ""
-    reason = f"the VIP had no holder or several for {longest:.1f} s at most (limit {allowed}{excluded}); {format_count(count, 'interruption')}"
+    shown = f"{states}; " if round(longest, 1) else ""
+    reason = f"the longest time without exactly one VIP holder was {longest:.1f} s ({shown}limit {allowed}{excluded}); {format_count(count, 'interruption')}"
     return Verdict(outcome, ONE_HOLDER, reason, tuple(evidence), round(longest, 3), allowed.seconds, unit="s")
 
 

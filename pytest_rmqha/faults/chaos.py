@@ -182,7 +182,9 @@ class Chaos:
             await_match(
                 probe,
                 bool,
-                what=f"“{fault}” to be {state}",
+                what=f"recovery from the fault “{fault}”"
+                if error is NotHealed
+                else f"the fault “{fault}” to take effect",
                 within=within,
                 every=every,
                 error=error,

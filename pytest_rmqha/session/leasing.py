@@ -168,7 +168,7 @@ def _check_watchers(stack: LeasedStack) -> None:
 def _audit_logs(stack: LeasedStack, stage: Stage) -> None:
     if bad := stack.unexpected_logs(stage.started, stage.allowed_logs):
         error = InvariantNotUpheld(
-            f"unexpected log messages (if the scenario causes them, allow them with rmq_allows_log): {'; '.join(bad)}"
+            f"unexpected log messages (if the scenario causes them, allow them with the rmq_allows_log marker): {'; '.join(bad)}"
         )
         error.locations = tuple(stack.suspects([Symptom.FORMED])) if any(map(ENDED.search, bad)) else ()
         raise error

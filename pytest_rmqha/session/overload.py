@@ -34,7 +34,7 @@ class CpuMonitor:
             return ""
         return (
             f"this machine is too slow for {self._queues} queues (its {os.cpu_count()} cores were {busy / total:.0%} busy); "
-            "use more cores, or --rmq-budget-scale"
+            "use more cores, or allow more time, as with --rmq-budget-scale=2"
         )
 
 

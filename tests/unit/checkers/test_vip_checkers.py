@@ -94,6 +94,7 @@ def test_each_address_has_its_own_holder() -> None:
 
     verdict = one_holder_outside_transitions(events, seconds(5))
     assert verdict.evidence == (f"{other}: no holder for 70.0 s from +30.0 s",)
+    assert "70.0 s (no holder; limit" in verdict.reason
 
 
 def test_a_move_there_and_back_is_counted() -> None:

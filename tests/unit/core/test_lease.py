@@ -232,7 +232,8 @@ def test_a_fault_that_an_interrupt_leaves_is_noted_on_it(world: World, stack: Fa
 
     (note,) = caught.value.__notes__
     assert re.match(
-        "The stack was also unhealthy afterwards: NotHealed: timed out after .* s waiting for “cut” to be gone", note
+        "The stack was also unhealthy afterwards: NotHealed: timed out after .* s waiting for recovery from the fault “cut”",
+        note,
     )
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
 

@@ -115,7 +115,7 @@ def test_a_fault_began_when_its_target_was_struck_if_that_lies_within_the_act(
 
 def test_a_fault_that_is_never_seen_is_refused_and_healed(world: World) -> None:
     with (
-        pytest.raises(FaultNotInjected, match=r"timed out after .* s waiting for “cut” to be in effect"),
+        pytest.raises(FaultNotInjected, match=r"timed out after .* s waiting for the fault “cut” to take effect"),
         world.chaos.inject(world.fault("cut", in_effect=lambda: False)),
     ):
         pytest.fail("the block must not run")
@@ -161,7 +161,10 @@ def test_whatever_ends_the_block_the_fault_is_healed(world: World, error: BaseEx
 def test_a_fault_that_stays_after_its_heal_is_not_healed(world: World) -> None:
     cut = world.fault("cut", is_gone=lambda: False)
 
-    with pytest.raises(NotHealed, match=r"timed out after .* s waiting for “cut” to be gone"), world.chaos.inject(cut):
+    with (
+        pytest.raises(NotHealed, match=r"timed out after .* s waiting for recovery from the fault “cut”"),
+        world.chaos.inject(cut),
+    ):
         pass
 
     assert world.chaos.unhealed == [cut]

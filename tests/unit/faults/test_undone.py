@@ -101,7 +101,7 @@ def test_a_look_whether_it_is_undone_that_breaks_hides_nothing() -> None:
     fault = dataclasses.replace(Broken().fault(), undone=broken)
 
     with (
-        pytest.raises(NotHealed, match=r"timed out after .* s waiting for “cut” to be gone"),
+        pytest.raises(NotHealed, match=r"timed out after .* s waiting for recovery from the fault “cut”"),
         Chaos(Timeline()).inject(fault),
     ):
         pass

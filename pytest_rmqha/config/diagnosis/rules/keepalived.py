@@ -83,7 +83,7 @@ def tracks_an_unknown_check(line: str, context: Context) -> bool:
     id="keepalived.small-weight",
     pattern=_WEIGHT,
     symptoms=[Symptom.TAKE_OVER],
-    message="must be larger than the gap between the priorities",
+    message="the weight must be larger than the difference between the two priorities",
     fix="Remove the weight, or make it larger than the gap.",
 )
 def is_too_small(line: str, context: Context) -> bool:

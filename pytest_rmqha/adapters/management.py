@@ -128,6 +128,10 @@ class Management:
             body["node"] = node
         self.ask("PUT", f"queues/{_quote(vhost)}/{_quote(name)}", body, timeout=15)
 
+    def delete_queue(self, vhost: str, name: str) -> None:
+        with contextlib.suppress(KeyError):
+            self.ask("DELETE", f"queues/{_quote(vhost)}/{_quote(name)}", timeout=30)
+
     def put_exchange(self, vhost: str, name: str, kind: str = "direct") -> None:
         self.ask("PUT", f"exchanges/{_quote(vhost)}/{_quote(name)}", {"type": kind, "durable": True}, timeout=15)
 

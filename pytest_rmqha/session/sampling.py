@@ -7,9 +7,7 @@ simultaneous elections take longer than the election time-out, and the elections
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
 from dataclasses import replace
-from urllib.parse import quote
 
 import pytest
 
@@ -56,7 +54,8 @@ def reduce_queues(item: pytest.Item, stack: Stack) -> None:
     for first in range(0, len(surplus), BATCH):
         batch = surplus[first : first + BATCH]
         with stack.timeline.waiting(f"deleting surplus queues {first + 1} to {first + len(batch)} of {len(surplus)}"):
-            _delete(api, batch)
+            for queue in batch:
+                api.delete_queue(queue.vhost, queue.name)
 
 
 def _read_inventory(api: BrokerApi) -> Inventory:
@@ -71,8 +70,3 @@ def _read_inventory(api: BrokerApi) -> Inventory:
     sections = (api.get(section, TIMEOUT) for section in ("exchanges", "bindings", "policies"))
     consumed = {Queue.from_api(entry) for entry in entries if entry.get("consumers")}
     return replace(Inventory([*map(Queue.from_api, entries)], *sections), consumed=consumed)
-
-
-def _delete(api: BrokerApi, queues: Sequence[Queue]) -> None:
-    for queue in queues:
-        api.ask("DELETE", f"queues/{quote(queue.vhost, safe='')}/{quote(queue.name, safe='')}", timeout=TIMEOUT)

@@ -74,9 +74,9 @@ def test_a_queue_that_stays_keeps_its_dead_letter_queue():
 def test_a_run_deletes_the_surplus_and_names_it(monkeypatch, cores, keep, reuse, left):
     monkeypatch.setattr("os.cpu_count", lambda: cores)
     state = {"vhost": "/", "type": "quorum", "durable": True, "effective_policy_definition": {}}
-    entries = {f"queues/%2F/q{n}": {"name": f"q{n}", "members": ["a"], "online": ["a"], **state} for n in range(130)}
+    entries = {("/", f"q{n}"): {"name": f"q{n}", "members": ["a"], "online": ["a"], **state} for n in range(130)}
     api = SimpleNamespace(
-        queues=lambda: [*entries.values()], get=lambda *_: [], ask=lambda _, path, timeout: entries.pop(path)
+        queues=lambda: [*entries.values()], get=lambda *_: [], delete_queue=lambda *key: entries.pop(key)
     )
     world = World()
     stack = SimpleNamespace(

@@ -473,7 +473,7 @@ def test_beside_nopreempt_nobody_is_told_to_take_a_larger_weight(tmp_path: Path)
     assert "must be larger" not in told("take-over", tmp_path)
 
     conf.write_text(WEIGHED.format(flag="", script="/etc/keepalived/check.sh"))
-    assert ":4: weight 2 (must be larger than the gap" in told("take-over", tmp_path)
+    assert ":4: weight 2 (the weight must be larger than the difference" in told("take-over", tmp_path)
 
 
 def test_a_nopreempt_that_keepalived_drops_changes_no_advice(tmp_path: Path) -> None:
@@ -481,7 +481,7 @@ def test_a_nopreempt_that_keepalived_drops_changes_no_advice(tmp_path: Path) -> 
     flags = "state MASTER\n    nopreempt"
     (tmp_path / "keepalived.conf").write_text(WEIGHED.format(flag=flags, script="/etc/keepalived/check.sh"))
 
-    assert ":4: weight 2 (must be larger than the gap" in told("take-over", tmp_path)
+    assert ":4: weight 2 (the weight must be larger than the difference" in told("take-over", tmp_path)
     assert "with nopreempt" not in told("take-over", tmp_path)
 
 

@@ -96,7 +96,7 @@ def test_a_check_that_nobody_tracks_is_not_blamed() -> None:
     assert suspects("take-over", [*members.values()]) == ""
 
     tracked = both(of_nginx + CHECK + instance("A", 6, TRACKS.replace("chk", "web")))
-    assert "keepalived.conf:4: weight 2 (must be larger" in suspects("take-over", [*tracked.values()])
+    assert "keepalived.conf:4: weight 2 (the weight must be larger" in suspects("take-over", [*tracked.values()])
 
 
 def test_a_quick_check_that_nobody_tracks_hides_no_slow_one() -> None:

@@ -1,6 +1,6 @@
-"""The declared shape of a stack, as immutable data: its members, their addresses, the VIP and the endpoints.
+"""The declared shape of a stack, as immutable data: its hosts, the members that run on them, and the entry point.
 
-The topology is read from the Compose file, and the endpoints from the configuration files.
+The topology is read from a Compose file or a deployment, and the endpoints from the configuration files.
 """
 
 from __future__ import annotations
@@ -10,6 +10,24 @@ from dataclasses import dataclass, field
 from pytest_rmqha.errors import UserInputError
 
 Pairs = tuple[tuple[str, str], ...]
+HAPROXY = "haproxy"
+BY_DISCOVERY, BY_SCRIPT, BY_OPERATOR = "peer discovery", "start script", "join_cluster"
+
+
+@dataclass(frozen=True)
+class HostSpec:
+    """A host. Every member with its address runs on it.
+
+    ``aliases`` are further names by which other hosts know it. ``hosts_file`` is its own ``/etc/hosts``, to which the run
+    appends the names that are missing. ``sysctls`` holds its ``net.*`` settings.
+    """
+
+    name: str
+    address: str
+    interface: str = "eth0"
+    aliases: tuple[str, ...] = ()
+    hosts_file: str = ""
+    sysctls: Pairs = ()
 
 
 @dataclass(frozen=True)
@@ -27,7 +45,10 @@ class BrokerSpec:
 
 @dataclass(frozen=True)
 class BalancerSpec:
-    """One container with HAProxy and keepalived. ``nofile`` is its (soft, hard) limit of open files, if set."""
+    """One proxy, with keepalived beside it if the topology has a VIP. ``nofile`` is its (soft, hard) limit of open files.
+
+    Any ``program`` other than HAProxy is an opaque TCP service: its files are not parsed and its state is not read.
+    """
 
     service: str
     hostname: str
@@ -36,6 +57,7 @@ class BalancerSpec:
     environment: Pairs = field(default=(), repr=False, compare=False)
     mounts: Pairs = field(default=(), compare=False)
     hosts: Pairs = field(default=(), compare=False)
+    program: str = HAPROXY
 
 
 @dataclass(frozen=True)
@@ -43,6 +65,8 @@ class Topology:
     """The members of a stack. ``network`` is the Compose key of the network that they share.
 
     ``images`` holds (role, image) pairs for custom images; ``rmqha/…`` stands for the release series' default.
+    ``subnet`` holds the VIP, the gateway and the harness's own addresses; hosts in ``other_subnets`` share the same link.
+    ``entry_port`` is the AMQP port of an opaque proxy. The machine has no route to a stack that ``is_sealed``.
     """
 
     name: str
@@ -53,6 +77,23 @@ class Topology:
     gateway: str
     network: str
     images: tuple[tuple[str, str], ...] = ()
+    declared_hosts: tuple[HostSpec, ...] = ()
+    other_subnets: tuple[str, ...] = ()
+    joined_by: str = BY_DISCOVERY
+    entry_port: int | None = None
+    is_sealed: bool = False
+
+    @property
+    def hosts(self) -> tuple[HostSpec, ...]:
+        """Return one host per address. A member without a declared host gets a plain one."""
+        declared = {host.address: host for host in self.declared_hosts}
+        plain = {member.address: HostSpec(member.hostname, member.address) for member in self.members}
+        return tuple({**plain, **declared}.values())
+
+    @property
+    def entry_addresses(self) -> tuple[str, ...]:
+        """Return the addresses of the entry point: the VIP, or else the proxies, or else the brokers."""
+        return (self.vip,) if self.vip else tuple(member.address for member in self.balancers or self.brokers)
 
     @property
     def members(self) -> tuple[BrokerSpec | BalancerSpec, ...]:
@@ -65,8 +106,8 @@ class Topology:
 
     @property
     def is_joined_by_hand(self) -> bool:
-        """Return whether the harness runs ``join_cluster``, the only way to get RAM nodes that keep their type."""
-        return any(broker.node_type == "ram" for broker in self.brokers)
+        """Return whether the harness runs ``join_cluster``, which is also the only way to get lasting RAM nodes."""
+        return self.joined_by == BY_OPERATOR or any(broker.node_type == "ram" for broker in self.brokers)
 
     def member(self, name: str) -> BrokerSpec | BalancerSpec:
         """Return the member with this service name or host name, or raise UserInputError."""

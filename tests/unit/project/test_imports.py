@@ -26,7 +26,7 @@ OUTSIDE_WORLD = {"docker", "testcontainers", "pika", "toxiproxy", "requests", "u
 PYTEST = {"pytest", "_pytest", "pluggy"}
 ENGINE_ROOMS = ("adapters/", "images/", "runner/", "stack/")
 STRANGERS = ("faults", "workload", "checkers")
-CONFIG_ORDER = ("source", "compose", "rabbitmq", "haproxy", "keepalived", "loading", "lint", "diagnosis")
+CONFIG_ORDER = ("source", "compose", "rabbitmq", "haproxy", "keepalived", "loading", "lint", "deployment", "diagnosis")
 
 
 def layers(text: str) -> dict[str, int]:

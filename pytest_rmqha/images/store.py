@@ -133,7 +133,7 @@ def ensure(
 
 def _build_from_debian(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> None:
     try:
-        arguments = {"BASE": _ensure_base(client, spec, puller, say), "APT_OPTIONS": spec.apt_options}
+        arguments = {"BASE": ensure_base(client, spec, puller, say), "APT_OPTIONS": spec.apt_options}
         say(f"{spec.role}: building {spec.tag} from {arguments['BASE']}")
         build(client, spec, {}, arguments, say)
     except ToolFailed as error:
@@ -204,7 +204,8 @@ def _build_toxiproxy(client: docker.DockerClient, spec: ImageSpec, puller: Pulle
         build(client, spec, {"Dockerfile": f"FROM {pulled}\n".encode()}, {}, say)
 
 
-def _ensure_base(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> str:
+def ensure_base(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> str:
+    """Return the base image of the spec's Debian suite, which is pulled or built if it is missing."""
     assert spec.base is not None
     for name in (spec.own_base, puller.name(spec.base)):
         if _exists(client, name):

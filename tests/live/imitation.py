@@ -1,11 +1,12 @@
-"""Builds the *imitation* of the official RabbitMQ image; ``official/README.md`` says what it keeps.
+"""Builds *imitations* of the official RabbitMQ, HAProxy and nginx images; ``official/README.md`` says what they keep.
 
-``python tests/live/imitation.py 4.2`` makes one with the real broker of a line that our own images do not have, and prints what
-``--rmq-image`` takes. It needs micromamba, which fetches conda-forge's build of that broker.
+``python tests/live/imitation.py haproxy nginx 4.3`` builds those named and prints their tags. A release series that Debian does not
+package, such as 4.2, needs micromamba, which fetches conda-forge's build of that broker.
 """
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 import tempfile
@@ -14,11 +15,14 @@ from pathlib import Path
 import docker
 
 from pytest_rmqha.images.building import build
-from pytest_rmqha.images.spec import ImageSpec, image_specs
-from pytest_rmqha.images.store import check_programs, require_present
+from pytest_rmqha.images.pulling import Puller
+from pytest_rmqha.images.spec import PACKAGED, ImageSpec, image_specs
+from pytest_rmqha.images.store import check_programs, ensure_base, require_present
 
 OFFICIAL = Path(__file__).parent / "official"
-OURS = "3.10"
+BALANCERS = ("haproxy", "nginx")
+HOST_SERIES = "3.10"
+"""The series whose image takes in conda-forge's brokers, and whose Debian suite provides the balancers."""
 OTHERS = {"3.9": "3.9.9", "3.12": "3.12.13", "3.13": "3.13.7", "4.1": "4.1.3", "4.2": "4.2.5"}
 """Line -> the newest version that conda-forge has. It has none of 3.11."""
 PLACE = "/opt/from-conda-forge"
@@ -34,17 +38,29 @@ def management(line: str) -> str:
 
 def imitate(client: docker.DockerClient, line: str) -> None:
     """Both variants on the engine, made of the broker image that is here; layers of an earlier run are taken."""
-    packages = next(spec for spec in image_specs(OURS, {}) if spec.role == "broker")
+    series = line if line in PACKAGED else HOST_SERIES
+    packages = next(spec for spec in image_specs(series, {}) if spec.role == "broker")
     require_present([packages])
-    if line == OURS:
+    if line in PACKAGED:
         tag, version = packages.tag, check_programs([packages])["broker"].split()[0]
     else:
         tag, version = f"rmqha/packages:{line}", OTHERS[line]
         _put_another_broker_in(client, packages.tag, tag, version)
-    context = {file.name: file.read_bytes() for file in OFFICIAL.iterdir() if file.is_file()}
-    _build(client, plain(line), packages.suite, context, {"PACKAGES": tag, "RABBITMQ_VERSION": version})
+    _build(client, plain(line), packages.suite, _read_context(OFFICIAL), {"PACKAGES": tag, "RABBITMQ_VERSION": version})
     more = {"Dockerfile": (OFFICIAL / "management" / "Dockerfile").read_bytes()}
     _build(client, management(line), packages.suite, more, {"PLAIN": plain(line)})
+
+
+def imitate_balancer(client: docker.DockerClient, program: str) -> None:
+    """Build the imitation of the official image of HAProxy or nginx from Debian's package."""
+    context = _read_context(OFFICIAL / program)
+    spec = ImageSpec("imitation-of-official", plain(program), PACKAGED[HOST_SERIES].suite, context)
+    base = ensure_base(client, spec, Puller(os.environ.get("RMQ_REGISTRY"), print), print)
+    build(client, spec, {}, {"BASE": base}, print)
+
+
+def _read_context(folder: Path) -> dict[str, bytes]:
+    return {file.name: file.read_bytes() for file in folder.iterdir() if file.is_file()}
 
 
 def _put_another_broker_in(client: docker.DockerClient, packages: str, tag: str, version: str) -> None:
@@ -69,8 +85,14 @@ def _build(
 
 
 if __name__ == "__main__":
-    if not sys.argv[1:] or set(sys.argv[1:]) - {OURS, *OTHERS}:
-        sys.exit(f"usage: python tests/live/imitation.py LINE ..., each of {', '.join((OURS, *OTHERS))}")
+    known = (*BALANCERS, *PACKAGED, *OTHERS)
+    if not sys.argv[1:] or set(sys.argv[1:]) - set(known):
+        sys.exit(f"usage: python tests/live/imitation.py NAME ..., each of {', '.join(known)}")
+    engine = docker.from_env(timeout=120)
     for wished in sys.argv[1:]:
-        imitate(docker.from_env(timeout=120), wished)
-        sys.stdout.write(f"{management(wished)}\n")
+        if wished in BALANCERS:
+            imitate_balancer(engine, wished)
+            sys.stdout.write(f"{plain(wished)}\n")
+        else:
+            imitate(engine, wished)
+            sys.stdout.write(f"{management(wished)}\n")

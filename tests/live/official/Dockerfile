@@ -12,12 +12,14 @@ ENV RABBITMQ_VERSION=${RABBITMQ_VERSION} RABBITMQ_HOME=/opt/rabbitmq RABBITMQ_DA
 ENV PATH=/opt/rabbitmq/sbin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 COPY docker-entrypoint.sh /usr/local/bin/
 # What the official image does not have goes: Debian's wrappers and second set of links, our start script with its
-# restart loop, and the network tools.
+# restart loop, and the network tools. In some suites another package has taken the id 999.
 RUN set -eu \
  && rm -rf /usr/sbin/rabbitmq* /usr/lib/rabbitmq/bin /usr/local/bin/start-broker /usr/sbin/policy-rc.d \
  && rm -f /bin/ip /sbin/ip /bin/ss /sbin/tc /sbin/bridge /sbin/nft /usr/sbin/nft \
  && rm -rf /etc/rabbitmq /var/lib/rabbitmq /var/log/rabbitmq \
  && mkdir -p /opt && ln -s /usr/lib/rabbitmq/lib/rabbitmq_server-* /opt/rabbitmq \
+ && group=$(getent group 999 | cut -d: -f1) && { [ -z "$group" ] || groupmod --gid 1999 "$group"; } \
+ && user=$(getent passwd 999 | cut -d: -f1) && { [ -z "$user" ] || usermod --uid 1999 "$user"; } \
  && groupmod --gid 999 rabbitmq && usermod --uid 999 rabbitmq \
  && mkdir -p /var/lib/rabbitmq /etc/rabbitmq/conf.d /tmp/rabbitmq-ssl /var/log/rabbitmq \
  && chown rabbitmq:rabbitmq /var/lib/rabbitmq /etc/rabbitmq /etc/rabbitmq/conf.d /tmp/rabbitmq-ssl /var/log/rabbitmq \

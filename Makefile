@@ -11,7 +11,7 @@ RESULTS := reports/allure-results
 PY := .venv/bin/python
 PYTEST := .venv/bin/pytest
 
-.PHONY: help verify nightly matrix test unit live sabotage lines gate bench soak options scenarios claims report images engine environment clean
+.PHONY: help verify nightly matrix test unit live sabotage lines gate bench soak options scenarios claims report images apps engine environment clean
 
 help:  ## list the targets
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
@@ -24,6 +24,9 @@ environment:  ## create .venv from requirements.lock
 
 images: engine environment  ## pull or build the images of the default release series (RMQ_VERSION, RMQ_REGISTRY)
 	@.venv/bin/rmqha images build
+
+apps: engine environment  ## build the images of the example applications (APPS="pika java" selects)
+	@$(PY) -m scripts.apps $(APPS)
 
 verify: environment  ## verify the reference stack and write the reports (stops after DEADLINE=120 minutes)
 	@rm -rf $(RESULTS)

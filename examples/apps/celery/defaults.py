@@ -1,0 +1,28 @@
+"""Celery with the two settings that its manual gives for quorum queues. Run as a script, this is the producer."""
+
+import os
+import time
+import uuid
+
+from celery import Celery
+from kombu.exceptions import OperationalError
+
+app = Celery("orders", broker=os.environ["AMQP_URL"])
+app.conf.task_default_queue_type = "quorum"
+app.conf.broker_transport_options = {"confirm_publish": True}
+
+
+@app.task(name="process")
+def process(order):
+    print("received", order)
+
+
+if __name__ == "__main__":
+    while True:
+        order = uuid.uuid4().hex
+        try:
+            process.delay(order)
+            print("sent", order)
+        except OperationalError as error:
+            print(f"could not publish: {error!r}")
+        time.sleep(0.05)

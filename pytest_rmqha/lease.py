@@ -42,6 +42,8 @@ class LeasedStack(Protocol):
     worn: bool
 
     @property
+    def entry_proxies(self) -> tuple[Balancer, ...]: ...
+    @property
     def line(self) -> Line: ...
     @property
     def upgrade_line(self) -> Line | None: ...
@@ -52,6 +54,7 @@ class LeasedStack(Protocol):
     @property
     def load_password(self) -> str: ...
     def api_at(self, address: str) -> BrokerApi: ...
+    def entry_api(self) -> BrokerApi: ...
     def filter_on(self, service: str) -> Filter: ...
     def upgrade(self, service: str) -> None: ...
     def suspects(self, measures: Iterable[str]) -> list[Location]: ...
@@ -91,7 +94,20 @@ class Stage:
 
     @property
     def balancers(self) -> tuple[Balancer, ...]:
+        """Return the balancers that run HAProxy. There may be none; see ``rmq_requires('haproxy')``."""
         return self.stack.balancers
+
+    @property
+    def entry_proxies(self) -> tuple[Balancer, ...]:
+        """Return all proxies. One that does not run HAProxy can only be killed, started and dialled."""
+        return self.stack.entry_proxies
+
+    @property
+    def entry_addresses(self) -> tuple[str, ...]:
+        """Return the addresses of the entry point: the VIP, or else the proxies, or else the brokers."""
+        if self.stack.vip is not None:
+            return (self.stack.vip.address,)
+        return tuple(member.address for member in self.entry_proxies or self.cluster.nodes)
 
     @property
     def other_vips(self) -> tuple[Vip, ...]:
@@ -142,13 +158,15 @@ class Stage:
         return self.cluster.nodes[0].services
 
     def workload(self, *queues: str, host: str | None = None, **options: Any) -> Workload:
-        """Return a workload on declared queues that connects through the VIP, or directly to ``host``.
+        """Return a workload on declared queues that connects through the entry point, or directly to ``host``.
 
-        If AMQP is not behind the VIP, the clients try the brokers in turn.
+        The clients try its addresses in turn. If AMQP is not behind a proxy, these are the brokers'.
         """
         if self.stack.wire is None:
             raise HarnessError("the load client is not connected: the stack never became healthy")
         direct, front = self.services.amqp, self.stack.front
+        if self.services.amqp_at_vip and any(node.address == front for node in self.cluster.nodes):
+            front = f"{front},{front}"  # the proxy shares a broker's host, whose bare address must mean the broker
         endpoint = direct if host and host != front else self.services.front
         login = LOAD_USER, self.stack.load_password, self.cluster.vhost
         access = Access(host or front, *login, endpoint.port, tls=endpoint.tls, direct=direct)
@@ -226,8 +244,8 @@ class Stage:
         return self.stack.detour(balancer.service, address)
 
     def name_through_the_vip(self) -> str:
-        """Return the cluster name as reported by the management API behind the VIP."""
-        return str(self.stack.api_at(self.vip.address).get("cluster-name")["name"])
+        """Return the cluster name as reported by the management API at the entry point's first address."""
+        return str(self.stack.entry_api().get("cluster-name")["name"])
 
     @property
     def histories(self) -> tuple[History, ...]:

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple, Protocol
 
 import pytest
 
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
 from pytest_rmqha.config.diagnosis.differences import find_outlier
@@ -79,6 +80,13 @@ def check_time(
         reason = f"{subject} took {value:.1f} s to {action} (limit {limit:g} s)"
     verdict = check(name, value < limit, f"{reason}; {detail}" if detail else reason, diagnosis)
     return replace(verdict, measured=round(value, 3), budget=limit, measure=metric, unit="s")
+
+
+def check_vip_stays(holders: tuple[str, str], moves: int) -> tuple[Verdict, ...]:
+    """Check that the VIP did not move between its first and its last holder. Without a VIP there is no verdict."""
+    first, last = holders
+    reason = f"the VIP must not move; it was on {first}, then on {last}, with {format_count(moves, 'interruption')}"
+    return (check("the_vip_stays", first == last and not moves, reason),) if first else ()
 
 
 def mark_time_limit(verdict: Verdict, limit: Budget) -> Verdict:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -12,6 +13,7 @@ from experiments.baseline import declared_resources
 from experiments.baseline.balancer_failover import each_balancer_has_its_turn
 from experiments.baseline.healthy_stack import CONNECTIONS, nobody_does_any_harm
 from experiments.baseline.idle_connections import IdleClients
+from experiments.baseline.proxy_killed import each_proxy_is_killed
 from experiments.baseline.queue_leader_killed import (
     CROWD,
     CROWD_WITHIN,
@@ -19,7 +21,7 @@ from experiments.baseline.queue_leader_killed import (
     the_home_of_queues_like_theirs_is_killed,
 )
 from limits import Count, blame, check, check_time, mark_time_limit
-from oracle import build_checkers, require
+from oracle import build_checkers, build_safety_checkers, require
 from queue_checks import QueueChecks
 
 from pytest_rmqha.checkers.notes import ASSUMPTION, Note, format_count, format_list
@@ -34,7 +36,7 @@ from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.stash import AGREEMENT
 from pytest_rmqha.waiting import seconds, with_grace
 
-pytestmark = pytest.mark.rmq_requires("two_nodes", "vip", "two_balancers")
+pytestmark = pytest.mark.rmq_requires("two_nodes")
 
 SURVIVED = seconds(90)
 BUSIEST_SHARE = 67
@@ -80,13 +82,13 @@ def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(observe, queues
 
 
 @pytest.mark.rmq_scenario("G6")
-@pytest.mark.rmq_requires("vip_amqp")
+@pytest.mark.rmq_requires("proxy_amqp")
 def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(observe, blamed):
     seen = observe(nobody_does_any_harm)
 
-    require(seen.direct, "a broker could not be reached directly, so the balancers cannot be judged")
+    require(seen.direct, "a broker could not be reached directly, so the entry point cannot be judged")
     is_served = seen.served == CONNECTIONS
-    reason = f"{seen.served} of {CONNECTIONS} connections through the VIP were opened; all are required"
+    reason = f"{seen.served} of {CONNECTIONS} connections through the entry point were opened; all are required"
     diagnosis = None if is_served else blamed(Symptom.CONNECTIONS_SERVED, seen.holders)
     count = Count(seen.served, "connections", CONNECTIONS, is_minimum=True)
     judge(check("connections_through_the_vip", is_served, reason, diagnosis, count))
@@ -170,6 +172,7 @@ def require_every_kind(seen):
 
 
 @pytest.mark.rmq_scenario("G7")
+@pytest.mark.rmq_requires("vip", "two_balancers")
 def test_each_balancer_carries_the_load_when_it_is_its_turn(observe, budget, blamed):
     seen = observe(each_balancer_has_its_turn)
 
@@ -191,6 +194,7 @@ def test_each_balancer_carries_the_load_when_it_is_its_turn(observe, budget, bla
 
 
 @pytest.mark.rmq_scenario("G8")
+@pytest.mark.rmq_requires("vip", "two_balancers")
 def test_a_balancers_return_costs_no_outage_of_its_own(observe, blamed):
     seen = observe(each_balancer_has_its_turn)
 
@@ -200,6 +204,32 @@ def test_a_balancers_return_costs_no_outage_of_its_own(observe, blamed):
     reason = f"the return of {seen.turns[0].failed} caused {cost} in {seen.watched:g} s (limit 0)"
     diagnosis = blamed(Symptom.RETURN, seen.turns[0].failed) if count else None
     judge(check("the_return_interrupts_nobody", not count, reason, diagnosis, Count(count, "interruptions")))
+
+
+@pytest.mark.rmq_scenario("G13")
+@pytest.mark.rmq_requires("proxy_amqp", "no_vip_pair")
+def test_the_entry_point_has_no_single_point_of_failure(observe, blamed):
+    seen = observe(each_proxy_is_killed)
+
+    judge(*(check_proxy_kill(kill, is_alone=len(seen.kills) == 1) for kill in seen.kills))
+    verify(seen.history, *build_safety_checkers(blamed))
+
+
+def check_proxy_kill(kill, *, is_alone):
+    """Check that clients were served. A failure carries the observed outage, so that an agreement can accept it."""
+    name, down = "clients_are_served_without_the_proxy", f"while the host of {kill.proxy} ({kill.address}) was down"
+    if kill.is_served:
+        return check(name, True, f"running and new clients were served {down}")
+    remedy = (
+        "Add a second proxy, and share a VIP between the two or give clients both addresses"
+        if is_alone
+        else "Check that the other proxies reach the brokers, and that a majority of brokers runs on other hosts"
+    )
+    reason = (
+        f"{kill.proxy} is a single point of failure: clients were not served in {kill.within} {down}. {remedy}. To accept "
+        f"the risk, add a deviation to the agreement (scenario: G13, measure: failover, seconds: {kill.within.stated:g})"
+    )
+    return replace(check(name, False, reason), measured=kill.within.seconds, budget=0, measure="failover", unit="s")
 
 
 @pytest.mark.rmq_scenario("G1")

@@ -43,7 +43,7 @@ from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BROKER_FREEZE, BROKER_KILL, describe_consumer_timeout_cost
 
-pytestmark = pytest.mark.rmq_requires("majority", "vip")
+pytestmark = pytest.mark.rmq_requires("majority")
 RIGHT_AFTER = 2.0  # the engine needs 0.2 s for a kill, on a busy machine more than 1 s
 
 

@@ -31,7 +31,7 @@ from pytest_rmqha.checkers.observed import format_names, loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.objectives import BROKER_KILL
 
-pytestmark = pytest.mark.rmq_requires("majority", "vip")
+pytestmark = pytest.mark.rmq_requires("majority")
 
 
 @pytest.mark.rmq_scenario("S1")

@@ -23,7 +23,7 @@ from oracle import count_lost, require
 from pytest_rmqha.checkers.observed import format_names, loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge
 
-pytestmark = [pytest.mark.rmq_requires("two_nodes", "vip", "mirrors"), pytest.mark.rmq_profile("weekly")]
+pytestmark = [pytest.mark.rmq_requires("two_nodes", "mirrors"), pytest.mark.rmq_profile("weekly")]
 
 
 def require_unsynchronised(seen: Unsynced, filled: int) -> None:

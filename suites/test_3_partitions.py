@@ -39,7 +39,7 @@ from pytest_rmqha.expectations import PartitionOutcome, expect_partial_partition
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BROKER_KILL, CLEAN_PARTITION, ISOLATED_BROKER, SILENT_PARTITION
 
-pytestmark = [pytest.mark.rmq_requires("majority", "vip", "links")]
+pytestmark = [pytest.mark.rmq_requires("majority", "links")]
 ENOUGH_ATTEMPTS = 200
 SLOWED = 0.35  # seconds: a confirm waits for a peer, which takes 200 ms in each direction
 
@@ -234,26 +234,26 @@ def test_what_is_confirmed_by_a_broker_without_a_majority_survives(observe, blam
     judge(check_minority_confirms(seen, blamed))
 
 
-@pytest.mark.rmq_requires("khepri", "vip_amqp")
+@pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_scenario("P16")
 def test_clients_are_served_while_the_metadata_leader_is_silently_cut_off(observe, budget, blamed):
     judge_isolated_broker(observe(the_metadata_leader_is_silently_cut_off), budget, blamed)
 
 
-@pytest.mark.rmq_requires("khepri", "vip_amqp")
+@pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_scenario("P16")
 def test_clients_are_served_while_a_metadata_follower_is_cleanly_cut_off(observe, budget, blamed):
     judge_isolated_broker(observe(a_metadata_follower_is_cleanly_cut_off), budget, blamed)
 
 
-@pytest.mark.rmq_requires("khepri", "vip_amqp")
+@pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("P16")
 def test_clients_are_served_while_the_metadata_leader_is_cleanly_cut_off(observe, budget, blamed):
     judge_isolated_broker(observe(the_metadata_leader_is_cleanly_cut_off), budget, blamed)
 
 
-@pytest.mark.rmq_requires("khepri", "vip_amqp")
+@pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("P16")
 def test_clients_are_served_while_a_metadata_follower_is_silently_cut_off(observe, budget, blamed):

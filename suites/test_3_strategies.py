@@ -16,7 +16,7 @@ from oracle import require
 from pytest_rmqha.checkers.observed import format_names, loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge
 
-pytestmark = [pytest.mark.rmq_requires("three_nodes", "vip", "mirrors", "links"), pytest.mark.rmq_profile("weekly")]
+pytestmark = [pytest.mark.rmq_requires("three_nodes", "mirrors", "links"), pytest.mark.rmq_profile("weekly")]
 
 
 def check_losing_side(seen: Healed) -> Verdict:

@@ -27,7 +27,7 @@ from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BROKER_KILL, COLD_START, REJOIN
 
-pytestmark = pytest.mark.rmq_requires("majority", "vip", "quorum", "all_disc")
+pytestmark = pytest.mark.rmq_requires("majority", "quorum", "all_disc")
 
 
 @pytest.mark.rmq_allows_log(

@@ -23,7 +23,7 @@ from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import COLD_START
 
-pytestmark = pytest.mark.rmq_requires("majority", "vip", "quorum", "all_disc")
+pytestmark = pytest.mark.rmq_requires("majority", "quorum", "all_disc")
 
 
 def check_healthy(seen, budget, blamed):

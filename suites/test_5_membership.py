@@ -28,7 +28,7 @@ from pytest_rmqha.checkers.observed import format_names, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.objectives import BROKER_KILL, FAULT_ELSEWHERE, REJOIN
 
-pytestmark = pytest.mark.rmq_requires("majority", "vip", "quorum")
+pytestmark = pytest.mark.rmq_requires("majority", "quorum")
 
 ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
     r"the broker ended with (1|137) by itself|Crash dump is being written",
@@ -69,7 +69,7 @@ def check_cluster_name(seen: ClusterRestart) -> Verdict:
     return observed(
         "one_cluster_name",
         len(names) == sources and len(set(names)) == 1 and expected.issuperset(names),
-        f"the cluster name was set to {set_to}{rule}; all nodes{' and the VIP' if seen.management_at_the_vip else ''} must "
+        f"the cluster name was set to {set_to}{rule}; all nodes{' and the entry point' if seen.management_at_the_vip else ''} must "
         f"report it ({len(names)} of {sources} responded: {format_names({name or 'no name' for name in names})})",
     )
 

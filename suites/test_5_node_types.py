@@ -29,7 +29,7 @@ from pytest_rmqha.checkers.observed import format_names, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.objectives import BROKER_KILL
 
-pytestmark = pytest.mark.rmq_requires("three_nodes", "vip", "quorum", "ram")
+pytestmark = pytest.mark.rmq_requires("three_nodes", "quorum", "ram")
 
 ONLY_DISC_NODE = "only disc node"
 """Appears in the refusal as prose, or in the name of an error (``resetting_only_disc_node``)."""

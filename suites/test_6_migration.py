@@ -11,7 +11,7 @@ from experiments.maintenance.quorum_migration import (
     Migration,
     a_mirrored_queue_is_moved_to_a_quorum_queue,
 )
-from limits import Count, check
+from limits import Count, check, check_vip_stays
 from oracle import build_checkers, count_lost, require
 
 from pytest_rmqha.checkers.notes import format_count
@@ -19,7 +19,7 @@ from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.objectives import BROKER_KILL
 
-pytestmark = pytest.mark.rmq_requires("majority", "vip", "quorum", "mirrors")
+pytestmark = pytest.mark.rmq_requires("majority", "quorum", "mirrors")
 
 
 @pytest.mark.rmq_profile("weekly")
@@ -40,7 +40,6 @@ def check_migration(seen: Migration) -> tuple[Verdict, ...]:
     require(len(confirmed) == 3 and all(confirmed.values()), f"3 streams need confirms: {format_names(confirmed)}")
     lost = {name: count for name in confirmed if (count := count_lost(streams[name]))}
     copies = f"{NEW} has {format_count(len(seen.after.in_sync), 'synchronised member')}; required: {len(seen.before.members)}"
-    stayed = f"the VIP must not move; it was on {seen.holders[0]}, then on {seen.holders[1]}, with {format_count(seen.vip_moves, 'interruption')}"
     failed = [node for node, is_running in seen.switched_on.items() if not is_running]
     delivered = f"confirmed messages: {format_names(confirmed)}; lost: {format_names(lost)} (limit 0)"
     plugin = f"the shovel plugin must start without a broker restart; failed on: {format_names(failed)}"
@@ -52,5 +51,5 @@ def check_migration(seen: Migration) -> tuple[Verdict, ...]:
         check("everything_came_through", not lost, delivered, count=Count(sum(lost.values()), "messages")),
         check("the_new_queue_is_replicated", len(seen.after.in_sync) >= len(seen.before.members), copies),
         check("the_old_queue_is_gone", not seen.remains, remains),
-        check("the_vip_stays", seen.holders[0] == seen.holders[1] and not seen.vip_moves, stayed),
+        *check_vip_stays(seen.holders, seen.vip_moves),
     )

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import pytest
 from experiments.maintenance.rolling_upgrade import MESSAGES, PARKED, UpgradeResult, every_broker_is_upgraded_in_turn
-from limits import check
+from limits import check, check_vip_stays
 from oracle import build_checkers, require
 
-from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.expectations.line import find_series
 from pytest_rmqha.objectives import BROKER_KILL
 
-pytestmark = pytest.mark.rmq_requires("upgrade", "majority", "vip", "quorum", "all_disc")
+pytestmark = pytest.mark.rmq_requires("upgrade", "majority", "quorum", "all_disc")
 
 
 @pytest.mark.rmq_fresh_cluster()
@@ -33,9 +32,8 @@ def check_upgrade(seen: UpgradeResult) -> tuple[Verdict, ...]:
     are_new = all(before != after for before, after in seen.versions.values())
     is_target = len(after) == 1 and find_series(min(after)) == seen.target
     left = f"{seen.parked} of {MESSAGES} messages in an unreplicated queue survived the upgrade; all are required"
-    stayed = f"the VIP must not move; it was on {seen.holders[0]}, then on {seen.holders[1]}, with {format_count(seen.vip_moves, 'interruption')}"
     return (
         check("every_broker_runs_the_new_version", are_new and is_target, f"{versions}; expected {seen.target}"),
         check("the_data_comes_along", seen.parked == MESSAGES, left),
-        check("the_vip_stays", seen.holders[0] == seen.holders[1] and not seen.vip_moves, stayed),
+        *check_vip_stays(seen.holders, seen.vip_moves),
     )

@@ -31,7 +31,8 @@ from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BALANCER_HANDOVER, BROKER_FREEZE, BROKER_KILL
 from pytest_rmqha.waiting import seconds, with_grace
 
-pytestmark = pytest.mark.rmq_requires("vip", "quorum")
+pytestmark = pytest.mark.rmq_requires("quorum")
+REQUIRES_KEEPALIVED = pytest.mark.rmq_requires("vip", "two_balancers")
 TRANSITION = seconds(5)
 PREEMPT_DELAY = 10.0  # compose/variants/preempt-delay
 
@@ -65,17 +66,20 @@ def judge_failover(seen, budget, blamed, moves_within=None):
 
 
 @pytest.mark.rmq_scenario("V1")
+@REQUIRES_KEEPALIVED
 def test_stopping_keepalived_moves_the_vip_within_a_second(observe, budget, blamed):
     limit = budget.of(BALANCER_HANDOVER, "failover")
     judge_failover(observe(keepalived_is_stopped_on_the_holder), budget, blamed, limit)
 
 
 @pytest.mark.rmq_scenario("V2")
+@REQUIRES_KEEPALIVED
 def test_killing_the_holders_host_moves_the_vip_once(observe, budget, blamed):
     judge_failover(observe(the_holders_host_is_killed), budget, blamed)
 
 
 @pytest.mark.rmq_scenario("V4")
+@REQUIRES_KEEPALIVED
 def test_killing_haproxy_on_the_holder_moves_the_vip(observe, budget, blamed):
     judge_failover(observe(haproxy_is_killed_on_the_holder), budget, blamed)
 
@@ -100,6 +104,7 @@ def judge_split_brain_recovery(seen, budget, blamed):
 
 
 @pytest.mark.rmq_scenario("V6")
+@REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
 def test_balancers_deaf_to_each_other_both_hold_the_vip(observe, budget, blamed):
     seen = observe(the_balancers_no_longer_hear_each_other)
@@ -110,13 +115,14 @@ def test_balancers_deaf_to_each_other_both_hold_the_vip(observe, budget, blamed)
 
 
 @pytest.mark.rmq_scenario("V6", kind="promise")
+@REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
 def test_balancers_that_hear_each_other_again_leave_the_vip_to_one_and_its_clients_find_it(observe, budget, blamed):
     judge_split_brain_recovery(observe(the_balancers_no_longer_hear_each_other), budget, blamed)
 
 
 @pytest.mark.rmq_scenario("V11")
-@pytest.mark.rmq_requires("majority", "vip_amqp")
+@pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
 def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(observe, budget, blamed):
     seen = observe(the_leaders_node_is_killed)
 
@@ -136,7 +142,7 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(observe,
 
 
 @pytest.mark.rmq_scenario("V12")
-@pytest.mark.rmq_requires("majority", "vip_amqp")
+@pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
 def test_a_frozen_broker_is_marked_down_and_its_clients_move(observe, budget, blamed):
     seen = observe(a_broker_is_frozen)
 
@@ -148,7 +154,7 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(observe, budget, bl
     clients = f"clients of the frozen {seen.victim} must move within {MOVED_WITHIN}; not moved: {format_names(stayed)}"
     others = f"healthy brokers must stay UP; marked DOWN: {format_names(seen.drained)}"
     late = blamed(Symptom.MARKED_DOWN, host=find_late_hosts(seen.down_after, limit))
-    sessions = blamed(Symptom.SESSIONS, host=seen.holder if stayed else None)
+    sessions = blamed(Symptom.SESSIONS, host=seen.serving if stayed else None)
     drained = blamed(Symptom.MARKED_DOWN, host={server.partition("/")[0] for server in seen.drained})
     judge(
         check_time("a_frozen_broker_is_marked_down", last, limit, "HAProxy", action, late, detail),
@@ -161,6 +167,7 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(observe, budget, bl
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V3")
+@REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
 def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(observe, budget, blamed):
     seen = observe(keepalived_alone_is_killed)
@@ -172,6 +179,7 @@ def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(observe, budget, bl
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V3", kind="promise")
+@REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
 def test_keepalived_that_is_started_again_leaves_the_vip_to_one_and_its_clients_find_it(observe, budget, blamed):
     judge_split_brain_recovery(observe(keepalived_alone_is_killed), budget, blamed)
@@ -179,6 +187,7 @@ def test_keepalived_that_is_started_again_leaves_the_vip_to_one_and_its_clients_
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V5", kind="promise")
+@REQUIRES_KEEPALIVED
 def test_a_frozen_haproxy_loses_the_vip_because_the_check_asks_it_for_an_answer(observe, budget, blamed):
     judge_failover(observe(haproxy_freezes_on_the_holder), budget, blamed)
 
@@ -186,6 +195,7 @@ def test_a_frozen_haproxy_loses_the_vip_because_the_check_asks_it_for_an_answer(
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_variant("killall-check")
 @pytest.mark.rmq_scenario("V5", kind="demonstration")
+@REQUIRES_KEEPALIVED
 def test_a_frozen_haproxy_keeps_the_vip_and_serves_nobody_when_the_check_asks_the_process_table(observe, blamed):
     seen = observe(haproxy_freezes_behind_a_check_of_the_process_table)
 
@@ -198,6 +208,7 @@ def test_a_frozen_haproxy_keeps_the_vip_and_serves_nobody_when_the_check_asks_th
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V8")
+@REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("reference")
 def test_a_failed_master_that_returns_under_nopreempt_interrupts_nobody_a_second_time(observe, budget, blamed):
     seen = observe(the_failed_master_returns_and_waits_its_turn)
@@ -212,6 +223,7 @@ def test_a_failed_master_that_returns_under_nopreempt_interrupts_nobody_a_second
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_variant("preempt")
 @pytest.mark.rmq_scenario("V8", kind="demonstration")
+@REQUIRES_KEEPALIVED
 def test_a_failed_master_that_returns_and_preempts_interrupts_clients_a_second_time(observe, budget, blamed):
     seen = observe(the_failed_master_returns_and_takes_over)
 
@@ -225,6 +237,7 @@ def test_a_failed_master_that_returns_and_preempts_interrupts_clients_a_second_t
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_variant("preempt-delay")
 @pytest.mark.rmq_scenario("V8", kind="demonstration")
+@REQUIRES_KEEPALIVED
 def test_a_failed_master_that_returns_with_a_delay_interrupts_clients_a_second_time_and_later(observe, budget, blamed):
     seen = observe(the_failed_master_returns_and_takes_over)
 

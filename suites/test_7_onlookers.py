@@ -25,13 +25,13 @@ from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL
 from pytest_rmqha.waiting import seconds
 
-pytestmark = pytest.mark.rmq_requires("majority", "vip", "quorum")
+pytestmark = pytest.mark.rmq_requires("majority", "haproxy", "quorum")
 WRITTEN_WITHIN = seconds(2)
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V18")
-@pytest.mark.rmq_requires("vip_amqp")
+@pytest.mark.rmq_requires("proxy_amqp")
 def test_new_connections_spread_over_all_brokers_before_a_broker_dies_and_after_it_is_back(observe, budget, blamed):
     seen = observe(a_broker_and_then_haproxy_die_while_everybody_looks_on)
 
@@ -53,7 +53,7 @@ def test_new_connections_spread_over_all_brokers_before_a_broker_dies_and_after_
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V19")
-@pytest.mark.rmq_requires("vip_management")
+@pytest.mark.rmq_requires("vip_management", "two_balancers")
 def test_the_management_api_behind_the_vip_lets_one_log_in_before_during_and_after_each_failover(
     observe, budget, blamed
 ):
@@ -119,7 +119,7 @@ def test_each_statistics_page_says_of_each_broker_what_it_does(observe, budget, 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V21")
-@pytest.mark.rmq_requires("reference")
+@pytest.mark.rmq_requires("reference", "vip", "two_balancers")
 def test_the_notify_script_writes_each_transition_of_both_balancers_completely_and_in_order(observe, budget, blamed):
     seen = observe(a_broker_and_then_haproxy_die_while_everybody_looks_on)
 
@@ -136,7 +136,7 @@ def test_the_notify_script_writes_each_transition_of_both_balancers_completely_a
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V23")
-@pytest.mark.rmq_requires("reference")
+@pytest.mark.rmq_requires("reference", "vip", "two_balancers")
 def test_haproxys_log_has_each_transition_of_a_broker_and_each_session_of_a_client(observe, budget, blamed):
     seen = observe(a_broker_and_then_haproxy_die_while_everybody_looks_on)
 

@@ -22,7 +22,7 @@ from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL
 
-pytestmark = pytest.mark.rmq_requires("majority", "vip", "quorum")
+pytestmark = pytest.mark.rmq_requires("majority", "quorum")
 
 
 @pytest.mark.rmq_scenario("K1")
@@ -99,7 +99,7 @@ def test_a_consumer_whose_broker_died_is_subscribed_once_again_and_gets_deliveri
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K4")
-@pytest.mark.rmq_requires("vip_amqp")
+@pytest.mark.rmq_requires("vip_amqp", "two_balancers")
 def test_a_consumer_whose_vip_moved_away_is_subscribed_again_and_leaves_no_zombie_behind(observe, budget, blamed):
     seen = observe(the_vip_leaves_consumers_behind)
 
@@ -113,7 +113,6 @@ def test_a_consumer_whose_vip_moved_away_is_subscribed_again_and_leaves_no_zombi
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K9")
-@pytest.mark.rmq_requires("vip_amqp")
 def test_a_list_of_brokers_a_short_lived_name_and_the_vip_each_lead_back_in_time(observe, budget, blamed):
     seen = observe(the_clients_broker_is_killed)
 

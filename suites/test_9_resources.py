@@ -11,7 +11,7 @@ from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.objectives import MEMORY_ALARM
 
-pytestmark = pytest.mark.rmq_requires("majority", "vip", "quorum")
+pytestmark = pytest.mark.rmq_requires("majority", "quorum")
 
 
 @pytest.mark.rmq_profile("nightly")

@@ -67,15 +67,22 @@ class Target:
 
 
 def open_blocking(target: Target, role: str, meter: Meter, handshake: float = HANDSHAKE) -> pika.BlockingConnection:
-    """Make one connection attempt and record it in the meter, even if it raises."""
-    began, target = time.monotonic(), target.next()
-    try:
-        connection = pika.BlockingConnection(target.parameters(role, handshake))
-    except Exception as error:
-        meter.connected(role, began, False, format_error(error), target.peer)
-        raise
-    meter.connected(role, began, True, "", target.peer)
-    return connection
+    """Make one connection attempt and record it in the meter, even if it raises.
+
+    As in client libraries, an attempt on a list of addresses fails only if all of them do.
+    """
+    began, left = time.monotonic(), len(set(target.host.split(",")))
+    while True:
+        one, left = target.next(), left - 1
+        try:
+            connection = pika.BlockingConnection(one.parameters(role, handshake))
+        except Exception as error:
+            if left:
+                continue
+            meter.connected(role, began, False, format_error(error), one.peer)
+            raise
+        meter.connected(role, began, True, "", one.peer)
+        return connection
 
 
 def close_quietly(connection: pika.BlockingConnection) -> None:

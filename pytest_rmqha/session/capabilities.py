@@ -1,7 +1,7 @@
 """The capabilities for ``rmq_requires``. Each is a function that returns why the stack lacks it, or "".
 
-``reference``, ``vip_amqp``, ``vip_management`` and ``upgrade`` also depend on options or configuration files, which
-``selection`` checks.
+``reference``, ``proxy_amqp``, ``vip_amqp``, ``vip_management`` and ``upgrade`` also depend on options or configuration
+files, which ``selection`` checks. A balancer is a proxy that runs HAProxy.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.expectations.line import KHEPRI, MNESIA, SERIES, Line, format_series
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.topology import HAPROXY, Topology
 
 Lack = Callable[[Topology, str], str]
 SeriesCheck = Callable[[Topology, Line], str]
@@ -35,7 +35,7 @@ def _require_mirrors(_topology: Topology, series: Line) -> str:
 
 def _count(topology: Topology, noun: str) -> int:
     if noun == "balancer":
-        return len(topology.balancers)
+        return sum(balancer.program == HAPROXY for balancer in topology.balancers)
     return sum(noun in ("broker", f"{broker.node_type} node") for broker in topology.brokers)
 
 
@@ -54,6 +54,21 @@ def _require(number: int, noun: str, *, exactly: bool = False, why: str = "") ->
 
 def _require_vip(topology: Topology, _series: str) -> str:
     return "" if topology.vip else f"requires a VIP ({topology.name} has none)"
+
+
+def _require_proxy(topology: Topology, _series: str) -> str:
+    return "" if topology.balancers else f"requires a proxy ({topology.name} has none)"
+
+
+def _require_haproxy(topology: Topology, _series: str) -> str:
+    if not topology.balancers or _count(topology, "balancer"):
+        return _require_proxy(topology, _series)
+    return f"requires HAProxy ({topology.name} has {topology.balancers[0].program}, whose state is not read)"
+
+
+def _require_no_vip_pair(topology: Topology, _series: str) -> str:
+    has_pair = topology.vip and _count(topology, "balancer") > 1
+    return "two balancers share a VIP, so G7 tests their failover instead" if has_pair else ""
 
 
 def _require_ram(topology: Topology, series: Line) -> str:
@@ -113,6 +128,9 @@ CAPABILITIES: Mapping[str, Lack] = {
     "balancers": _require(1, "balancer"),
     "two_balancers": _require(2, "balancer"),
     "vip": _require_vip,
+    "haproxy": _require_haproxy,
+    "proxy_amqp": _require_proxy,
+    "no_vip_pair": _require_no_vip_pair,
     "all_disc": _require_all_disc,
     "two_discs": _require(2, "disc node"),
     "one_disc": _require(1, "disc node", exactly=True),

@@ -23,7 +23,6 @@ from pytest_rmqha.runs.settings import PROFILES, Settings
 from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, explain_missing
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS, Marks, read
-from pytest_rmqha.topology import Services
 
 RERUN_OPTIONS = ("reruns", "retries", "force_flaky")
 PARALLEL = str(
@@ -91,7 +90,7 @@ def explain_deselection(
         return Reason("demonstrations run only on the reference stack", "demonstration")
     if "reference" in marks.requires and not settings.is_reference:
         return "requires the reference configuration (its logging or recovery settings)"
-    if files.topology.vip and (reason := _check_vip_services(marks, files.services)):
+    if files.topology.balancers and (reason := _check_proxied_services(marks, files)):
         return reason
     if marks.variant and not settings.is_reference:
         return f"variant {marks.variant} applies only to the reference configuration"
@@ -104,13 +103,15 @@ def explain_deselection(
     return explain_missing(marks.requires, files.topology, settings.line, more)
 
 
-def _check_vip_services(marks: Marks, services: Services) -> str:
-    endpoints = {
-        "vip_amqp": ("AMQP", services.amqp_at_vip),
-        "vip_management": ("the management API", services.management_at_vip),
-    }
-    missing = [name for needed, (name, endpoint) in endpoints.items() if needed in marks.requires and endpoint is None]
-    return f"requires {' and '.join(missing)} behind the VIP, which no haproxy.cfg provides" if missing else ""
+def _check_proxied_services(marks: Marks, files: Configuration) -> str:
+    services, has_vip = files.services, bool(files.topology.vip)
+    endpoints = {"proxy_amqp": ("AMQP", services.amqp_at_vip)}
+    if has_vip:
+        endpoints["vip_amqp"] = ("AMQP", services.amqp_at_vip)
+        endpoints["vip_management"] = ("the management API", services.management_at_vip)
+    missing = {name for needed, (name, endpoint) in endpoints.items() if needed in marks.requires and endpoint is None}
+    names, entry = " and ".join(sorted(missing)), "the VIP" if has_vip else "the proxy"
+    return f"requires {names} behind {entry}, which no haproxy.cfg provides" if missing else ""
 
 
 def refine_reason(

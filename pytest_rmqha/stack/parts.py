@@ -206,6 +206,12 @@ class Parts:
             endpoint, amqp = services.management, services.amqp
         return Management(address, ADMIN, self.secrets.admin, way=endpoint, amqp=amqp)
 
+    def entry_api(self) -> Management:
+        """Return a management API client for the entry point's first address, which a broker may share."""
+        address, services = self.topology.entry_addresses[0], self.services
+        endpoint = services.management_at_vip or services.management
+        return Management(address, ADMIN, self.secrets.admin, way=endpoint, amqp=services.front)
+
     def filter_on(self, service: str) -> PacketFilter:
         return PacketFilter(self.engine, service, self.images["balancer"])
 

@@ -265,7 +265,7 @@ class FakeStack:
 
     def __init__(self, world: World, wire: FakeClient | None = None) -> None:
         self.cluster = world.cluster
-        self.balancers = world.balancers
+        self.balancers = self.entry_proxies = world.balancers
         self.vip: Vip | None = world.vip
         self.other_vips: tuple[Vip, ...] = ()
         self.links: Links | None = world.links
@@ -286,6 +286,9 @@ class FakeStack:
         """Measure -> the place that governs it."""
 
     def api_at(self, address: str) -> FakeApi:
+        return self.api
+
+    def entry_api(self) -> FakeApi:
         return self.api
 
     def filter_on(self, service: str) -> FakeFilter:

@@ -1,4 +1,4 @@
-"""Derives from the HAProxy and broker files which services clients reach through the VIP, and how."""
+"""Derives from the HAProxy and broker files which services clients reach through the VIP or proxy, and how."""
 
 from __future__ import annotations
 
@@ -31,10 +31,12 @@ def find_services(
     vip: str | None,
     environments: Mapping[str, Mapping[str, str]] | None = None,
     other_vips: Collection[str] = (),
+    entry_port: int | None = None,
 ) -> Services:
-    """Return the endpoints of the brokers and of the VIP. Raise UserInputError if the test clients cannot use them.
+    """Return the endpoints of the brokers and of the entry point. Raise UserInputError if test clients cannot use them.
 
     ``environments`` holds each member's variables. ``other_vips`` are further VIPs, which the test clients do not use.
+    ``balancers`` holds only those that run HAProxy. An opaque proxy passes AMQP through at ``entry_port``.
     """
     known = environments or {}
     reject_loopback_only([(files, known.get(name, {})) for name, files in brokers.items()])
@@ -42,7 +44,8 @@ def find_services(
     amqp = _choose_most_common([one.amqp for one in each])
     management = _choose_most_common([one.management for one in each])
     if not balancers:
-        return Services(amqp[0], management[0], None, None)
+        behind = next((way for way in amqp if way.port == entry_port), amqp[0])
+        return Services(amqp[0], management[0], ServiceEndpoint(entry_port, behind.tls) if entry_port else None, None)
     bound = [list(read_binds(files, known.get(name, {}))) for name, files in balancers.items()]
     aside = [one for binds in bound for one in binds if one.host in other_vips]
     amqp_at_vip = _choose_vip_endpoint(bound, amqp, DEFAULT_AMQP_PORTS, vip or "", aside)
@@ -55,22 +58,22 @@ def find_services(
         remedy = f"give each balancer the label rmqha.vip: {other.host} in the Compose file (--rmq-topology)"
         raise UserInputError(f"AMQP in {other.file.where(other.line)}", got, expected, remedy)
     if amqp_at_vip is None and management_at_vip is None:
-        amqp_at_vip = AMQP  # a VIP that leads to no broker is a mistake that the scenarios must expose
+        amqp_at_vip = AMQP  # an entry point that leads to no broker is a mistake that the scenarios must expose
     taken = {way.port for way in (amqp_at_vip, management_at_vip) if way}
     left = [one for binds in bound for one in binds if one.is_open and (one in aside or one.port not in taken)]
     others = tuple(dict.fromkeys(one.shown(with_host=one in aside) for one in left))
     return Services(amqp[0], management[0], amqp_at_vip, management_at_vip, others)
 
 
-def format_header_lines(services: Services) -> list[str]:
-    """Return header lines for non-default and untested endpoints."""
+def format_header_lines(services: Services, entry: str = "the VIP") -> list[str]:
+    """Return header lines for non-default and untested endpoints. ``entry`` names the entry point."""
     behind = (("AMQP", services.amqp_at_vip, AMQP), ("the management API", services.management_at_vip, MANAGEMENT))
     others = [f"{name} on {way}" for name, way, default in behind if way is not None and way != default]
-    found = [f"at the VIP: {', '.join(others)}"] if others else []
+    found = [f"at {entry}: {', '.join(others)}"] if others else []
     if services.amqp_at_vip is None:
-        found.append("AMQP is not behind the VIP: the test clients try each broker in turn")
+        found.append(f"AMQP is not behind {entry}: the test clients try each broker in turn")
     if services.others:
-        found.append(f"behind the VIP but not tested: {format_list(services.others, MAX_SHOWN)}")
+        found.append(f"behind {entry} but not tested: {format_list(services.others, MAX_SHOWN)}")
     return found
 
 
@@ -130,7 +133,7 @@ def _choose_vip_endpoint(
     vip: str,
     aside: Sequence[Bind],
 ) -> ServiceEndpoint | None:
-    """Return the endpoint at the VIP, preferring one that all balancers have, without TLS and on the default port.
+    """Return the entry point's endpoint, preferring one that all balancers have, without TLS and on the default port.
 
     If a bind cannot be parsed, the default port is assumed. ``aside`` holds the binds on other VIPs. Any other address
     that misses the VIP is a mistake for the scenarios to find.
@@ -147,17 +150,17 @@ def _choose_vip_endpoint(
 
     def rank(way: ServiceEndpoint) -> tuple[bool, ...]:
         bind = places[way]
-        misses_vip = bind.host not in (*WILDCARD_HOSTS, vip)
-        return bind.expects_proxy, bind.requires_certificate, misses_vip, way.tls, way.port not in default
+        is_unreachable = bind.host not in (*WILDCARD_HOSTS, vip) if vip else bind.host.startswith(LOOPBACK)
+        return bind.expects_proxy, bind.requires_certificate, is_unreachable, way.tls, way.port not in default
 
     best = min(everywhere, key=rank)
-    _reject_unusable_bind(places[best])
+    _reject_unusable_bind(places[best], "the VIP" if vip else "the proxy")
     return best
 
 
-def _reject_unusable_bind(bound: Bind) -> None:
+def _reject_unusable_bind(bound: Bind, entry: str) -> None:
     """Raise UserInputError if the test clients cannot connect to this bind."""
-    what = f"service behind the VIP in {bound.file.where(bound.line)}"
+    what = f"service behind {entry} in {bound.file.where(bound.line)}"
     if bound.expects_proxy:
         got = "accept-proxy, which requires the PROXY protocol from every client"
         expected = "a bind that accepts clients directly, because a run has no proxy in front of the balancers"

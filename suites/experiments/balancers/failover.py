@@ -1,4 +1,4 @@
-"""Faults on the balancer that holds the VIP, and a frozen broker behind both balancers."""
+"""Faults on the balancer that holds the VIP, and a frozen broker behind the balancers."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from experiments.balancers.split_brain import TwoHolders, two_balancers_hold_the_vip
 from experiments.partitions.isolated_backend import move_metadata_leader_from
+from experiments.probes.entry_point import find_serving_balancers
 from experiments.probes.polling import poll_until
 from experiments.workloads.placement import load_led_by, place_publishers
 from experiments.workloads.short_heartbeats import short_heartbeat_load
@@ -61,7 +62,7 @@ class FrozenBroker:
     clients_on_victim: tuple[str, ...]
     moved: tuple[str, ...]  # clients that had reconnected MOVED_WITHIN after it was marked DOWN
     drained: tuple[str, ...]  # AMQP servers of other brokers that were marked DOWN meanwhile
-    holder: str = ""
+    serving: tuple[str, ...] = ()  # the balancers that clients reached
 
 
 @experiment(seconds=14)
@@ -100,7 +101,7 @@ def a_broker_is_frozen(stage: Stage) -> FrozenBroker:
     }
 
     with workload.running():
-        holder = stage.vip.holder().service
+        serving = tuple(map(str, find_serving_balancers(stage)))
         on_victim = place_publishers(victim, "ha.load", workload, stage.cluster, patience=CONFIRM_TIMEOUT)
         with stage.chaos.inject(_freeze_broker(stage, victim)):
             frozen_at = next(e.at for e in stage.events if e.kind == "fault.injected")
@@ -109,7 +110,7 @@ def a_broker_is_frozen(stage: Stage) -> FrozenBroker:
             moved = _await_reconnected(stage, on_victim, frozen_at)
             downs = {e.subject for e in stage.events if e.kind == "backend" and e.data.get("state") == "DOWN"}
     return FrozenBroker(
-        workload.history, str(victim), down, elsewhere, on_victim, moved, tuple(sorted(downs & others)), holder
+        workload.history, str(victim), down, elsewhere, on_victim, moved, tuple(sorted(downs & others)), serving
     )
 
 

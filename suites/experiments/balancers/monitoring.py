@@ -1,16 +1,17 @@
 """Monitoring interfaces while a broker is killed and restarted, and then HAProxy is killed on the VIP holder.
 
 Each step checks the management API behind the VIP (V19), the statistics pages (V20), the keepalived notify log (V21),
-the HAProxy log (V23) and the distribution of connections (V18).
+the HAProxy log (V23) and the distribution of connections (V18). Without two balancers that share a VIP, only the
+broker is killed, and only V18 and V20 apply.
 """
 
 from __future__ import annotations
 
+import math
 import re
-import socket
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 
 from experiments.balancers.balancer_logs import (
     NOTIFY_LOG,
@@ -28,7 +29,7 @@ from experiments.probes.backup_servers import backup_brokers
 from experiments.probes.logins import Login, probe_login
 from experiments.probes.polling import poll_until
 from experiments.workloads.placement import load_led_by
-from pytest_rmqha import clock
+from pytest_rmqha import clock, dialling
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.config.loading.origin import SECONDS
@@ -69,26 +70,25 @@ class MonitoringResult:
     victim: str
     victims_node: str
     cluster_names: frozenset[str]
-    old_holder: str
-    new_holder: str
     snapshots: dict[str, Snapshot]
     shares: dict[str, dict[str, int]]  # step -> node name -> new connections that it received
     lasting: dict[str, int]  # node name -> connections from before the kill, counted after the restart
-    notified: dict[str, tuple[Notice, ...]]
-    taken_at: float  # when the new holder was first seen with the VIP, in monotonic seconds
-    transitions_seen: Transitions
-    transitions_logged: Transitions
-    sessions: dict[str, SessionLogCheck]  # by balancer
     ramp_is_longer: str = ""  # why the distribution after the restart was measured too early to judge
     waiting: str = ""
+    old_holder: str = ""  # this and the following fields require a VIP failover
+    new_holder: str = ""
+    notified: dict[str, tuple[Notice, ...]] = field(default_factory=dict)
+    taken_at: float = math.inf  # when the new holder was first seen with the VIP, in monotonic seconds
+    transitions_seen: Transitions = field(default_factory=dict)
+    transitions_logged: Transitions = field(default_factory=dict)
+    sessions: dict[str, SessionLogCheck] = field(default_factory=dict)  # by balancer
 
 
 @experiment(seconds=25, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.CONNECTIONS_SPREAD, Symptom.MARKED_DOWN])
 def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> MonitoringResult:
     keeper, victim, *_ = stage.cluster.nodes
     workload = load_led_by(stage, keeper)
-    holder = stage.vip.holder()
-    other = stage.vip.other(holder)
+    holder = stage.vip.holder() if _has_vip_pair(stage) else None
     ramp = slowstart(
         line for b in stage.balancers for file in stage.stack.config_files[b.service] for line in file.lines
     )
@@ -113,40 +113,57 @@ def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> Moni
         shares[BACK] = _open_connections(stage, workload, BACK)
         lasting = _count_connections(stage, BEFORE)
         undisturbed = clock.now()
-        with stage.chaos.inject(haproxy_killed(holder, stage.vip)):
-            injected = max((e for e in stage.events if e.kind == "fault.injected"), key=lambda e: e.at)
-            injected_at, killed = injected.at, injected.at + float(str(injected.data["took"]))
-            snapshots[MOVED] = _snapshot(stage, snapshots, (other,), injected_at)
-            stage.vip.await_holder(other, within=seconds(15))
-            workload.await_progress(within=seconds(15))
-        snapshots[AFTER] = _snapshot(stage, snapshots, stage.balancers, clock.now())
-        workload.await_progress(within=seconds(15))
-    taken = takeover_time(stage, other, injected_at)
-    quiet = tuple(e for e in stage.events if e.at < undisturbed)
-    history, address = workload.history, f"{stage.vip.address}:{stage.services.front.port}"
-    return MonitoringResult(
-        history,
+        if holder:
+            _kill_haproxy(stage, workload, holder, snapshots)
+    seen = MonitoringResult(
+        workload.history,
         str(victim),
         victim.name,
         frozenset(str(node.api.get("cluster-name")["name"]) for node in stage.cluster.nodes),
-        str(holder),
-        str(other),
         snapshots,
         shares,
         lasting,
-        {str(b): _read_notify_log(b, stage.started) for b in stage.balancers},
-        taken,
-        {str(b): observed_transitions(b, quiet) for b in stage.balancers},
-        {str(b): logged_transitions(b, stage.started) for b in stage.balancers},
-        {
-            str(holder): check_session_log(holder, sessions_ended_before(history, address, undisturbed), stage.started),
-            str(other): check_session_log(
-                other, [c for c in sessions_through(history, address) if c.at > killed], stage.started
-            ),
-        },
         f"slowstart takes {ramp:g} s, but the scenario waits at most {LONGEST_RAMP:g} s" if ramp > LONGEST_RAMP else "",
         waiting,
     )
+    return _add_failover(stage, seen, holder, undisturbed) if holder else seen
+
+
+def _kill_haproxy(stage: Stage, workload: Workload, holder: Balancer, snapshots: dict[str, Snapshot]) -> None:
+    other = stage.vip.other(holder)
+    with stage.chaos.inject(haproxy_killed(holder, stage.vip)):
+        snapshots[MOVED] = _snapshot(stage, snapshots, (other,), _injected_at(stage))
+        stage.vip.await_holder(other, within=seconds(15))
+        workload.await_progress(within=seconds(15))
+    snapshots[AFTER] = _snapshot(stage, snapshots, stage.balancers, clock.now())
+    workload.await_progress(within=seconds(15))
+
+
+def _add_failover(stage: Stage, seen: MonitoringResult, holder: Balancer, undisturbed: float) -> MonitoringResult:
+    """Add the balancers' logs. HAProxy was killed on ``holder`` after the time ``undisturbed``."""
+    other, address = stage.vip.other(holder), f"{stage.vip.address}:{stage.services.front.port}"
+    injected = max((e for e in stage.events if e.kind == "fault.injected"), key=lambda e: e.at)
+    killed = injected.at + float(str(injected.data["took"]))
+    quiet = tuple(e for e in stage.events if e.at < undisturbed)
+    earlier = sessions_ended_before(seen.history, address, undisturbed)
+    later = [session for session in sessions_through(seen.history, address) if session.at > killed]
+    return replace(
+        seen,
+        old_holder=str(holder),
+        new_holder=str(other),
+        notified={str(b): _read_notify_log(b, stage.started) for b in stage.balancers},
+        taken_at=takeover_time(stage, other, injected.at),
+        transitions_seen={str(b): observed_transitions(b, quiet) for b in stage.balancers},
+        transitions_logged={str(b): logged_transitions(b, stage.started) for b in stage.balancers},
+        sessions={
+            str(holder): check_session_log(holder, earlier, stage.started),
+            str(other): check_session_log(other, later, stage.started),
+        },
+    )
+
+
+def _has_vip_pair(stage: Stage) -> bool:
+    return stage.stack.vip is not None and len(stage.balancers) > 1
 
 
 def slowstart(lines: Iterable[str]) -> float:
@@ -166,6 +183,8 @@ def _snapshot(stage: Stage, before: dict[str, Snapshot], balancers: Sequence[Bal
 
     If the login failed before the first fault it is not retried, because that would delay the other scenarios.
     """
+    if not _has_vip_pair(stage):
+        return Snapshot(Login(math.inf, why="no VIP can fail over"), *_await_pages(stage, balancers))
     if BEFORE in before and not before[BEFORE].login.worked:
         return Snapshot(before[BEFORE].login, *_await_pages(stage, balancers))
     return Snapshot(probe_login(stage, since), *_await_pages(stage, balancers))
@@ -191,16 +210,12 @@ def expected_page(serving: dict[str, bool]) -> dict[str, frozenset[str]]:
 
 def _serves(node: Node) -> bool:
     """Return whether both the AMQP and the management port accept connections."""
-    for port in (node.services.amqp.port, node.services.management.port):
-        try:
-            socket.create_connection((node.address, port), timeout=0.5).close()
-        except OSError:
-            return False
-    return True
+    ports = (node.services.amqp.port, node.services.management.port)
+    return all(dialling.probe(node.address, port, 0.5) == "open" for port in ports)
 
 
 def _open_connections(stage: Stage, workload: Workload, when: str) -> dict[str, int]:
-    """Open ``NEW_CONNECTIONS`` connections through the VIP in sequence. Return how many each node received."""
+    """Open ``NEW_CONNECTIONS`` connections through the entry point in sequence. Return how many each node received."""
     for number in range(NEW_CONNECTIONS):
         workload.idle(f"{when}.{number}")
     return await_match(

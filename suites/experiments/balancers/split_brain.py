@@ -95,7 +95,8 @@ def _heal_interval(stage: Stage) -> tuple[float, float]:
 
 def _arp_cache_points_to(stage: Stage, holder: Balancer) -> bool:
     """Return whether the load client's ARP cache maps the VIP to the holder's MAC address."""
-    mac = holder.containers.must(holder.service, "cat", "/sys/class/net/eth0/address").strip()
+    interface = next(host.interface for host in stage.stack.topology.hosts if host.address == holder.address)
+    mac = holder.containers.must(holder.service, "cat", f"/sys/class/net/{interface}/address").strip()
 
     def cached() -> str:
         return holder.containers.exec("rmqha-client", "ip", "neigh", "show", stage.vip.address).out

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from experiments.probes.backup_servers import backup_brokers, describe_unready
+from experiments.probes.entry_point import find_serving_balancers
 from experiments.probes.polling import poll_until
 from experiments.workloads.user_queues import is_judged, user_queues
 from pytest_rmqha.checkers.notes import Note, format_count
@@ -67,8 +68,8 @@ class HealthyStack:
 
     queues: tuple[Queue, ...]
     nodes: tuple[str, ...]
-    served: int  # connections opened through the VIP, out of CONNECTIONS
-    direct: bool  # whether any connection succeeded, through the VIP or directly
+    served: int  # connections opened through the entry point, out of CONNECTIONS
+    direct: bool  # whether any connection succeeded, through the entry point or directly
     by_broker: Mapping[str, int]
     open_endpoints: tuple[str, ...]  # one message per endpoint that needs no valid login
     endpoints_answered: int  # endpoints that answered
@@ -122,12 +123,12 @@ def nobody_does_any_harm(stage: Stage) -> HealthyStack:
         tuple(node.name for node in waiting),
         describe_unready(stage, waiting),
         found.notes,
-        tuple(map(str, stage.vip.holders())),
+        tuple(map(str, find_serving_balancers(stage))),
     )
 
 
 def _connect_idle_clients(wire: Any, roles: Mapping[str, str | None]) -> int:
-    """Connect an idle client per role to its host (None: the VIP). Return how many connected in time."""
+    """Connect an idle client per role to its host (None: the entry point). Return how many connected in time."""
     for role, host in roles.items():
         wire.ask("idle", role=role, **({"host": host} if host else {}))
 
@@ -160,21 +161,31 @@ def _read_listeners(stage: Stage) -> ListeningPorts:
 
 
 def _probe_endpoints(stage: Stage) -> tuple[tuple[str, ...], int, str]:
-    containers, vip = stage.cluster.nodes[0].containers, stage.vip.address
-    requests = [*_statistics_urls(stage, vip)]
-    if (management := stage.services.management_at_vip) is not None:
-        requests += [(f"{management.url(vip)}/api/whoami", "guest:guest"), (f"{management.url(vip)}/api/overview", "")]
+    """Probe every address of the entry point. Return the findings, the number of answers, and whether guest got in."""
+    containers, endpoint = stage.cluster.nodes[0].containers, stage.services.front
+    requests = [request for address in stage.entry_addresses for request in _list_requests(stage, address)]
     timeout = 20 + 2.0 * len(requests)  # enough even if every request times out
     output = containers.must("rmqha-client", "python3", "-c", PROBE_HTTP, json.dumps(requests), within=timeout)
     answers = [json.loads(line) for line in output.splitlines()]
     found = [_describe_open_endpoint(*answer) for answer in answers]
-    endpoint = stage.services.front
-    place = {"host": stage.stack.front, "port": endpoint.port, "tls": endpoint.tls}
-    guest = containers.must("rmqha-client", "python3", "-c", GUEST_BY_AMQP, json.dumps(place)).partition(" ")[0].strip()
-    if guest == "in":
-        found.append(f"guest can log in with the default password at {place['host']}:{endpoint.port}")
-    answered = sum(code > 0 for _, _, code, _ in answers) + (guest != "unknown")
+    logins = []
+    for host in stage.stack.front.split(","):
+        place = json.dumps({"host": host, "port": endpoint.port, "tls": endpoint.tls})
+        logins.append(containers.must("rmqha-client", "python3", "-c", GUEST_BY_AMQP, place).partition(" ")[0].strip())
+        if logins[-1] == "in":
+            found.append(f"guest can log in with the default password at {host}:{endpoint.port}")
+    answered = sum(code > 0 for _, _, code, _ in answers) + sum(login in ("in", "out") for login in logins)
+    guest = "in" if "in" in logins else "out" if set(logins) == {"out"} else "unknown"
     return tuple(dict.fromkeys(message for message in found if message)), answered, guest
+
+
+def _list_requests(stage: Stage, address: str) -> list[tuple[str, str]]:
+    """Return (URL, login) for one address. An opaque proxy may forward the brokers' management port, so that is tried."""
+    requests = [*_statistics_urls(stage, address)]
+    if management := stage.services.management_at_vip if stage.balancers else stage.services.management:
+        url = management.url(address)
+        requests += [(f"{url}/api/whoami", "guest:guest"), (f"{url}/api/overview", "")]
+    return requests
 
 
 def _describe_open_endpoint(url: str, user: str, code: int, is_statistics: bool) -> str:
@@ -185,11 +196,13 @@ def _describe_open_endpoint(url: str, user: str, code: int, is_statistics: bool)
     return ""
 
 
-def _statistics_urls(stage: Stage, vip: str) -> Iterable[tuple[str, str]]:
+def _statistics_urls(stage: Stage, address: str) -> Iterable[tuple[str, str]]:
     """Return the URLs to probe: each non-AMQP HAProxy port, over HTTP and HTTPS, with configured and common paths."""
     files = [file for member in stage.stack.config_files.values() for file in member]
     known = [split_words(line) for file in join_haproxy_configs(files) for line in file.lines]
     ports = _read_listeners(stage).ports - {stage.services.front.port}
     paths = dict.fromkeys((*(words[2] for words in known if words[:2] == ["stats", "uri"] and words[2:]), *STATS_PATHS))
     schemes = ("http", "https")  # the certificate is not verified
-    return [(f"{scheme}://{vip}:{port}{path}", "") for port in sorted(ports) for scheme in schemes for path in paths]
+    return [
+        (f"{scheme}://{address}:{port}{path}", "") for port in sorted(ports) for scheme in schemes for path in paths
+    ]

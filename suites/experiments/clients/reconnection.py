@@ -1,8 +1,9 @@
-"""Client reconnection after a broker is killed: through a broker list, a DNS name with a short TTL, and the VIP.
+"""Client reconnection after a broker is killed: through a broker list, a DNS name with a short TTL, and the entry point.
 
 Both names are entries in the load client's /etc/hosts. The list has every broker's address, the victim's first. The
 single name is repointed when the balancers mark the victim DOWN, as a monitor with the same checks would do, or after 8
-s at the latest: V11 judges slow balancers, and their delay must not be attributed to the clients.
+s at the latest: V11 judges slow balancers, and their delay must not be attributed to the clients. Without HAProxy, it is repointed
+once a surviving broker has noticed the kill.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from pytest_rmqha.workload.workload import Workload
 
 CLIENT = "rmqha-client"
 LIST, NAME = "brokers.rmqha", "broker.rmqha"
-BY_LIST, BY_NAME, BY_VIP = "by a list of brokers", "by a DNS name with a short TTL", "by the VIP"
+BY_LIST, BY_NAME, BY_ENTRY_POINT = "by a list of brokers", "by a DNS name with a short TTL", "by the entry point"
 MAX_CONSUMERS = 12
 MONITOR = seconds(8)
 QUEUE = "ha.consumed"
@@ -97,10 +98,10 @@ def _start_publishers(workload: Workload, cluster: Cluster, victim: Node) -> dic
         workload.publish("ha.load", stream=stream, host=host, rate=20, window=100)
     for stream in ("by.list", "by.name"):
         _await_connected(cluster, stream)
-    through_the_vip = place_publishers(victim, "ha.load", workload, cluster)
-    if not through_the_vip:
-        raise NoVerdict(f"none of 20 connections through the VIP was routed to {victim}")
-    return {BY_LIST: "by.list", BY_NAME: "by.name", BY_VIP: through_the_vip[0]}
+    placed = place_publishers(victim, "ha.load", workload, cluster)
+    if not placed:
+        raise NoVerdict(f"none of 20 connections through the entry point was routed to {victim}")
+    return {BY_LIST: "by.list", BY_NAME: "by.name", BY_ENTRY_POINT: placed[0]}
 
 
 def _await_connected(cluster: Cluster, client: str) -> str:

@@ -11,8 +11,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from urllib.parse import quote
 
-from pytest_rmqha import clock
-from pytest_rmqha.checkers.vip import interruptions, stretches
+from experiments.probes.entry_point import count_vip_moves, find_holder
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.experiment import experiment
@@ -42,7 +41,7 @@ class Migration:
     after: Replicas  # of the new queue
     left: int  # messages in the old queue when the shovel was removed
     remains: tuple[str, ...]  # what the brokers still list of the deleted queue and policy
-    holders: tuple[str, str]  # of the VIP, at the start and at the end
+    holders: tuple[str, str]  # of the VIP, at the start and at the end; empty without a VIP
     vip_moves: int
 
 
@@ -52,7 +51,7 @@ def a_mirrored_queue_is_moved_to_a_quorum_queue(stage: Stage) -> Migration:
     home, other, *_ = cluster.nodes
     stage.mirrored(OLD, home=home)
     workload = stage.workload(stage.quorum("quorum.load", home=other))
-    before, holder = cluster.replicas(OLD), str(stage.vip.holder())
+    before, holder = cluster.replicas(OLD), find_holder(stage)
 
     with workload.running(), _shovel_plugin_enabled(cluster) as switched_on:
         workload.publish(OLD, rate=RATE)
@@ -74,9 +73,9 @@ def a_mirrored_queue_is_moved_to_a_quorum_queue(stage: Stage) -> Migration:
         workload.await_progress(
             within=seconds(15), streams=[workload.stream_of(NEW), *map(workload.stream_of, workload.queues)]
         )
-    held = stretches(stage.timeline.events, stage.vip.address, (stage.started, clock.now()))
-    holders = (holder, str(stage.vip.holder()))
-    return Migration(workload.history, switched_on, before, after, left, remains, holders, interruptions(held))
+    moves = count_vip_moves(stage)
+    holders = (holder, find_holder(stage))
+    return Migration(workload.history, switched_on, before, after, left, remains, holders, moves)
 
 
 @contextlib.contextmanager

@@ -9,10 +9,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from experiments.probes.effective_policies import EFFECTIVE_POLICY
+from experiments.probes.entry_point import count_vip_moves, find_holder
 from experiments.workloads.user_queues import with_policies
-from pytest_rmqha import clock
 from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.checkers.vip import interruptions, stretches
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.experiment import experiment
@@ -34,7 +33,7 @@ class UpgradeResult:
     versions: dict[str, tuple[str, str]]  # broker -> the version that it reported before and after
     target: str  # the target release series
     parked: int  # messages left in an unreplicated queue after the upgrade
-    holders: tuple[str, str]  # of the VIP, at the start and at the end
+    holders: tuple[str, str]  # of the VIP, at the start and at the end; empty without a VIP
     vip_moves: int
 
 
@@ -50,7 +49,7 @@ def every_broker_is_upgraded_in_turn(stage: Stage) -> UpgradeResult:
     workload = stage.workload(*queues)
     workload.prepare()
     workload.publish_some(PARKED, MESSAGES, stream=PARKED)
-    before, holder = {str(node): node.version for node in cluster.nodes}, str(stage.vip.holder())
+    before, holder = {str(node): node.version for node in cluster.nodes}, find_holder(stage)
 
     with workload.running():
         enable_feature_flags(home)
@@ -65,10 +64,10 @@ def every_broker_is_upgraded_in_turn(stage: Stage) -> UpgradeResult:
         parked = cluster.settled_messages(PARKED, home)
         workload.consume(PARKED)
 
-    held = stretches(stage.timeline.events, stage.vip.address, (stage.started, clock.now()))
+    moves = count_vip_moves(stage)
     versions = {name: (version, after[name]) for name, version in before.items()}
-    holders = (holder, str(stage.vip.holder()))
-    return UpgradeResult(workload.history, versions, target.name, parked, holders, interruptions(held))
+    holders = (holder, find_holder(stage))
+    return UpgradeResult(workload.history, versions, target.name, parked, holders, moves)
 
 
 def refuse_mirrors(stage: Stage) -> None:

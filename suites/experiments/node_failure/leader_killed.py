@@ -51,7 +51,7 @@ class LeaderKilled:
     two_replicas_before: frozenset[str]
     two_replicas_during: frozenset[str]
     two_in_sync_during: frozenset[str]
-    backend_down_after: dict[str, float]
+    backend_down_after: dict[str, float]  # empty without HAProxy
     others_stayed_up: bool
     clients_elsewhere: int
     broken_elsewhere: tuple[str, ...]
@@ -207,7 +207,7 @@ def await_marked_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> di
 
     return poll_until(
         ask,
-        lambda seen: max(seen.values()) < math.inf,
+        lambda seen: math.inf not in seen.values(),
         what="the killed broker to be marked DOWN on every balancer",
         within=with_grace(DOWN_WITHIN),
     )

@@ -30,17 +30,18 @@ class LeaderStopped:
 
 @experiment(seconds=18)
 def the_leaders_node_is_stopped(stage: Stage) -> LeaderStopped:
-    return _fail_leader(stage, stopped)
+    return _fail_leader(stage, stopped, stage.cluster.nodes[-1])
 
 
 @experiment(seconds=19)
 def the_leaders_host_is_gone(stage: Stage) -> LeaderStopped:
     """Kill the host, so that peers, balancers and clients time out instead of being refused."""
-    return _fail_leader(stage, host_killed)
+    proxies = [proxy.address for proxy in stage.entry_proxies]
+    *_, victim = (node for node in stage.cluster.nodes if proxies != [node.address])  # G13 kills an only proxy's host
+    return _fail_leader(stage, host_killed, victim)
 
 
-def _fail_leader(stage: Stage, fault: Callable[[Cluster, Node], Fault]) -> LeaderStopped:
-    *_, victim = stage.cluster.nodes
+def _fail_leader(stage: Stage, fault: Callable[[Cluster, Node], Fault], victim: Node) -> LeaderStopped:
     ha, quorum = stage.replicated("ha.load", home=victim), stage.quorum("quorum.load", home=victim)
     in_sync = stage.cluster.replicas(ha).in_sync - {victim.name}
     workload = stage.workload(ha, quorum)

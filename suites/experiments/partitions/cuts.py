@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import math
-import socket
 from dataclasses import dataclass
 
 from experiments.workloads.placement import load_led_by
-from pytest_rmqha import clock
+from pytest_rmqha import clock, dialling
 from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, HarnessError
@@ -199,7 +198,7 @@ def await_pause(stage: Stage, node: Node, within: Budget = PAUSED_WITHIN) -> flo
 
 
 def _await_drained(stage: Stage, node: Node) -> None:
-    """Wait until every balancer that lists the node has marked it DOWN."""
+    """Wait until every HAProxy that lists the node, if any, has marked it DOWN."""
     await_match(
         lambda: [b for b in stage.balancers if b.servers_of(node) and b.sees(node) != {"DOWN"}],
         lambda still: not still,
@@ -210,11 +209,7 @@ def _await_drained(stage: Stage, node: Node) -> None:
 
 
 def _listens(node: Node) -> bool:
-    try:
-        socket.create_connection((node.address, node.services.amqp.port), timeout=1).close()
-    except OSError:
-        return False
-    return True
+    return dialling.probe(node.address, node.services.amqp.port) == "open"
 
 
 def pin_a_publisher(workload: Workload, stream: str, queue: str, node: Node) -> None:

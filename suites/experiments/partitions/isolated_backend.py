@@ -27,6 +27,8 @@ from pytest_rmqha.workload.workload import Counters
 LEADER = "ra_leaderboard:lookup_leader(rabbitmq_metadata)."
 TRANSFER_LEADERSHIP = "ra:transfer_leadership({rabbitmq_metadata, node()}, {rabbitmq_metadata, '%s'})."
 DRAINED_WITHIN = seconds(25)
+HOLD_WITHOUT_HAPROXY = seconds(8)
+"""About as long as HAProxy needs to drain the broker, so that the pinned publisher attempts as many messages."""
 NEWCOMERS = 12
 """Opened in sequence, so round robin routes four to each of three brokers, or at least two to each of five."""
 CONFIRM_TIMEOUT = 120.0
@@ -40,7 +42,9 @@ class IsolatedBackend:
     history: History
     victim: str
     led_the_metadata: bool
-    drained_after: float | None  # seconds until every balancer had the victim DOWN; None on a timeout
+    drained_after: (
+        float | None
+    )  # seconds until every balancer had the victim DOWN; None on a timeout or without HAProxy
     waiting: tuple[str, ...]  # clients that connected after that and had no confirm 5 s later
     held: tuple[str, ...]  # publishers that were on the victim when it was isolated
     others: tuple[str, ...]  # servers of healthy brokers that were marked DOWN
@@ -82,7 +86,7 @@ def _cut_off(stage: Stage, choose: Callable[[Node, Node], Node], *, silently: bo
         before = pinned_counts(workload)  # a silent cut is confirmed only seconds after it begins
         with stage.chaos.inject(isolated(cluster, stage.links, victim, silently=silently)):
             cut = next(e.at for e in stage.events if e.kind == "fault.injected")
-            drained_after = _await_drained(stage, victim, cut)
+            drained_after = _await_drained(stage, victim, cut) if stage.balancers else _hold_cut(cut)
             newcomers = [f"new.{number}" for number in range(NEWCOMERS)]
             for name in newcomers:
                 workload.publish("quorum.load", stream=name, limit=1, rate=0, window=1, patience=CONFIRM_TIMEOUT)
@@ -138,6 +142,11 @@ def _await_drained(stage: Stage, victim: Node, cut: float) -> float | None:
     except BudgetSpent:
         return None
     return clock.now() - cut
+
+
+def _hold_cut(cut: float) -> None:
+    until = cut + HOLD_WITHOUT_HAPROXY.seconds
+    await_match(clock.now, lambda at: at >= until, what="the end of the partition", within=DRAINED_WITHIN)
 
 
 def _is_down(balancer: Balancer, servers: frozenset[str]) -> bool:

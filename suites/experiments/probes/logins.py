@@ -1,4 +1,4 @@
-"""Management logins through the VIP. Several must succeed in a row, because one alone may miss a dead broker."""
+"""Management logins through the entry point. Several must succeed in a row, because one alone may miss a dead broker."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import http.client
 import math
 from dataclasses import dataclass
 
-from pytest_rmqha import clock
+from pytest_rmqha import clock, dialling
 from pytest_rmqha.client.tls import create_unverified_context
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.lease import Stage
@@ -20,7 +20,7 @@ PAGE_WITHIN = seconds(5)
 
 @dataclass(frozen=True)
 class Login:
-    """The result of repeated logins through the VIP."""
+    """The result of repeated logins through the entry point."""
 
     after: float  # seconds until the first of IN_A_ROW consecutive successful logins, or infinity
     names: frozenset[str] = frozenset()  # the cluster names that they returned
@@ -33,9 +33,9 @@ class Login:
 
 
 def probe_login(stage: Stage, since: float) -> Login:
-    """Log in through the VIP, on a new connection each time, until ``IN_A_ROW`` succeed or time runs out.
+    """Log in through the entry point, on a new connection each time, until ``IN_A_ROW`` succeed or time runs out.
 
-    A failure is returned, not raised, because a stack need not expose its management API on the VIP.
+    A failure is returned, not raised, because a stack need not expose its management API there.
     """
     streak: list[tuple[float, str]] = []
     failed: list[str] = []
@@ -53,7 +53,7 @@ def probe_login(stage: Stage, since: float) -> Login:
         await_match(
             ask,
             lambda length: length >= IN_A_ROW,
-            what=f"{IN_A_ROW} logins in a row at the management API through the VIP",
+            what=f"{IN_A_ROW} logins in a row at the management API through the entry point",
             within=LOGIN_WITHIN,
             every=0.1,
         )
@@ -69,9 +69,9 @@ def _await_page(stage: Stage) -> bool:
     endpoint = stage.services.management_at_vip
     try:
         return await_match(
-            lambda: endpoint is not None and is_management_page(stage.vip.address, endpoint),
+            lambda: endpoint is not None and is_management_page(stage.entry_addresses[0], endpoint),
             bool,
-            what="the management UI through the VIP",
+            what="the management UI through the entry point",
             within=PAGE_WITHIN,
             ignore=(OSError, http.client.HTTPException),
         )
@@ -81,12 +81,13 @@ def _await_page(stage: Stage) -> bool:
 
 def is_management_page(address: str, endpoint: ServiceEndpoint) -> bool:
     """Return whether / serves the management UI, which needs no login (3.8 to 4.3). Raise OSError if unreachable."""
+    host, port = dialling.locate(address, endpoint.port, 3)
     if endpoint.tls:
-        connection = http.client.HTTPSConnection(address, endpoint.port, timeout=3, context=create_unverified_context())
+        connection = http.client.HTTPSConnection(host, port, timeout=3, context=create_unverified_context())
     else:
-        connection = http.client.HTTPConnection(address, endpoint.port, timeout=3)
+        connection = http.client.HTTPConnection(host, port, timeout=3)
     try:
-        connection.request("GET", f"{endpoint.prefix}/")
+        connection.request("GET", f"{endpoint.prefix}/", headers={"Host": f"{address}:{endpoint.port}"})
         answer = connection.getresponse()
         return answer.status == 200 and b"rabbitmq" in answer.read(65536).lower()
     finally:

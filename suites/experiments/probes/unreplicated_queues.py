@@ -150,7 +150,7 @@ def is_out_of_reach(answer: str, *, may_be_silent: bool) -> bool:
 
 
 def try_declare(workload: Workload, queue: str, *, durable: bool = True, passive: bool = False) -> str:
-    """Return the response to a declaration through the VIP: "accepted" or the refusal. Retry lost connections."""
+    """Return the response to a declaration through the entry point: "accepted" or the refusal. Retry lost connections."""
 
     def ask() -> str:
         wanted = {"name": queue, "durable": durable, "arguments": {}, "passive": passive}

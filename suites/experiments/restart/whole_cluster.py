@@ -45,7 +45,9 @@ class ClusterRestart:
     alone: SoloStart | None = None  # the broker that was stopped last; None if metadata needs a majority
     peer_wait: PeerWait | None = None
     transient_before: int = 0
-    names: tuple[str, ...] = ()  # the cluster name set at run time, then each node's, then the VIP's ("" if no login)
+    names: tuple[
+        str, ...
+    ] = ()  # the cluster name set at run time, then each node's, then the entry point's ("" if no login)
     configured_names: frozenset[str] = frozenset()  # from the configuration; RabbitMQ reapplies them at boot
     management_at_the_vip: bool = True
     brokers: int = 3  # how many of the names are from brokers

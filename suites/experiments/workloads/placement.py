@@ -19,7 +19,7 @@ def load_led_by(stage: Stage, home: Node, **options: float) -> Workload:
 def place_publishers(
     node: Node, queue: str, workload: Workload, cluster: Cluster, *, patience: float | None = None
 ) -> tuple[str, ...]:
-    """Open publishers through the VIP until some are routed to ``node``. Return those, or () if none is.
+    """Open publishers through the entry point until some are routed to ``node``. Return those, or () if none is.
 
     ``patience`` is their confirm timeout in seconds (None: the client's default). The API lists a connection up to 5 s
     late, so they are opened in batches of one per broker.

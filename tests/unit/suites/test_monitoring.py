@@ -51,9 +51,7 @@ def stage_where(hands: Hands, answers: Callable[[int], str]) -> Any:
         hands.at += 1
         return answers(next(tries))
 
-    return SimpleNamespace(
-        name_through_the_vip=name, vip=SimpleNamespace(address="192.0.2.100"), services=DEFAULT_SERVICES
-    )
+    return SimpleNamespace(name_through_the_vip=name, entry_addresses=("127.0.0.1",), services=DEFAULT_SERVICES)
 
 
 def served(_: int) -> str:

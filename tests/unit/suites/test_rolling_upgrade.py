@@ -65,7 +65,7 @@ def stage_of(world: World, running: str, target: str) -> Any:
         started=1.0,
         timeline=world.timeline,
         vip=world.vip,
-        stack=SimpleNamespace(steady=SteadyState(world.cluster, (), world.vip, None)),
+        stack=SimpleNamespace(vip=world.vip, steady=SteadyState(world.cluster, (), world.vip, None)),
         chaos=SimpleNamespace(inject=inject),
         workload=lambda *_queues, **_options: load,
         quorum=queue,

@@ -37,7 +37,7 @@ Each row is one test. Where a scenario has several tests, the row also gives the
   A *demonstration* applies an unsafe setting or action and must observe its cost; it runs on the reference stack only.
 - **profile**: *gate* tests always run. `--rmq-profile=nightly` adds the *nightly* tests, and `--rmq-profile=weekly` runs all tests.
 - **topology**, **RabbitMQ**: the shipped topologies and release series on which the test runs, each series with its default
-  metadata store. R9 runs only with `--rmq-upgrade-to`.
+  metadata store. R9 runs only with `--rmq-upgrade-to`, and G13 only with a proxy that has no VIP partner.
 
 Time limits are listed in [Options](options.md). To see which tests a run would select, and why the others are deselected, add
 `--rmq-plan` to its command line."""
@@ -77,8 +77,8 @@ def format_rows(scenario: catalogue.Scenario, tests: Sequence[pytest.Item], stac
     for test in tests:
         marks = test.stash[MARKS]
         runs = [settings for settings, files in stacks if not explain_deselection(marks, settings, files, {})]
-        topologies = ", ".join(dict.fromkeys(settings.topology for settings in runs))
-        series = format_series([settings.version for settings in runs])
+        topologies = ", ".join(dict.fromkeys(settings.topology for settings in runs)) or "your own"
+        series = format_series([settings.version for settings in runs]) if runs else "any"
         kind = f"{marks.kind}, reference" if "reference" in marks.requires else marks.kind
         anchor = f'<a id="{scenario.id}"></a>' if test is tests[0] else ""
         title = scenario.title + (f"<br>`{test.name}`" if len(tests) > 1 else "")

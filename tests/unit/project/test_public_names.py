@@ -43,7 +43,7 @@ MARKED = {
 }
 REQUIRED = (
     "majority all_disc balancers five_nodes khepri links mirrors mnesia no_mirrors one_disc quorum ram reference single three_nodes "
-    "two_balancers two_discs two_nodes two_rams vip vip_amqp vip_management"
+    "two_balancers two_discs two_nodes two_rams vip vip_amqp vip_management haproxy proxy_amqp no_vip_pair"
 )
 HOOKS = "capabilities manifest scenario_ended scenarios topology"
 SETTINGS = (

@@ -29,7 +29,7 @@ def stage(*backups: int, other: tuple[int, ...] | None = None) -> Any:
         servers = "".join(f" server rmq{n} rmq{n}:5672 check{' backup' * (n in waiting)}\n" for n in (1, 2, 3))
         files[name] = [file("haproxy.cfg", f"listen amqp\n bind :5672\n{servers}")]
         world.pages[name].servers = {f"amqp/rmq{n}": "UP" for n in (1, 2, 3)}
-    stack = SimpleNamespace(config_files=files)
+    stack = SimpleNamespace(config_files=files, vip=world.vip)
     return SimpleNamespace(cluster=world.cluster, balancers=world.balancers, vip=world.vip, stack=stack, world=world)
 
 
@@ -52,6 +52,14 @@ def test_who_waits_is_what_the_holder_of_the_vip_says(
     assert experiment("probes.backup_servers").sole_active_broker(seen) == next(
         (node for node in seen.cluster.nodes if str(node) == serving), None
     )
+
+
+@pytest.mark.parametrize(("balancers", "waiting"), [(2, ["rmq3"]), (1, ["rmq2", "rmq3"]), (0, [])])
+def test_without_a_vip_a_backup_waits_on_every_haproxy(experiment: Any, balancers: int, waiting: list[str]) -> None:
+    seen = stage(2, 3, other=(3,))
+    seen.stack.vip, seen.balancers = None, seen.balancers[:balancers]
+
+    assert [str(node) for node in experiment("probes.backup_servers").backup_brokers(seen)] == waiting
 
 
 def test_one_that_waits_has_to_be_up_on_both_balancers(experiment: Any) -> None:

@@ -15,6 +15,7 @@ from pytest_rmqha import vip as vips
 from pytest_rmqha import waiting
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.timeline import Event
+from pytest_rmqha.topology import HostSpec
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import Answer, Hands, World
 
@@ -41,6 +42,8 @@ class Split:
     def __init__(self, left: list[str], cached: str, served: bool = True) -> None:
         self.world, self.left, self.cached, self.served = World(), left, cached, served
         self.vip, self.chaos, self.timeline = self.world.vip, self, SimpleNamespace(events=())
+        hosts = [HostSpec(one.hostname, one.address, "ens192") for one in self.world.balancers]
+        self.stack = SimpleNamespace(topology=SimpleNamespace(hosts=hosts))
         self.events = (Event(HEALED, "fault.healed", "split", "", {"took": 2.0}),)
         spans = ((HEALED - 9, HEALED - 1), (HEALED - 3, HEALED + 2), (HEALED + 0.4, HEALED + 49.4))
         self.history = tuple(SimpleNamespace(start=start, end=end) for start, end in spans)
@@ -48,7 +51,7 @@ class Split:
         self.said, self.world.containers.says = self.world.containers.says, self.says
 
     def says(self, service: str, command: tuple[str, ...]) -> Answer:
-        if command[0] == "cat":
+        if command == ("cat", "/sys/class/net/ens192/address"):
             return Answer(out=f"{LINK}\n")
         if command[:2] == ("ip", "neigh"):
             return Answer(out=f"192.0.2.100 dev eth0 lladdr {self.cached} REACHABLE\n")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
 from pytest_rmqha.config.keepalived.parser import find_expanded_paths
@@ -60,7 +61,7 @@ def select_member_files(
             for name in _find_replaced_files(Tree(folder_layers), other_languages):
                 layers = [{key: path for key, path in layer.items() if key != name} for layer in layers]
         layers += folder_layers
-    return _Collector(Tree(layers), role, own, other_languages, environment or {}).files(hostname.partition(".")[0])
+    return Collector(Tree(layers), role, own, other_languages, environment or {}).files(hostname.partition(".")[0])
 
 
 def _split_layers(
@@ -82,7 +83,7 @@ def _find_replaced_files(user_files: Tree, other_languages: Collection[str]) -> 
     return ("advanced.config",) if user_files.at(BROKER_TARGETS["rabbitmq.conf"]) else ()
 
 
-class _Collector:
+class Collector:
     """Collects one member's files."""
 
     def __init__(
@@ -154,7 +155,7 @@ class _Collector:
         for target, path in places.items():
             if target in self.targets or (only_new and path in {file.origin for file in self.found.values()}):
                 continue
-            file = read_file(path, target)
+            file = replace(read_file(path, target), name=PurePosixPath(target).name)
             if self._is_for_other_role(file):
                 continue
             self.found[target if file.name in self.found else file.name] = file

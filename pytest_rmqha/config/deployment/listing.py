@@ -1,0 +1,108 @@
+"""Lists a folder that may hold whole copies of ``/etc``, without reading a file or following a link out of it."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections import defaultdict
+from collections.abc import Collection
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.config.source.config_file import convert_to_utf8
+from pytest_rmqha.errors import UserInputError
+
+MAX_ENTRIES = 100_000
+MAX_LINKS = 10
+MAX_NAMED = 3
+HEAD_BYTES = 200_000
+
+
+@dataclass
+class Listing:
+    """``files`` maps relative paths to real files. ``broken`` holds the links that lead nowhere or out of the folder."""
+
+    folder: Path
+    files: dict[str, Path] = field(default_factory=dict)
+    broken: list[str] = field(default_factory=list)
+
+    def select_below(self, root: str) -> dict[str, Path]:
+        """Return the files below a sub-folder, by their paths relative to it."""
+        prefix = f"{root}/" if root else ""
+        return {name.removeprefix(prefix): path for name, path in self.files.items() if name.startswith(prefix)}
+
+    def summarise_unused(self, used: Collection[Path]) -> tuple[str, ...]:
+        """Return the other files by name, or by folder with a count where there are many."""
+        groups = defaultdict(list)
+        for name in sorted([*(name for name, path in self.files.items() if path not in used), *self.broken]):
+            parts = name.split("/")[:-1]
+            groups["/".join(parts[: parts.index("etc") + 1] if "etc" in parts else parts[:1])].append(name)
+        found: list[str] = []
+        for place, names in groups.items():
+            found += names if len(names) <= MAX_NAMED else [f"{place or '.'}/ ({format_count(len(names), 'file')})"]
+        return tuple(found)
+
+
+def list_folder(folder: Path) -> Listing:
+    """List all files that are not hidden. Raise UserInputError if there are too many."""
+    listing, links, count = Listing(folder), [], 0
+    for place, folders, files in os.walk(folder):
+        folders[:] = sorted(name for name in folders if not name.startswith("."))
+        for path in (Path(place, name) for name in (*folders, *sorted(files)) if not name.startswith(".")):
+            count += 1
+            with contextlib.suppress(OSError):  # a folder may be listable but not searchable
+                if path.is_symlink():
+                    links.append(path)
+                elif path.is_file():
+                    listing.files[path.relative_to(folder).as_posix()] = path
+        if count > MAX_ENTRIES:
+            remedy = "name a folder that holds only the servers' configuration"
+            raise UserInputError(f"deployment {folder}", f"more than {MAX_ENTRIES} files", "fewer", remedy)
+    for link in links:
+        name, real = link.relative_to(folder).as_posix(), _resolve(folder, link)
+        if real is not None and real.is_file():
+            listing.files[name] = real
+        elif real is not None and real.is_dir() and not link.is_relative_to(real):
+            below = listing.select_below(real.relative_to(folder).as_posix())
+            listing.files |= {f"{name}/{key}": path for key, path in below.items() if len(listing.files) < MAX_ENTRIES}
+        else:
+            listing.broken.append(name)
+    return listing
+
+
+def _resolve(folder: Path, link: Path) -> Path | None:
+    """Follow a link step by step, taking absolute targets from the host's folder. Return None if it leaves the folder."""
+    place, rest, hops = link.parent, [link.name], 0
+    while rest:
+        step = rest.pop(0)
+        place = place.parent if step == ".." else place / step
+        if hops > MAX_LINKS or not place.is_relative_to(folder) or not os.path.lexists(place):
+            return None
+        if place.is_symlink():
+            hops += 1
+            target, place = place.readlink(), place.parent
+            if target.is_relative_to(folder):
+                place, target = folder, target.relative_to(folder)
+            elif target.is_absolute():
+                place, target = _find_host_root(folder, place, target)
+            rest[:0] = target.parts
+    return place
+
+
+def _find_host_root(folder: Path, place: Path, target: Path) -> tuple[Path, Path]:
+    """Return the folder that stands for / or /etc, and the target relative to it."""
+    above = [one for one in (place, *place.parents) if one.is_relative_to(folder)]
+    if etc := next((one for one in reversed(above) if one.name == "etc" and one != folder), None):
+        return etc.parent, Path(*target.parts[1:])
+    inside = Path(*target.parts[2:]) if target.is_relative_to("/etc") else Path(*target.parts[1:])
+    return next((one for one in above if os.path.lexists(one / inside)), folder), inside
+
+
+def read_head(path: Path) -> str:
+    """Return the start of a file for recognising it, or nothing if it is unreadable."""
+    try:
+        with path.open("rb") as stream:
+            return convert_to_utf8(stream.read(HEAD_BYTES)).decode(errors="replace")
+    except OSError:
+        return ""

@@ -1,0 +1,124 @@
+"""Imports the files of servers: a folder per host with a copy of ``/etc``, or a flat folder."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from pytest_rmqha.config.deployment.listing import list_folder
+from pytest_rmqha.config.deployment.model import Deployment, Service
+from pytest_rmqha.config.deployment.overrides import Overrides
+from pytest_rmqha.config.deployment.problems import Problems
+from pytest_rmqha.config.deployment.server_files import add_management_plugin, find_export, list_haproxy_folders
+from pytest_rmqha.config.deployment.server_layout import read_layout
+from pytest_rmqha.config.deployment.server_members import Member, Members, find_peers
+from pytest_rmqha.config.deployment.server_network import Network
+from pytest_rmqha.config.deployment.unsupported import explain_missing_brokers, reject_templates
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.topology import AMQP, BY_DISCOVERY, BY_OPERATOR, HAPROXY, BalancerSpec, BrokerSpec, Topology
+
+NGINX_IMAGE = "nginx:stable"
+
+
+def import_servers(folder: Path, overrides: Overrides) -> Deployment:
+    """Derive a deployment from server files. Raise UserInputError with everything that keeps it from being tested."""
+    folder, problems = folder.resolve(), Problems()
+    listing = list_folder(folder)
+    layout = read_layout(listing, [name for name, role in overrides.roles.items() if role == "ignore"], problems)
+    reject_templates(layout)
+    members = Members(layout, overrides, problems)
+    if not members.brokers:
+        problems.add(explain_missing_brokers(layout))
+        problems.raise_if_any()
+    network = Network(members)
+    hosts = network.build_hosts()
+    export, version = None, ""
+    with problems.collecting():
+        export, version = find_export(layout, overrides.definitions, [broker.files for broker in members.brokers])
+    names = _name_services(members)
+    services, extended = {}, []
+    for broker in members.brokers:
+        files = [file for file in broker.files if export is None or file.content != export.content]
+        with problems.collecting():
+            if added := add_management_plugin(files):
+                files, broker.variables = added
+                extended.append(names[broker])
+        services[names[broker]] = _build_service(broker, Service(files=tuple(files)))
+    for proxy in members.proxies:
+        files = [*proxy.files, *list_haproxy_folders(proxy.sections)]
+        services[names[proxy]] = _build_service(
+            proxy, Service("" if proxy.sections else NGINX_IMAGE, files=tuple(files))
+        )
+    problems.raise_if_any()
+
+    is_nginx = any(not proxy.sections for proxy in members.proxies)
+    hostnames = {host.address: host.name for host in hosts}
+    topology = Topology(
+        folder.name,
+        tuple(
+            BrokerSpec(names[b], b.hostname, b.address, environment=(*b.variables.items(),)) for b in members.brokers
+        ),
+        tuple(
+            BalancerSpec(
+                names[p],
+                hostnames[p.address],
+                p.address,
+                environment=(*p.variables.items(),),
+                program="nginx" if is_nginx else HAPROXY,
+            )
+            for p in members.proxies
+        ),
+        network.vip,
+        str(network.subnets[0]),
+        network.gateway,
+        "stack",
+        images=(("balancer", NGINX_IMAGE),) if is_nginx else (),
+        declared_hosts=hosts,
+        other_subnets=tuple(map(str, network.subnets[1:])),
+        joined_by=BY_DISCOVERY if _has_discovery(members.brokers) else BY_OPERATOR,
+        entry_port=overrides.entry_port or AMQP.port if is_nginx else None,
+        is_sealed=True,
+    )
+    substitutions = [f"The management plugin is enabled on {', '.join(extended)}; the tests need it."] * bool(extended)
+    substitutions += [f"nginx runs from the image {NGINX_IMAGE}."] * is_nginx
+    return Deployment(
+        folder,
+        topology,
+        services,
+        imported=export,
+        version=overrides.version or version,
+        assumptions=tuple(dict.fromkeys([*members.assumptions, *_list_assumptions(members, topology)])),
+        substitutions=tuple(dict.fromkeys([*substitutions, *network.substitutions])),
+        ignored=listing.summarise_unused({*members.used, folder / "rmqha.yaml", *([export.origin] if export else [])}),
+    )
+
+
+def _name_services(members: Members) -> dict[Member, str]:
+    """Name each service after its host. A proxy beside a broker is HOST-proxy."""
+    names: dict[Member, str] = {}
+    for member in (*members.brokers, *members.proxies):
+        beside = next((name for other, name in names.items() if other.address == member.address), "")
+        name = f"{beside}-proxy" if beside else member.hostname.partition(".")[0].lower()
+        names[member] = f"{name}-{len(names) + 1}" if name in names.values() else name
+    return names
+
+
+def _build_service(member: Member, service: Service) -> Service:
+    return replace(service, settings={"environment": member.variables}) if member.variables else service
+
+
+def _has_discovery(brokers: Sequence[Member]) -> bool:
+    """Return whether the files form the cluster, which a broker without settings would never join."""
+    return all(read_settings(one.files).files for one in brokers) and any(find_peers(one.files) for one in brokers)
+
+
+def _list_assumptions(members: Members, topology: Topology) -> list[str]:
+    found = []
+    if bare := [broker.hostname for broker in members.brokers if not read_settings(broker.files).files]:
+        found.append(f"The folder has no RabbitMQ settings for {', '.join(bare)}, so RabbitMQ's defaults apply.")
+    if topology.joined_by == BY_OPERATOR and len(topology.brokers) > 1:
+        found.append("The brokers are joined with rabbitmqctl join_cluster, as an operator would join them.")
+    if topology.entry_port and not members.overrides.entry_port:
+        found.append(f"Clients reach nginx on port {topology.entry_port}; entry_port in rmqha.yaml states another.")
+    return found

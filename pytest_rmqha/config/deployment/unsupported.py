@@ -1,0 +1,76 @@
+"""Explains why a folder cannot be tested as it is: it holds templates, Kubernetes resources, or no broker."""
+
+from __future__ import annotations
+
+import re
+
+from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.config.deployment.listing import read_head
+from pytest_rmqha.config.deployment.server_layout import Layout
+from pytest_rmqha.errors import UserInputError
+
+_TEMPLATE = re.compile(
+    r"(?:.*/)?[^/]*?(rabbitmq|haproxy|keepalived)[^/]*\.(?:cfg|conf|config)\.(?:j2|jinja2?|erb|epp|te?mpl|tpl|template)"
+)
+_PLACEHOLDER = re.compile(
+    r"^[^#%!\n]*?(?:\{\{-?\s*[A-Za-z_.][\w.]*\s*(?:\}\}|[|\[(])|\{%-?\s*(?:if|for|set)\b|<%)", re.MULTILINE
+)
+_KUBERNETES = re.compile(
+    r"^kind:\s*[\"']?(?:RabbitmqCluster|StatefulSet|Deployment|HelmRelease|Kustomization)\b", re.MULTILINE
+)
+_FETCH = "rsync -aLR --ignore-missing-args HOST:/etc/{rabbitmq,haproxy,keepalived,hosts,hostname} rendered/HOST/"
+
+
+def reject_templates(layout: Layout) -> None:
+    """Raise UserInputError if a program has only templates, which would leave it with its defaults."""
+    folder, places = layout.listing.folder, (layout.shared, *layout.hosts.values())
+    main = [(kind, path) for place in places for kind, path in place.main.items()]
+    rendered = {re.split(r"[-.]", kind)[0] for kind, _ in main}
+    found = [name for name in layout.list_loose_files() if (m := _TEMPLATE.fullmatch(name)) and m[1] not in rendered]
+    found += [str(path.relative_to(folder)) for _, path in main if _PLACEHOLDER.search(read_head(path))]
+    if not found:
+        return
+    if any(name.endswith("Chart.yaml") for name in layout.listing.files) and (error := _explain_kubernetes(layout)):
+        raise error
+    remedy = f"render them into a folder per host, and name that folder. Copy the results from each server ({_FETCH})"
+    if jinja := next((name for name in found if name.endswith(".j2")), None):
+        target = f"rendered/{{{{ inventory_hostname }}}}/{jinja.rpartition('/')[2].removesuffix('.j2')}"
+        command = f"ansible GROUP -i INVENTORY -c local -m template -a 'src={jinja} dest=\"{target}\"'"
+        remedy += f", or create the folders and render each template ({command})"
+    raise UserInputError(f"deployment {folder}", f"templates ({format_list(found)})", "rendered files", remedy)
+
+
+def explain_missing_brokers(layout: Layout) -> UserInputError:
+    """Return the error for a folder in which no broker was found."""
+    what = f"deployment {layout.listing.folder}"
+    if error := _explain_kubernetes(layout):
+        return error
+    if kinds := sorted({kind for place in (layout.shared, *layout.hosts.values()) for kind in place.main}):
+        expected = "a sub-folder per broker, nodes for peer discovery, or a proxy with servers on the AMQP port"
+        remedy = "name the brokers in rmqha.yaml, as in roles: {mq1: broker, mq2: broker, mq3: broker}"
+        return UserInputError(what, f"{', '.join(kinds)}, but no file that names a broker", expected, remedy)
+    names = sorted({name.partition("/")[0] for name in layout.listing.files})
+    got = f"nothing recognisable ({format_list(names, 5)})" if names else "an empty folder"
+    expected = (
+        "a Compose file with RabbitMQ, or files from servers such as rabbitmq.conf, haproxy.cfg and keepalived.conf"
+    )
+    return UserInputError(
+        what, got, expected, f"name the folder that holds them, or copy them from each server ({_FETCH})"
+    )
+
+
+def _explain_kubernetes(layout: Layout) -> UserInputError | None:
+    heads = ((n, read_head(path)) for n, path in layout.list_loose_files().items() if n.endswith((".yaml", ".yml")))
+    found = [
+        n for n, head in heads if n.endswith("Chart.yaml") or (_KUBERNETES.search(head) and "rabbit" in head.lower())
+    ]
+    if not found:
+        return None
+    expected = "files from servers or a Compose project, because Kubernetes is not tested"
+    remedy = (
+        "to test the broker settings alone, save them (additionalConfig of a RabbitmqCluster, or the ConfigMap that helm "
+        "template prints) as rabbitmq.conf in a new folder, without the cluster_formation lines. Add an rmqha.yaml with "
+        "the version and roles: {mq1: broker, mq2: broker, mq3: broker}, and name that folder"
+    )
+    got = f"Kubernetes resources ({format_list(found)})"
+    return UserInputError(f"deployment {layout.listing.folder}", got, expected, remedy)

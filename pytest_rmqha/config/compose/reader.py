@@ -49,7 +49,7 @@ def from_compose(config: Mapping[str, Any], name: str) -> Topology:
     dns = list_dns_names(config, network, members)
     extras = {s: read_container_settings(config, s, dns) for s in members}
     types = {s: _read_node_type(name, s, labels[s]) for s in brokers}
-    limits = {s: _read_nofile(services[s]) for s in balancers}
+    limits = {s: read_nofile(services[s]) for s in balancers}
     return Topology(
         name=name,
         brokers=tuple(BrokerSpec(s, names[s], addresses[s], types[s], *extras[s]) for s in brokers),
@@ -77,7 +77,7 @@ def _read_images(
     return tuple(found)
 
 
-def _read_nofile(service: Mapping[str, Any]) -> tuple[int, int] | None:
+def read_nofile(service: Mapping[str, Any]) -> tuple[int, int] | None:
     """Return the soft and hard limit of open files. Compose has already validated the value."""
     declared = (service.get("ulimits") or {}).get("nofile")
     if isinstance(declared, Mapping):

@@ -1,0 +1,134 @@
+"""Gives the members of a Compose project their hosts: names, addresses and subnets."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv4Network
+from typing import Any
+
+from pytest_rmqha.config.compose.container_settings import read_container_settings
+from pytest_rmqha.config.deployment.compose_mounts import Notes
+from pytest_rmqha.config.deployment.compose_roles import Candidate, mentions
+from pytest_rmqha.config.deployment.overrides import HostOverride
+from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, is_ipv4
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.topology import HostSpec
+
+DEFAULT_SUBNET = IPv4Network("198.18.60.0/24")
+FIRST_HOST = 11
+
+
+@dataclass(frozen=True)
+class Network:
+    """The hosts by service, and the subnets that hold them."""
+
+    hosts: Mapping[str, HostSpec]
+    subnet: str
+    gateway: str
+    other_subnets: tuple[str, ...]
+
+
+def plan_network(
+    members: Sequence[Candidate],
+    vip: str | None,
+    instances: Mapping[str, VrrpInstance],
+    overrides: Mapping[str, HostOverride],
+    notes: Notes,
+) -> Network:
+    """Return the hosts. Stated addresses are kept, because files may refer to them."""
+    stated = {one.name: overrides.get(one.name) or overrides.get(one.hostname) or HostOverride() for one in members}
+    addresses = _find_stated_addresses(members, stated, instances, notes)
+    pools = _list_pools(members[0].project)
+    subnets = list(dict.fromkeys(_find_subnet(one, pools) for one in filter(None, (vip, *addresses.values()))))
+    subnet, *others = subnets or [DEFAULT_SUBNET]
+    taken = {vip, *addresses.values()}
+    gateways = (
+        one for pool, one in pools.items() if pool.subnet_of(subnet) and is_ipv4(one) and IPv4Address(one) in subnet
+    )
+    gateway = next(one for one in (*gateways, *map(str, (subnet[n] for n in range(1, 255)))) if one not in taken)
+    free = (str(subnet[n]) for n in range(FIRST_HOST, 255) if str(subnet[n]) not in {*taken, gateway})
+    hosts = {}
+    for one in members:
+        if one.name not in addresses:
+            addresses[one.name] = next(free)
+            notes.assume(f"the address is not stated, and is taken from {subnet}.", one.name)
+        instance = instances.get(one.name)
+        interface = stated[one.name].interface or (
+            instance.values["interface"][1] if instance and "interface" in instance.values else "eth0"
+        )
+        sysctls = tuple(
+            (key, str(value)) for key, value in one.body.get("sysctls", {}).items() if key.startswith("net.")
+        )
+        extra = read_container_settings({"services": {one.name: one.body}}, one.name)[2]
+        own = "".join(f"{file.text}\n" for file in one.files if file.target == "/etc/hosts")
+        hosts_file = own + "".join(f"{address} {name}\n" for name, address in extra)
+        aliases = tuple(name for name in (*one.aliases, *_list_default_names(one, members)) if name != one.hostname)
+        hosts[one.name] = HostSpec(one.hostname, addresses[one.name], interface, aliases, hosts_file, sysctls)
+    _require_unique("host name", {name: host.name for name, host in hosts.items()})
+    _require_unique("address", {**addresses, **({"the VIP": vip} if vip else {})})
+    return Network(hosts, str(subnet), gateway, tuple(map(str, others)))
+
+
+def _find_stated_addresses(
+    members: Sequence[Candidate],
+    stated: Mapping[str, HostOverride],
+    instances: Mapping[str, VrrpInstance],
+    notes: Notes,
+) -> dict[str, str]:
+    usage = Counter(network for one in members for network in one.addresses)
+    found = {}
+    for one in members:
+        own = [one.addresses[network] for network, _ in usage.most_common() if network in one.addresses]
+        source = instances[one.name].source if one.name in instances else ""
+        if address := stated[one.name].address or source or next(iter(own), ""):
+            if not is_ipv4(address):
+                raise UserInputError(f"address of service {one.name}", address, "an IPv4 address", "correct it")
+            found[one.name] = address
+        if len(one.body.get("networks", ())) > 1:
+            notes.substitute("one network replaces the service's networks.", one.name)
+    return found
+
+
+def _list_default_names(one: Candidate, members: Sequence[Candidate]) -> list[str]:
+    """Return the names that Compose makes up for the container, if a member's files use them."""
+    names = (sign.join([str(one.project["name"]), one.name, "1"]) for sign in "-_")
+    return [name for name in names if any(mentions(other.configuration, [name]) for other in members)]
+
+
+def _list_pools(project: Mapping[str, Any]) -> dict[IPv4Network, str]:
+    """Return the gateway, if stated, of each IPv4 subnet that the project declares."""
+    found = {}
+    with contextlib.suppress(AttributeError, TypeError):
+        for network in (project.get("networks") or {}).values():
+            for pool in ((network or {}).get("ipam") or {}).get("config") or ():
+                with contextlib.suppress(ValueError):
+                    found[IPv4Network(str(pool.get("subnet")), strict=False)] = str(pool.get("gateway") or "")
+    return found
+
+
+def _find_subnet(address: str, pools: Mapping[IPv4Network, str]) -> IPv4Network:
+    length = next((pool.prefixlen for pool in pools if IPv4Address(address) in pool), 24)
+    return IPv4Network((address, min(length, 24)), strict=False)
+
+
+def _require_unique(what: str, values: Mapping[str, str]) -> None:
+    for value, count in Counter(values.values()).items():
+        if count > 1:
+            owners = " and ".join(name for name, one in values.items() if one == value)
+            raise UserInputError(f"{what} of {owners}", value, f"a unique {what}", f"give each its own {what}")
+
+
+def reject_replicas(one: Candidate) -> None:
+    """Raise UserInputError if the service stands for several containers."""
+    deploy = one.body.get("deploy", {})
+    count = str(one.body.get("scale", deploy.get("replicas", 1)))
+    if count != "1" or deploy.get("mode") == "global" or re.search(r"\{\{", one.hostname):
+        got = f"{count} replicas" if count != "1" else "a service that Swarm replicates"
+        remedy = "define a separate service with its own host name for each container, and mount the same files"
+        raise UserInputError(
+            f"service {one.name}", got, "one container per service; replicas are not supported", remedy
+        )

@@ -14,7 +14,7 @@ app.conf.broker_transport_options = {"confirm_publish": True}
 
 @app.task(name="process")
 def process(order):
-    print("received", order)
+    print(f"received {order}")  # one argument, because the worker logs each on a line of its own
 
 
 if __name__ == "__main__":

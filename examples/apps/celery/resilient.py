@@ -53,7 +53,7 @@ app.conf.update(
 
 @app.task(name="process")
 def process(order):
-    print("received", order)
+    print(f"received {order}")  # one argument, because the worker logs each on a line of its own
 
 
 def produce():

@@ -388,6 +388,24 @@ def test_the_clusters_name_is_asked_at_the_vip(world: World, stack: FakeStack) -
         assert stage.name_through_the_vip() == "rabbit@fake"
 
 
+def test_the_entry_point_is_the_vip_or_else_the_proxies_or_else_the_brokers(world: World, stack: FakeStack) -> None:
+    with leased(stack) as stage:
+        assert stage.entry_addresses == (world.vip.address,)
+        stack.vip = None
+        assert stage.entry_addresses == tuple(proxy.address for proxy in world.balancers)
+        stack.entry_proxies = ()
+        assert stage.entry_addresses == tuple(node.address for node in world.nodes)
+
+
+def test_a_proxy_on_a_brokers_host_is_told_apart_from_that_broker(world: World, stack: FakeStack) -> None:
+    stack.front, stack.wire = world.nodes[0].address, FakeClient()
+    with leased(stack) as stage:
+        entry = stage.workload().access.host
+        stage.workloads.clear()
+
+    assert entry != stack.front and set(entry.split(",")) == {stack.front}
+
+
 # what the logs say, and a stack that is left not whole
 
 

@@ -407,3 +407,27 @@ def test_no_check_is_asked_of_a_link_of_a_chain() -> None:
     files = [file("haproxy.cfg", f"{outer}listen inner\n  bind abns@in\n{SERVERS}")]
 
     assert find_unrelated_servers(files, {}, {"192.0.2.1"}, {5672}) == {"outer/s"}
+
+
+@pytest.mark.parametrize(
+    ("rabbitmq", "port", "amqp"),
+    [
+        ("", None, None),
+        ("", 5000, ServiceEndpoint(5000)),
+        ("listeners.ssl.default = 5671\n", 5671, ServiceEndpoint(5671, True)),
+        ("listeners.tcp = none\nlisteners.ssl.default = 5671\n", 5000, ServiceEndpoint(5000, True)),
+    ],
+)
+def test_an_opaque_proxy_passes_amqp_through(rabbitmq: str, port: int | None, amqp: ServiceEndpoint | None) -> None:
+    services = find_services({"rmq1": [file("rabbitmq.conf", rabbitmq)]}, {}, None, entry_port=port)
+
+    assert (services.amqp_at_vip, services.management_at_vip) == (amqp, None)
+
+
+def test_without_a_vip_a_bind_on_the_proxys_own_address_is_used() -> None:
+    haproxy = "listen mq\n  bind 127.0.0.1:5672\n  bind 198.18.0.9:5673\n  server a 198.18.0.1:5672 check\n"
+
+    services = find_services({"rmq1": []}, {"lb1": [file("haproxy.cfg", haproxy)]}, None)
+
+    assert services.amqp_at_vip == ServiceEndpoint(5673)
+    assert format_header_lines(services, "the proxy") == ["at the proxy: AMQP on 5673"]

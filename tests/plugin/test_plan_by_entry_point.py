@@ -1,0 +1,77 @@
+"""Which of the shipped scenarios run with which entry point."""
+
+from __future__ import annotations
+
+import functools
+import os
+import re
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from tests.plugin.bad_input import machine
+
+ROOT = Path(__file__).parents[2]
+PLANNED = re.compile(r"^ +\d+ ((?:[A-Z]\d+ )+) *(?:demonstration|promise)\b", re.MULTILINE)
+PLUGIN = """
+from dataclasses import replace
+
+from pytest_rmqha.session.stash import SETTINGS
+from pytest_rmqha.stack.from_settings import declared_topology
+
+
+def pytest_rmqha_topology(config):
+    pair = declared_topology(config.stash[SETTINGS], with_docker=False)
+    first = pair.balancers[0]
+    return replace(pair, {changes})
+"""
+CHANGES = {
+    "VIP pair": "",
+    "VIP on one host": "balancers=(first,)",
+    "one HAProxy": "vip=None, balancers=(first,)",
+    "two HAProxies": "vip=None",
+    "nginx": "vip=None, balancers=(replace(first, program='nginx'),), entry_port=5672",
+    "brokers": "vip=None, balancers=()",
+}
+OF_HAPROXY = {"V11", "V12", "V18", "V20", "P16"}
+OF_KEEPALIVED = {"G7", "G8", "V1", "V2", "V3", "V4", "V5", "V6", "V8", "V19", "V21", "V23"}
+
+
+@functools.cache
+def plan(entry: str) -> tuple[frozenset[str], str]:
+    """Return the ids of the planned scenarios, and the output."""
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("RMQ_", "PYTEST_"))}
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "entry_point.py").write_text(PLUGIN.format(changes=CHANGES[entry]), encoding="utf-8")
+        options = ["--rmq-version=4.3", "--rmq-profile=weekly", "--rmq-plan", "-o", f"pythonpath={folder}"]
+        arguments = ["suites/", "-p", "no:cacheprovider", "-p", "entry_point", *options]
+        done = machine.run("session", arguments, ROOT, environment)
+    assert done.code == 0, done.text
+    return frozenset(name for names in PLANNED.findall(done.out) for name in names.split()), done.out
+
+
+def test_a_vip_pair_runs_everything_but_the_single_point_of_failure() -> None:
+    ids, output = plan("VIP pair")
+
+    assert ids >= {"G1", "G6", "G9", "N1", "P7", "B1", "C14", "K9", *OF_HAPROXY, *OF_KEEPALIVED}
+    assert "deselected G13: two balancers share a VIP" in output
+
+
+@pytest.mark.parametrize(
+    ("entry", "lost", "gained", "reason"),
+    [
+        ("VIP on one host", set(), {"G13"}, "requires at least 2 balancers"),
+        ("one HAProxy", set(), {"G13"}, "requires a VIP"),
+        ("two HAProxies", set(), {"G13"}, "requires a VIP"),
+        ("nginx", OF_HAPROXY, {"G13"}, "requires HAProxy (3node has nginx"),
+        ("brokers", {"G6", *OF_HAPROXY}, set(), "requires a proxy (3node has none)"),
+    ],
+)
+def test_an_entry_point_loses_only_the_promises_about_what_it_lacks(
+    entry: str, lost: set[str], gained: set[str], reason: str
+) -> None:
+    ids, output = plan(entry)
+
+    assert ids == plan("VIP pair")[0] - OF_KEEPALIVED - lost | gained
+    assert reason in output

@@ -1,0 +1,48 @@
+"""A connection attempt on a list of addresses."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.client.connection import Target, open_blocking
+from pytest_rmqha.client.meter import Meter
+
+DEAD, ALIVE = "198.18.0.1", "198.18.0.2"
+
+
+@pytest.fixture
+def tried(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    hosts: list[str] = []
+
+    def connect(parameters: Any) -> None:
+        hosts.append(parameters.host)
+        if parameters.host != ALIVE:
+            raise ConnectionRefusedError
+
+    monkeypatch.setattr("pika.BlockingConnection", connect)
+    return hosts
+
+
+def make_target(*hosts: str) -> Target:
+    return Target(",".join(hosts), 5672, "user", "password", "/", 20)
+
+
+def test_a_dead_address_is_no_failed_attempt_if_the_next_one_answers(tried: list[str]) -> None:
+    meter = Meter()
+
+    open_blocking(make_target(DEAD, ALIVE), "prober", meter)
+
+    assert tried == [DEAD, ALIVE]
+    assert [(one["ok"], one["peer"]) for one in meter.connects] == [(True, f"{ALIVE}:5672")]
+
+
+def test_an_attempt_fails_once_after_trying_each_address_once(tried: list[str]) -> None:
+    meter = Meter()
+
+    with pytest.raises(ConnectionRefusedError):
+        open_blocking(make_target(DEAD, "198.18.0.3"), "prober", meter)
+
+    assert tried == [DEAD, "198.18.0.3"]
+    assert [one["ok"] for one in meter.connects] == [False]

@@ -1,0 +1,151 @@
+"""The experiments and checks that depend on the kind of entry point."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import importlib
+import json
+from collections.abc import Iterator
+from datetime import date
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_rmqha import waiting
+from pytest_rmqha.agreement.terms import Agreement, Deviation, apply_deviations
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.timeline import Event, Timeline
+from pytest_rmqha.topology import ServiceEndpoint, Services
+from tests.mutation.scenarios import SUITES
+from tests.support.fakes import Hands, World
+
+BROKERS = ("198.18.0.1", "198.18.0.2", "198.18.0.3")
+
+
+@pytest.fixture
+def suite(monkeypatch: pytest.MonkeyPatch) -> Any:
+    monkeypatch.syspath_prepend(str(SUITES))
+    hands = Hands()
+    waits = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
+    monkeypatch.setattr("experiments.probes.polling.await_match", waits)
+    monkeypatch.setattr("pytest_rmqha.faults.vip.proxy_killed", lambda proxy, _served: proxy, raising=False)
+    return importlib.import_module
+
+
+class ProxiedLoad:
+    """A stage and its workload. While a proxy is down, only streams that begin with one of ``served`` get confirms."""
+
+    queue = "q"
+
+    def __init__(self, proxies: int, served: tuple[str, ...] = (), resumes: bool = True) -> None:
+        self.entry_proxies = World().balancers[:proxies]
+        self.entry_addresses = tuple(proxy.address for proxy in self.entry_proxies)
+        self.stack = SimpleNamespace(vip=None, steady=SimpleNamespace(wait=lambda **_: None))
+        self.chaos, self.timeline = self, Timeline()
+        self.served, self.resumes, self.is_down, self.confirms = served, resumes, False, {"p.q": 100}
+
+    @contextlib.contextmanager
+    def inject(self, _: Any) -> Iterator[None]:
+        self.is_down = True
+        yield
+        self.is_down = False
+
+    def stream_of(self, queue: str) -> str:
+        return f"p.{queue}"
+
+    def publish(self, _: str, *, stream: str, **__: Any) -> None:
+        self.confirms[stream] = 0
+
+    def progress(self) -> dict[str, tuple[int, int]]:
+        for stream in self.confirms:
+            self.confirms[stream] += not self.is_down or stream.startswith(self.served)
+        return {stream: (count, 0) for stream, count in self.confirms.items()}
+
+    def await_progress(self, **_: Any) -> None:
+        if not self.resumes:
+            raise NoVerdict("no progress")
+
+
+def judge_kill(suite: Any, load: ProxiedLoad) -> Any:
+    kill = suite("experiments.baseline.proxy_killed")._kill(load, load, load.entry_proxies[0])
+    return suite("test_0_promises").check_proxy_kill(kill, is_alone=len(load.entry_proxies) == 1)
+
+
+def test_an_only_proxy_fails_with_its_name_and_a_deviation_that_accepts_it(suite: Any) -> None:
+    verdict = judge_kill(suite, ProxiedLoad(1))
+
+    assert verdict.outcome is Outcome.BROKEN
+    assert verdict.reason.startswith("lb1 is a single point of failure") and "Add a second proxy" in verdict.reason
+    assert "(scenario: G13, measure: failover, seconds: 5)" in verdict.reason
+    agreement = Agreement(deviations=(Deviation("G13", "failover", 5, "team", "planned", date.max),))
+    assert apply_deviations(agreement, ["G13"], verdict, date(2030, 1, 1)).is_accepted
+
+
+@pytest.mark.parametrize(
+    ("served", "outcome"),
+    [
+        (("p.", "without."), Outcome.HELD),
+        (("p.",), Outcome.BROKEN),
+        (("without.",), Outcome.BROKEN),
+        (("p.", "without.lb1.0"), Outcome.BROKEN),
+    ],
+)
+def test_another_proxy_must_serve_the_running_client_and_every_new_one(
+    suite: Any, served: tuple[str, ...], outcome: Outcome
+) -> None:
+    assert judge_kill(suite, ProxiedLoad(2, served)).outcome is outcome
+
+
+def test_an_outage_that_outlasts_the_fault_is_not_blamed_on_the_proxy(suite: Any) -> None:
+    with pytest.raises(NoVerdict):
+        judge_kill(suite, ProxiedLoad(1, resumes=False))
+
+
+def probe_brokers(suite: Any, logins: tuple[str, ...], open_api: str = "") -> Any:
+    """Probe a list of brokers, whose AMQP ports give guest these answers."""
+
+    def run(*command: str, **_: Any) -> str:
+        request = json.loads(command[-1])
+        if isinstance(request, dict):
+            return logins[BROKERS.index(request["host"])]
+        return "\n".join(json.dumps([url, user, 200 if url == open_api else 401, False]) for url, user in request)
+
+    stage = SimpleNamespace(
+        cluster=SimpleNamespace(nodes=[SimpleNamespace(containers=SimpleNamespace(must=run))]),
+        services=Services(management=ServiceEndpoint(8080), amqp_at_vip=None, management_at_vip=None),
+        stack=SimpleNamespace(front=",".join(BROKERS), config_files={}, topology=SimpleNamespace(balancers=())),
+        entry_addresses=BROKERS,
+        balancers=(),
+    )
+    return suite("experiments.baseline.healthy_stack")._probe_endpoints(stage)
+
+
+def test_guest_is_tried_on_every_broker_of_a_list(suite: Any) -> None:
+    found, answered, guest = probe_brokers(suite, ("out", "unknown", "in"), "http://198.18.0.2:8080/api/whoami")
+
+    assert [message.rpartition(" ")[2] for message in found] == ["http://198.18.0.2:8080/api/whoami", "198.18.0.3:5672"]
+    assert (answered, guest) == (8, "in")
+
+
+@pytest.mark.parametrize("last", ["out", "unknown"])
+def test_guest_is_out_only_if_every_broker_refuses_it(suite: Any, last: str) -> None:
+    found, _, guest = probe_brokers(suite, ("out", "out", last))
+
+    assert (found, guest) == ((), last)
+
+
+def test_without_haproxy_no_broker_is_awaited_to_be_marked_down(suite: Any) -> None:
+    stage = SimpleNamespace(events=[Event(1.0, "fault.injected", "kill", "", {})])
+
+    assert suite("experiments.node_failure.leader_killed").await_marked_down(stage, {}) == {}
+
+
+def test_without_a_vip_there_is_no_verdict_that_it_stayed(suite: Any) -> None:
+    probes, check = suite("experiments.probes.entry_point"), suite("limits").check_vip_stays
+    stage = SimpleNamespace(stack=SimpleNamespace(vip=None))
+
+    assert check((probes.find_holder(stage),) * 2, probes.count_vip_moves(stage)) == ()
+    assert [verdict.outcome for verdict in check(("lb1", "lb2"), 1)] == [Outcome.BROKEN]

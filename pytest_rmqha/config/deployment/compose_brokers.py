@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from pytest_rmqha.config.compose.container_settings import BITNAMI, FILE_VARIABLE
 from pytest_rmqha.config.compose.reader import SHIPPED_IMAGE_PREFIX
+from pytest_rmqha.config.deployment.compose_files import UNSET
 from pytest_rmqha.config.deployment.compose_mounts import COOKIE, Notes, is_within, make_file
 from pytest_rmqha.config.deployment.compose_roles import Candidate, join_text, rename_files, split_image
 from pytest_rmqha.config.deployment.model import ImageFile, Service
@@ -83,21 +84,23 @@ def _read_version(image: str) -> str:
     return next((name for name in reversed(SERIES) if name.startswith(major)), "") if is_official(image) else ""
 
 
-def name_files(service: Service, environment: Mapping[str, str]) -> Service:
-    """Give the standard names to the files that variables and settings point to."""
-    names: dict[str, str] = {}
+def name_files(one: Candidate, service: Service) -> Service:
+    """Give the standard names to the files that the broker reads, or that a script may put in their place."""
+    environment, scripts = one.environment, f"{one.start_script}\n{one.build_steps}"
+    paths = dict(BROKER_TARGETS)
     for key, path in environment.items():
-        if (found := FILE_VARIABLE.fullmatch(key)) and not key.endswith("S"):
-            name = _NAMES.get(found[1], "enabled_plugins")
-            names |= {path: name, f"{path}.conf": name, f"{path}.config": name}
-    names = {
-        at: "rabbitmq.config" if name == "rabbitmq.conf" and at.endswith(".config") else name
-        for at, name in names.items()
-    }
-    service = rename_files(service, names)
+        if path and (found := FILE_VARIABLE.fullmatch(key)) and not key.endswith("S"):
+            paths[_NAMES.get(found[1], "enabled_plugins")] = path
+            if found[1] == "CONFIG":
+                stem = re.sub(r"\.conf(ig)?$", "", path)
+                paths |= {name: stem + name.removeprefix("rabbitmq") for name in ("rabbitmq.conf", "rabbitmq.config")}
+    names = {path: name for name, path in paths.items()}
+    service = rename_files(service, names, (name for name in BROKER_TARGETS if name not in scripts))
     values = read_settings(MemberFiles(service.files, environment=environment)).values
-    paths = (one.value for key, one in values.items() if key.endswith(("load_definitions", "definitions.local.path")))
-    return rename_files(service, {path.strip("\"'"): "definitions.json" for path in paths})
+    loaded = (
+        setting.value for key, setting in values.items() if key.endswith(("load_definitions", "definitions.local.path"))
+    )
+    return rename_files(service, {path.strip("\"'"): "definitions.json" for path in loaded})
 
 
 def enable_management(one: Candidate, service: Service, notes: Notes) -> Service:
@@ -162,13 +165,14 @@ def needs_cookie(brokers: Sequence[Candidate], services: Mapping[str, Service], 
     if len(brokers) == 1 or any(_states_cookie(one, services[one.name]) for one in brokers):
         return False
     homes = [
-        str(m.get("source"))
-        for one in brokers
-        for m in one.body.get("volumes", ())
-        if m["target"] == "/var/lib/rabbitmq"
+        mount for one in brokers for mount in one.body.get("volumes", ()) if mount["target"] == "/var/lib/rabbitmq"
     ]
-    is_expected = any("cookie" in " ".join([*one.environment, *one.targets]).lower() for one in brokers)
-    if is_expected or joined_by == BY_OPERATOR or len(set(homes)) < len(homes):
+    sources = [mount["source"] for mount in homes if mount.get("source")]
+    is_kept_outside = len(set(sources)) < len(sources) or any(mount.get("type") == "bind" for mount in homes)
+    keys = ("environment", "volumes", "configs", "secrets", "command", "entrypoint")
+    declared = (str(body.get(key)) for body in brokers[0].project["services"].values() for key in keys)
+    is_named = re.search(r"erlang[._-]cookie", " ".join([*declared, *brokers[0].project[UNSET]]), re.IGNORECASE)
+    if is_named or is_kept_outside or joined_by == BY_OPERATOR:
         notes.assume("The Erlang cookie is supplied from outside the project, so the run generates one.")
         return True
     if all(is_official(one.image) for one in brokers):

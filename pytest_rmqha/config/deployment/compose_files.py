@@ -14,7 +14,13 @@ from typing import Any
 
 import yaml
 
-from pytest_rmqha.config.compose.env_files import PROJECT, derive_project_name, load_variables, read_env_file
+from pytest_rmqha.config.compose.env_files import (
+    PROJECT,
+    derive_project_name,
+    find_env_files,
+    load_variables,
+    read_env_file,
+)
 from pytest_rmqha.config.compose.interpolation import NAME, interpolate_tree
 from pytest_rmqha.config.compose.secrets import register_project_secrets
 from pytest_rmqha.config.compose.services import resolve_services
@@ -25,8 +31,9 @@ from pytest_rmqha.masking.known import learn
 from pytest_rmqha.masking.words import find_secrets_in_data
 
 STANDARD_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
-FOLDER, UNSET, MISSING = "x-rmqha-folder", "x-rmqha-unset", "x-rmqha-missing"
-"""Added keys: the project's folder, the variables that it uses without a value, and a service's missing env files."""
+FOLDER, UNSET, MISSING, EXAMPLES = (f"x-rmqha-{key}" for key in ("folder", "unset", "missing", "examples"))
+"""Added keys. A project has its folder and the variables that it uses without a value. A service has its missing env
+files, and the example files that stand in for missing ones."""
 MAX_BYTES, MAX_VALUES, MAX_DEPTH = 1_000_000, 200_000, 20
 RESET, OVERRIDE = "!reset", "!override"
 REPLACED = ("command", "entrypoint", "test")
@@ -58,26 +65,43 @@ def add_override_file(file: Path) -> tuple[Path, ...]:
 def read_project(files: Sequence[Path], variables: Mapping[str, str] = {}, *, strict: bool = True) -> Tree:
     """Merge the files in order. ``variables`` override the environment, which overrides the ``.env`` file.
 
-    Unless ``strict``, a missing env file is only listed under its service, which may never be started.
+    ``PWD`` is the project's folder, where its owners run Compose. Unless ``strict``, an example such as ``.env.example``
+    replaces a missing env file, and one without an example is only listed under its service, which may never start.
     """
     folder = _locate(Path.cwd(), files[0]).parent
     for file in files:
         register_project_secrets(file)
-    known = load_variables(files[0], {**os.environ, **variables}, Path.cwd())
+    given = {**os.environ, "PWD": str(folder), **variables}
+    known = load_variables(files[0], given, Path.cwd())
+    if example := None if strict or find_env_files(files[0], given, Path.cwd()) else _find_example(folder / ".env"):
+        known = {**read_env_file(example, {}, given), **known}
     name = interpolate_tree(load_file(files[0])[0].get("name"), known, files[0], "name")
     known.setdefault(PROJECT, derive_project_name(files[0], name))
     reader = _Reader()
     project = reader.merge_files(files, folder, known, 0)
     for body in () if strict else project["services"].values():
-        body[MISSING] = [one["path"] for one in body.get("env_file", ()) if _is_missing(one)]
-        body["env_file"] = [one for one in body.get("env_file", ()) if not _is_missing(one)]
+        _replace_missing_env_files(body, [str(example)] if example else [])
     project = resolve_services(project, files[0], known)
     learn(find_secrets_in_data(project))
     return {"name": known[PROJECT], **project, FOLDER: str(folder), UNSET: sorted(reader.unset)}
 
 
-def _is_missing(env_file: Mapping[str, Any]) -> bool:
-    return env_file.get("required") is not False and not Path(env_file["path"]).is_file()
+def _find_example(path: Path) -> Path | None:
+    names = (f"{path}{sign}{word}" for word in ("example", "sample", "dist", "template") for sign in ".-_")
+    return next(filter(Path.is_file, map(Path, names)), None)
+
+
+def _replace_missing_env_files(body: Tree, examples: list[str]) -> None:
+    declared = body.get("env_file", ())
+    body |= {"env_file": [], MISSING: [], EXAMPLES: examples}
+    for one in declared:
+        if one.get("required") is False or Path(one["path"]).is_file():
+            body["env_file"].append(one)
+        elif example := _find_example(Path(one["path"])):
+            body["env_file"].append({"path": str(example)})
+            examples.append(str(example))
+        else:
+            body[MISSING].append(one["path"])
 
 
 def load_file(file: Path) -> tuple[Tree, list[Keys]]:
@@ -147,6 +171,11 @@ class _Reader:
         for name, body in services.items():
             with _expecting_syntax(f"service {name}", file):
                 services[name] = _expand_service(body or {}, folder)
+                self.unset |= {key for key, value in services[name].get("environment", {}).items() if value is None} - {
+                    *known
+                }
+                arguments = services[name].get("build", {}).get("args", {})
+                arguments |= {key: known.get(key) for key, value in arguments.items() if value is None}
         with _expecting_syntax("configs, secrets or include", file):
             for one in (*(config.get("configs") or {}).values(), *(config.get("secrets") or {}).values()):
                 if one and one.get("file"):

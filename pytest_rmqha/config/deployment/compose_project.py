@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path, PurePosixPath
 from typing import Any
 
+from pytest_rmqha.config.compose.container_settings import ENGINE_SOCKETS
 from pytest_rmqha.config.compose.env_files import load_variables
 from pytest_rmqha.config.compose.reader import read_nofile
 from pytest_rmqha.config.deployment import compose_brokers as brokers_of
@@ -36,11 +37,12 @@ from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, Export, MemberFiles, convert_to_utf8, read_file
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.topology import AMQP, HAPROXY, BalancerSpec, BrokerSpec, Topology
 
 MAX_DEPTH, MAX_ENTRIES = 3, 20_000
 SKIPPED_FOLDERS = ("node_modules", "vendor", "venv", "mnesia")
 FILE_SUFFIXES = (".conf", ".config", ".cfg", ".json", ".sh", ".pem", ".crt", ".key", ".yaml", ".yml", ".ez")
+SETUP_NOT_RUN = "not run, so any policies, definitions and cluster joins made there are missing from the test."
 _SETUP = re.compile(
     r"join_cluster|set_policy|import_definitions|api/(?:policies|definitions)|rabbitmqadmin.*(?:import|policy)"
 )
@@ -119,7 +121,8 @@ class _Importer:
     def __init__(self, folder: Path, project: Mapping[str, Any], overrides: Overrides) -> None:
         self.folder, self.project, self.overrides = folder, project, overrides
         self.notes, self.problems = Notes(), Problems()
-        self.candidates = _list_candidates(project)
+        self.paths = list(_walk(Path(project[FOLDER])))
+        self.candidates = [self._add_local_build(one) for one in _list_candidates(project)]
         self.services: dict[str, Service] = {}
         self.programs: dict[str, str] = {}
         self.sidecars: list[str] = []
@@ -187,6 +190,13 @@ class _Importer:
             ignored=tuple(f"service {one.name}" for one in ignored),
         )
 
+    def _add_local_build(self, one: Candidate) -> Candidate:
+        if build := roles.find_local_build(one, [path for path in self.paths if path.name == "Dockerfile"]):
+            place = Path(build["context"], "Dockerfile").relative_to(self.project[FOLDER])
+            self.notes.assume(f"the image {one.image} is built from ./{place}.", one.name)
+            return replace(one, body={**one.body, "build": build})
+        return one
+
     def _select_brokers(self) -> list[Candidate]:
         """Return the brokers. Raise at once if they cannot be tested, because other problems are then moot."""
         names = ", ".join(self.project["services"]) or "no services"
@@ -214,14 +224,16 @@ class _Importer:
             is_file = target.suffix in FILE_SUFFIXES or target.name in BROKER_TARGETS
             if is_file and mount.get("type") == "bind" and not os.path.isfile(mount["source"]):  # noqa: PTH113
                 what = f"mount at {target} of service {one.name}"
-                raise UserInputError(what, f"no file {mount['source']}", "a file", "create it, or remove the mount")
+                unset = ", ".join(self.project[UNSET])
+                remedy = "create it, or remove the mount" + (f"; these variables are not set: {unset}" if unset else "")
+                raise UserInputError(what, f"no file {mount['source']}", "a file", remedy)
         return service
 
     def _add_broker(self, one: Candidate, image: str, count: int) -> None:
         if count > 1 and (mode := one.body.get("network_mode", "bridge")) not in ("bridge", "default"):
             expected = "a network of its own for each broker, so that it can be cut off from the others"
             raise UserInputError(f"network_mode of service {one.name}", mode, expected, "remove it")
-        service = brokers_of.name_files(self._copy(one), one.environment)
+        service = brokers_of.name_files(one, self._copy(one))
         if service.build and image and service.build.base != image:
             service = replace(service, build=replace_base(service.build, image))
         service = replace(service, image="" if service.build else image)
@@ -250,6 +262,12 @@ class _Importer:
     ) -> Candidate:
         """Add a proxy, and return it with the networking of the keepalived service whose network it shares."""
         reject_replicas(one)
+        if any(str(mount.get("source")).endswith(ENGINE_SOCKETS) for mount in one.body.get("volumes", ())) and not (
+            roles.names_a_broker(one, brokers)
+        ):
+            got, expected = "one that asks the container engine for its servers", "one whose files name the brokers"
+            remedy = f"mount such a file, or test the brokers alone with 'roles: {{{one.name}: ignore}}' in {FILE_NAME}"
+            raise UserInputError(f"proxy {one.name}", got, expected, remedy)
         service, program = self._copy(one), HAPROXY
         if beside or roles.is_keepalived(one):
             service = proxies_of.combine_with_keepalived(
@@ -282,18 +300,18 @@ class _Importer:
         for one in ignored:
             with contextlib.suppress(UserInputError):
                 if _SETUP.search(one.start_script):
-                    self.notes.assume(
-                        "not run, although it joins the cluster or sets policies or definitions.", one.name
-                    )
+                    self.notes.assume(SETUP_NOT_RUN, one.name)
                     used |= {file.origin for file in one.files}
+            if AMQP.port in one.ports and one.name not in self.overrides.roles:
+                sentence = f"not run, although it has port {AMQP.port}. If clients connect to it, state its role in {FILE_NAME}."
+                self.notes.assume(sentence, one.name)
             if roles.is_keepalived(one):
                 self.notes.assume("not run, because it shares no proxy's network; its VIP is not tested.", one.name)
         folder = Path(self.project[FOLDER])
-        scripts = (path for path in _walk(folder) if path.suffix in (".sh", ".ps1", ".bat") or path.name == "Makefile")
+        scripts = (path for path in self.paths if path.suffix in (".sh", ".ps1", ".bat") or path.name == "Makefile")
         found = (path for path in scripts if path not in used and _SETUP.search(_read_text(path)))
         for path in itertools.islice(found, 10):
-            sentence = "not run, although it joins the cluster or sets policies or definitions."
-            self.notes.assume(sentence, str(path.relative_to(folder)))
+            self.notes.assume(SETUP_NOT_RUN, str(path.relative_to(folder)))
 
 
 def _share_network(a: Candidate, b: Candidate) -> bool:

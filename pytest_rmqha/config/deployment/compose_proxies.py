@@ -40,8 +40,9 @@ def prepare_proxy(one: Candidate, service: Service, notes: Notes) -> tuple[Servi
         first = posixpath.basename(words[0]) if words else HAPROXY
         if first in (HAPROXY, "docker-entrypoint.sh") or first.startswith("-"):
             return service, HAPROXY
-    notes.assume("HAProxy is started by a script, so it is tested as an opaque TCP service.", one.name)
-    return service, "haproxy (own start script)"
+    reason = "is started by a script" if one.start_script else "has its configuration in its image"
+    notes.assume(f"HAProxy {reason}, so it is tested as an opaque TCP service.", one.name)
+    return service, "custom HAProxy"
 
 
 def _name_haproxy_config(one: Candidate, service: Service) -> Service:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import posixpath
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
+from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.config.deployment.compose_files import MISSING
@@ -103,7 +105,8 @@ class Candidate:
         text = " ".join(self.words)
         replaces_default = any(target.endswith("/docker-entrypoint.sh") for target in self.targets)
         text += " docker-entrypoint.sh" if replaces_default and "entrypoint" not in self.body else ""
-        unread = [file for file in self.files if file.is_script or file.target in self.words] if text else []
+        run = [word for before, word in itertools.pairwise(["", *self.words]) if before != "-f"]
+        unread = [file for file in self.files if file.is_script or file.target in run] if text else []
         while named := [file for file in unread if mentions(text, [file.name])]:
             unread = [file for file in unread if file not in named]
             text += "\n" + join_text(named)
@@ -157,13 +160,26 @@ def join_text(files: Iterable[ConfigFile]) -> str:
     return "\n".join(line for file in files for line in file.lines if not line.lstrip().startswith("#"))
 
 
-def rename_files(service: Service, names: Mapping[str, str]) -> Service:
-    """Give the files at these targets the standard names that the parsers look for, and take them from any others."""
-    taken = {names[file.target] for file in service.files if file.target in names}
+def rename_files(service: Service, names: Mapping[str, str], unused: Iterable[str] = ()) -> Service:
+    """Give the files at these targets the standard names that the parsers look for.
+
+    Any other file with such a name, or with an ``unused`` one, is named after its target, so that it is not parsed.
+    """
+    taken = {*unused, *(names[file.target] for file in service.files if file.target in names)}
     files = (
         replace(one, name=names.get(one.target, one.target if one.name in taken else one.name)) for one in service.files
     )
     return replace(service, files=tuple(files))
+
+
+def find_local_build(one: Candidate, dockerfiles: Sequence[Path]) -> dict[str, str] | None:
+    """Return the build of an image that is in no registry, such as ``our-haproxy``, if one Dockerfile fits it."""
+    program = re.search("haproxy|nginx|rabbit", one.program)
+    if one.stage or "/" in one.image or not program or one.program in ("haproxy", "nginx", "rabbitmq"):
+        return None
+    builds = ({"context": str(path.parent)} for path in dockerfiles)
+    found = [build for build in builds if program[0] in replace(one, body={"build": build}).program]
+    return found[0] if len(found) == 1 else None
 
 
 def read_stated_role(one: Candidate, roles: Mapping[str, str]) -> str:

@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.config.deployment.compose_files import FOLDER, MISSING
+from pytest_rmqha.config.deployment.compose_files import EXAMPLES, FOLDER, MISSING
 from pytest_rmqha.config.deployment.compose_mounts import Copier, Notes, copy_mounts, is_within
 from pytest_rmqha.config.deployment.dockerfile import Stage, list_image_files, read_dockerfile
 from pytest_rmqha.config.deployment.model import Service
@@ -44,6 +44,8 @@ def copy_service(name: str, body: Mapping[str, Any], project: Mapping[str, Any],
     if not stage and not body.get("image"):
         raise UserInputError(f"service {name}", "neither image nor build", "one of them", "correct the Compose file")
     settings = _copy_settings(name, body)
+    for example in body.get(EXAMPLES, ()):
+        notes.assume(f"the values in {Path(example).name} stand in for an env file that is missing.", name)
     if mounts.tmpfs:
         settings["tmpfs"] = [*settings.get("tmpfs", ()), *mounts.tmpfs]
     if dropped := [key for key in MENTIONED if body.get(key)]:

@@ -59,6 +59,7 @@ COMMANDS = {
     "images": "list build verify --version --line --all-lines --runner --registry --broker-image --balancer-image --toxiproxy-image --client-image",
     "clean": "--run --all",
     "doctor": "",
+    "init": "DIR",
     "run": "--engine-socket --registry",
     "report merge": "RUN --into --reports",
     "report verdict": "RUN --lang --into --reports",

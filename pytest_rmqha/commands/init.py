@@ -1,0 +1,77 @@
+"""``rmqha init`` drafts the ``rmqha.yaml`` of a deployment from what can be derived."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+from pytest_rmqha.config.deployment.describe import describe, format_description
+from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.config.deployment.model import Deployment
+from pytest_rmqha.config.deployment.overrides import FILE_NAME
+from pytest_rmqha.errors import UserInputError
+
+EXAMPLES = """
+# The Compose files in merge order, if the folder has several projects.
+# compose: [compose.yaml, compose.production.yaml]
+
+# The role of a host or a Compose service: broker, proxy or ignore.
+# roles: {mq1: broker, mq2: broker, mq3: broker}
+
+# The definitions export to import, if the folder has several.
+# definitions: export.json
+"""
+
+
+def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = subparsers.add_parser("init", help=f"draft the {FILE_NAME} of a deployment")
+    parser.add_argument("folder", metavar="DIR", type=Path, help="the folder with a Compose project or server files")
+    parser.set_defaults(run=run)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    folder: Path = arguments.folder
+    path = folder / FILE_NAME
+    if not folder.is_dir():
+        raise UserInputError("DIR", folder, "an existing folder", "name the folder that holds the deployment")
+    if path.exists() or path.is_symlink():
+        raise UserInputError(str(path), "an existing file", "none", "edit it, or remove it to get a new draft")
+    try:
+        deployment = load_deployment(folder)
+        lines = format_description(describe(deployment))
+    except UserInputError as error:
+        if FILE_NAME not in error.remedy:  # the file would not help
+            raise
+        deployment, lines = None, [f"The deployment cannot be tested yet: {error}"]
+    try:
+        with path.open("x", encoding="utf-8") as stream:
+            stream.write(format_draft(deployment))
+    except OSError as error:
+        raise UserInputError(str(path), error.strerror, "a writable folder", "make it writable") from None
+    step = "review it" if deployment and deployment.version else "complete it"
+    print(*lines, f"wrote {path}; {step}, then run: rmqha verify --rmq-deployment={folder} --rmq-plan", sep="\n")
+    return 0
+
+
+def format_draft(deployment: Deployment | None) -> str:
+    """Return a draft in which everything is commented out, so that derived values keep following the files."""
+    version = deployment.version if deployment else ""
+    lines = [
+        "# What rmqha cannot derive from this folder. Uncomment a setting only to state or correct it.",
+        "",
+        f"# The RabbitMQ version{'' if version else ', which rmqha has not found (rabbitmqctl version prints it)'}.",
+        f'# version: "{version or "3.13"}"',
+        "",
+        "# The address and the interface of a host.",
+        "# hosts:",
+    ]
+    hosts = [(h.name, h.address, h.interface) for h in deployment.topology.hosts] if deployment else []
+    for name, address, interface in hosts or [("mq1", "198.18.60.11", "eth0")]:
+        lines.append(f"#   {name}: {{address: {address}, interface: {interface}}}")
+    if deployment is None or deployment.topology.vip:
+        vip = deployment.topology.vip if deployment else "198.18.60.100"
+        lines += ["", "# The VIP that clients use, if keepalived manages several.", f"# vip: {vip}"]
+    if deployment is None or deployment.topology.entry_port:
+        port = deployment.topology.entry_port if deployment else 5672
+        lines += ["", "# The AMQP port of a proxy other than HAProxy.", f"# entry_port: {port}"]
+    return "\n".join([*lines, EXAMPLES])

@@ -1,4 +1,4 @@
-"""A running balancer is a host with HAProxy and keepalived, each of which can be killed or frozen separately."""
+"""A running balancer is a proxy and, with a VIP, keepalived. Each can be killed or frozen separately."""
 
 from __future__ import annotations
 
@@ -15,7 +15,21 @@ UNRESOLVED = "MAINT (resolution)"
 DISABLED_STATES = ("MAINT", "DRAIN")
 """These states come from ``disabled`` and ``weight 0`` in haproxy.cfg; the harness never sets them."""
 DISCARD_PORT = 9
-SIGNAL_SCRIPT = 'cat /proc/uptime; exec pkill "$@"'
+SIGNAL_SCRIPT = """\
+mkdir -p /run/rmqha; pid=$(pgrep -o -x -r R,S,D,I,T "$3") && cat /proc/$pid/cmdline >/run/rmqha/$3.command
+cat /proc/uptime; exec pkill "$@"
+"""
+# The program starts as its service manager would start it: with its environment file, and without its stale PID files.
+BOOT_SCRIPT = """\
+if [ -r /etc/default/$1 ]; then set -a; . /etc/default/$1; set +a; fi
+[ $1 = haproxy ] || rm -f /run/keepalived*.pid /run/keepalived/*.pid /run/vrrp.pid /run/checkers.pid /run/bfd.pid
+[ -s /run/rmqha/$1.command ] || eval "printf '%s\\0' $2" >/run/rmqha/$1.command
+setsid xargs -0 env </run/rmqha/$1.command >/proc/1/fd/1 2>/proc/1/fd/2 &
+"""
+DEFAULT_COMMANDS = {
+    "haproxy": "haproxy -W -db -f /etc/haproxy/haproxy.cfg ${EXTRAOPTS:-}",
+    "keepalived": "keepalived --dont-fork --log-console --log-detail",
+}
 
 
 @dataclass(frozen=True)
@@ -35,11 +49,17 @@ class Balancer:
         return self.service
 
     def kill(self) -> None:
-        """Kill the host: HAProxy, keepalived and its addresses disappear together."""
-        self.containers.kill(self.service)
+        """Kill the host: its services and its addresses disappear together."""
+        (self.containers.kill if self.hosts is None else self.hosts.power_off)(self.service)
 
     def start(self) -> None:
+        if self.hosts is not None:
+            self.hosts.power_on(self.service)
         self.containers.start(self.service)
+
+    @property
+    def shares_host(self) -> bool:
+        return self.hosts is not None and self.hosts.is_shared(self.service)
 
     def state(self) -> str:
         return self.containers.state(self.service)
@@ -74,9 +94,8 @@ class Balancer:
         return result.code == 0
 
     def boot(self, program: str) -> None:
-        """Restart ``haproxy`` or ``keepalived`` as at boot, by signalling the image's entrypoint script."""
-        signal = {"haproxy": "USR1", "keepalived": "USR2"}[program]
-        self.containers.must(self.service, "pkill", f"-{signal}", "-f", "^/bin/sh /usr/local/bin/start-balancer")
+        """Start ``haproxy`` or ``keepalived`` with the command line that it had when it was last signalled."""
+        self.containers.must(self.service, "sh", "-c", BOOT_SCRIPT, "sh", program, DEFAULT_COMMANDS[program])
 
     def backends(self) -> Mapping[str, str]:
         return self.page.states()

@@ -11,8 +11,10 @@ import sys
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
+from pytest_rmqha.clock import now
 from pytest_rmqha.errors import ToolFailed
 
+AMQP_HEADER = b"AMQP\x00\x00\x09\x01"
 Address = tuple[str, int]
 Locate = Callable[[str, int, float], Address]
 
@@ -70,3 +72,14 @@ def probe(host: str, port: int, timeout: float = 1.0) -> str:
     except OSError:
         return "silent"
     return "open"
+
+
+def time_greeting(host: str, port: int, timeout: float) -> float | None:
+    """Return the seconds until a broker answers the AMQP header, or None if none does in time."""
+    begun = now()
+    try:
+        with connect(host, port, timeout) as wire:
+            wire.sendall(AMQP_HEADER)
+            return now() - begun if wire.recv(1) == b"\x01" else None
+    except OSError:
+        return None

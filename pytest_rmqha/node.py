@@ -1,8 +1,8 @@
 """A running broker: queries, and operations that start, stop, kill and freeze it.
 
 Queries use the management API (4 ms) rather than the CLI tools (0.9 s and most of a core). Where the API lags, one node
-evaluates an Erlang expression (0.2 s) that calls its peers. The CLI's list commands hang here: every broker replies to
-the CLI directly, and the CLI has no link proxy.
+evaluates an Erlang expression (0.2 s) that calls its peers. The CLI's list commands are avoided: every broker replies to
+the CLI directly, and not through a link proxy.
 """
 
 from __future__ import annotations
@@ -25,8 +25,19 @@ ERL_CALL_SCRIPT = r"""
 call=$(command -v erl_call) || call=$(dirname "$(readlink -f "$(command -v erl)")")/erl_call
 home=$(getent passwd rabbitmq | cut -d: -f6)
 case "$1" in *@*.*) kind=-name ;; *) kind=-sname ;; esac
-printf '%s\n' "$2" | HOME=${home:-/var/lib/rabbitmq} "$call" -r "$kind" "$1" -fetch_stdout -no_result_term -e
+printf '%s\n' "$2" | HOME=${home:-/var/lib/rabbitmq} "$call" -r "$kind" "$1" \
+  ${RABBITMQ_ERLANG_COOKIE:+-c "$RABBITMQ_ERLANG_COOKIE"} -fetch_stdout -no_result_term -e
 """
+
+PROCESSES_SCRIPT = r"""
+cut -d' ' -f1 /proc/uptime; cut -d' ' -f22 /proc/1/stat
+for file in /proc/[0-9]*/cmdline; do tr '\0\n' '  ' <$file; echo; done 2>/dev/null
+""".strip().replace("\n", "; ")
+SCRIPT_STEPS = (
+    (re.compile(r"^\S*(?:sh|beam\.smp(?: .*)?) \S*/(?:rabbitmqctl|rabbitmq-plugins)\b", re.MULTILINE), 120),
+    (re.compile(r"^\S*sleep \d\d?(?:\.\d+)?s? $", re.MULTILINE), 45),
+)
+"""The processes of a start script that has not finished, each with the seconds after a start for which it counts."""
 
 GRACE, KILLED = 30, 137
 GRACE_BEFORE_ERLANG_25 = 120
@@ -81,6 +92,7 @@ class Node:
     hosts: Hosts | None = field(default=None, repr=False, compare=False)
     called: str = ""
     services: Services = field(default=DEFAULT_SERVICES, repr=False, compare=False)
+    has_start_script: bool = field(default=False, repr=False, compare=False)
 
     @property
     def name(self) -> str:
@@ -102,19 +114,14 @@ class Node:
     def kill(self) -> None:
         """Send SIGKILL to the node. This simulates a crash, not a power loss: the page cache survives."""
         self.containers.kill(self.service)
-        self._keep_host_up()
 
     def kill_host(self) -> None:
-        """Send SIGKILL to the node and leave its address unreachable."""
-        self.containers.kill(self.service)
+        """Send SIGKILL to the node and any other service on its host, and leave its address unreachable."""
+        (self.containers.kill if self.hosts is None else self.hosts.power_off)(self.service)
 
     def stop(self) -> None:
         """Send SIGTERM, then SIGKILL after 30 s (120 s before Erlang 25), as a service manager does."""
-        self._stop(self._grace_period())
-
-    def _stop(self, grace: int) -> None:
-        self.containers.stop(self.service, grace=grace)
-        self._keep_host_up()
+        self.containers.stop(self.service, grace=self._grace_period())
 
     def _grace_period(self) -> int:
         try:
@@ -127,18 +134,26 @@ class Node:
     def stop_by_itself(self) -> None:
         """Stop the node like ``stop``, but raise ToolFailed if it had to be killed, which is a different fault."""
         grace = self._grace_period()
-        self._stop(grace)
+        self.containers.stop(self.service, grace=grace)
         if self.containers.exit_code(self.service) == KILLED:
             raise ToolFailed(f"{self} did not shut down within {grace} s of SIGTERM and had to be killed")
 
     def start(self) -> None:
         if self.hosts is not None:
-            self.hosts.release(self.service)
+            self.hosts.power_on(self.service)
         self.containers.start(self.service)
 
-    def _keep_host_up(self) -> None:
-        if self.hosts is not None:
-            self.hosts.hold(self.service)
+    def runs_start_script(self) -> bool:
+        """Return whether the user's start script is still at work. It may yet stop the broker in order to join it."""
+        if not self.has_start_script:
+            return False
+        result = self.containers.exec_often(self.service, "sh", "-c", PROCESSES_SCRIPT)
+        try:
+            uptime, ticks, processes = result.out.split("\n", 2)
+            age = float(uptime) - int(ticks) / 100
+        except ValueError:
+            raise ToolFailed(f"could not list the processes of {self}: {truncate(result.err.strip(), 200)}") from None
+        return any(age < within and step.search(processes) for step, within in SCRIPT_STEPS)
 
     def dialled(self) -> str:
         """Probe the distribution port from another container. Return "open", "refused" (host is up) or "silent"."""

@@ -41,10 +41,17 @@ class Containers(Protocol):
 
 
 class Hosts(Protocol):
-    """The brokers' hosts, which keep their address and refuse connections while a broker's container is stopped."""
+    """The hosts of a run, addressed by a service on them. A host refuses connections while its services are down."""
 
-    def hold(self, service: str) -> None: ...
-    def release(self, service: str) -> None: ...
+    def power_off(self, service: str) -> None:
+        """Kill every service on the host, and leave its address unreachable."""
+
+    def power_on(self, service: str) -> None:
+        """Bring the host back if it is off, with the other services that died with it."""
+
+    def is_shared(self, service: str) -> bool:
+        """Return whether the host runs other services too."""
+
     def answer(self, address: str, port: int) -> str:
         """Probe the address from another member and return "open", "refused" or "silent"."""
 

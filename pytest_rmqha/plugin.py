@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.config.deployment.describe import describe, format_description
 from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
@@ -139,12 +140,15 @@ def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
     images = [f"{role} image: {tag} (from the Compose file)" for role, tag in stated]
     if (source := settings.sources["version"]).startswith(OF_IMAGE):
         images.append(f"RabbitMQ series: {settings.line}, {source}")
-    if settings.config is None:
-        hint = [] if settings.is_reference else ["configuration: reference files only; use --rmq-config to test yours"]
+    if settings.own_files is None:
+        hint = (
+            [] if settings.is_reference else ["configuration: reference files only; use --rmq-deployment to test yours"]
+        )
         return [*engine, *images, *hint, *describe_two_node_cluster(files.brokers, settings.line)]
     return [
         *engine,
         *images,
+        *(format_description(describe(files.deployment)) if files.deployment is not None else ()),
         *files.origin(),
         *describe_two_node_cluster(files.brokers, settings.line),
         *config_base.format_header(config),

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
 
+from pytest_rmqha import dialling
 from pytest_rmqha.balancers import UNRESOLVED, Balancer
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.cluster import Cluster, Node
@@ -46,10 +47,11 @@ class SteadyState:
     broken_off: str = ""
     with_classic_queues: bool = True
     queue_count: int = 0
+    opaque_proxies: tuple[Balancer, ...] = ()
 
     def problems(self, *, metadata: bool = True) -> list[Problem]:
         """Return the current problems. Pass ``metadata=False`` for mixed versions, whose exports differ."""
-        probes: list[Callable[[], list[Problem]]] = [self._check_brokers, self._check_queues]
+        probes: list[Callable[[], list[Problem]]] = [self._check_brokers, self._check_queues, self._check_proxies]
         probes += [self._check_definitions, self._check_vips] if metadata else [self._check_vips]
         probes += [
             lambda b=b: _run_probe(lambda: self._check_backends(b), Measure.HAPROXY, b.service)  # type: ignore[misc]
@@ -111,8 +113,20 @@ class SteadyState:
             if node.state() != "running":
                 found.append(Problem(f"the container of {node} is {node.state()}", Measure.FORMED, [node.service]))
                 continue
+            if node.runs_start_script():
+                found.append(Problem(f"the start script of {node} has not finished", hosts=[node.service]))
             found += [p.of(str(node)) for p in _run_probe(lambda node=node: _check_view(node, services))]  # type: ignore[misc]
         return found
+
+    def _check_proxies(self) -> list[Problem]:
+        port = self.cluster.nodes[0].services.front.port
+        return [
+            Problem(
+                f"no broker answers through {proxy} on port {port} (entry_port in rmqha.yaml)", hosts=[proxy.service]
+            )
+            for proxy in self.opaque_proxies
+            if dialling.time_greeting(proxy.address, port, 2) is None
+        ]
 
     def _check_queues(self) -> list[Problem]:
         node = self.cluster.any_answering()

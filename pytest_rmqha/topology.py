@@ -19,7 +19,8 @@ class HostSpec:
     """A host. Every member with its address runs on it.
 
     ``aliases`` are further names by which other hosts know it. ``hosts_file`` is its own ``/etc/hosts``, to which the run
-    appends the names that are missing. ``sysctls`` holds its ``net.*`` settings.
+    appends the names that are missing. ``sysctls`` holds its ``net.*`` settings. Without ``nameservers`` it resolves only
+    the names of the stack.
     """
 
     name: str
@@ -28,6 +29,7 @@ class HostSpec:
     aliases: tuple[str, ...] = ()
     hosts_file: str = ""
     sysctls: Pairs = ()
+    nameservers: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -77,7 +79,7 @@ class Topology:
     gateway: str
     network: str
     images: tuple[tuple[str, str], ...] = ()
-    declared_hosts: tuple[HostSpec, ...] = ()
+    declared_hosts: tuple[HostSpec, ...] = field(default=(), compare=False)
     other_subnets: tuple[str, ...] = ()
     joined_by: str = BY_DISCOVERY
     entry_port: int | None = None

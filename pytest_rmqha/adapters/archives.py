@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class FileToPut:
-    """A file to copy into a container, with its absolute path, mode and numeric owner."""
+    """A file to copy into a container, with its absolute path, mode and numeric owner. A final "/" makes it a directory."""
 
     path: str
     content: bytes
@@ -26,6 +26,7 @@ def pack_files(files: Sequence[FileToPut]) -> bytes:
         for file in files:
             entry = tarfile.TarInfo(file.path.lstrip("/"))
             entry.size, entry.mode, entry.uid, entry.gid = len(file.content), file.mode, file.uid, file.gid
+            entry.type = tarfile.DIRTYPE if file.path.endswith("/") else tarfile.REGTYPE
             entry.mtime = int(time.time())
             archive.addfile(entry, io.BytesIO(file.content))
     return buffer.getvalue()

@@ -64,6 +64,12 @@ class ExecResult:
     out: str
     err: str
 
+    def require(self, what: str) -> str:
+        """Return the output, or raise ToolFailed if the command failed."""
+        if self.code != 0:
+            raise ToolFailed(f"{what} exited with code {self.code}: {(self.err or self.out).strip()[-500:]}")
+        return self.out
+
 
 def default_timeout(command: Sequence[str]) -> float:
     return TOOLS_LIMIT if command[:1] and command[0] in TOOLS else LIMIT

@@ -29,6 +29,7 @@ from pytest_rmqha.masking.words import find_secrets_in_data
 
 LIMIT = 30.0
 UP_LIMIT = 180.0
+BUILD_LIMIT = 1800.0
 
 
 def image_variables(images: Mapping[str, str]) -> dict[str, str]:
@@ -111,38 +112,36 @@ class _BoundedCompose(DockerCompose):
 
 
 class ComposeProject:
-    """The Compose project of one run. ``files`` are the topology and the generated override, in that order."""
+    """The Compose project of one run. ``render`` returns its document, and ``folder`` is where Compose runs."""
 
-    def __init__(self, name: str, files: Sequence[Path], environment: Mapping[str, str]) -> None:
-        self.name = name
-        self.files = [str(f.resolve()) for f in files]
-        self.environment = {**environment, "COMPOSE_PROJECT_NAME": name}
-        self._compose = _BoundedCompose(context=str(files[0].resolve().parent), compose_file_name=self.files)
+    def __init__(self, name: str, folder: Path, render: Callable[[], Mapping[str, Any]]) -> None:
+        self.name, self._folder, self._render = name, folder, render
+        self._compose = _BoundedCompose(context=str(folder), compose_file_name=["-"])
         self._compose.run = lambda command: self._run_bounded(command, "up", within=UP_LIMIT)
 
-    def _run(self, *arguments: str, within: float, changed: Sequence[Path] = ()) -> str:
-        files = [*self.files, *(str(file.resolve()) for file in changed)]
-        command = ["docker", "compose", *(part for f in files for part in ("-f", f)), *arguments]
-        return self._run_bounded(command, " ".join(arguments), within=within)
+    def _run(self, *arguments: str, within: float) -> str:
+        return self._run_bounded(["docker", "compose", "-f", "-", *arguments], " ".join(arguments), within=within)
 
     def _run_bounded(self, command: Sequence[str], what: str, *, within: float) -> str:
         """Return the command's output. On a time-out or an interrupt, kill it together with the Compose plug-in."""
+        document = json.dumps(self._render(), ensure_ascii=False)
         with (
             defer_signals() as deliver_signals,
             subprocess.Popen(
                 command,
-                stdin=subprocess.DEVNULL,
+                stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
-                text=True,
+                encoding="utf-8",
                 errors="replace",
-                env={**endpoint.cli_environment(), **self.environment},
+                cwd=self._folder,
+                env={**endpoint.cli_environment(), "COMPOSE_PROJECT_NAME": self.name},
                 start_new_session=True,  # Ctrl-C must reach only pytest, which then tears the stack down
             ) as process,
         ):
             try:
                 deliver_signals()
-                out, stderr = process.communicate(timeout=within)
+                out, stderr = process.communicate(document, timeout=within)
             except subprocess.TimeoutExpired:
                 _kill_group(process)
                 raise StackNotUp(f"docker compose {what} did not finish within {within:.0f} s") from None
@@ -157,9 +156,12 @@ class ComposeProject:
         """Create networks and containers without starting them, so that files can be copied in first."""
         self._run("create", "--pull", "never", within=60)
 
-    def replace(self, service: str, changed: Path) -> None:
-        """Recreate a stopped container with the override file ``changed`` and the same volumes; do not start it."""
-        self._run("create", "--pull", "never", "--force-recreate", service, within=60, changed=[changed])
+    def replace(self, *services: str) -> None:
+        """Recreate stopped containers from the current document, with the same volumes; do not start them."""
+        self._run("create", "--pull", "never", "--force-recreate", *services, within=60)
+
+    def build(self) -> None:
+        self._run("build", within=BUILD_LIMIT)
 
     def start(self, *services: str) -> None:
         """Start these services, or all. Raise StackNotUp if that takes more than three minutes."""

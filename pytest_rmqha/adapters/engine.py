@@ -26,14 +26,13 @@ from pytest_rmqha.errors import ToolFailed
 
 RUN_LABEL = "rmqha.run"
 SERVICE = "com.docker.compose.service"
-
-
+ROLE_LABEL, HOST_ROLE = "rmqha.role", "host"
 PAUSE_ATTEMPTS = 5
 ENGINE_ERRORS = (docker.errors.DockerException, requests.RequestException)
 
 
 @contextlib.contextmanager
-def _as_tool_failure(what: str) -> Iterator[None]:
+def as_tool_failure(what: str) -> Iterator[None]:
     """Convert engine and connection errors to ToolFailed, which waits retry."""
     try:
         yield
@@ -69,7 +68,7 @@ class Engine:
             if len(found) != 1:
                 raise ToolFailed(f"expected one container of service {service} in run {self.run}, found {len(found)}")
             self._by_service[service] = str(found[0].id)
-        with _as_tool_failure(f"could not inspect the container of service {service}"):
+        with as_tool_failure(f"could not inspect the container of service {service}"):
             return self.client.containers.get(self._by_service[service])
 
     def forget(self) -> None:
@@ -91,7 +90,7 @@ class Engine:
 
     def stop(self, service: str, grace: float = 30) -> None:
         """Send SIGTERM, then SIGKILL after ``grace`` seconds."""
-        with _as_tool_failure(f"stop {service}"):
+        with as_tool_failure(f"stop {service}"):
             self.container(service).stop(timeout=int(grace))
 
     def exit_code(self, service: str) -> int:
@@ -100,7 +99,7 @@ class Engine:
 
     def start(self, service: str) -> None:
         """Start the container without waiting for the program in it."""
-        with _as_tool_failure(f"start {service}"):
+        with as_tool_failure(f"start {service}"):
             self.container(service).start()
 
     def pause(self, service: str) -> float:
@@ -123,7 +122,7 @@ class Engine:
 
     def unpause(self, service: str) -> None:
         if self.state(service) == "paused":
-            with _as_tool_failure(f"unpause {service}"):
+            with as_tool_failure(f"unpause {service}"):
                 self.container(service).unpause()
 
     def exec(self, service: str, *command: str, user: str = "", within: float | None = None) -> ExecResult:
@@ -151,15 +150,11 @@ class Engine:
 
     def must(self, service: str, *command: str, user: str = "", within: float | None = None) -> str:
         """Run a command and return its output. Raise ToolFailed if it fails."""
-        result = self.exec(service, *command, user=user, within=within)
-        if result.code != 0:
-            output = (result.err or result.out).strip()[-500:]
-            raise ToolFailed(f"{' '.join(command)} in {service} exited with code {result.code}: {output}")
-        return result.out
+        return self.exec(service, *command, user=user, within=within).require(f"{' '.join(command)} in {service}")
 
     def read(self, service: str, path: str) -> bytes:
         """Return a file from a container, running or not. Raise ToolFailed if there is no such file."""
-        with _as_tool_failure(f"{path} of {service}"):
+        with as_tool_failure(f"{path} of {service}"):
             chunks, _ = self.container(service).get_archive(path)
             found = extract_file(chunks)
         if found is None:
@@ -167,53 +162,38 @@ class Engine:
         return found
 
     def holds(self, service: str, path: str) -> bool:
-        with _as_tool_failure(f"{path} of {service}"):
+        with as_tool_failure(f"{path} of {service}"):
             return has_file(self.container(service), path)
 
     def put(self, service: str, files: list[FileToPut]) -> None:
         """Copy files into a container. This also works before its first start and on a remote engine."""
         what = f"could not copy {', '.join(file.path for file in files)} into {service}"
-        with _as_tool_failure(what):
+        with as_tool_failure(what):
             if not self.container(service).put_archive("/", pack_files(files)):
                 raise ToolFailed(what)
 
     def logs(self, service: str, tail: int = 5000, since: datetime | None = None, until: datetime | None = None) -> str:
         """Return the last ``tail`` lines, or all lines after the time-zone-aware ``since``."""
         after, before = (at.timestamp() if at is not None else None for at in (since, until))
-        with _as_tool_failure(f"logs of {service}"):
+        with as_tool_failure(f"logs of {service}"):
             found: bytes = self.container(service).logs(
                 tail=tail if since is None else "all", timestamps=True, since=after, until=before
             )
         return found.decode(errors="replace")
 
-    def in_network_of(self, service: str, image: str, script: str) -> ExecResult:
-        """Run a shell script with NET_ADMIN in a helper container that shares the service's network namespace."""
-        what = f"helper in the network of {service}"
-        network = f"container:{self.container(service).id}"
-        with _as_tool_failure(what):
-            helper = self.client.containers.create(
-                image,
-                entrypoint=["sh", "-ec"],
-                command=[script],
-                network_mode=network,
-                cap_add=["NET_ADMIN", "NET_RAW"],
-                labels={**self.helper_labels, "rmqha.role": "helper"},
-            )
-        return self._run_helper(helper, what, within=20, volumes=True)
+    def run_on_host(self, service: str, script: str, *arguments: str) -> ExecResult:
+        """Run a shell script in the container that holds the service's network namespace, which has ip, nft and ss."""
+        container = self.container(service)
+        kind, _, holder = str(container.attrs["HostConfig"]["NetworkMode"]).partition(":")
+        target, command = holder if kind == "container" else str(container.id), ("sh", "-ec", script, "sh", *arguments)
+        with as_tool_failure(f"command on the host of {service}"):
+            return run_in_container(self.client.api, target, command, user="", within=20)
 
-    @staticmethod
-    def _run_helper(helper: Container, what: str, *, within: float, volumes: bool) -> ExecResult:
-        """Run a helper container and remove it. Set ``volumes`` only if its volumes are its own."""
-        try:
-            with _as_tool_failure(what):
-                helper.start()
-                code = int(helper.wait(timeout=within)["StatusCode"])
-                out = bytes(helper.logs(stdout=True, stderr=False)).decode(errors="replace")
-                err = bytes(helper.logs(stdout=False, stderr=True)).decode(errors="replace")
-        finally:
-            with _as_tool_failure(what):
-                helper.remove(force=True, v=volumes)
-        return ExecResult(code, out, err)
+    def open_streams(self, service: str, *command: str) -> Any:
+        """Start a command, and return the raw socket of its standard streams. It must not write before it has read."""
+        with as_tool_failure(f"{' '.join(command)} in {service}"):
+            created = self.client.api.exec_create(self.container(service).id, list(command), stdin=True)
+            return self.client.api.exec_start(created["Id"], socket=True)
 
     def on_host_of(self, service: str, *command: str) -> str:
         """Run a command in a helper with the image, host name, environment and volumes of a stopped container.
@@ -226,7 +206,7 @@ class Engine:
         if stopped.status not in ("exited", "created"):
             raise ToolFailed(f"{what}: the service is {stopped.status}, but must be stopped")
         config = stopped.attrs["Config"]
-        with _as_tool_failure(what):
+        with as_tool_failure(what):
             helper = self.client.containers.create(
                 str(stopped.attrs["Image"]),
                 entrypoint=[command[0]],
@@ -239,27 +219,37 @@ class Engine:
                 init=True,
                 labels={**self.helper_labels, "rmqha.role": "helper"},
             )
-        result = self._run_helper(helper, what, within=default_timeout(command), volumes=False)
-        if result.code != 0:
-            raise ToolFailed(f"{what} exited with code {result.code}: {(result.err or result.out).strip()[-500:]}")
-        return result.out
+            try:
+                helper.start()
+                code = int(helper.wait(timeout=default_timeout(command))["StatusCode"])
+                out = bytes(helper.logs(stdout=True, stderr=False)).decode(errors="replace")
+                err = bytes(helper.logs(stdout=False, stderr=True)).decode(errors="replace")
+            finally:
+                helper.remove(force=True)  # without its volumes, which are the service's
+        return ExecResult(code, out, err).require(what)
 
     def attach(self, service: str) -> Any:
         """Return the raw socket of the main process's standard streams (8-byte frame headers, no earlier output)."""
         params = {"stdin": 1, "stdout": 1, "stderr": 1, "stream": 1, "logs": 0}
-        with _as_tool_failure(f"attach to {service}"):
+        with as_tool_failure(f"attach to {service}"):
             return self.container(service).attach_socket(params=params)
 
     def image_id(self, tag: str) -> str:
-        with _as_tool_failure(f"image {tag}"):
+        with as_tool_failure(f"image {tag}"):
             return str(self.client.images.get(tag).id)
 
+    def image_config(self, tag: str) -> Mapping[str, Any]:
+        with as_tool_failure(f"could not inspect image {tag}"):
+            return dict(self.client.images.get(tag).attrs["Config"])
+
     def members(self) -> Mapping[str, Container]:
-        """Return the container of each service. Helper and placeholder containers are not included."""
+        """Return the container of each service. Hosts and helper containers are not included."""
         label_filter: dict[str, Any] = {"label": f"{RUN_LABEL}={self.run}"}
-        with _as_tool_failure(f"the containers of run {self.run}"):
+        with as_tool_failure(f"the containers of run {self.run}"):
             found = self.client.containers.list(all=True, ignore_removed=True, filters=label_filter)
-        return {str(c.labels[SERVICE]): c for c in found if SERVICE in c.labels}
+        return {
+            str(c.labels[SERVICE]): c for c in found if SERVICE in c.labels and c.labels.get(ROLE_LABEL) != HOST_ROLE
+        }
 
     def image_digests(self) -> Mapping[str, str]:
         """Return the image id of each service."""

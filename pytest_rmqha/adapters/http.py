@@ -7,8 +7,11 @@ issued for the names of real hosts.
 from __future__ import annotations
 
 from typing import Any
+from urllib.parse import urlsplit
 
 import requests
+
+from pytest_rmqha import dialling
 
 
 def is_refusal(error: BaseException | None) -> bool:
@@ -18,8 +21,22 @@ def is_refusal(error: BaseException | None) -> bool:
     return error is not None
 
 
-def request(method: str, url: str, **options: Any) -> requests.Response:
-    """Send a request on a new connection. ``options`` must include a ``timeout``."""
+def locate(host: str, port: int, timeout: float) -> tuple[str, int]:
+    """Return the address for one request, and fail as requests itself would."""
+    try:
+        return dialling.locate(host, port, timeout)
+    except OSError as error:
+        kind = requests.ConnectTimeout if isinstance(error, TimeoutError) else requests.ConnectionError
+        raise kind(str(error)) from error
+
+
+def request(method: str, url: str, *, timeout: float | tuple[float, float], **options: Any) -> requests.Response:
+    """Send a request on a new connection. Redirects are not followed, because they may lead out of the stack."""
+    parts = urlsplit(url)
+    connect_timeout = timeout[0] if isinstance(timeout, tuple) else timeout
+    host, port = locate(str(parts.hostname), parts.port or 80, connect_timeout)
+    local = parts._replace(netloc=f"{host}:{port}").geturl()
     with requests.Session() as session:
         session.trust_env = session.verify = False
-        return session.request(method, url, **options)
+        headers = {"Host": parts.netloc}
+        return session.request(method, local, timeout=timeout, headers=headers, allow_redirects=False, **options)

@@ -1,4 +1,4 @@
-"""Sets nftables rules in a container's network namespace, from a helper container.
+"""Sets nftables rules in a container's network namespace, from the container that holds it.
 
 A syntax error would leave the traffic flowing, so every rule is read back.
 """
@@ -23,7 +23,6 @@ class PacketFilter:
 
     engine: Engine
     service: str
-    image: str
 
     def drop(self, rules: Sequence[tuple[str, str]]) -> None:
         """Install all rules in one transaction. If rules already exist, keep them and raise ToolFailed."""
@@ -37,21 +36,21 @@ class PacketFilter:
             lines.append("  }")
         lines.append("}")
         script = "nft -f - <<'END'\n" + "\n".join(lines) + "\nEND\nnft list table inet " + TABLE
-        result = self.engine.in_network_of(self.service, self.image, script)
+        result = self.engine.run_on_host(self.service, script)
         if result.code != 0 or result.out.count(" drop") != len(rules):
             raise _failure(f"the drop rules on {self.service} could not be installed", result)
 
     def lift(self) -> None:
         """Remove the rules, if there are any. Raise ToolFailed if they remain."""
         script = f"nft delete table inet {TABLE} 2>/dev/null || true; nft list tables"
-        result = self.engine.in_network_of(self.service, self.image, script)
+        result = self.engine.run_on_host(self.service, script)
         if result.code != 0 or TABLE in result.out:
             raise _failure(f"the drop rules on {self.service} could not be removed", result)
 
     def dropped(self) -> int | None:
         """Return the number of dropped packets, or None if there are no rules. Raise ToolFailed if nft fails."""
         script = f"nft list tables; nft list table inet {TABLE} 2>/dev/null || true"
-        result = self.engine.in_network_of(self.service, self.image, script)
+        result = self.engine.run_on_host(self.service, script)
         if result.code != 0:
             raise _failure(f"the drop rules on {self.service} could not be listed", result)
         if TABLE not in result.out:
@@ -65,7 +64,6 @@ class NetworkRedirect:
 
     engine: Engine
     service: str
-    image: str
     target: str
     via: str
 
@@ -84,20 +82,20 @@ class NetworkRedirect:
             "}",
         ]
         script = "nft -f - <<'END'\n" + "\n".join(lines) + f"\nEND\nnft list table ip {self._table}\n"
-        result = self.engine.in_network_of(self.service, self.image, script + _reset_script(self.target))
+        result = self.engine.run_on_host(self.service, script + _reset_script(self.target))
         if result.code != 0 or "dnat to" not in result.out:
             raise _failure(f"the detour on {self.service} could not be installed", result)
 
     def lift(self) -> None:
         """Remove the redirection, if there is one. Raise ToolFailed if it remains."""
         script = f"nft delete table ip {self._table} 2>/dev/null || true\n{_reset_script(self.target)}\nnft list tables"
-        result = self.engine.in_network_of(self.service, self.image, script)
+        result = self.engine.run_on_host(self.service, script)
         if result.code != 0 or self._table in result.out:
             raise _failure(f"the detour on {self.service} could not be removed", result)
 
     def connections(self) -> int | None:
         script = f"nft list tables; nft list table ip {self._table} 2>/dev/null || true"
-        result = self.engine.in_network_of(self.service, self.image, script)
+        result = self.engine.run_on_host(self.service, script)
         if result.code != 0:
             raise _failure(f"the detour on {self.service} could not be listed", result)
         if self._table not in result.out:

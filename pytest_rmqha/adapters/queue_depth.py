@@ -16,6 +16,7 @@ import pika
 import pika.exceptions
 from pika.adapters.blocking_connection import BlockingChannel
 
+from pytest_rmqha import dialling
 from pytest_rmqha.client.tls import create_unverified_context
 from pytest_rmqha.errors import ToolFailed
 
@@ -58,8 +59,6 @@ class AmqpEndpoint:
 
     def _query(self, vhost: str, queue: str, query: Query) -> tuple[int, int] | Exception:
         parameters = pika.ConnectionParameters(
-            host=self.host,
-            port=self.port,
             virtual_host=vhost,
             ssl_options=pika.SSLOptions(create_unverified_context()) if self.tls else None,
             credentials=pika.PlainCredentials(self.user, self.password),
@@ -68,6 +67,7 @@ class AmqpEndpoint:
             client_properties={"connection_name": "rmqha.counts"},
         )
         try:
+            parameters.host, parameters.port = dialling.locate(self.host, self.port, 2)
             connection = pika.BlockingConnection(parameters)
             try:
                 return query(connection.channel(), queue)

@@ -1,6 +1,6 @@
 """Controls the Toxiproxy server of a run through toxiproxy-python's ``APIConsumer``.
 
-That class has one endpoint per process and no time-out, and it raises only for 400, 404 and 409. So each server gets
+That class has one endpoint per process and no time-out, and it raises only for 400, 404 and 409. So each request gets
 its own subclass, every status is checked, and every change is read back.
 """
 
@@ -13,6 +13,7 @@ import requests
 from toxiproxy.api import APIConsumer
 from toxiproxy.exceptions import InvalidToxic, NotFound, ProxyExists
 
+from pytest_rmqha.adapters import http
 from pytest_rmqha.errors import ToolFailed
 
 CLOSED = "closed:"  # prefix that ``close`` adds to the upstream of a disabled proxy, and ``enable`` removes
@@ -23,13 +24,14 @@ class Proxies:
     """The proxies of one server. A change that the server does not confirm raises ToolFailed."""
 
     def __init__(self, host: str, port: int = 8474, timeout: float = 3) -> None:
-        self.consumer: Any = type("Consumer", (APIConsumer,), {"host": host, "port": port})
-        self.timeout = timeout
+        self.host, self.port, self.timeout = host, port, timeout
 
     def _request(self, method: str, path: str, body: Any = None) -> Any:
         options = {"timeout": self.timeout, "proxies": NO_WEB_PROXY} | ({} if body is None else {"json": body})
         try:
-            response = getattr(self.consumer, method.lower())(path, **options)
+            host, port = http.locate(self.host, self.port, self.timeout)
+            consumer = type("Consumer", (APIConsumer,), {"host": host, "port": port})
+            response = getattr(consumer, method.lower())(path, **options)
         except requests.RequestException as error:
             raise ToolFailed(f"toxiproxy: {method} {path}: {type(error).__name__}") from error
         except (InvalidToxic, NotFound, ProxyExists) as error:

@@ -11,8 +11,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from pytest_rmqha.adapters import endpoint, engine_check, leftovers
-from pytest_rmqha.adapters.compose import read_config
-from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.runs.settings import OPTIONS, Option, resolve
 from pytest_rmqha.session.clean_stop import CleanStop
@@ -21,7 +19,7 @@ from pytest_rmqha.stack.from_settings import make_stack, run_preflight
 from pytest_rmqha.stack.versions import check_running_version
 
 IMAGES = ("image", "balancer_image", "client_image", "toxiproxy_image")
-STACK_OPTIONS = ("topology", "version", "store", *IMAGES, "config", "reports")
+STACK_OPTIONS = ("deployment", "topology", "version", "store", *IMAGES, "config", "reports")
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -45,7 +43,7 @@ def run_up(arguments: argparse.Namespace) -> int:
         return None if value is None else str(value)
 
     settings = resolve(option, os.environ, lambda _: None, here=Path.cwd(), beside_ini=Path.cwd())
-    topology = from_compose(read_config(settings.topology_file, {}), settings.topology_name)
+    topology = from_settings.declared_topology(settings, with_docker=True)
     settings = from_settings.resolve_series(settings, topology)
     files = from_settings.configuration(settings, topology)
     from_settings.validate_files(files)

@@ -5,40 +5,24 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Callable
 
-from pytest_rmqha.clock import now
+from pytest_rmqha import dialling
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.links import Detour
 from pytest_rmqha.waiting import seconds
 
-AMQP_HEADER = b"AMQP\x00\x00\x09\x01"
-
 
 def greeting_after(endpoint: str, timeout: float = 5.0) -> float | None:
     """Return the seconds that ``address:port`` takes to answer the AMQP header, or None if it does not answer in time."""
     address, port = endpoint.split(":")
-    begun = now()
-    try:
-        with socket.create_connection((address, int(port)), timeout=timeout) as wire:
-            wire.settimeout(timeout)
-            wire.sendall(AMQP_HEADER)
-            return now() - begun if wire.recv(1) == b"\x01" else None
-    except OSError:
-        return None
+    return dialling.time_greeting(address, int(port), timeout)
 
 
 def _is_refused(endpoint: str) -> bool:
     address, port = endpoint.split(":")
-    try:
-        socket.create_connection((address, int(port)), timeout=1).close()
-    except ConnectionRefusedError:
-        return True
-    except OSError:
-        return False
-    return False
+    return dialling.probe(address, int(port)) == "refused"
 
 
 def detoured(detour: Detour) -> Fault:

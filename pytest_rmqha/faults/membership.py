@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 import re
-import socket
 
+from pytest_rmqha import dialling
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.fault import Fault
@@ -177,8 +177,4 @@ def _has_replicas(node: Node, through: Node) -> bool:
 
 
 def _listens(node: Node, port: int) -> bool:
-    try:
-        socket.create_connection((node.address, port), timeout=0.5).close()
-    except OSError:
-        return False
-    return True
+    return dialling.probe(node.address, port, 0.5) == "open"

@@ -6,10 +6,10 @@ peer as down; they notice a silent cut only after the net tick time.
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
+from pytest_rmqha import dialling
 from pytest_rmqha.clock import now
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError, PortRefused
@@ -32,7 +32,7 @@ def epmd_answers(link: Link, timeout: float = 1.0) -> bool:
     named = f"name {link.target.name.partition('@')[0]} at port ".encode()
     host, port = str(link.server.read(link.proxies[0])["listen"]).rsplit(":", 1)
     try:
-        with socket.create_connection((host, int(port)), timeout=timeout) as wire:
+        with dialling.connect(host, int(port), timeout) as wire:
             wire.sendall(EPMD_NAMES_REQUEST)
             answer = b""
             while len(answer) < LONGEST_ANSWER and (left := until - now()) > 0:

@@ -12,10 +12,10 @@ from pytest_rmqha.waiting import seconds
 
 
 def all_nodes_joined(cluster: Cluster) -> bool:
-    """Return whether every node reports every node as running."""
+    """Return whether every node has finished starting, and reports every node as running."""
     names = frozenset(n.name for n in cluster.nodes)
     try:
-        return all(n.running_peers() == names for n in cluster.nodes)
+        return all(not n.runs_start_script() and n.running_peers() == names for n in cluster.nodes)
     except HarnessError:
         return False
 

@@ -70,17 +70,29 @@ def _start_program(balancer: Balancer, program: str) -> None:
         balancer.boot(program)
 
 
-def host_killed(balancer: Balancer, vip: Vip) -> Fault:
-    """Kill the balancer's host, so that it stops answering. The heal boots it again."""
+def proxy_killed(balancer: Balancer, served: Callable[[], bool]) -> Fault:
+    """Kill a proxy's host, so that it stops answering. The fault is gone when the proxy runs and ``served`` holds."""
 
     def heal() -> None:
         if balancer.state() != "running":
             balancer.start()
 
-    def in_effect() -> bool:
-        return balancer.state() == "exited" and _is_silent(balancer)
+    return Fault(
+        title=f"{balancer} killed (whole host)",
+        inject=balancer.kill,
+        heal=heal,
+        in_effect=lambda: balancer.state() == "exited" and _is_silent(balancer),
+        is_gone=lambda: balancer.state() == "running" and served(),
+        within=seconds(10),
+        gone_within=seconds(90 if balancer.shares_host else 30),  # a broker on the host must boot too
+        targets=(balancer.service,),
+        undone=lambda: balancer.state() == "running",
+    )
 
-    return _make_fault(balancer, vip, f"{balancer} killed (whole host)", balancer.kill, heal, in_effect)
+
+def host_killed(balancer: Balancer, vip: Vip) -> Fault:
+    """Kill the balancer's host, so that it stops answering. The heal boots it again."""
+    return proxy_killed(balancer, lambda: _is_healthy(balancer, vip))
 
 
 killed = host_killed

@@ -136,6 +136,13 @@ def _package_digest() -> str:
 def config_digest(settings: Settings, files: Configuration) -> str:
     """Return one SHA-256 over the Compose file, the members' files, the variants and the agreement. It needs no Docker."""
     digest = hashlib.sha256(settings.topology_file.read_bytes())
+    if (deployment := files.deployment) is not None:
+        services = [
+            (name, one.image, one.settings, one.volumes, one.restart) for name, one in deployment.services.items()
+        ]
+        builds = [one.build.dockerfile for one in deployment.services.values() if one.build]
+        imported = deployment.imported and deployment.imported.sha256
+        digest = hashlib.sha256(repr((files.topology.hosts, files.topology.vip, services, builds, imported)).encode())
     for member, its_files in files.members.items():
         for file in its_files:
             digest.update(f"{member} {file.target} {file.mode} {file.sha256}\n".encode())

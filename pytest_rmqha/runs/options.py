@@ -41,6 +41,8 @@ class Option:
 
 # fmt: off
 OPTIONS: tuple[Option, ...] = (
+    Option("deployment", "", parsers.deployment, "DIR",
+         "deployment to test as it is: a Compose project, or files copied from servers"),
     Option("topology", "3node", parsers.topology, "NAME|FILE", "topology of the stack: a shipped name or a Compose file"),
     Option("version", REFERENCE, parsers.one_of(*SERIES), "SERIES",
          f"RabbitMQ release series: {', '.join(SERIES)}; detected from your image if that states its version"),
@@ -55,7 +57,7 @@ OPTIONS: tuple[Option, ...] = (
     Option("toxiproxy_image", "", parsers.image, "IMAGE", "Toxiproxy image for broker links (default: the shipped one)"),
     Option("config", "", parsers.configuration, "DIR", "folder with the configuration to test (default: the reference)"),
     Option("config_base", "", parsers.deployed, "DIR",
-         "currently deployed configuration; scenarios affected by its differences from --rmq-config run first"),
+         "currently deployed files; scenarios affected by their differences from the tested ones run first"),
     Option("agreement", "", parsers.agreement, "FILE", "YAML file with your service levels and accepted deviations"),
     Option("profile", "gate", parsers.one_of(*PROFILES), "PROFILE", "set of scenarios to run: gate, nightly or weekly"),
     Option("seed", "", parsers.integer, "NUMBER",

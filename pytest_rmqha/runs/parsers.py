@@ -198,6 +198,16 @@ def _suggest_for_unused(path: Path) -> str:
     return f"write {standard}" if standard else otherwise
 
 
+def deployment(text: str, base: Path) -> Path | None:
+    """Return an existing folder or Compose file. It is imported later, so that all its problems are reported together."""
+    if not text:
+        return None
+    path = _resolve(text, base)
+    if not path.exists():
+        raise BadValue("a folder with a Compose project or with files from servers", _describe_missing_folder(path))
+    return path
+
+
 def deployed(text: str, base: Path) -> Path | None:
     """Return an existing folder. Its contents are not validated, because the change under test may fix them."""
     if not text:

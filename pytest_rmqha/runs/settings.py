@@ -64,6 +64,7 @@ class Settings:
     plan: bool
     sources: Mapping[str, str]
     upgrade_line: str = ""
+    deployment: Path | None = None
 
     @property
     def line(self) -> Line:
@@ -94,7 +95,14 @@ class Settings:
         return WITHOUT_MIRRORS if loses_mirrors else self.line.configured_like
 
     @property
+    def own_files(self) -> Path | None:
+        """The user's deployment or configuration folder, if there is one."""
+        return self.deployment or self.config
+
+    @property
     def topology_name(self) -> str:
+        if self.deployment is not None:
+            return self.deployment.name
         return Path(self.topology).stem if self.topology_is_own else self.topology
 
     @property
@@ -109,7 +117,7 @@ class Settings:
     @property
     def is_reference(self) -> bool:
         """Whether both topology and configuration are shipped ones, as demonstrations and variants require."""
-        return self.config is None and not self.topology_is_own
+        return self.own_files is None and not self.topology_is_own
 
     def seed_of(self, nodeid: str) -> str:
         """Return the seed of one test, which does not depend on the other tests of the run."""
@@ -131,7 +139,8 @@ class Settings:
         shown = [
             f"{option.name} {getattr(self, option.name)} ({self.sources[option.name]})"
             for option in OPTIONS
-            if option.name in ("topology", "seed") or self.sources[option.name] != DEFAULT
+            if option.name in ("seed", "deployment" if self.deployment else "topology")
+            or self.sources[option.name] != DEFAULT
         ]
         return ["rmqha: " + ", ".join(shown)]
 
@@ -179,7 +188,18 @@ def resolve(
             raise UserInputError(label, text, "a path that this user can read", remedy) from None
     more = {"sources", "upgrade_line"}
     assert set(found) | more == {field.name for field in fields(Settings)}, "table and dataclass differ"
+    if found["deployment"] is not None:
+        _refuse_beside_deployment(found, sources)
     return Settings(**found, sources=sources)
+
+
+def _refuse_beside_deployment(values: Mapping[str, object], sources: Mapping[str, str]) -> None:
+    """A deployment replaces the topology and the configuration. The default topology is tolerated: `make verify` names it."""
+    for option in OPTIONS:
+        if option.name in ("topology", "config") and str(values[option.name] or "") != option.default:
+            expected = "a deployment alone, because it contains its own topology and configuration"
+            got = f"{option.option} as well ({sources[option.name]})"
+            raise UserInputError("--rmq-deployment", got, expected, "omit one of the two")
 
 
 def _find_value(

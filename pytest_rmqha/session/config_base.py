@@ -53,14 +53,18 @@ def _truncate(change: FileChange) -> FileChange:
 
 
 def _find_changes(settings: Settings, files: Configuration) -> list[FileChange]:
-    if settings.config is None:
+    if settings.own_files is None:
         raise UserInputError(
             "--rmq-config-base",
-            "no --rmq-config",
+            "no --rmq-config or --rmq-deployment",
             "both the deployed configuration and the one to test",
-            "pass the folder with your change as --rmq-config",
+            "pass the folder with your change as --rmq-config or --rmq-deployment",
         )
-    base = from_settings.unchecked_configuration(replace(settings, config=settings.config_base), files.topology)
+    if settings.deployment is None:
+        deployed = replace(settings, config=settings.config_base)
+    else:
+        deployed = replace(settings, deployment=settings.config_base)
+    base = from_settings.unchecked_configuration(deployed, files.topology)
     return deployed_changes(base, files, clean)
 
 

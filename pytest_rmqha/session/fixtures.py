@@ -8,11 +8,9 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.adapters.compose import read_config
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.cluster import Cluster
-from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.links import Links
@@ -21,6 +19,7 @@ from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.recorder import is_scenario
 from pytest_rmqha.session.stash import SETTINGS, TOPOLOGY
+from pytest_rmqha.stack.from_settings import declared_topology
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import Topology
@@ -35,10 +34,10 @@ def rmq_settings(request: pytest.FixtureRequest) -> Settings:
 
 @pytest.fixture(scope="session")
 def rmq_topology(request: pytest.FixtureRequest, rmq_settings: Settings) -> Topology:
-    """The topology of the stack, as read by ``docker compose config``."""
+    """The topology of the stack: its hosts, members and entry point."""
     if TOPOLOGY in request.config.stash:
         return request.config.stash[TOPOLOGY]
-    return from_compose(read_config(rmq_settings.topology_file, {}), rmq_settings.topology_name)
+    return declared_topology(rmq_settings, with_docker=True)
 
 
 @pytest.fixture(scope="session")

@@ -27,7 +27,7 @@ def of_session(config: pytest.Config, items: Sequence[pytest.Item]) -> list[pyte
     """Return the items in running order. Raise UsageError if ``--rmq-config-base`` is unusable."""
     by_chapter = in_order(items)
     changes = record_changes(config)
-    if config.stash[SETTINGS].config is None:
+    if config.stash[SETTINGS].own_files is None:
         return by_chapter
     return short_ones_first(by_chapter, Relevance(changes, config.stash[CONFIGURATION]))
 

@@ -32,7 +32,7 @@ from pytest_rmqha.stack.from_settings import (
 )
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.timeline import Journal
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.topology import BY_SCRIPT, HAPROXY, Topology
 
 MAX_LINT_FINDINGS = 2
 STACK: pytest.StashKey[Stack] = pytest.StashKey()
@@ -149,8 +149,8 @@ def _lint(stack: Stack, version: str) -> list[Finding]:
     """Return the preflight findings that need no running program."""
     topology, files = stack.topology, stack.config_files
     brokers = {broker.service: files[broker.service] for broker in topology.brokers}
-    balancers = {balancer.service: files[balancer.service] for balancer in topology.balancers}
+    balancers = {b.service: files[b.service] for b in topology.balancers if b.program == HAPROXY}
     addresses = {b.service: b.address for b in topology.balancers}
     hosts = {b.service: b.hostname for b in topology.balancers}
-    by_hand = topology.is_joined_by_hand
+    by_hand = topology.is_joined_by_hand or topology.joined_by == BY_SCRIPT
     return check_members(brokers, balancers, addresses, version, hosts, imported=stack.imported, by_hand=by_hand)

@@ -12,6 +12,8 @@ from pytest_rmqha.masking.words import MASKED
 
 ADMIN = "rmqha-admin"
 CHECK_USER = "balancer-check"
+SECRETS_FILE = "/run/rmqha/secrets.json"
+"""The switch keeps the secrets here, for a run that reuses the stack."""
 
 
 @dataclass(frozen=True)
@@ -38,7 +40,3 @@ class Secrets:
         for value in self.own:
             text = text.replace(value, MASKED)
         return Values(stated).masked(text)
-
-
-def decode_password(basic: str) -> str:
-    return base64.b64decode(basic).decode().partition(":")[2]

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import contextlib
+import json
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import asdict
 from typing import Any, TypeVar
 from urllib.parse import quote
 
 from pytest_rmqha.adapters.archives import FileToPut
 from pytest_rmqha.adapters.haproxy import STATS_FILE, render_stats_config
-from pytest_rmqha.adapters.route import require_reachable
-from pytest_rmqha.config.keepalived.parser import read
+from pytest_rmqha.adapters.hosts import SWITCH
+from pytest_rmqha.adapters.open_files import granted_limits
+from pytest_rmqha.checkers.logs import ENDED
+from pytest_rmqha.config.deployment.model import ImageFile
 from pytest_rmqha.config.loading.origin import CONF, is_user_supplied
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, build_drop_in_options, find_file
@@ -19,14 +23,14 @@ from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp, ToolFailed, User
 from pytest_rmqha.expectations.line import KHEPRI, KHEPRI_FLAG, MNESIA, SERIES, Line, format_series
 from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.faults import membership
-from pytest_rmqha.stack.accounts import ADMIN, CHECK_USER
+from pytest_rmqha.stack.accounts import ADMIN, CHECK_USER, SECRETS_FILE
+from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS
 from pytest_rmqha.stack.definitions import import_file
 from pytest_rmqha.stack.member_setup import Member, generate_certificates
-from pytest_rmqha.stack.network import require_isolation
-from pytest_rmqha.stack.override import DATA, TOXIPROXY_HOST, build_proxies, host_address
 from pytest_rmqha.stack.parts import Parts
-from pytest_rmqha.topology import Topology
-from pytest_rmqha.waiting import Budget, await_match, format_value, seconds, truncate
+from pytest_rmqha.stack.project import DATA, TOXIPROXY
+from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.waiting import Budget, await_match, format_value, seconds
 
 T = TypeVar("T")
 RAM, DISC = "ram", "disc"
@@ -39,57 +43,69 @@ ADD_ADMIN = (
 )
 
 
-def require_free_subnet(stack: Parts) -> None:
-    """Raise UserInputError if a network on the engine overlaps the topology's subnet."""
-    clashing = stack.engine.clashing_networks(stack.topology.subnet)
-    if clashing:
+def create_containers(stack: Parts) -> None:
+    """Start the hosts and create the services on them, without starting any. Raise ToolFailed if one could get out."""
+    composition, topology = stack.composition, stack.topology
+    with_uplink = not topology.is_sealed and composition.hosts.create_uplink(composition.addresses.machine)
+    if composition.on_uplink and not with_uplink:
         raise UserInputError(
-            f"subnet of topology {stack.topology.name}",
-            f"{stack.topology.subnet}, already used by {', '.join(clashing)}",
-            "a subnet that overlaps no other Docker network",
+            f"subnet of topology {topology.name}",
+            f"{topology.subnet}, already used by {', '.join(stack.engine.clashing_networks(topology.subnet))}",
+            f"a subnet that overlaps no other Docker network, for {', '.join(composition.on_uplink)}",
             "stop the other run (rmqha clean), remove that network, or give the topology another subnet",
         )
-
-
-def check_network(stack: Parts) -> None:
-    """Refuse a network that is not isolated, or that would drop the balancers' VRRP. No container has started yet."""
-    (name,) = stack.engine.container(stack.nodes[0].service).attrs["NetworkSettings"]["Networks"]
-    balancers = stack.configuration.balancers.values()
-    multicast = any(not any(line.text.startswith("unicast_peer") for line in read(files).lines) for files in balancers)
-    require_isolation(stack.engine.client.networks.get(name).attrs, stack.topology, needs_multicast=multicast)
+    with ThreadPoolExecutor(max_workers=1) as pool:
+        hosts = pool.submit(composition.hosts.start, with_uplink=with_uplink)
+        composition.open_files = granted_limits(stack.engine.client, stack.images["client"], stack.engine.helper_labels)
+        stack.project.create()
+        hosts.result()
+    if misplaced := composition.hosts.list_misplaced(composition.placed):
+        raise ToolFailed(f"Compose created {', '.join(misplaced)} outside the run's network, so nothing was started")
+    stack.engine.put(SWITCH, [FileToPut(SECRETS_FILE, json.dumps(asdict(stack.secrets)).encode(), 0o600)])
+    stack.enter_network()
+    copy_files(stack)
 
 
 def copy_files(stack: Parts, only: Collection[str] | None = None) -> None:
     """Copy the configuration and secrets into each member's container, or into those named in ``only``."""
-    for broker in stack.topology.brokers:
-        if only is None or broker.service in only:
-            copy_broker_files(stack, broker.service, stack.config_files[broker.service])
-    for balancer in stack.topology.balancers:
-        if only is None or balancer.service in only:
-            known = {
-                "STATS_USER": "stats",
-                "STATS_PASSWORD": stack.secrets.statistics,
-                "BROKER_CHECK": stack.secrets.basic_check,
-                "EXTRAOPTS": f"'{' '.join([*build_drop_in_options(stack.config_files[balancer.service]), '-f', STATS_FILE])}'",
-            }
-            statistics = "".join(f"{name}={value}\n" for name, value in known.items())
-            page = render_stats_config("stats", stack.secrets.statistics)
-            secrets = [
-                FileToPut("/etc/keepalived/auth_pass.conf", f"auth_pass {stack.secrets.vrrp}\n".encode(), 0o600),
-                FileToPut("/etc/default/haproxy", statistics.encode(), 0o600),
-                FileToPut(STATS_FILE, page.encode(), 0o600),
-            ]
-            _copy(stack, balancer, secrets, stack.config_files[balancer.service])
+
+    def copy(member: Member) -> None:
+        files = stack.config_files[member.service]
+        if isinstance(member, BrokerSpec):
+            copy_broker_files(stack, member.service, files)
+        else:
+            _copy(stack, member, _list_balancer_secrets(stack, member) if member.program == HAPROXY else (), files)
+
+    members = [member for member in stack.topology.members if only is None or member.service in only]
+    with ThreadPoolExecutor(max_workers=len(stack.topology.members)) as pool:
+        list(pool.map(copy, members))
+
+
+def _list_balancer_secrets(stack: Parts, balancer: BalancerSpec) -> list[FileToPut]:
+    secrets = stack.secrets
+    known = {"STATS_USER": "stats", "STATS_PASSWORD": secrets.statistics, "BROKER_CHECK": secrets.basic_check}
+    if stack.configuration.deployment is not None:
+        known = {name: value for name, value in known.items() if name not in dict(balancer.environment)}
+    known["EXTRAOPTS"] = (
+        f"'{' '.join([*build_drop_in_options(stack.config_files[balancer.service]), '-f', STATS_FILE])}'"
+    )
+    variables = "".join(f"{name}={value}\n" for name, value in known.items())
+    return [
+        FileToPut("/etc/keepalived/auth_pass.conf", f"auth_pass {secrets.vrrp}\n".encode(), 0o600),
+        FileToPut("/etc/default/haproxy", variables.encode(), 0o600),
+        FileToPut(STATS_FILE, render_stats_config("stats", secrets.statistics).encode()),  # HAProxy may not run as root
+    ]
 
 
 def copy_broker_files(stack: Parts, service: str, files: Sequence[ConfigFile]) -> None:
     """Copy the configuration, the Erlang cookie and the administrator's password into a broker's container."""
     uid, gid = read_broker_ids(stack, service)
-    secrets = [
-        FileToPut(f"{DATA}/.erlang.cookie", stack.secrets.cookie.encode(), 0o400, uid, gid),
-        FileToPut("/run/rmqha/admin", stack.secrets.admin.encode(), 0o444),
-    ]
-    _copy(stack, stack.topology.member(service), secrets, files)
+    cookies = [f for f in files if f.target.endswith("/.erlang.cookie") and not isinstance(f, ImageFile)]
+    secrets = [FileToPut("/run/rmqha/admin", stack.secrets.admin.encode(), 0o444)]
+    secrets += [FileToPut(file.target, file.content, 0o400, uid, gid) for file in cookies]
+    if stack.configuration.needs_cookie:
+        secrets.append(FileToPut(f"{DATA}/.erlang.cookie", stack.secrets.cookie.encode(), 0o400, uid, gid))
+    _copy(stack, stack.topology.member(service), secrets, [file for file in files if file not in cookies])
 
 
 def read_broker_ids(stack: Parts, service: str) -> tuple[int, int]:
@@ -107,7 +123,8 @@ def parse_user_ids(user: str, passwd: str) -> tuple[int, int]:
 
 def _copy(stack: Parts, member: Member, secrets: Sequence[FileToPut], files: Sequence[ConfigFile]) -> None:
     service, engine = member.service, stack.engine
-    engine.put(service, [*secrets, *(FileToPut(f.target, f.content, f.mode) for f in files)])  # the user's files win
+    copies = [FileToPut(f.target, f.content, f.mode) for f in files if not isinstance(f, ImageFile)]
+    engine.put(service, [*secrets, *copies])  # the user's files win
     generate_certificates(
         member, files, lambda path: engine.holds(service, path), lambda more: engine.put(service, more)
     )
@@ -115,21 +132,28 @@ def _copy(stack: Parts, member: Member, secrets: Sequence[FileToPut], files: Seq
 
 def start_links(stack: Parts) -> None:
     assert stack.proxies is not None
-    stack.project.start("rmqha-toxiproxy")
-    require_reachable(stack.engine, "rmqha-toxiproxy", host_address(stack.topology, TOXIPROXY_HOST), 8474)
-    prefix = stack.topology.subnet.split("/")[1]
-    # The gateway forwards nothing, but it answers: check scripts ping it.
-    addresses = [*(link.address for link in stack.link_map), stack.topology.gateway]
-    script = "\n".join(f"ip addr add {address}/{prefix} dev eth0" for address in addresses) + "\nip -4 -o addr show"
-    result = stack.engine.in_network_of("rmqha-toxiproxy", stack.images["balancer"], script)
-    missing = [address for address in addresses if f"{address}/" not in result.out]
-    if result.code != 0 or missing:
-        raise ToolFailed(
-            f"could not assign the link proxies' addresses (missing: {format_value(missing)}): {truncate(result.err.strip(), 300)}"
-        )
+    stack.engine.start(TOXIPROXY)
     version, what = stack.proxies.version, "the Toxiproxy API"
     await_match(version, bool, what=what, within=seconds(10), every=0.05, error=ToolFailed, ignore=(ToolFailed,))
-    stack.proxies.populate(build_proxies(stack.link_map))
+    stack.proxies.populate(
+        [
+            {
+                "name": link.proxy(name),
+                "listen": f"{link.address}:{port}",
+                "upstream": f"{link.upstream}:{port}",
+                "enabled": True,
+            }
+            for link in stack.link_map
+            for name, port in DISTRIBUTION_PORTS.items()
+        ]
+    )
+
+
+def record_restarts(stack: Parts) -> None:
+    """Note failed boots on the timeline. The log audit reports only those that happen during a scenario."""
+    for broker in stack.topology.brokers:
+        if count := len(ENDED.findall(stack.engine.logs(broker.service))):
+            stack.timeline.add("note", broker.service, f"restarted during bring-up (failed boots: {count})")
 
 
 def refuse_ram_nodes(topology: Topology, line: Line) -> None:
@@ -149,11 +173,11 @@ def refuse_ram_nodes(topology: Topology, line: Line) -> None:
 def join_manually(stack: Parts) -> bool:
     """Join each broker to the first disc node, or raise StackNotUp. Return whether the brokers were joined.
 
-    Nothing is done unless the topology has RAM nodes and every broker has booted on its own.
+    Nothing is done unless the topology is joined by hand and every broker has booted on its own.
     """
     types = {broker.service: broker.node_type for broker in stack.topology.brokers}
     first = next((node for node in stack.nodes if types[node.service] == DISC), None)
-    if RAM not in types.values() or first is None or stack.links is None:
+    if not stack.topology.is_joined_by_hand or first is None or stack.links is None:
         return False
     try:
         if any(membership.running_by_itself(node) != {node.name} for node in stack.nodes):
@@ -232,10 +256,13 @@ def import_topology(stack: Parts, check: Callable[[], None] = lambda: None) -> N
         import_file(api, stack.configuration.export, stack.timeline)
         _await_vhosts(stack, all_nodes)
     if stack.imported is not None:
+        if stack.configuration.deployment is not None and read_definitions(stack.imported).get("users"):
+            _delete_guest(stack)
         entries = (entry for section in read_definitions(stack.imported).values() for entry in section)
         if any(entry.get("vhost") == "/" for entry in entries) and "/" not in {v["name"] for v in api.get("vhosts")}:
             api.put_vhost("/")  # a broker that loads definitions at boot creates no default vhost
         import_file(api, stack.imported, stack.timeline)
+        _await_vhosts(stack, all_nodes)
     for vhost in api.get("vhosts", 30):  # the steady state check queries their queues
         api.put_permissions(vhost["name"], ADMIN)
 
@@ -244,8 +271,13 @@ def _delete_default_guest(stack: Parts) -> None:
     """Delete the guest user that the reference rabbitmq.conf creates: the export decides whether it exists."""
     settings = find_file(stack.config_files[stack.nodes[0].service], CONF)
     if (own := stack.configuration.own) is not None and settings is not None and not is_user_supplied(settings, own):
-        with contextlib.suppress(KeyError):
-            stack.nodes[0].api.ask("DELETE", "users/guest", timeout=15)
+        _delete_guest(stack)
+
+
+def _delete_guest(stack: Parts) -> None:
+    """Delete the default user before an export is imported, which recreates it if the exporting cluster had it."""
+    with contextlib.suppress(KeyError):
+        stack.nodes[0].api.ask("DELETE", "users/guest", timeout=15)
 
 
 def select_metadata_store(stack: Parts) -> None:
@@ -285,7 +317,9 @@ def find_changed_files(stack: Parts, member: str) -> list[str]:
 
 
 def require_unchanged_files(stack: Parts) -> None:
-    """Raise UserInputError if a member's entrypoint has overwritten its configuration files."""
+    """Raise UserInputError if a member's entrypoint has overwritten its configuration files. A deployment's may do so."""
+    if stack.configuration.deployment is not None:
+        return
     members = list(stack.config_files)
     with ThreadPoolExecutor(max_workers=len(members)) as pool:  # sequential reads take 1.3 s
         found = dict(zip(members, pool.map(lambda member: find_changed_files(stack, member), members), strict=True))

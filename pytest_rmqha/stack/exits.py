@@ -24,7 +24,15 @@ STARTED = {"haproxy": re.compile(r"\[(ALERT|WARNING|NOTICE)\]"), "keepalived": r
 class ExitMonitor:
     """Watches the containers and the balancers' programs during one bring-up."""
 
-    def __init__(self, nodes: Sequence[Node], balancers: Sequence[Balancer], clock: Callable[[], float] = now) -> None:
+    def __init__(
+        self,
+        nodes: Sequence[Node],
+        balancers: Sequence[Balancer],
+        clock: Callable[[], float] = now,
+        *,
+        vip: bool = True,
+    ) -> None:
+        self._programs = STARTED if vip else {}  # a proxy's own image may lack pgrep; the proxy is its main process
         self._nodes, self._balancers, self._clock = nodes, balancers, clock
         self._checked_at = -math.inf
         self._absent_since: dict[str, float] = {}
@@ -51,7 +59,7 @@ class ExitMonitor:
             if balancer.state() == "exited":
                 yield Problem(f"the container of {host} exited", hosts=[host])
                 continue
-            for program, started in STARTED.items():
+            for program, started in self._programs.items():
                 if not balancer.runs(program) and started.search(balancer.containers.logs(host)):
                     symptom = Symptom.HAPROXY if program == "haproxy" else ""
                     yield Problem(f"{program} exited on {host}", symptom, [host])

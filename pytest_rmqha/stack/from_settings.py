@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import functools
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -18,6 +19,9 @@ from pytest_rmqha.config.compose.env_files import PROJECT, derive_project_name, 
 from pytest_rmqha.config.compose.interpolation import interpolate_tree
 from pytest_rmqha.config.compose.secrets import register_project_secrets
 from pytest_rmqha.config.compose.services import resolve_services
+from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.config.deployment.model import Deployment
+from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.lint.consistency import require_distribution_port
 from pytest_rmqha.config.lint.definitions import check_importable
 from pytest_rmqha.config.lint.logins import require_password_login
@@ -29,7 +33,7 @@ from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.findings import refuse
 from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import find_series
+from pytest_rmqha.expectations.line import SERIES, find_series
 from pytest_rmqha.images import store as image_store
 from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.masking.known import learn
@@ -38,13 +42,20 @@ from pytest_rmqha.runs.folder import refuse_unwritable
 from pytest_rmqha.runs.settings import DEFAULT, OF_IMAGE, Settings, configuration_folders, image_overrides
 from pytest_rmqha.stack import bring_up, kept, next_version
 from pytest_rmqha.stack.accounts import Secrets
+from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS, allocate
+from pytest_rmqha.stack.building import build_images
 from pytest_rmqha.stack.definitions import refuse_too_many_queues
-from pytest_rmqha.stack.override import DISTRIBUTION_PORTS, require_free_addresses
 from pytest_rmqha.stack.preflight import preflight
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.stack.versions import check_running_version, image_tags
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import Topology
+
+
+@functools.cache
+def read_deployment(path: Path) -> Deployment:
+    """Import a deployment once, so that later edits affect only the next run."""
+    return load_deployment(path)
 
 
 def configuration(settings: Settings, topology: Topology) -> Configuration:
@@ -56,7 +67,10 @@ def configuration(settings: Settings, topology: Topology) -> Configuration:
 
 def unchecked_configuration(settings: Settings, topology: Topology) -> Configuration:
     """Load the run's configuration without checking it, and register its secrets for masking."""
-    found = Configuration.read(topology, configuration_folders(settings), settings.config)
+    if settings.deployment is not None:
+        found = Configuration.of_deployment(read_deployment(settings.deployment))
+    else:
+        found = Configuration.read(topology, configuration_folders(settings), settings.config)
     read = [file for files in found.members.values() for file in files]
     learn(extract_secrets(read if found.imported is None else [*read, found.imported]))
     return found
@@ -76,9 +90,33 @@ def resolve_series(settings: Settings, topology: Topology) -> Settings:
             image_store.require_series(image, version, settings.version)
         sources = settings.sources if is_stated else {**settings.sources, "version": f"{OF_IMAGE}{image}"}
         settings = replace(settings, version=fitting or settings.version, sources=sources)
+    elif settings.deployment is not None and settings.sources["version"] == DEFAULT:
+        settings = _take_version(settings, read_deployment(settings.deployment))
     settings.refuse_other_store()
     bring_up.refuse_ram_nodes(topology, settings.line)
     return next_version.resolve_upgrade(settings, version or settings.version)
+
+
+def _take_version(settings: Settings, deployment: Deployment) -> Settings:
+    """Use the version that the deployment states. The default series is never assumed: behaviour differs too much."""
+    series = find_series(deployment.version) if deployment.version else None
+    if series is None:
+        raise UserInputError(
+            f"RabbitMQ version of {deployment.folder}",
+            deployment.version or "no version in any of its files",
+            f"one of the release series {', '.join(SERIES)}",
+            "add --rmq-version=SERIES, write 'version: SERIES' in rmqha.yaml, or add a definitions export to the folder",
+        )
+    return replace(settings, version=series, sources={**settings.sources, "version": f"{OF_IMAGE}the deployment"})
+
+
+def build_members(files: Configuration, images: Mapping[str, str], folder: Path) -> dict[str, str]:
+    """Build the members that have a Dockerfile on the image of their role, and return their tags by service."""
+    services = files.deployment.services if files.deployment is not None else {}
+    builds = {name: service.build for name, service in services.items() if service.build is not None}
+    return build_images(
+        builds, {name: images["broker" if name in files.brokers else "balancer"] for name in builds}, folder
+    )
 
 
 def make_stack(
@@ -96,7 +134,7 @@ def make_stack(
     if settings.reuse:
         name = settings.reuse
         if name in kept.kept_runs():
-            secrets = kept.read_secrets(Engine(name), topology)
+            secrets = kept.read_secrets(Engine(name))
     learn(secrets.own)
     return Stack(
         run=name,
@@ -109,18 +147,23 @@ def make_stack(
         line=settings.line,
         secrets=secrets,
         dump_policy=settings.dump,
-        next_version=next_version.next_version(settings, topology),
+        next_version=next_version.next_version(settings, files),
+        built_images=build_members(files, images, Path.cwd()),
     )
 
 
 def run_preflight(stack: Stack, settings: Settings) -> list[str]:
     """Run the preflight on the user's files (about 3 s). Return its warnings, or raise UserInputError on errors."""
-    if settings.config is None or settings.reuse:
+    if settings.own_files is None or settings.reuse:
         return []
-    bring_up.require_free_subnet(stack)
     labels = stack.engine.helper_labels
     found = preflight(
-        stack.topology, stack.images, stack.config_files, labels, settings.version, imported=stack.imported
+        stack.topology,
+        {**stack.images, **stack.built_images},
+        stack.config_files,
+        labels,
+        settings.version,
+        imported=stack.imported,
     )
     found += check_importable(stack.imported, settings.version) if stack.imported is not None else []
     refuse(found)
@@ -161,16 +204,23 @@ def start_stack(stack: Stack, settings: Settings) -> None:
 
 def validate_files(files: Configuration) -> None:
     """Raise UserInputError for a configuration that cannot be tested, as far as the files alone show."""
-    require_free_addresses(files.topology)
-    refuse_too_many_queues(files.queue_count)
-    reject_duplicate_node_names(files.node_names)
+    problems = Problems()
+    checks: list[Callable[[], object]] = [
+        lambda: allocate(files.topology),
+        lambda: refuse_too_many_queues(files.queue_count),
+        lambda: reject_duplicate_node_names(files.node_names),
+    ]
     for broker_files in files.brokers.values():
-        require_password_login(broker_files)
-        require_management_plugin(broker_files)
-    _ = files.services
-    if files.topology.links:
-        for broker_files in files.brokers.values():
-            require_distribution_port(broker_files, DISTRIBUTION_PORTS["dist"])
+        checks += [
+            functools.partial(check, broker_files) for check in (require_password_login, require_management_plugin)
+        ]
+    checks.append(lambda: files.services)
+    for broker_files in files.brokers.values() if files.topology.links else ():
+        checks.append(functools.partial(require_distribution_port, broker_files, DISTRIBUTION_PORTS["dist"]))
+    for check in checks:
+        with problems.collecting():
+            check()
+    problems.raise_if_any()
 
 
 def validate_machine(settings: Settings, topology: Topology) -> None:
@@ -184,6 +234,8 @@ def validate_machine(settings: Settings, topology: Topology) -> None:
 
 def declared_topology(settings: Settings, *, with_docker: bool) -> Topology:
     """Read the topology from the Compose file. A file that uses ``include`` or ``extends`` requires Docker."""
+    if settings.deployment is not None:
+        return read_deployment(settings.deployment).topology
     file = settings.topology_file
     if with_docker:
         from pytest_rmqha.adapters.compose import read_config

@@ -7,7 +7,8 @@ from its containers and stored nowhere else.
 from __future__ import annotations
 
 import contextlib
-import re
+import json
+import shlex
 from typing import Any
 
 import docker.errors
@@ -15,13 +16,13 @@ import docker.errors
 from pytest_rmqha.adapters import leftovers
 from pytest_rmqha.adapters.engine import RUN_LABEL, Engine
 from pytest_rmqha.adapters.haproxy import STATS_PORT, STATS_URI
+from pytest_rmqha.adapters.hosts import SWITCH
 from pytest_rmqha.errors import HarnessError, StackNotUp, ToolFailed, UserInputError
 from pytest_rmqha.expectations.line import REFERENCE
-from pytest_rmqha.stack import bring_up, listening
-from pytest_rmqha.stack.accounts import Secrets, decode_password
+from pytest_rmqha.stack import bring_up
+from pytest_rmqha.stack.accounts import SECRETS_FILE, Secrets
 from pytest_rmqha.stack.parts import DIGEST, Parts, digest
 from pytest_rmqha.steady import VHOST_PREFIX
-from pytest_rmqha.topology import Topology
 from pytest_rmqha.waiting import seconds
 
 DIRTY = "worn"
@@ -53,8 +54,12 @@ def format_access_instructions(stack: Parts) -> list[str]:
         for b in stack.balancers
     ]
     lines += [f"shell: docker exec -it {name}-{member.service}-1 bash" for member in stack.topology.members]
+    if not stack.composition.hosts.has_uplink():
+        lines.append("this machine has no route to these addresses: connect from a shell")
     options = "" if stack.line.name == REFERENCE else f" --rmq-version={stack.line.name}"
     options += "" if stack.line.store_is_by_default else f" --rmq-store={stack.line.store}"
+    if (deployment := stack.configuration.deployment) is not None:
+        options += f" --rmq-deployment={shlex.quote(str(deployment.folder))}"
     reuse = f"reuse it: pytest --rmq-reuse={stack.run}{options}"
     if stack.worn:
         reuse = "it cannot be reused: a scenario left it unhealthy"
@@ -70,18 +75,8 @@ def is_dirty(stack: Parts) -> bool:
     return bool(stack.engine.client.volumes.list(filters=filters))
 
 
-def read_secrets(engine: Engine, topology: Topology) -> Secrets:
-    """Read the secrets of a running stack from its containers. The load user gets a new password."""
-    broker = topology.brokers[0].service
-    cookie = engine.must(broker, "cat", "/var/lib/rabbitmq/.erlang.cookie").strip()
-    known = {"cookie": cookie, "admin": engine.must(broker, "cat", "/run/rmqha/admin").strip()}
-    for balancer in topology.balancers[:1]:
-        output = engine.must(balancer.service, "cat", "/etc/default/haproxy", "/etc/keepalived/auth_pass.conf")
-        found = dict(re.findall(r"^(STATS_PASSWORD|BROKER_CHECK|auth_pass)[= ](\S+)$", output, re.MULTILINE))
-        known |= {"statistics": found["STATS_PASSWORD"], "vrrp": found["auth_pass"]}
-        if "BROKER_CHECK" in found:
-            known["check"] = decode_password(found["BROKER_CHECK"])
-    return Secrets(**known)
+def read_secrets(engine: Engine) -> Secrets:
+    return Secrets(**json.loads(engine.read(SWITCH, SECRETS_FILE)))
 
 
 def attach(stack: Parts) -> None:
@@ -109,7 +104,7 @@ def attach(stack: Parts) -> None:
             f"a stack with this run's digest, {digest(stack)[:12]}",
             "use the same --rmq-topology, --rmq-version, --rmq-store, images and --rmq-config, or start a new stack",
         )
-    for member in stack.config_files:
+    for member in stack.config_files if stack.configuration.deployment is None else ():
         if changed := bring_up.find_changed_files(stack, member):
             raise UserInputError(
                 "--rmq-reuse",
@@ -118,12 +113,11 @@ def attach(stack: Parts) -> None:
                 "remove it (rmqha down) and start a new one; an earlier run left it in a configuration variant",
             )
     with stack.timeline.waiting("steady state of the kept stack"):
-        stack.join_network()
+        stack.enter_network()
         # Any existing scenario vhost was left by a run that was killed.
         with contextlib.suppress(HarnessError):  # the wait below reports unresponsive brokers
             stack.cluster.delete_vhosts(VHOST_PREFIX)
         _start_client(stack)
-        listening.require_reachable_client(stack)
         stack.steady.wait(within=seconds(60), error=StackNotUp, what=f"the kept stack {stack.run} in steady state")
     stack.connect()
 

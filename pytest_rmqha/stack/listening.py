@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import itertools
-import socket
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from pytest_rmqha.adapters.route import require_reachable
+from pytest_rmqha import dialling
 from pytest_rmqha.checkers.logs import find_failed_boots
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.errors import BudgetSpent, StackNotUp, UserInputError
 from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.node import Node
-from pytest_rmqha.stack.override import CLIENT_HOST, host_address
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.waiting import await_match, format_value, seconds
 
@@ -21,15 +19,8 @@ LOGS_EVERY = 15
 """The logs are read once per this many polls of the ports."""
 
 
-def require_reachable_client(stack: Parts) -> None:
-    """Check that the load client's container is reachable. It has no listener, so a refused connection suffices."""
-    require_reachable(stack.engine, "rmqha-client", host_address(stack.topology, CLIENT_HOST), 8474)
-
-
 def await_listeners(stack: Parts, check: Callable[[], None] = lambda: None) -> None:
-    """Wait until every broker listens. ``check`` runs before each poll and may raise to end the wait."""
-    if not stack.link_map:
-        require_reachable_client(stack)
+    """Wait until every broker listens and its start script has finished. ``check`` runs before each poll and may raise to end the wait."""
     closed: dict[Node, list[int]] = {}
     wanted = (stack.services.amqp.port, stack.services.management.port)
     ports = " and ".join(map(str, wanted))
@@ -46,7 +37,11 @@ def await_listeners(stack: Parts, check: Callable[[], None] = lambda: None) -> N
         closed = {node: ports for node, ports in found.items() if ports}
         if next(polls) % LOGS_EVERY == 0:
             _refuse_failing_boots(stack, closed)
-        return ", ".join(f"{node} is not listening on {format_value(ports)}" for node, ports in closed.items())
+        waiting = [f"{node} is not listening on {format_value(ports)}" for node, ports in closed.items()]
+        return ", ".join(
+            waiting
+            or [f"the start script of {node} has not finished" for node in stack.nodes if node.runs_start_script()]
+        )
 
     try:
         await_match(
@@ -54,7 +49,7 @@ def await_listeners(stack: Parts, check: Callable[[], None] = lambda: None) -> N
         )
     except BudgetSpent as timeout:
         hosts = [node.service for node in closed]
-        if all(_is_running(stack, node.service) for node in stack.nodes):
+        if closed and all(_is_running(stack, node.service) for node in stack.nodes):
             if len(closed) < len(stack.nodes):
                 with blaming((), hosts):
                     raise _make_unreachable_error(stack, closed) from None
@@ -98,8 +93,4 @@ def _is_running(stack: Parts, service: str) -> bool:
 
 
 def _is_open(host: str, port: int) -> bool:
-    try:
-        socket.create_connection((host, port), timeout=0.5).close()
-    except OSError:
-        return False
-    return True
+    return dialling.probe(host, port, 0.5) == "open"

@@ -18,7 +18,7 @@ from pytest_rmqha.adapters.open_files import granted_limits
 from pytest_rmqha.config.loading.certificates import MissingCertificate, find_missing_certificates
 from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_names
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.stack.hosts import assign_names
+from pytest_rmqha.stack.addresses import list_names, render_hosts_file
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
 
 LIMIT = 60.0
@@ -38,9 +38,7 @@ def generate_certificates(
 
 
 def hosts_file(topology: Topology, files: Mapping[str, Sequence[ConfigFile]]) -> str:
-    """Return ``/etc/hosts`` lines for all members, with their real addresses instead of the link proxies'."""
-    names = assign_names(topology, resolve_node_names(topology, files))
-    return "".join(f"{m.address} {' '.join(names[m.service])}\n" for m in topology.members)
+    return render_hosts_file("", list_names(topology, resolve_node_names(topology, files)))
 
 
 @dataclass(frozen=True)

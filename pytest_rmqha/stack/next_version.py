@@ -13,7 +13,6 @@ from pytest_rmqha.expectations.upgrades import refuse_upgrade
 from pytest_rmqha.images import store as image_store
 from pytest_rmqha.images.spec import ImageSpec, image_specs
 from pytest_rmqha.runs.settings import Settings, configuration_folders
-from pytest_rmqha.topology import Topology
 
 OPTION = "--rmq-upgrade-to"
 
@@ -70,12 +69,13 @@ def require_upgrade_image(settings: Settings) -> None:
             )
 
 
-def next_version(settings: Settings, topology: Topology) -> NextVersion | None:
+def next_version(settings: Settings, files: Configuration) -> NextVersion | None:
     """Return the upgrade target, if any. The cluster keeps its metadata store if the target series supports it."""
     images = list_broker_images(settings)
     if not images:
         return None
     store = settings.line.store if settings.line.store in Line(settings.upgrade_line).stores else None
     upgraded = replace(settings, version=settings.upgrade_line, store=store, upgrade_to=None, upgrade_line="")
-    files = Configuration.read(topology, configuration_folders(upgraded), settings.config)
+    if files.deployment is None:
+        files = Configuration.read(files.topology, configuration_folders(upgraded), settings.config)
     return NextVersion(images[0].tag, upgraded.line, files.brokers)

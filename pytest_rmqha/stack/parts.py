@@ -2,25 +2,23 @@
 
 from __future__ import annotations
 
-import functools
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pytest_rmqha.adapters import own_container
+from pytest_rmqha import dialling
+from pytest_rmqha.adapters import own_container, tunnel
 from pytest_rmqha.adapters.compose import ComposeProject, hash_services, image_variables, read_config
 from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.adapters.haproxy import STATS_PORT, STATS_URI, StatisticsPage
+from pytest_rmqha.adapters.hosts import SWITCH
 from pytest_rmqha.adapters.load_client import LoadClient
 from pytest_rmqha.adapters.management import Management
 from pytest_rmqha.adapters.netfilter import NetworkRedirect, PacketFilter
-from pytest_rmqha.adapters.open_files import granted_limits
-from pytest_rmqha.adapters.placeholders import Placeholders
 from pytest_rmqha.adapters.toxiproxy import Proxies
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.config.keepalived.vrrp import find_other_vips
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -28,30 +26,17 @@ from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.links import Detour, Link, Links
 from pytest_rmqha.outside import ClientWire
+from pytest_rmqha.stack import project
 from pytest_rmqha.stack.accounts import ADMIN, Secrets
-from pytest_rmqha.stack.hosts import LinkAddress
+from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS, LinkAddress
+from pytest_rmqha.stack.composition import Composition
 from pytest_rmqha.stack.member_logs import MemberLogs
-from pytest_rmqha.stack.network import unpublish_ports
 from pytest_rmqha.stack.next_version import NextVersion
-from pytest_rmqha.stack.override import (
-    DISTRIBUTION_PORTS,
-    OWN_COOKIE,
-    RUNNER_HOST,
-    TOXIPROXY_HOST,
-    cookie_variable,
-    data_volumes,
-    flags_at_first_boot,
-    host_address,
-    link_addresses,
-    override,
-    pin_distribution_port,
-    require_free_addresses,
-)
 from pytest_rmqha.stack.preflight import owner_labels
 from pytest_rmqha.stack.watchers import Watchers
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Services, Topology
+from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, Services, Topology
 from pytest_rmqha.vip import Vip
 
 DIGEST = "rmqha.digest"
@@ -64,6 +49,7 @@ class Parts:
 
     ``worn`` means that a scenario left it unhealthy, so it needs a rebuild. ``took`` has the seconds per bring-up step.
     ``deleted_queues`` are the vhosts and names of the user's queues that the run deleted as surplus.
+    ``compose_file`` is not used for a deployment, whose ``built_images`` are keyed by service.
     """
 
     run: str
@@ -83,45 +69,36 @@ class Parts:
     failed_rebuilds: int = 0
     next_version: NextVersion | None = None
     deleted_queues: set[tuple[str, str]] = field(default_factory=set)
+    built_images: Mapping[str, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self.engine = Engine(self.run)
-        compose = read_config(self.compose_file, image_variables(self.images))
-        self.compose_digest = hash_services(compose)
+        self.reports.mkdir(parents=True, exist_ok=True)
+        if (deployment := self.configuration.deployment) is None:
+            source, folder = read_config(self.compose_file, image_variables(self.images)), self.compose_file.parent
+        else:
+            source, folder = project.render_services(deployment.services), self.reports
+        self.compose_digest = hash_services(source)
         self._read: dict[str | None, Configuration] = {None: self.configuration}
         self.config_files = self.files_of_members()
         self.imported = self.configuration.imported
-        require_free_addresses(self.topology, self._vips_beside())
-        self.link_map = link_addresses(self.topology)
-        labels = {**owner_labels(self.run), DIGEST: digest(self)}
-        self.engine.helper_labels = labels
-        self.reports.mkdir(parents=True, exist_ok=True)
-        self.override_file = self.reports / "compose.override.json"
-        variables = {
-            **flags_at_first_boot(self.line),
-            **pin_distribution_port(self.topology, self.configuration.members),
-            **cookie_variable(self.topology),
-        }
-        data = data_volumes(self.topology, compose) if self.next_version is not None else {}
-        self._override = functools.partial(
-            override,
-            self.topology,
+        self.engine.helper_labels = {**owner_labels(self.run), DIGEST: digest(self)}
+        cookie = self.secrets.cookie if self.configuration.needs_cookie else ""
+        variables = project.find_broker_variables(self.topology, self.line, self.configuration.members, cookie)
+        self.composition = Composition(
+            self.engine,
+            self.configuration,
+            source,
             self.images,
-            labels,
-            self.link_map,
-            compose,
             variables,
-            self.configuration.node_names,
-            data,
-            self._vips_beside(),
+            dict(self.built_images),
+            replaces_brokers=self.next_version is not None,
         )
-        self.override_file.write_text(self._override())
-        files = [self.compose_file, self.override_file]
-        if unpublished := unpublish_ports(self.topology, compose):
-            files.append(self.reports / "compose.ports.yaml")
-            files[-1].write_text(unpublished)
-        known = {**image_variables(self.images), OWN_COOKIE: self.secrets.cookie}
-        self.project = ComposeProject(f"rmqha-{self.run}", files, known)
+        self.link_map = self.composition.addresses.links
+        self.project = ComposeProject(f"rmqha-{self.run}", folder, self.composition.render)
+        self._tunnel: tunnel.Tunnel | None = None
+        if self.topology.is_sealed:
+            dialling.seal(self.composition.all_addresses)
         self._make_handles()
 
     @property
@@ -139,13 +116,14 @@ class Parts:
         return self._read[self.variant].members
 
     def _make_handles(self) -> None:
-        hosts = Placeholders(self.engine, self.images["balancer"], witness="rmqha-client")
-        self.nodes = tuple(self._make_node(spec, hosts) for spec in self.topology.brokers)
+        self.nodes = tuple(map(self._make_node, self.topology.brokers))
         self.cluster = Cluster(self.nodes, self.timeline)
-        self.balancers = tuple(self._make_balancer(spec, hosts) for spec in self.topology.balancers)
+        programs = {self._make_balancer(spec): spec.program for spec in self.topology.balancers}
+        self.entry_proxies = tuple(programs)
+        self.balancers = tuple(balancer for balancer, program in programs.items() if program == HAPROXY)
         self.vip = Vip(self.topology.vip, self.balancers) if self.topology.vip else None
-        self.other_vips = tuple(Vip(address, self.balancers) for address in self._vips_beside())
-        self.proxies = proxies = Proxies(host_address(self.topology, TOXIPROXY_HOST)) if self.link_map else None
+        self.other_vips = tuple(Vip(address, self.balancers) for address in self.configuration.other_vips)
+        self.proxies = proxies = Proxies(self.composition.addresses.switch) if self.link_map else None
         self.links = None if proxies is None else Links(tuple(self._make_link(one, proxies) for one in self.link_map))
         self.steady = SteadyState(
             self.cluster,
@@ -154,31 +132,28 @@ class Parts:
             self.links,
             self.other_vips,
             queue_count=self.configuration.queue_count,
+            opaque_proxies=tuple(proxy for proxy in self.entry_proxies if proxy not in self.balancers),
         )
         self._detour_numbers: dict[str, int] = {}
         self.load_client = LoadClient(self.engine, self.timeline)
         self.watchers = Watchers(self.timeline, self.balancers, self.vip, other_vips=self.other_vips)
         self.logs = MemberLogs(self.topology, self.engine, self.timeline)
 
-    def _make_node(self, spec: BrokerSpec, hosts: Placeholders) -> Node:
+    def _make_node(self, spec: BrokerSpec) -> Node:
         name, services = self.configuration.node_names[spec.service], self.services
         api = Management(spec.address, ADMIN, self.secrets.admin, way=services.management, amqp=services.amqp)
-        return Node(spec.service, spec.hostname, spec.address, api, self.engine, hosts, name, services)
+        hosts, scripted = self.composition.hosts, self.composition.has_start_script(spec.service)
+        return Node(spec.service, spec.hostname, spec.address, api, self.engine, hosts, name, services, scripted)
 
-    def _make_balancer(self, spec: BalancerSpec, hosts: Placeholders) -> Balancer:
+    def _make_balancer(self, spec: BalancerSpec) -> Balancer:
         page = StatisticsPage(spec.address, "stats", self.secrets.statistics, STATS_PORT, STATS_URI)
         packet_filter, elsewhere = self.filter_on(spec.service), self.configuration.servers_elsewhere(spec.service)
+        hosts = self.composition.hosts
         return Balancer(spec.service, spec.hostname, spec.address, self.engine, page, packet_filter, elsewhere, hosts)
 
     def _make_link(self, link: LinkAddress, proxies: Proxies) -> Link:
         names = tuple(link.proxy(port) for port in DISTRIBUTION_PORTS)
         return Link(self.cluster.node(link.source), self.cluster.node(link.target), names, proxies)
-
-    def _vips_beside(self) -> tuple[str, ...]:
-        balancers = {b.service: self.configuration.members[b.service] for b in self.topology.balancers}
-        return find_other_vips(
-            self.topology.vip or "", balancers, {b.service: b.hostname for b in self.topology.balancers}
-        )
 
     @property
     def wire(self) -> ClientWire | None:
@@ -186,11 +161,9 @@ class Parts:
 
     @property
     def front(self) -> str:
-        """Return where clients connect: the VIP, the first broker if there is none, or all brokers if it lacks AMQP."""
-        if self.topology.vip is None:
-            return self.topology.brokers[0].address
+        """Return where clients connect, separated by commas: the entry point, or all brokers if that lacks AMQP."""
         if self.services.amqp_at_vip is not None:
-            return self.topology.vip
+            return ",".join(self.topology.entry_addresses)
         return ",".join(broker.address for broker in self.topology.brokers)
 
     @property
@@ -198,9 +171,9 @@ class Parts:
         return self.secrets.load
 
     def api_at(self, address: str) -> Management:
-        """Return a management API client for a broker's address or for the VIP."""
+        """Return a management API client for a broker's address or for the entry point."""
         services = self.services
-        if address == self.topology.vip:
+        if all(address != broker.address for broker in self.topology.brokers):
             endpoint, amqp = services.management_at_vip or services.management, services.front
         else:
             endpoint, amqp = services.management, services.amqp
@@ -213,7 +186,7 @@ class Parts:
         return Management(address, ADMIN, self.secrets.admin, way=endpoint, amqp=services.front)
 
     def filter_on(self, service: str) -> PacketFilter:
-        return PacketFilter(self.engine, service, self.images["balancer"])
+        return PacketFilter(self.engine, service)
 
     def detour(self, source: str, target: str) -> Detour:
         """Return the detour from service ``source`` to ``target`` (``address:port``). A pair keeps its proxy port."""
@@ -221,18 +194,18 @@ class Parts:
             raise HarnessError("this topology has no link proxies; mark the scenario with rmq_requires('links')")
         name = f"{source}>{target}"
         port = FIRST_DETOUR_PORT + self._detour_numbers.setdefault(name, len(self._detour_numbers))
-        via = f"{host_address(self.topology, TOXIPROXY_HOST)}:{port}"
-        redirect = NetworkRedirect(self.engine, source, self.images["balancer"], target, via)
+        via = f"{self.composition.addresses.switch}:{port}"
+        redirect = NetworkRedirect(self.engine, source, target, via)
         return Detour(source, target, via, (name,), self.proxies, redirect)
 
-    def limit_open_files(self) -> None:
-        """Add the limits to the override. Finding them starts a container, so it waits until the input has been checked."""
-        limits = granted_limits(self.engine.client, self.images["client"], self.engine.helper_labels)
-        self.override_file.write_text(self._override(open_files=limits))
-
-    def join_network(self) -> None:
-        """Join the run's network if this process is in a runner container."""
-        own_container.join(self.engine, host_address(self.topology, RUNNER_HOST))
+    def enter_network(self) -> None:
+        """Open the tunnel. A runner container also joins the uplink, for tests that dial the stack themselves."""
+        if self.composition.hosts.has_uplink():
+            own_container.join(self.engine, self.composition.addresses.runner)
+        else:  # on the machine's own network, these addresses are those of another run or of real hosts
+            dialling.seal(self.composition.all_addresses)
+        self._tunnel = tunnel.Tunnel(self.engine.open_streams(SWITCH, *tunnel.COMMAND))
+        dialling.use_tunnel(self._tunnel.locate)
 
     def connect(self) -> None:
         """Attach the load client, create its user, and start watching the balancers and the VIP."""
@@ -244,13 +217,18 @@ class Parts:
         """Stop the watchers and the load client and leave the run's network. The stack keeps running."""
         self.watchers.stop()
         self.load_client.end()
+        if self._tunnel is not None:
+            dialling.use_tunnel(None)
+            self._tunnel.close()
         own_container.leave(self.engine)
 
 
 def digest(stack: Parts) -> str:
     """Return a SHA-256 that identifies the stack by its Compose file, image IDs and configuration files."""
     inputs: list[object] = [stack.topology, stack.compose_digest]
-    inputs += [(role, stack.engine.image_id(tag)) for role, tag in sorted(stack.images.items())]
+    inputs += [
+        (role, stack.engine.image_id(tag)) for role, tag in sorted({**stack.images, **stack.built_images}.items())
+    ]
     inputs += [] if stack.line.store_is_by_default else [("store", stack.line.store)]
     inputs += [(stack.imported.name, stack.imported.sha256)] if stack.imported is not None else []
     inputs += [(m, f.target, f.mode, f.sha256) for m, files in sorted(stack.config_files.items()) for f in files]

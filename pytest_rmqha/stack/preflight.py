@@ -17,11 +17,11 @@ from pytest_rmqha.config.lint.checker_output import parse_broker_output, parse_h
 from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.lint.image_files import check_file_limit, check_paths, check_shebangs, parse_shell_output
 from pytest_rmqha.config.loading.origin import Files
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.config_file import ConfigFile, find_file
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding
 from pytest_rmqha.stack.member_setup import Member, PreflightContainer, hosts_file
 from pytest_rmqha.stack.preflight_script import CHECKS, MARK, list_files, script, sections
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.topology import BY_SCRIPT, HAPROXY, Topology
 from pytest_rmqha.waiting import truncate
 
 
@@ -41,7 +41,7 @@ def preflight(
 ) -> list[Finding]:
     """Return the findings for all members. A check that cannot run yields a "not checked" finding, not an error.
 
-    ``files`` is keyed by service and ``images`` by role. ``imported`` is imported once the cluster has formed.
+    ``files`` is keyed by service and ``images`` by role, or by service for a built image. ``imported`` is imported once the cluster has formed.
     """
     client = client or endpoint.connect(timeout=60)
     hosts = hosts_file(topology, files)
@@ -50,14 +50,16 @@ def preflight(
     for role, members in (("broker", topology.brokers), ("balancer", topology.balancers)):
         for member in members:
             own_files = files[member.service]
+            if getattr(member, "program", HAPROXY) != HAPROXY:
+                continue
             if (key := _identity(role, member, own_files)) in seen:
                 continue
             seen.add(key)
             address = f"{member.address}/{topology.subnet.partition('/')[2]}"
             known = hosts + "".join(f"{ip} {name}\n" for name, ip in member.hosts)
-            container = PreflightContainer(
-                client, member, images[role], labels, {"RMQHA_ADDRESS": address, "RMQHA_HOSTS": known}
-            )
+            interface = next(host.interface for host in topology.hosts if host.address == member.address)
+            variables = {"RMQHA_ADDRESS": address, "RMQHA_INTERFACE": interface, "RMQHA_HOSTS": known}
+            container = PreflightContainer(client, member, images.get(member.service, images[role]), labels, variables)
             try:
                 output, certificates = container.run(script(role, own_files), list_files(role, own_files), own_files)
             except ENGINE_ERRORS as error:
@@ -67,10 +69,10 @@ def preflight(
             else:
                 found += [*read(role, member.service, output, own_files), *(one.finding for one in certificates)]
     brokers = {m.service: files[m.service] for m in topology.brokers}
-    balancers = {m.service: files[m.service] for m in topology.balancers}
+    balancers = {m.service: files[m.service] for m in topology.balancers if m.program == HAPROXY}
     addresses = {m.service: m.address for m in topology.balancers}
     named = {m.service: m.hostname for m in topology.balancers}
-    by_hand = topology.is_joined_by_hand
+    by_hand = topology.is_joined_by_hand or topology.joined_by == BY_SCRIPT
     across_hosts = check_members(brokers, balancers, addresses, line, named, topology.vip or "", imported, by_hand)
     return [*dict.fromkeys(found), *across_hosts]
 
@@ -97,6 +99,8 @@ def read(role: str, member: str, output: str, files: Files) -> list[Finding]:
     """Parse the script's output into findings, located in the user's files rather than in the container."""
     parts, found = sections(output), list[Finding]()
     for name in CHECKS[role]:
+        if name == "keepalived" and find_file(files, "keepalived.conf") is None:
+            continue
         code, text = parts.get(name, (None, ""))
         rows = [line.split("\t")[1:] for line in text.splitlines() if line.startswith(f"{MARK}\t")]
         if code is None or code >= 126 or (name == "broker" and code != 0):

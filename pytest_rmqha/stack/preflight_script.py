@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from pytest_rmqha.adapters.archives import FileToPut
 from pytest_rmqha.config.loading.origin import Files
-from pytest_rmqha.config.source.config_file import build_drop_in_options
+from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, build_drop_in_options, find_file
 from pytest_rmqha.config.source.references import find_required_paths
 
 MARK = "@@rmqha"
@@ -26,10 +26,11 @@ PLACEHOLDER_SECRETS = (
 STEP = 'step() { name=$1; shift; echo "@@rmqha begin $name"; "$@" 2>&1 </dev/null; code=$?; echo; echo "@@rmqha end $name $code"; }\n'
 BALANCER = """\
 haproxy_check() { if [ -r /etc/default/haproxy ]; then set -a; . /etc/default/haproxy; set +a; fi
-  haproxy -c -f /etc/haproxy/haproxy.cfg $further; }
+  haproxy -c -f "$config" $further; }
 mkdir -p /run/haproxy
-ip link show eth0 >/dev/null 2>&1 || ip link add eth0 type dummy 2>/dev/null || ip link add eth0 type veth peer name rmqha0
-ip link set eth0 up 2>/dev/null; ip addr add "$RMQHA_ADDRESS" dev eth0 2>/dev/null
+at=${RMQHA_INTERFACE:-eth0}
+ip link show "$at" >/dev/null 2>&1 || ip link add "$at" type dummy 2>/dev/null || ip link add "$at" type veth peer name rmqha0
+ip link set "$at" up 2>/dev/null; ip addr add "$RMQHA_ADDRESS" dev "$at" 2>/dev/null
 step version keepalived --version
 step files ulimit -Hn
 step haproxy haproxy_check
@@ -146,6 +147,8 @@ def script(role: str, files: Files) -> str:
     functions += f'parse() {{ for at in {scripts}; do case "$(head -n1 "$at")" in */bash*|*\\ bash*) bash -n "$at";; '
     functions += '*/sh|*/sh\\ *|*/dash*|*\\ sh) sh -n "$at";; esac; done; true; }\n'
     known = 'printf "%s" "$RMQHA_HOSTS" >> /etc/hosts 2>/dev/null\n'
+    main = find_file(files, "haproxy.cfg")
+    known += f"config={shlex.quote(main.target if main else BALANCER_TARGETS['haproxy.cfg'])}\n"
     known += f"further='{' '.join(build_drop_in_options(files))}'\n"
     return (
         STEP + known + functions + "step paths look\nstep scripts parse\n" + (BROKER if role == "broker" else BALANCER)

@@ -16,7 +16,7 @@ from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs import saved_config
-from pytest_rmqha.stack import bring_up, evidence, listening, replacing, restart_loop
+from pytest_rmqha.stack import bring_up, evidence, listening, replacing
 from pytest_rmqha.stack.diagnosis import diagnose
 from pytest_rmqha.stack.exits import ExitMonitor
 from pytest_rmqha.stack.parts import Parts
@@ -82,6 +82,7 @@ class Stack(Parts):
         self.down()
         self.engine.forget()
         self.logs.earlier.clear()
+        self.composition.service_images = dict(self.built_images)
         self.variant = variant
         self.config_files = self.files_of_members()
         self.deleted_queues.clear()
@@ -90,25 +91,19 @@ class Stack(Parts):
         self.leases, self.worn, self.failed_rebuilds = 0, False, 0
 
     def up(self) -> None:
-        bring_up.require_free_subnet(self)
         with self._timed("create containers"):
-            self.limit_open_files()
-            restart_loop.install(self)
-            self.project.create()
-            bring_up.check_network(self)
-            self.join_network()
-            bring_up.copy_files(self)
+            bring_up.create_containers(self)
         if self.link_map:
             with self._timed("link proxies"):
                 bring_up.start_links(self)
         with self._timed("start containers"):
             self.project.start()
-        exits = ExitMonitor(self.nodes, self.balancers if self.vip else ())
+        exits = ExitMonitor(self.nodes, self.entry_proxies, vip=self.vip is not None)
         with self._timed("brokers boot and form the cluster"):
             listening.await_listeners(self, exits.check)
             if bring_up.join_manually(self):
                 listening.await_listeners(self, exits.check)
-            restart_loop.record_restarts(self)
+            bring_up.record_restarts(self)
             bring_up.add_admin(self)
             bring_up.await_statistics(self)
             bring_up.add_check_user(self)

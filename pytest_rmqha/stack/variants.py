@@ -26,23 +26,24 @@ def enter(stack: Parts, name: str | None) -> tuple[str, ...]:
     stack.worn = True  # until it is healthy with the new files
     stack.timeline.add("note", name or "reference", f"configuration of {', '.join(changed)} changed")
     brokers = [node for node in stack.nodes if node.service in changed]
-    balancers = [b.service for b in stack.balancers if b.service in changed]
+    balancers = [b for b in stack.balancers if b.service in changed]
     with stack.timeline.waiting(f"restart of {', '.join(changed)} with {name or 'the reference'}"):
         for member in changed:
             gone = before[member].keys() - {f.target for f in after[member]}
             if gone:
                 stack.engine.must(member, "rm", "-f", *sorted(gone))
         stack.cluster.at_once(Node.stop, brokers)
-        for service in balancers:
-            stack.engine.stop(service, grace=5)
+        for balancer in balancers:
+            stack.engine.stop(balancer.service, grace=5)
+            balancer.kill()  # keepalived may not have had the time to release the VIP
         bring_up.copy_files(stack, only=changed)
         for member in changed:
             if different := bring_up.find_changed_files(stack, member):
                 raise StackNotUp(
                     f"{member} has files that differ from {name or 'the reference'}: {', '.join(different)}"
                 )
-        for service in balancers:
-            stack.engine.start(service)
+        for balancer in balancers:
+            balancer.start()
         stack.cluster.at_once(Node.start, brokers)
         when = f"with {name or 'the reference'}"
         stack.steady.wait(within=RESTART_WITHIN, error=StackNotUp, what=f"steady state {when}", when=when)

@@ -50,8 +50,9 @@ def read_versions(stack: Parts) -> dict[str, str]:
         found["rabbitmq"], found["erlang"] = str(overview["rabbitmq_version"]), str(overview["erlang_version"])
     for balancer in stack.balancers[:1]:
         found["haproxy"] = stack.engine.must(balancer.service, "haproxy", "-v").splitlines()[0]
-        result = stack.engine.exec(balancer.service, "keepalived", "--version")
-        found["keepalived"] = (result.err or result.out).splitlines()[0]
+        if stack.vip is not None:
+            result = stack.engine.exec(balancer.service, "keepalived", "--version")
+            found["keepalived"] = (result.err or result.out).splitlines()[0]
     if stack.proxies is not None:
         found["toxiproxy"] = stack.proxies.version()
     return found | read_docker_versions(stack.engine)

@@ -18,11 +18,11 @@ from contextlib import contextmanager
 from typing import Any, cast
 
 import requests
+from pytest_rmqha.stack.override import TOXIPROXY_HOST, build_proxies, host_address
 
 from pytest_rmqha.adapters.engine import RUN_LABEL, FileToPut
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.stack import bring_up
-from pytest_rmqha.stack.override import TOXIPROXY_HOST, build_proxies, host_address
 from pytest_rmqha.stack.stack import Stack
 
 PROXIES, LONGEST, EVERY = "rmqha-toxiproxy", 180.0, 0.1

@@ -8,6 +8,8 @@ import json
 import socket
 
 import pytest
+from pytest_rmqha.stack.network import require_isolation, unpublish_ports
+from pytest_rmqha.stack.override import override
 
 from pytest_rmqha.adapters import leftovers
 from pytest_rmqha.adapters.compose import ComposeProject, read_config
@@ -15,8 +17,6 @@ from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.adapters.open_files import granted_limits
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.stack.network import require_isolation, unpublish_ports
-from pytest_rmqha.stack.override import override
 from tests.contract.small_run import free_subnet, owned
 
 SEND = "import socket, sys; socket.socket(type=socket.SOCK_DGRAM).sendto(b'x', (sys.argv[1], int(sys.argv[2])))"

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-
 from pytest_rmqha.adapters.placeholders import Placeholders
+
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.outside import Containers, Hosts
 from tests.contract.small_run import SmallRun

@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 import yaml
+from pytest_rmqha.stack.override import override
 
 from pytest_rmqha.adapters import leftovers
 from pytest_rmqha.adapters.compose import ComposeProject, read_config
-from pytest_rmqha.stack.override import override
 from pytest_rmqha.topology import BrokerSpec, Topology
 from tests.contract.small_run import SmallRun, owned
 

@@ -15,7 +15,7 @@ from pytest_rmqha.config.compose.container_settings import (
     reject_unsafe_mounts,
 )
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.topology import BalancerSpec, BrokerSpec, HostSpec, Topology
 
 ROLES = ("broker", "balancer", "client", "toxiproxy")
 NODE_TYPES = ("disc", "ram")
@@ -59,7 +59,16 @@ def from_compose(config: Mapping[str, Any], name: str) -> Topology:
         gateway=gateway,
         network=network,
         images=_read_images(name, services, (("broker", brokers), ("balancer", balancers))),
+        declared_hosts=tuple(_read_host(names[s], addresses[s], services[s]) for s in members),
     )
+
+
+def _read_host(name: str, address: str, service: Mapping[str, Any]) -> HostSpec:
+    """Return a member's host, which takes over the settings of the member's network namespace."""
+    stated, dns = service.get("sysctls") or {}, service.get("dns") or ()
+    pairs = stated.items() if isinstance(stated, Mapping) else (str(one).partition("=")[::2] for one in stated)
+    sysctls = tuple((str(key), str(value)) for key, value in pairs if str(key).startswith("net."))
+    return HostSpec(name, address, sysctls=sysctls, nameservers=(dns,) if isinstance(dns, str) else tuple(dns))
 
 
 def _read_images(

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
+from pytest_rmqha.config.deployment.model import Deployment
 from pytest_rmqha.config.keepalived.vrrp import find_other_vips
 from pytest_rmqha.config.loading.endpoints import find_services, find_unrelated_servers, format_header_lines
 from pytest_rmqha.config.loading.folder import load_members
@@ -22,8 +23,8 @@ from pytest_rmqha.config.loading.origin import (
 from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_names
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
-from pytest_rmqha.config.source.config_file import ConfigFile, Export
-from pytest_rmqha.topology import Services, Topology
+from pytest_rmqha.config.source.config_file import ConfigFile, Export, MemberFiles
+from pytest_rmqha.topology import HAPROXY, Services, Topology
 
 Files = Mapping[str, list[ConfigFile]]
 
@@ -33,7 +34,7 @@ class Configuration:
     """The files of all members, by service, brokers first.
 
     ``folders`` are the layers that were read; a later one wins. ``own`` is the user's folder, or None for the
-    reference. ``imported`` holds the definitions to import once the cluster has formed.
+    reference. ``imported`` holds the definitions to import once the cluster has formed. A ``deployment`` has no layers.
     """
 
     topology: Topology
@@ -41,6 +42,16 @@ class Configuration:
     own: Path | None
     members: Files
     imported: ConfigFile | None
+    deployment: Deployment | None = None
+
+    @classmethod
+    def of_deployment(cls, deployment: Deployment) -> Configuration:
+        members: dict[str, list[ConfigFile]] = {}
+        for member in deployment.topology.members:
+            files, known = deployment.services[member.service].files, dict(member.environment)
+            host = member.hostname.partition(".")[0]
+            members[member.service] = MemberFiles(files, host, member.address, {"HOSTNAME": member.hostname, **known})
+        return cls(deployment.topology, (), deployment.folder, members, deployment.imported, deployment)
 
     @classmethod
     def read(cls, topology: Topology, folders: Sequence[Path], own: Path | None) -> Configuration:
@@ -61,7 +72,18 @@ class Configuration:
 
     @property
     def balancers(self) -> Files:
-        return {balancer.service: self.members[balancer.service] for balancer in self.topology.balancers}
+        """Return the files of the balancers that run HAProxy."""
+        return {b.service: self.members[b.service] for b in self.topology.balancers if b.program == HAPROXY}
+
+    @property
+    def needs_cookie(self) -> bool:
+        return self.deployment is None or self.deployment.needs_cookie
+
+    @cached_property
+    def other_vips(self) -> tuple[str, ...]:
+        """Return the addresses that keepalived manages besides the VIP."""
+        hosts = {balancer.service: balancer.hostname for balancer in self.topology.balancers}
+        return find_other_vips(self.topology.vip or "", self.balancers, hosts)
 
     @property
     def definitions(self) -> list[ConfigFile]:
@@ -82,9 +104,11 @@ class Configuration:
     def services(self) -> Services:
         """Return the AMQP and management endpoints. Raise UserInputError if the test clients cannot use them."""
         environments = {b.service: dict(b.environment) for b in self.topology.members}
-        vip, balancers = self.topology.vip, self.topology.balancers
-        moved = find_other_vips(vip or "", self.balancers, {b.service: b.hostname for b in balancers})
-        return find_services(self.brokers, self.balancers, vip, environments, {*moved} - {b.address for b in balancers})
+        topology = self.topology
+        moved = {*self.other_vips} - {balancer.address for balancer in topology.balancers}
+        return find_services(
+            self.brokers, self.balancers, topology.vip, environments, moved, entry_port=topology.entry_port
+        )
 
     def servers_elsewhere(self, balancer: str) -> frozenset[str]:
         """Return "backend/server" for a balancer's HAProxy servers that do not stand for a broker."""
@@ -103,6 +127,8 @@ class Configuration:
         """Return the header lines: where each file comes from, non-default endpoints, and what is not tested."""
         if self.own is None:
             return []
+        if self.deployment is not None:
+            return format_header_lines(self.services) if self.topology.balancers else []
         later = (
             {"cluster": [self.imported]}
             if self.imported is not None and is_user_supplied(self.imported, self.own)

@@ -10,6 +10,7 @@ from typing import Any, cast
 from unittest import mock
 
 import pytest
+from pytest_rmqha.stack.override import data_volumes
 
 from pytest_rmqha.adapters.compose import ComposeProject
 from pytest_rmqha.cluster import Node
@@ -21,7 +22,6 @@ from pytest_rmqha.session.leasing import lease
 from pytest_rmqha.stack import replacing
 from pytest_rmqha.stack.member_logs import MemberLogs, between
 from pytest_rmqha.stack.next_version import NextVersion
-from pytest_rmqha.stack.override import data_volumes
 from pytest_rmqha.topology import BrokerSpec, Topology
 from tests.support.fakes import FakeClient, FakeStack, Hands, World
 

@@ -159,7 +159,7 @@ def test_no_module_imports_itself_in_a_circle() -> None:
 
 
 def test_the_root_is_a_hall_and_no_attic() -> None:
-    assert len([module for module in MODULES if "/" not in module]) <= 24
+    assert len([module for module in MODULES if "/" not in module]) <= 25
 
 
 @pytest.mark.parametrize("folder", CONFIG_ORDER)

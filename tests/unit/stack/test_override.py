@@ -7,9 +7,6 @@ import json
 from typing import Any
 
 import pytest
-
-from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations import Line
 from pytest_rmqha.stack.hosts import LinkAddress, known_hosts
 from pytest_rmqha.stack.override import (
     build_proxies,
@@ -21,6 +18,9 @@ from pytest_rmqha.stack.override import (
     pin_distribution_port,
     require_free_addresses,
 )
+
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.expectations import Line
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
 
 BROKER = BrokerSpec("rmq2", "host2", "198.18.40.20")

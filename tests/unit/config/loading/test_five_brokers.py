@@ -9,6 +9,14 @@ from typing import Any
 
 import pytest
 import yaml
+from pytest_rmqha.stack.hosts import known_hosts
+from pytest_rmqha.stack.override import (
+    build_proxies,
+    link_addresses,
+    override,
+    pin_distribution_port,
+    require_free_addresses,
+)
 
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.diagnosis.suspects import suspects
@@ -20,14 +28,6 @@ from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.faults.network import isolated, pair_cut
 from pytest_rmqha.session.capabilities import explain_missing
 from pytest_rmqha.stack.from_settings import validate_files
-from pytest_rmqha.stack.hosts import known_hosts
-from pytest_rmqha.stack.override import (
-    build_proxies,
-    link_addresses,
-    override,
-    pin_distribution_port,
-    require_free_addresses,
-)
 from tests.support.fakes import World
 
 EXAMPLE = Path(__file__).parents[4] / "examples" / "five-brokers"

@@ -1,0 +1,197 @@
+"""The hosts of a run, and the network that joins them.
+
+A host is a container that holds a network namespace, which its services join, so its address outlives them. It has no Docker
+network. Its one interface is a veth pair to a bridge inside another container, the switch, so no packet has a path to the
+machine and no firewall rule of the machine sees one. The hosts share the switch's process namespace, which is how they hand
+it their end of the pair. Only a switch with an uplink is attached to a Docker network, which is internal.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import shlex
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+
+import docker.errors
+from docker.types import IPAMConfig, IPAMPool
+
+from pytest_rmqha import dialling
+from pytest_rmqha.adapters.engine import HOST_ROLE, ROLE_LABEL, SERVICE, Engine, as_tool_failure
+from pytest_rmqha.adapters.seal import REPORT, Namespace, require_sealed
+from pytest_rmqha.client import resolver
+from pytest_rmqha.topology import HostSpec, Topology
+
+SWITCH = "rmqha-switch"
+BRIDGE, UPLINK = "br0", "eth0"
+FIRST_PORT_INDEX = 100
+"""If both ends of a veth pair have the same index, the kernel takes up to a second to report the carrier."""
+
+
+@dataclass(frozen=True)
+class Host:
+    """A host with its complete ``/etc/hosts``. ``redirects`` maps an (address, port) that it dials to another address."""
+
+    spec: HostSpec
+    services: tuple[str, ...]
+    hosts_file: str
+    redirects: Mapping[tuple[str, int], str] = field(default_factory=dict)
+
+    @property
+    def holder(self) -> str:
+        return f"rmqha-host-{self.spec.address}"
+
+
+class Hosts:
+    """The hosts of one run. ``switch_addresses`` are the gateway's and the link proxies'."""
+
+    def __init__(
+        self, engine: Engine, image: str, topology: Topology, hosts: Sequence[Host], switch_addresses: Sequence[str]
+    ) -> None:
+        self._engine, self._image, self._topology = engine, image, topology
+        self._hosts, self._switch_addresses = tuple(hosts), tuple(switch_addresses)
+        self._subnets = [ipaddress.ip_network(subnet) for subnet in (topology.subnet, *topology.other_subnets)]
+        self._killed: dict[str, list[str]] = {}
+        self.uplink = f"rmqha-{engine.run}"
+
+    def find(self, service: str) -> Host:
+        return next(host for host in self._hosts if service in host.services)
+
+    def network_mode(self, service: str) -> str:
+        """Return the Compose ``network_mode`` that puts a service on its host. Any other runs on the switch."""
+        holder = next((host.holder for host in self._hosts if service in host.services), SWITCH)
+        return f"container:{self._name(holder)}"
+
+    def create_uplink(self, machine_address: str) -> bool:
+        """Create the network through which the machine reaches the hosts. Return False if its subnet is in use."""
+        pool = IPAMPool(subnet=self._topology.subnet, gateway=machine_address)
+        with as_tool_failure("could not create the run's network"):
+            try:
+                self._engine.client.networks.create(
+                    self.uplink,
+                    driver="bridge",
+                    internal=True,
+                    ipam=IPAMConfig(pool_configs=[pool]),
+                    labels=dict(self._engine.helper_labels),
+                )
+            except docker.errors.APIError:
+                if not self._engine.clashing_networks(self._topology.subnet):
+                    raise
+                return False
+        return True
+
+    def has_uplink(self) -> bool:
+        return bool(self._engine.container(SWITCH).attrs["HostConfig"]["NetworkMode"] != "none")
+
+    def start(self, *, with_uplink: bool) -> None:
+        """Start and connect the hosts. Raise ToolFailed unless their interfaces, routes and rules show no way out."""
+        self._killed.clear()
+        self._start_holder(SWITCH, HostSpec(SWITCH, self._switch_addresses[0]), with_uplink=with_uplink)
+        with ThreadPoolExecutor(max_workers=len(self._hosts)) as pool:
+            reports = list(pool.map(self._start_host, range(len(self._hosts)), self._hosts))
+        ports = [f"port{number}" for number in range(len(self._hosts))] + [UPLINK] * with_uplink
+        script = [f"ip link add {BRIDGE} type bridge mcast_snooping 0", f"ip link set {BRIDGE} up"]
+        script += [f"ip addr flush dev {UPLINK}"] * with_uplink
+        script += [f"ip link set {port} master {BRIDGE} up" for port in ports]
+        report = self._run(SWITCH, [*script, *self._address_script(BRIDGE, self._switch_addresses), REPORT])
+        namespaces = [Namespace("the switch", report, {BRIDGE, *ports})]
+        for host, report in zip(self._hosts, reports, strict=True):
+            namespaces.append(
+                Namespace(f"host {host.spec.name}", report, {host.spec.interface}, self._topology.gateway)
+            )
+        require_sealed(namespaces)
+
+    def list_misplaced(self, services: Sequence[str]) -> list[str]:
+        """Return the services whose container was not created in the namespace of its host."""
+
+        def is_placed(service: str) -> bool:
+            wanted = self.network_mode(service)
+            holder = self._engine.client.containers.get(wanted.partition(":")[2])
+            return self._engine.container(service).attrs["HostConfig"]["NetworkMode"] in (
+                wanted,
+                f"container:{holder.id}",
+            )
+
+        with as_tool_failure("could not inspect the hosts"):
+            return [service for service in services if not is_placed(service)]
+
+    def power_off(self, service: str) -> None:
+        """Kill every service on the host of ``service``, and take its addresses away."""
+        host = self.find(service)
+        beside = [one for one in host.services if one != service and self._engine.state(one) in ("running", "paused")]
+        self._killed.setdefault(host.holder, []).extend(beside)
+        for one in (service, *beside):
+            self._engine.kill(one)
+        self._run(
+            host.holder, [f"ip link set {shlex.quote(host.spec.interface)} down", "ip -4 addr flush scope global"]
+        )
+
+    def power_on(self, service: str) -> None:
+        """Bring the host back if it is off, and start the services that died beside the one that was killed."""
+        host = self.find(service)
+        if host.holder not in self._killed:
+            return
+        self._run(host.holder, self._up_script(host))
+        for one in self._killed.pop(host.holder):
+            self._engine.start(one)
+
+    def is_shared(self, service: str) -> bool:
+        return len(self.find(service).services) > 1
+
+    def answer(self, address: str, port: int) -> str:
+        return dialling.probe(address, port)
+
+    def _name(self, holder: str) -> str:
+        return f"rmqha-{self._engine.run}-{holder.removeprefix('rmqha-')}"
+
+    def _start_holder(self, holder: str, spec: HostSpec, *, with_uplink: bool = False) -> None:
+        client = self._engine.client
+        attached = {self.uplink: client.api.create_endpoint_config(ipv4_address=spec.address)}
+        with as_tool_failure(f"could not start the host {spec.name}"):
+            client.containers.create(
+                self._image,
+                entrypoint=["python3", "-m", "rmqha_client.resolver"],
+                name=self._name(holder),
+                hostname=spec.name,
+                network=self.uplink if with_uplink else "none",
+                networking_config=attached if with_uplink else None,
+                pid_mode=None if holder == SWITCH else f"container:{self._name(SWITCH)}",
+                cap_add=["NET_ADMIN"],
+                sysctls={**dict(spec.sysctls), "net.ipv4.ip_forward": "0"},
+                labels={**self._engine.helper_labels, ROLE_LABEL: HOST_ROLE, SERVICE: holder},
+                use_config_proxy=False,
+            ).start()
+
+    def _start_host(self, number: int, host: Host) -> str:
+        self._start_holder(host.holder, host.spec)
+        interface = shlex.quote(host.spec.interface)
+        resolver_file = "".join(f"nameserver {one}\n" for one in host.spec.nameservers or (resolver.ADDRESS,))
+        script = [
+            'printf %s "$1" >/etc/hosts; printf %s "$2" >/etc/resolv.conf',
+            f"ip link add name {interface} type veth peer name port{number} index {FIRST_PORT_INDEX + number} netns 1",
+            f"ip link set {interface} addrgenmode none 2>/dev/null || true",
+            *self._up_script(host),
+        ]
+        if host.redirects:
+            rules = (f"ip daddr {to} tcp dport {port} dnat to {via};" for (to, port), via in host.redirects.items())
+            chain = f"chain output {{ type nat hook output priority -100; {' '.join(rules)} }}"
+            script.append(f"nft 'table ip rmqha_links {{ {chain}; }}'")
+        return self._run(host.holder, [*script, REPORT], host.hosts_file, resolver_file)
+
+    def _up_script(self, host: Host) -> list[str]:
+        interface = shlex.quote(host.spec.interface)
+        return [
+            f"ip link set {interface} up",
+            *self._address_script(interface, [host.spec.address]),
+            f"ip route replace default via {self._topology.gateway} dev {interface}",
+        ]
+
+    def _address_script(self, interface: str, addresses: Sequence[str]) -> list[str]:
+        """Return the commands that assign the addresses and make every subnet reachable on the same link."""
+        own = [next(net for net in self._subnets if ipaddress.ip_address(address) in net) for address in addresses]
+        script = [f"ip addr replace {a}/{net.prefixlen} dev {interface}" for a, net in zip(addresses, own, strict=True)]
+        return script + [f"ip route replace {net} dev {interface}" for net in self._subnets if net not in own]
+
+    def _run(self, holder: str, script: Sequence[str], *arguments: str) -> str:
+        return self._engine.run_on_host(holder, "\n".join(script), *arguments).require(f"set-up of {holder}")

@@ -1,0 +1,102 @@
+"""Reaches the stack through the engine's own connection, so this machine needs no route to it."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import itertools
+import json
+import os
+import queue
+import socket
+import threading
+from typing import Any
+
+from pytest_rmqha.adapters.bounded import FRAME_HEADER, STDERR
+from pytest_rmqha.client.relay import CHUNK, OPEN, Channel, Relay
+from pytest_rmqha.errors import ToolFailed
+
+COMMAND = ("python3", "-m", "rmqha_client.relay")
+LOOPBACK = "127.0.0.1"
+PATIENCE = 15.0
+"""The seconds that the relay may take beyond a connection's own time-out, and that a caller may take to connect."""
+
+
+class Tunnel:
+    """The local end of the relay. ``raw`` is the socket of its standard streams, with Docker's frame headers."""
+
+    def __init__(self, raw: Any) -> None:
+        self._raw = raw
+        self._socket: socket.socket = getattr(raw, "_sock", raw)
+        self._socket.settimeout(None)
+        self._received, self._output, self._errors = bytearray(), bytearray(), bytearray()
+        self._numbers = itertools.count(1)
+        self._relay = Relay(self._read, self._socket.sendall)
+        self._reader = threading.Thread(target=self._serve, name="rmqha-tunnel", daemon=True)
+        self._reader.start()
+
+    def locate(self, host: str, port: int, timeout: float) -> tuple[str, int]:
+        """Connect inside the stack, and return a loopback address that accepts one connection and joins it to that one."""
+        channel = self._open(host, port, timeout)
+        listener = socket.create_server((LOOPBACK, 0))
+        listener.settimeout(PATIENCE)
+        address = LOOPBACK, listener.getsockname()[1]
+        threading.Thread(target=_accept_once, args=(listener, channel), daemon=True).start()
+        return address
+
+    def close(self) -> None:
+        with contextlib.suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RDWR)
+        self._reader.join(timeout=2)
+        with contextlib.suppress(OSError):
+            self._raw.close()
+
+    def _open(self, host: str, port: int, timeout: float) -> Channel:
+        channel = self._relay.add_channel(next(self._numbers))
+        outcome = None
+        with contextlib.suppress(OSError, queue.Empty):
+            if self._reader.is_alive():
+                self._relay.send(channel.number, OPEN, json.dumps([host, port, timeout]).encode())
+                outcome = channel.inbox.get(timeout=timeout + PATIENCE)
+        if outcome == b"":
+            return channel
+        channel.close()
+        if outcome is None:
+            reason = self._errors.decode(errors="replace").strip() or "it does not respond"
+            raise ToolFailed(f"the tunnel into the stack's network has failed: {reason}")
+        number = getattr(errno, outcome.decode(), errno.EHOSTUNREACH)
+        raise OSError(number, os.strerror(number))
+
+    def _serve(self) -> None:
+        with contextlib.suppress(OSError, EOFError):
+            self._relay.serve()
+
+    def _read(self, size: int) -> bytes:
+        while len(self._output) < size:
+            kind, length = FRAME_HEADER.unpack(self._receive(FRAME_HEADER.size))
+            (self._errors if kind == STDERR else self._output).extend(self._receive(length))
+            del self._errors[:-300]
+        return _take(self._output, size)
+
+    def _receive(self, size: int) -> bytes:
+        while len(self._received) < size:
+            if not (part := self._socket.recv(CHUNK)):
+                raise EOFError
+            self._received.extend(part)
+        return _take(self._received, size)
+
+
+def _take(buffer: bytearray, size: int) -> bytes:
+    taken = bytes(buffer[:size])
+    del buffer[:size]
+    return taken
+
+
+def _accept_once(listener: socket.socket, channel: Channel) -> None:
+    try:
+        with listener:
+            connection, _ = listener.accept()
+    except OSError:
+        channel.close()
+    else:
+        channel.carry(connection)

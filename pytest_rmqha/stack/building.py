@@ -1,0 +1,38 @@
+"""Builds the images of services that have a ``build:`` section, under tags of the harness's own."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from pathlib import Path
+
+from pytest_rmqha.adapters.compose import ComposeProject
+from pytest_rmqha.config.deployment.model import Build
+from pytest_rmqha.errors import StackNotUp, UserInputError
+from pytest_rmqha.stack.project import escape
+
+
+def build_images(builds: Mapping[str, Build], bases: Mapping[str, str], folder: Path) -> dict[str, str]:
+    """Build each service's image, on the base in ``bases`` if there is one, and return the tags by service."""
+    sections = {name: _render(build, bases.get(name, build.base)) for name, build in builds.items()}
+    tags = {
+        name: f"rmqha/user-build:{hashlib.sha256(repr(one).encode()).hexdigest()[:16]}"
+        for name, one in sections.items()
+    }
+    distinct = {tag: name for name, tag in tags.items()}
+    services = {name: {"image": tag, "build": escape(sections[name])} for tag, name in distinct.items()}
+    if services:
+        try:
+            ComposeProject("rmqha-build", folder, lambda: {"services": services}).build()
+        except StackNotUp as error:
+            expected = "a Dockerfile that builds on this engine"
+            remedy = "correct it, or build the image yourself and name it in the Compose file"
+            raise UserInputError(f"build of {', '.join(services)}", str(error), expected, remedy) from None
+    return tags
+
+
+def _render(build: Build, base: str) -> dict[str, object]:
+    start, end = build.base_span
+    text = build.dockerfile if base == build.base else build.dockerfile[:start] + base + build.dockerfile[end:]
+    target = {"target": build.target} if build.target else {}
+    return {"context": str(build.context), "dockerfile_inline": text, "args": dict(build.arguments), **target}

@@ -128,7 +128,8 @@ class Configuration:
         if self.own is None:
             return []
         if self.deployment is not None:
-            return format_header_lines(self.services) if self.topology.balancers else []
+            at = "the VIP" if self.topology.vip else "the proxy"
+            return format_header_lines(self.services, at) if self.topology.balancers else []
         later = (
             {"cluster": [self.imported]}
             if self.imported is not None and is_user_supplied(self.imported, self.own)

@@ -299,9 +299,8 @@ class _Importer:
         used = {file.origin for service in self.services.values() for file in service.files}
         for one in ignored:
             with contextlib.suppress(UserInputError):
-                if _SETUP.search(one.start_script):
+                if _SETUP.search(" ".join(one.words)):
                     self.notes.assume(SETUP_NOT_RUN, one.name)
-                    used |= {file.origin for file in one.files}
             if AMQP.port in one.ports and one.name not in self.overrides.roles:
                 sentence = f"not run, although it has port {AMQP.port}. If clients connect to it, state its role in {FILE_NAME}."
                 self.notes.assume(sentence, one.name)

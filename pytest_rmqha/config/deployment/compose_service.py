@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 import shlex
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -30,7 +30,7 @@ MENTIONED = (
     *("read_only", "cpus", "post_start", "pre_stop", "stop_grace_period"),
 )
 """Dropped keys that may change how the service behaves."""
-MAX_SCANNED_BYTES = 200_000
+_CONFIGURATION = re.compile(r"[^.]*|.*\.(?:cookie|conf|config|cfg|json|sh|env|ya?ml|toml|ini|properties|pem|key)")
 _SHELL = re.compile(r"(?:\S*/)?(?:ba|da|a)?sh")
 
 
@@ -60,7 +60,7 @@ def copy_service(name: str, body: Mapping[str, Any], project: Mapping[str, Any],
             notes.assume(f"{file.target} is executable, although {file.origin.name} lacks that permission.", name)
             file = replace(file, mode=0o755)
         files.append(file)
-    learn(extract_secrets(file for file in files if len(file.content) <= MAX_SCANNED_BYTES))
+    _register_secrets(files)
     image, build = ("", stage.build) if stage else (str(body["image"]), None)
     return Service(
         image, build, settings, tuple(files), tuple(mounts.volumes), tuple(mounts.hidden), _read_restart(body)
@@ -81,6 +81,13 @@ def split_command(name: str, command: object) -> list[str]:
     except ValueError:
         what = f"command or entrypoint of service {name}"
         raise UserInputError(what, "an unterminated quote", "balanced quotes", "correct the Compose file") from None
+
+
+def _register_secrets(files: Sequence[ConfigFile]) -> None:
+    """Register the secrets in configuration files. In source code, what follows ``password =`` is rarely one."""
+    texts = [file for file in files if _CONFIGURATION.fullmatch(file.name) and "\0" not in file.text]
+    learn(extract_secrets(texts))
+    learn(file.text.strip() for file in files if is_within(file.target, ["/run/secrets"]) and len(file.lines) == 1)
 
 
 def _copy_settings(name: str, body: Mapping[str, Any]) -> dict[str, Any]:

@@ -1,0 +1,275 @@
+"""A Compose project is imported without edits: its roles, images, cluster formation, entry point and addresses."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from pytest_rmqha.config.deployment.compose_project import find_compose_files, import_compose
+from pytest_rmqha.config.deployment.model import Deployment, ImageFile
+from pytest_rmqha.config.deployment.overrides import Overrides
+from pytest_rmqha.config.source.config_file import find_file
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.expectations.line import SERIES
+from pytest_rmqha.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT, HAPROXY
+
+Body = dict[str, Any]
+IMAGE = "rabbitmq:3.12-management"
+ONE_BROKER = f"services: {{mq: {{image: '{IMAGE}'}}}}"
+CONF = "./rabbitmq.conf:/etc/rabbitmq/rabbitmq.conf"
+LB = {"image": "haproxy:2.8", "volumes": ["./lb.cfg:/usr/local/etc/haproxy/haproxy.cfg"]}
+FILES = {
+    "lb.cfg": "listen amqp\n  bind :5672\n  server a a:5672\n",
+    "rabbitmq.conf": "cluster_formation.classic_config.nodes.1 = rabbit@a\n",
+    "join.sh": "#!/bin/sh\nrabbitmq-server &\nrabbitmqctl join_cluster rabbit@a\n",
+}
+
+
+def write(folder: Path, files: dict[str, str]) -> None:
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+
+
+def brokers(**body: Any) -> dict[str, Body]:
+    return {name: {"image": IMAGE, "hostname": name, **body} for name in "ab"}
+
+
+def load(folder: Path, services: dict[str, Body], files: dict[str, str] | None = None, **stated: Any) -> Deployment:
+    write(folder, {**FILES, "compose.yaml": yaml.dump({"services": services}), **(files or {})})
+    return import_compose(folder, [folder / "compose.yaml"], Overrides(**stated))
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        ({"compose.yaml": ONE_BROKER, "other.yml": ONE_BROKER}, ["compose.yaml"]),
+        ({"compose.yml": ONE_BROKER, "compose.override.yml": "services: {}"}, ["compose.yml", "compose.override.yml"]),
+        (
+            {"compose.yml": ONE_BROKER, "b.yml": "services: {}", ".env": "COMPOSE_FILE=compose.yml:b.yml"},
+            ["compose.yml", "b.yml"],
+        ),
+        ({"compose.yml": "services: {db: {image: postgres}}", "mq/stack.yml": ONE_BROKER}, ["mq/stack.yml"]),
+        ({"compose.yml": "services: [rabbitmq"}, ["compose.yml"]),
+        ({"values.yaml": "broker: {image: rabbitmq}", "broken.yml": "rabbitmq: ["}, []),
+    ],
+)
+def test_the_project_is_found(tmp_path: Path, files: dict[str, str], expected: list[str]) -> None:
+    write(tmp_path, files)
+    assert find_compose_files(tmp_path, Overrides()) == tuple(tmp_path / name for name in expected)
+
+
+def test_several_projects_need_a_choice(tmp_path: Path) -> None:
+    write(tmp_path, {"a/compose.yml": ONE_BROKER, "b.yml": ONE_BROKER})
+    with pytest.raises(UserInputError, match=r"got b.yml, a/compose.yml;.*rmqha.yaml.*compose:"):
+        find_compose_files(tmp_path, Overrides())
+    assert find_compose_files(tmp_path, Overrides(compose=("b.yml",))) == (tmp_path / "b.yml",)
+
+
+def test_only_brokers_and_their_proxy_run(tmp_path: Path) -> None:
+    others = {
+        "app": {"build": "absent", "env_file": "absent.env", "environment": ["URL=amqp://a:5672"]},
+        "exporter": {"image": "someone/rabbitmq-exporter", "environment": ["RABBITMQ_NODENAME=a"]},
+        "init": {"image": IMAGE, "command": "rabbitmqctl -n rabbit@a set_policy p . {}"},
+        "web": {"image": "nginx", "volumes": ["./web.conf:/etc/nginx/nginx.conf"]},
+    }
+    services = {**brokers(depends_on=["init"]), "lb": {**LB, "depends_on": ["a", "app"]}, **others}
+    found = load(tmp_path, services, {"web.conf": "proxy_pass http://a:15672;\n# a:5672"})
+    assert [member.service for member in found.topology.members] == ["a", "b", "lb"]
+    assert found.ignored == tuple(f"service {name}" for name in others)
+    assert "depends_on" not in found.services["a"].settings and list(found.services["lb"].settings["depends_on"]) == [
+        "a"
+    ]
+    assert any(text.startswith("init, join.sh: not run") for text in found.assumptions)
+    assert found.topology.is_sealed and found.topology.entry_addresses == ("198.18.60.13",)
+
+
+def test_stated_roles_win_over_labels_and_images(tmp_path: Path) -> None:
+    services = {**brokers(labels={"rmqha.role": "broker"}), "lb": {"image": "ours", "expose": [7000]}}
+    topology = load(tmp_path, services, roles={"b": "ignore", "lb": "proxy"}).topology
+    assert ([member.service for member in topology.members], topology.entry_port) == (["a", "lb"], 7000)
+
+
+def test_the_folder_is_not_written(tmp_path: Path) -> None:
+    services = brokers(
+        volumes=["./data:/var/lib/rabbitmq", "./join.sh:/j", "./p:/etc/rabbitmq/enabled_plugins"], command="/j"
+    )
+    load(tmp_path, services, {"p": "[]."})
+    assert {path.name for path in tmp_path.iterdir()} == {*FILES, "compose.yaml", "p"}
+    assert (tmp_path / "p").read_text() == "[]." and not (tmp_path / "join.sh").stat().st_mode & 0o111
+
+
+@pytest.mark.parametrize(
+    ("image", "stated", "runs", "version"),
+    [
+        ("rabbitmq:3.10.8-management", "", "rabbitmq:3.10.8-management", "3.10.8"),
+        ("rabbitmq:3-alpine", "", "rabbitmq:3-management-alpine", "3.13"),
+        ("rabbitmq", "", "rabbitmq:management", SERIES[-1]),
+        ("docker.io/library/rabbitmq:4", "", "docker.io/library/rabbitmq:4-management", SERIES[-1]),
+        ("rabbitmq:4-management", "4.1", "rabbitmq:4.1-management", "4.1"),
+        ("someone/rabbitmq:3.11.2", "", "someone/rabbitmq:3.11.2", "3.11.2"),
+        ("someone/rabbitmq:latest", "", "someone/rabbitmq:latest", ""),
+    ],
+)
+def test_the_tag_gives_the_image_and_version(tmp_path: Path, image: str, stated: str, runs: str, version: str) -> None:
+    found = load(tmp_path, brokers(image=image), version=stated)
+    assert (found.topology.images, found.version) == ((("broker", runs),), version)
+    assert any(f"replaces {image}" in text for text in found.substitutions) == (runs != image)
+
+
+def test_a_build_gets_the_management_variant_as_its_base(tmp_path: Path) -> None:
+    services = {"a": {"build": ".", "image": "ours"}, "b": {"image": "ours"}}
+    found = load(tmp_path, services, {"Dockerfile": "FROM rabbitmq:3.12\nCOPY rabbitmq.conf /etc/rabbitmq\n"})
+    build = found.services["b"].build
+    assert build and build.dockerfile[slice(*build.base_span)] == build.base == IMAGE
+    assert found.topology.joined_by == BY_DISCOVERY
+
+
+@pytest.mark.parametrize(
+    ("mount", "expected"),
+    [
+        ("./p:/etc/rabbitmq/enabled_plugins", "[rabbitmq_shovel,rabbitmq_management].\n"),
+        ("./etc:/etc/rabbitmq", "[rabbitmq_management].\n"),
+        ("./complete:/etc/rabbitmq/enabled_plugins", "[rabbitmq_top]."),
+    ],
+)
+def test_the_management_plugin_is_added_to_the_users_plugins(tmp_path: Path, mount: str, expected: str) -> None:
+    files = {"p": "% rabbitmq_management\n[rabbitmq_shovel].", "etc/rabbitmq.conf": "", "complete": "[rabbitmq_top]."}
+    found = load(tmp_path, brokers(volumes=[mount]), files)
+    assert [file.text for file in found.services["a"].files if file.name == "enabled_plugins"] == [expected]
+    assert any("rabbitmq_management is added" in text for text in found.substitutions) == ("complete" not in mount)
+
+
+def test_only_the_files_that_the_broker_reads_have_standard_names(tmp_path: Path) -> None:
+    services = brokers(volumes=["./etc:/conf", CONF], environment={"RABBITMQ_CONFIG_FILE": "/conf/main"})
+    found = load(tmp_path, services, {"etc/main.conf": "load_definitions = /conf/d.json", "etc/d.json": "{}"})
+    names = {file.name: file.target for file in found.services["a"].files}
+    assert (names["rabbitmq.conf"], names["definitions.json"]) == ("/conf/main.conf", "/conf/d.json")
+    assert found.topology.joined_by == BY_OPERATOR
+
+
+@pytest.mark.parametrize(
+    ("body", "joined_by", "needs_cookie"),
+    [
+        ({}, BY_OPERATOR, True),
+        ({"environment": {"RABBITMQ_ERLANG_COOKIE": "made-up"}}, BY_OPERATOR, False),
+        ({"volumes": [CONF]}, BY_DISCOVERY, False),
+        ({"volumes": [CONF], "environment": {"RABBITMQ_ERLANG_COOKIE": "$V_UNSET"}}, BY_DISCOVERY, True),
+        ({"volumes": [CONF], "environment": ["RABBITMQ_ERLANG_COOKIE"]}, BY_DISCOVERY, True),
+        ({"volumes": [CONF, "./absent:/var/lib/rabbitmq/.erlang.cookie"]}, BY_DISCOVERY, True),
+        ({"volumes": [CONF, "./cookie:/var/lib/rabbitmq/.erlang.cookie"]}, BY_DISCOVERY, False),
+        ({"volumes": [CONF, "./rabbitmq.conf:/unused/rabbitmq.conf", "shared:/var/lib/rabbitmq"]}, BY_DISCOVERY, True),
+        ({"volumes": ["./rabbitmq.conf:/unused/rabbitmq.conf"]}, BY_OPERATOR, True),
+        ({"volumes": ["./join.sh:/join.sh"], "entrypoint": "/join.sh"}, BY_SCRIPT, False),
+        ({"volumes": ["./join.sh:/join.sh"]}, BY_OPERATOR, True),
+    ],
+)
+def test_how_the_cluster_forms(tmp_path: Path, body: Body, joined_by: str, needs_cookie: bool) -> None:
+    found = load(tmp_path, brokers(**body), {"cookie": "made-up"})
+    assert (found.topology.joined_by, found.needs_cookie) == (joined_by, needs_cookie)
+
+
+@pytest.mark.parametrize(
+    ("start", "is_opaque"),
+    [
+        ({}, False),
+        ({"command": "haproxy -f /usr/local/etc/haproxy/haproxy.cfg"}, False),
+        ({"command": "sh -c 'haproxy -f /usr/local/etc/haproxy/haproxy.cfg'"}, False),
+        ({"command": "sh -c 'sleep 9; haproxy -f /usr/local/etc/haproxy/haproxy.cfg'"}, True),
+        ({"command": "-f /lb", "volumes": ["./lb.cfg:/lb"]}, False),
+    ],
+)
+def test_haproxy_is_opaque_if_its_command_takes_no_options(tmp_path: Path, start: Body, is_opaque: bool) -> None:
+    found = load(tmp_path, {**brokers(), "lb": {**LB, **start}})
+    assert (found.topology.balancers[0].program != HAPROXY) == is_opaque
+    assert found.topology.entry_port == (5672 if is_opaque else None)
+    assert find_file(found.services["lb"].files, "haproxy.cfg")
+
+
+@pytest.mark.parametrize(
+    ("ports", "expected"), [(["80:80", "15672:15672", "1:5000/tcp"], 5000), ([5673, 5672], 5672), ([], 5672)]
+)
+def test_an_opaque_proxy_is_entered_at_its_amqp_port(tmp_path: Path, ports: list[object], expected: int) -> None:
+    proxy = {"image": "nginx", "ports": ports, "volumes": ["./n:/etc/nginx/nginx.conf"]}
+    topology = load(tmp_path, {**brokers(), "lb": proxy}, {"n": "server a:5672;"}).topology
+    assert (topology.balancers[0].program, topology.entry_port) == ("nginx", expected)
+
+
+def test_an_image_built_by_hand_is_built_from_the_dockerfile_that_fits(tmp_path: Path) -> None:
+    files = {
+        "Dockerfile": "FROM haproxy:2.8\nCOPY lb.cfg /usr/local/etc/haproxy/haproxy.cfg",
+        "app/Dockerfile": "FROM php",
+    }
+    found = load(tmp_path, {**brokers(), "lb": {"image": "our-haproxy:1"}}, files)
+    assert ("balancer", "haproxy:2.8") in found.topology.images and found.topology.balancers[0].program == HAPROXY
+
+
+VRRP = "vrrp_instance V {\n interface ens5\n unicast_src_ip 198.19.7.2\n virtual_ipaddress {\n 198.19.7.100/24\n }\n}\n"
+SIDECAR = {"image": "someone/keepalived", "network_mode": "service:lb", "volumes": ["./k:/opt/keepalived.conf"]}
+BOTH = "FROM haproxy\nRUN apt-get install keepalived\nCOPY lb.cfg /etc/haproxy/haproxy.cfg\nCOPY k /etc/keepalived/keepalived.conf"
+
+
+@pytest.mark.parametrize("edge", [{"lb": LB, "vrrp": SIDECAR}, {"lb": {"build": "."}}], ids=["sidecar", "build"])
+def test_keepalived_runs_beside_haproxy_on_our_image(tmp_path: Path, edge: dict[str, Body]) -> None:
+    found = load(tmp_path, {**brokers(), **edge}, {"k": VRRP, "Dockerfile": BOTH})
+    topology, service = found.topology, found.services["lb"]
+    assert (topology.vip, topology.subnet, topology.images) == ("198.19.7.100", "198.19.7.0/24", (("broker", IMAGE),))
+    assert (topology.hosts[-1].address, topology.hosts[-1].interface) == ("198.19.7.2", "ens5")
+    assert {file.target for file in service.files} == {"/etc/haproxy/haproxy.cfg", "/etc/keepalived/keepalived.conf"}
+    assert not service.build and not found.ignored and not any(isinstance(file, ImageFile) for file in service.files)
+
+
+def test_stated_addresses_and_names_are_kept(tmp_path: Path) -> None:
+    text = f"""
+    networks: {{n: {{ipam: {{config: [{{subnet: 198.19.3.0/28, gateway: 198.19.3.14}}]}}}}}}
+    services:
+      a: {{image: '{IMAGE}', hostname: h, container_name: c, networks: {{n: {{ipv4_address: 198.19.3.11, aliases: [x]}}}}}}
+      b: {{image: '{IMAGE}', links: ['a:y'], extra_hosts: ['z:198.19.3.9'], sysctls: [net.core.somaxconn=9, kernel.x=1]}}"""
+    found = load(tmp_path, {}, {"compose.yaml": text})
+    a, b = found.topology.hosts
+    assert (found.topology.subnet, found.topology.gateway) == ("198.19.3.0/24", "198.19.3.14")
+    assert (a.name, a.address, a.aliases) == ("h", "198.19.3.11", ("a", "c", "x", "y"))
+    assert (b.name, b.address, b.hosts_file, b.sysctls) == (
+        "b",
+        "198.19.3.12",
+        "198.19.3.9 z\n",
+        (("net.core.somaxconn", "9"),),
+    )
+    assert any(text.startswith("b: the host name is the service name") for text in found.assumptions)
+
+
+@pytest.mark.parametrize(
+    ("services", "message"),
+    [
+        (
+            brokers(image="bitnami/rabbitmq:3.9", volumes=["./absent.conf:/a.conf"]),
+            "^image of a, b: got a Bitnami image",
+        ),
+        (brokers(deploy={"replicas": 3}), "^service a: got 3 replicas"),
+        ({"db": {"image": "postgres"}}, "got none among db.*roles:"),
+        ({**brokers(), "c": {"image": "rabbitmq:4.1"}}, "mixed versions"),
+        (brokers(hostname="same"), "host name of a and b"),
+        (brokers(network_mode="host"), "network_mode of service a"),
+        (brokers(env_file="absent.env"), "env_file of service a"),
+        (brokers(networks={"n": {"ipv4_address": "none"}}), "address of service a"),
+        (brokers(volumes=["./consul:/etc/rabbitmq/rabbitmq.conf"]), "peer discovery in .*consul:1"),
+        (
+            brokers(volumes=["${V_DIR}/absent.conf:/etc/rabbitmq/rabbitmq.conf"]),
+            "(?s)service a.*not set: V_DIR.*service b",
+        ),
+        ({**brokers(), "lb": {"image": "haproxy"}}, "configuration of proxy lb"),
+        ({**brokers(), "lb": {**LB, "volumes": ["./local:/etc/haproxy/haproxy.cfg"]}}, "no broker of this project"),
+        ({**brokers(), "lb": {"image": "x/haproxy", "volumes": ["./docker.sock:/s"]}}, "asks the container engine"),
+        ({**brokers(), "lb": LB, "vrrp": {**SIDECAR, "volumes": []}}, "no keepalived.conf"),
+    ],
+)
+def test_what_cannot_be_tested_is_refused(tmp_path: Path, services: dict[str, Body], message: str) -> None:
+    files = {
+        "consul": "cluster_formation.peer_discovery_backend = consul",
+        "local": "bind :5672\nserver s 127.0.0.1:5673",
+    }
+    with pytest.raises(UserInputError, match=message):
+        load(tmp_path, services, files)

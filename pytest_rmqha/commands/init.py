@@ -40,7 +40,7 @@ def run(arguments: argparse.Namespace) -> int:
         deployment = load_deployment(folder)
         lines = format_description(describe(deployment))
     except UserInputError as error:
-        if FILE_NAME not in error.remedy:  # the file would not help
+        if f"in {FILE_NAME}" not in error.remedy:  # the file would not help
             raise
         deployment, lines = None, [f"The deployment cannot be tested yet: {error}"]
     try:

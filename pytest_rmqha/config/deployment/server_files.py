@@ -15,6 +15,7 @@ from pytest_rmqha.config.loading.member_files import Collector
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.loading.tree import Tree
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.definitions import parse_definitions
 from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
 from pytest_rmqha.config.rabbitmq.erlang_terms import parse_terms
@@ -31,6 +32,7 @@ _OF_THE_SYSTEM = re.compile(
 )
 """Files that belong to the image or to the run, even if a script names them."""
 _EXISTING_FOLDERS = ("/", "/run", "/tmp", "/var", "/var/lib", "/var/log", "/var/tmp", "/etc", "/dev")  # noqa: S108
+_FOLDER_VARIABLES = ("MNESIA_BASE", "MNESIA_DIR", "LOG_BASE", "PID_FILE")
 _EXPORT_KEY = re.compile(r'"(?:rabbit(?:mq)?_version"\s*:|(?:vhosts|queues|exchanges|policies|permissions)"\s*:\s*\[)')
 _NONLOCAL_BIND = re.compile(r"^[ \t-]*net[./]ipv4[./]ip_nonlocal_bind\s*=\s*(\d)", re.MULTILINE)
 
@@ -58,7 +60,7 @@ class HostFiles(Tree):
     def below(self, target: str) -> dict[str, Path]:
         """Leave out the folders that HAProxy only resolves names in: ``crt-base`` may hold all of the host's keys."""
         main = super().at(MAIN_FILES["haproxy.cfg"])
-        words = re.findall(rf"(\S+)[ \t]+{re.escape(target)}/?(?!\S)", read_head(main)) if main else []
+        words = re.findall(rf"(?<!\S)(\S+)[ \t]+{re.escape(target)}/?(?!\S)", read_head(main)) if main else []
         is_base = bool(words) and {*words} <= {"ca-base", "crt-base", "key-base", "chroot"}
         return {} if is_base or target.count("/") < 2 or _OF_THE_SYSTEM.fullmatch(target) else super().below(target)
 
@@ -75,14 +77,38 @@ class HostFiles(Tree):
         others = {"keepalived", "unclear"} if role == "broker" else {"rabbitmq"}
         short, known = hostname.partition(".")[0], {"HOSTNAME": hostname, **environment}
         files = Collector(self, role, self.folder, others, known).files(short).values()
+        moved = self._find_moved_settings([*files], known) if role == "broker" else {}
+        if moved:  # collect again, to follow the references in these files
+            self.layers = [*self.layers, {standard[1:]: path for standard, (_, path) in moved.items()}]
+            files = Collector(self, role, self.folder, others, known).files(short).values()
+        by_target = {}
+        for file in reversed(files):  # the standard files come first, and win
+            target = moved[file.target][0] if file.target in moved else file.target
+            by_target[target] = replace(file, target=target)
         self.used |= {file.origin for file in files}
-        return MemberFiles(files, short, environment=known)
+        return MemberFiles(reversed(by_target.values()), short, environment=known)
+
+    def _find_moved_settings(
+        self, files: Sequence[ConfigFile], environment: Mapping[str, str]
+    ) -> dict[str, tuple[str, Path]]:
+        """Return the stated path and the file for each standard path that rabbitmq-env.conf replaces (rabbit_env.erl)."""
+        found = {}
+        for variable, stem in (("CONFIG_FILE", "rabbitmq"), ("ADVANCED_CONFIG_FILE", "advanced")):
+            stated, where = get_variable(variable, files, environment)
+            if not stated or stated.startswith(f"/etc/rabbitmq/{stem}.") or stated == f"/etc/rabbitmq/{stem}":
+                continue
+            targets = (stated,) if stated.endswith((".conf", ".config")) else (f"{stated}.conf", f"{stated}.config")
+            target, path = next(((one, path) for one in targets if (path := self.at(one))), ("", None))
+            if path is None:
+                raise UserInputError(f"{variable} in {where}", stated, "a file in the folder", "add that file")
+            found[f"/etc/rabbitmq/{stem}{PurePosixPath(target).suffix}"] = (target, path)
+        return found
 
     def select_nginx(self) -> MemberFiles:
         """Return nginx's files if it proxies TCP streams."""
         main = self.at(MAIN_FILES[NGINX_CONF])
         paths = {**self.below("/etc/nginx"), MAIN_FILES[NGINX_CONF]: main} if main else {}
-        if not any(re.search(r"^\s*stream\s*\{", read_head(path), re.MULTILINE) for path in paths.values()):
+        if not any(re.search(r"^[ \t]*stream\s*\{", read_head(path), re.MULTILINE) for path in paths.values()):
             return MemberFiles()
         self.used |= {*paths.values()}
         return MemberFiles(replace(read_file(p, at), name=PurePosixPath(at).name) for at, p in paths.items())
@@ -126,7 +152,7 @@ def add_management_plugin(files: Sequence[ConfigFile]) -> tuple[list[ConfigFile]
 
 
 def list_haproxy_folders(sections: Sequence[Section]) -> Iterator[ConfigFile]:
-    """Yield the folders that a package or an operator creates on a server, and without which HAProxy does not start."""
+    """Return the folders that a package or an operator creates on a server, and without which HAProxy does not start."""
     paths = []
     for words in (words for section in sections for _, _, words in section.lines):
         match words:
@@ -134,10 +160,24 @@ def list_haproxy_folders(sections: Sequence[Section]) -> Iterator[ConfigFile]:
                 paths.append(PurePosixPath(path))
             case ["pidfile" | "bind", path, *_] | ["stats", "socket", path, *_]:
                 paths.append(PurePosixPath(path.removeprefix("unix@")).parent)
+    return _make_folders(paths, 0o755)
+
+
+def list_broker_folders(files: MemberFiles) -> Iterator[ConfigFile]:
+    """Return the folders for data and logs that the settings name. The broker's user must be able to write to them."""
+    values = {key: one.value for key, one in read_settings(files).values.items()}
+    values |= {name: get_variable(name, files, files.environment)[0] for name in _FOLDER_VARIABLES}
+    paths = [PurePosixPath(values.get(key, "")) for key in ("MNESIA_BASE", "LOG_BASE", "log.dir")]
+    paths += [PurePosixPath(values.get(key, "")).parent for key in ("MNESIA_DIR", "PID_FILE", "log.file")]
+    own = ("/var/lib/rabbitmq", "/var/log/rabbitmq")
+    return _make_folders([path for path in paths if not any(map(path.is_relative_to, own))], 0o777)
+
+
+def _make_folders(paths: Sequence[PurePosixPath], mode: int) -> Iterator[ConfigFile]:
     for target in dict.fromkeys(re.sub(r"^/var/run\b", "/run", str(path)) for path in paths if path.is_absolute()):
-        if target not in _EXISTING_FOLDERS:
+        if target not in _EXISTING_FOLDERS and "$" not in target:
             name = f"{PurePosixPath(target).name}/"
-            yield ConfigFile(name, GENERATED / name, f"{target}/", b"", 0o755)
+            yield ConfigFile(name, GENERATED / name, f"{target}/", b"", mode)
 
 
 def find_export(layout: Layout, stated: str, brokers: Sequence[Sequence[ConfigFile]]) -> tuple[Export | None, str]:

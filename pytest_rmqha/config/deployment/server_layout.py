@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 
@@ -28,13 +27,17 @@ _NOT_IN_USE = re.compile(
     r"|te?mpl(?:ate)?|tpl|md|\d{4}[-\d]{2,})\d*",
     re.IGNORECASE,
 )
+_UNUSED_FOLDER = re.compile(
+    r".*\.d|(?:.*[-_.])?(?:bak|old|orig)|backups|archive|examples?|samples?|docs?", re.IGNORECASE
+)
+_IDENTITY = re.compile(r"^[ \t]*(?:state|priority|unicast_src_ip)[ \t]+(\S+)", re.MULTILINE)
 _CONTENT = {
-    HAPROXY_CFG: r"^\s*(?:listen|backend)\s",
-    KEEPALIVED_CONF: r"^\s*vrrp_instance\s",
-    "rabbitmq.conf": r"^\s*[a-z]\w+[._][\w.]+\s*=",
+    HAPROXY_CFG: r"^[ \t]*(?:listen|backend)\s",
+    KEEPALIVED_CONF: r"^[ \t]*vrrp_instance\s",
+    "rabbitmq.conf": r"^[ \t]*[a-z]\w+[._][\w.]+\s*=",
     "rabbitmq.config": r"\{\s*rabbit\s*,",
-    "advanced.config": r"^\s*\[",
-    "rabbitmq-env.conf": r"^\s*(?:export\s+)?[A-Z_]+=",
+    "advanced.config": r"^[ \t]*\[",
+    "rabbitmq-env.conf": r"^[ \t]*(?:export\s+)?[A-Z_]+=",
 }
 """What a file with an unusual name must contain to count as a main file."""
 
@@ -81,6 +84,7 @@ class Layout:
 @dataclass(frozen=True)
 class _MainFile:
     name: str
+    path: Path
     root: str
     kind: str
     tag: str
@@ -102,9 +106,8 @@ def read_layout(listing: Listing, ignored: Collection[str], problems: Problems) 
         here = [one for one in found if one.root == root]
         for host, one in _assign(here, is_shared=bool(is_shared)):
             owner = layout.hosts.setdefault(host, Place()) if host else place
-            path = listing.files[one.name]
-            first = owner.main.setdefault(one.kind, path)
-            if one.kind != DROP_IN and (host or name) not in ignored and read_head(first) != read_head(path):
+            first = owner.main.setdefault(one.kind, one.path)
+            if one.kind != DROP_IN and (host or name) not in ignored and read_head(first) != read_head(one.path):
                 got = f"{first.relative_to(listing.folder)} and {one.name}"
                 remedy = "name the folder of one environment, with a sub-folder for each host"
                 problems.add(UserInputError(f"{one.kind} in {listing.folder}", got, "one for each host", remedy))
@@ -146,31 +149,32 @@ def _recognise(name: str, path: Path) -> _MainFile | None:
         is_unused = any(map(_NOT_IN_USE.fullmatch, (before, middle, after)))
         if is_unused or kind not in _CONTENT or not re.search(_CONTENT[kind], read_head(path), re.MULTILINE):
             return None
-    if any(part.endswith(".d") for part in parts) or re.search(r"(?:^|/)(?:usr/share|var/lib)/", name):
+    if any(map(_UNUSED_FOLDER.fullmatch, parts)) or re.search(r"(?:^|/)(?:usr/share|var/lib)/", name):
         return None
     for level in (PROGRAMS, ("etc",), ("local",), ("usr",)):
         parts = parts[:-1] if parts[-1:] and parts[-1].lower() in level else parts
     if len(parts) > 1 and _SHARED.fullmatch(parts[-1]):  # lb1/conf/haproxy.cfg
         parts = parts[:-2] if parts[-2].lower() in PROGRAMS else parts[:-1]
-    return _MainFile(name, "/".join(parts), kind, tag)
+    return _MainFile(name, path, "/".join(parts), kind, tag)
 
 
 def _assign(files: Sequence[_MainFile], *, is_shared: bool) -> Iterator[tuple[str, _MainFile]]:
     """Yield each file that is in use, with the host that its name states, as in ``keepalived-lb1.conf``."""
-    kinds: Mapping[str, list[_MainFile]] = defaultdict(list)
     for one in files:
-        kinds[one.kind].append(one)
-    for kind, same in kinds.items():
-        plain = [one for one in same if not one.tag]
-        is_pair = kind == KEEPALIVED_CONF and len(same) == 2 and len(plain) == 1 and "etc/" not in same[0].name
-        if len(same) == 1 or (plain and not (is_shared and is_pair)):
-            yield from (("", one) for one in plain or same)
-            others = {one.tag for one in files if one.kind != kind and is_shared}
-            same = [
-                one
-                for one in same
-                if plain and one.tag and (one.tag in others or (is_shared and kind == KEEPALIVED_CONF))
-            ]
-        for one in same:
-            prefix = "rabbitmq" if kind in BROKER_KINDS else "lb"
-            yield prefix + one.tag if one.tag.isdecimal() else one.tag or "lb", one
+        same = [other for other in files if other.kind == one.kind]
+        plain = next((other for other in same if not other.tag), None)
+        partners = [other for other in same if is_shared and plain and _is_partner(other, plain)]
+        if len(same) == 1 or (not one.tag and len(partners) != 1):
+            yield "", one
+        elif not one.tag:
+            yield "lb", one
+        elif plain is None or one in partners or (is_shared and sum(other.tag == one.tag for other in files) > 1):
+            prefix = "rabbitmq" if one.kind in BROKER_KINDS else "lb"
+            yield prefix * one.tag.isdecimal() + one.tag, one
+
+
+def _is_partner(one: _MainFile, other: _MainFile) -> bool:
+    """Return whether two keepalived files are for different hosts. ``keepalived.conf.backup`` may also be an old copy."""
+    if one.kind != KEEPALIVED_CONF or "etc/" in one.name:
+        return False
+    return _IDENTITY.findall(read_head(one.path)) != _IDENTITY.findall(read_head(other.path))

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import itertools
 import re
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 
@@ -154,7 +155,7 @@ class Members:
         if any(proxy.sections for proxy in self.proxies):
             self.used -= {file.origin for proxy in self.proxies if not proxy.sections for file in proxy.files}
             self.proxies = [proxy for proxy in self.proxies if proxy.sections]
-        if self.proxies and not names:
+        if len(self.proxies) == 1:
             self.assumptions.append(
                 "There is one proxy, because the folder has one set of its files. If there are more, give each a "
                 "sub-folder, or name them under roles in rmqha.yaml."
@@ -177,7 +178,8 @@ class Members:
             self._add_broker(name)
         samples = [broker.files for broker in self.brokers] or [self._create("", "broker").files]
         peers = list(dict.fromkeys(host for files in samples for host in find_peers(files)))
-        servers = list(dict.fromkeys(self._list_servers(amqp_ports(samples))))
+        behind = {proxy.name: self._list_servers(proxy, amqp_ports(samples)) for proxy in self.proxies}
+        servers = list(dict.fromkeys(server for own in behind.values() for server in own))
         named = [*peers, *(name for server in servers for name in (server.label, server.host))]
         is_anonymous = len(folders) == 1 and not any(map(self.brokers[0].is_called, named))
         if is_anonymous and max(len(peers), len({server.host for server in servers})) > 1:
@@ -188,17 +190,21 @@ class Members:
             self.layout.hosts[folders[0]].roots = []
             self.brokers = [self._add_broker(name) for name in self._list_named("broker")]
         self._match_peers(peers)
-        self._match_servers(servers, is_complete=bool(peers))
+        self._match_servers(servers, is_complete=len(peers) > 1)
         ignored = self._list_named("ignore")
         self.brokers = [broker for broker in self.brokers if not any(map(broker.is_called, ignored))]
         self._check_ports(servers)
+        clusters = {name: {self._find_broker(one.host) for one in own} - {None} for name, own in behind.items()}
+        for (one, first), (other, second) in itertools.combinations(clusters.items(), 2):
+            if not peers and min(len(first), len(second)) > 1 and first.isdisjoint(second):
+                got, remedy = f"{one} and {other}, which have no broker in common", "name the folder of one environment"
+                self.problems.add(UserInputError("proxies", got, "one cluster", remedy), decisive=True)
 
     def _add_broker(self, name: str) -> Member:
         beside = next((proxy for proxy in self.proxies if proxy.is_called(name)), None)
         folder = next((one for one in self._places if name.startswith(f"{one}.") and not is_ipv4(name)), name)
-        broker = self._create(
-            beside.name if beside and beside.name in self._places and not is_ipv4(name) else folder, "broker"
-        )
+        has_folder = beside is not None and beside.name in self._places and not is_ipv4(name)
+        broker = self._create(beside.name if beside and has_folder else folder, "broker")
         broker.aliases.append(name)
         if broker.name in self._places:
             node = get_variable("NODENAME", broker.files, broker.files.environment)[0].partition("@")[2]
@@ -232,61 +238,57 @@ class Members:
         broker.aliases.append(host)
         self._claim(broker, [self.addresses.get(host, host)], self.brokers)
 
-    def _list_servers(self, ports: Sequence[int]) -> Iterator[_Server]:
-        """Yield the servers to which the proxies send AMQP."""
+    @staticmethod
+    def _list_servers(proxy: Member, ports: Sequence[int]) -> list[_Server]:
+        """Return the servers to which a proxy sends AMQP."""
         amqp, others = {*ports, *DEFAULT_AMQP_PORTS}, {*PLUGIN_PORTS, *DEFAULT_MANAGEMENT_PORTS}
-        for proxy in self.proxies:
-            found = [
-                (server.words[1], *split_address(server.address), section.name)
-                for section in find_amqp_sections(proxy.sections, amqp)
+        found = [
+            _Server(host, host, int(port), "")
+            for file in (() if proxy.sections else proxy.files)
+            for host, port in _NGINX_SERVER.findall(file.text)
+            if int(port) in amqp
+        ]
+        for section in (one for one in find_amqp_sections(proxy.sections, amqp) if not one.is_disabled):
+            here = [
+                _Server(server.words[1], host, int(port) if port.isdecimal() else ports[0], section.name)
                 for server in section.servers
-                if server.words[0] == "server" and not section.is_disabled
+                for host, port in [split_address(server.address)]
+                if host and server.words[0] == "server"
             ]
-            for file in () if proxy.sections else proxy.files:
-                found += [
-                    (host, host, port, "") for host, port in _NGINX_SERVER.findall(file.text) if int(port) in amqp
-                ]
-            for label, host, port, backend in found:
-                number = int(port) if port.isdecimal() else ports[0]
-                if (
-                    host
-                    and number not in others - amqp
-                    and (
-                        number in amqp
-                        or not host.startswith(LOOPBACK)
-                        or any(host == h and p.isdecimal() and int(p) in amqp for _, h, p, _ in found)
-                    )
-                ):
-                    yield _Server(label, proxy.hostname if host.startswith(LOOPBACK) else host, number, backend)
+            is_link = len(here) == 1 and here[0].host.startswith(LOOPBACK)  # to another section of this HAProxy
+            has_other_use = section.is_http or is_link
+            found += [one for one in here if one.port in amqp or not (has_other_use or one.port in others)]
+        return [replace(one, host=proxy.hostname) if one.host.startswith(LOOPBACK) else one for one in found]
 
     def _match_servers(self, servers: Sequence[_Server], *, is_complete: bool) -> None:
         """Find each server's broker. One that contradicts the other files gets none, so that the run shows the mistake."""
-        matched, left = set(), {}
-        for server in servers:
-            address = self.addresses.get(server.host, server.host)
-            broker = self._find_broker(server.host)
-            if broker is None and (labelled := self._find_broker(server.label)):
-                broker = None if labelled.address and is_ipv4(address) else labelled
-            if broker is None:
-                left[server.host] = server
-                continue
-            matched.add(broker)
-            broker.aliases.append(server.host)
-            self._claim(broker, [address], self.brokers)
+        matched = {broker for server in servers if (broker := self._match_server(server))}
+        left = {server.host: server for server in servers if not self._find_broker(server.host)}
         has_address = any(is_ipv4(self.addresses.get(host, host)) for host in left)
         free = [b for b in self.brokers if b not in matched and not (b.address if has_address else matched)]
         for host, server in left.items():
+            if self._match_server(server):
+                continue
             if free and (has_address or len(left) == len(self.brokers)):
                 self._pair(free.pop(0), host, "the proxy's servers")
-            elif is_complete or self._find_broker(server.label) in {*self.brokers} - matched:
+            elif is_complete or self._find_broker(server.label):
                 self.assumptions.append(f"The proxy's server {host} is none of the brokers, so nothing answers there.")
-            elif not self._find_broker(host):
+            else:
                 label = server.label.partition(".")[0].replace("_", "-")
                 is_usable = is_ipv4(host) and label[:1].isalpha() and not self._find_broker(label)
                 broker = self._add_broker(label if is_usable and host not in self._places else host)
                 broker.aliases.append(host)
                 self._claim(broker, [host], self.brokers)
-                matched.add(broker)
+
+    def _match_server(self, server: _Server) -> Member | None:
+        """Return the broker with the server's address or name, or else with its label, and tell it what is new."""
+        address, broker = self.addresses.get(server.host, server.host), self._find_broker(server.host)
+        if broker is None and (labelled := self._find_broker(server.label)):
+            broker = None if labelled.address and is_ipv4(address) else labelled
+        if broker is not None:
+            broker.aliases.append(server.host)
+            self._claim(broker, [address], self.brokers)
+        return broker
 
     def _check_ports(self, servers: Sequence[_Server]) -> None:
         for broker in self.brokers:

@@ -17,6 +17,7 @@ from pytest_rmqha.topology import HostSpec, ServiceEndpoint
 DEFAULT_NETWORK = "198.18.60.0"
 NOWHERE = "198.19.255.254"
 """The address of the servers that a proxy names but that are not part of the stack."""
+_LOCALHOST = "127.0.0.1 localhost\n"
 SMALLEST_PREFIX, LARGEST_PREFIX, FIRST_HOST = 24, 8, 11
 
 
@@ -160,7 +161,7 @@ class Network:
         bound = self._list_bound(last)
         for name in (name for name in strangers if name not in text.split()):
             address = self.members.addresses.get(name) or ((self.vip or last.address) if name in bound else NOWHERE)
-            text = f"{text or '127.0.0.1 localhost' + chr(10)}{address} {name}\n"
+            text = f"{text or _LOCALHOST}{address} {name}\n"
             self.substitutions += [f"{name} is not part of the stack; its name leads nowhere."] * (address == NOWHERE)
         nonlocal_bind = last.tree.read_nonlocal_bind()
         if nonlocal_bind is None and (

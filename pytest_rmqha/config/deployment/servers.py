@@ -8,9 +8,14 @@ from pathlib import Path
 
 from pytest_rmqha.config.deployment.listing import list_folder
 from pytest_rmqha.config.deployment.model import Deployment, Service
-from pytest_rmqha.config.deployment.overrides import Overrides
+from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
 from pytest_rmqha.config.deployment.problems import Problems
-from pytest_rmqha.config.deployment.server_files import add_management_plugin, find_export, list_haproxy_folders
+from pytest_rmqha.config.deployment.server_files import (
+    add_management_plugin,
+    find_export,
+    list_broker_folders,
+    list_haproxy_folders,
+)
 from pytest_rmqha.config.deployment.server_layout import read_layout
 from pytest_rmqha.config.deployment.server_members import Member, Members, find_peers
 from pytest_rmqha.config.deployment.server_network import Network
@@ -44,7 +49,7 @@ def import_servers(folder: Path, overrides: Overrides) -> Deployment:
             if added := add_management_plugin(files):
                 files, broker.variables = added
                 extended.append(names[broker])
-        services[names[broker]] = _build_service(broker, Service(files=tuple(files)))
+        services[names[broker]] = _build_service(broker, Service(files=(*files, *list_broker_folders(broker.files))))
     for proxy in members.proxies:
         files = [*proxy.files, *list_haproxy_folders(proxy.sections)]
         services[names[proxy]] = _build_service(
@@ -90,7 +95,7 @@ def import_servers(folder: Path, overrides: Overrides) -> Deployment:
         version=overrides.version or version,
         assumptions=tuple(dict.fromkeys([*members.assumptions, *_list_assumptions(members, topology)])),
         substitutions=tuple(dict.fromkeys([*substitutions, *network.substitutions])),
-        ignored=listing.summarise_unused({*members.used, folder / "rmqha.yaml", *([export.origin] if export else [])}),
+        ignored=listing.summarise_unused({*members.used, folder / FILE_NAME, *([export.origin] if export else [])}),
     )
 
 

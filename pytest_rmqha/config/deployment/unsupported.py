@@ -3,41 +3,47 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.deployment.listing import read_head
 from pytest_rmqha.config.deployment.server_layout import Layout
 from pytest_rmqha.errors import UserInputError
 
-_TEMPLATE = re.compile(
-    r"(?:.*/)?[^/]*?(rabbitmq|haproxy|keepalived)[^/]*\.(?:cfg|conf|config)\.(?:j2|jinja2?|erb|epp|te?mpl|tpl|template)"
-)
+_ENDING = r"\.(?:j2|jinja2?|erb|epp|te?mpl|tpl|template)"
+_TEMPLATE = re.compile(rf"\b(rabbitmq-env|rabbitmq|haproxy|keepalived)(?!admin)[^/]*\.(?:cfg|conf|config){_ENDING}$")
+_ANY_TEMPLATE = re.compile(rf"(?:rabbit|haproxy|keepalived).*{_ENDING}$")
 _PLACEHOLDER = re.compile(
     r"^[^#%!\n]*?(?:\{\{-?\s*[A-Za-z_.][\w.]*\s*(?:\}\}|[|\[(])|\{%-?\s*(?:if|for|set)\b|<%)", re.MULTILINE
 )
 _KUBERNETES = re.compile(
     r"^kind:\s*[\"']?(?:RabbitmqCluster|StatefulSet|Deployment|HelmRelease|Kustomization)\b", re.MULTILINE
 )
-_FETCH = "rsync -aLR --ignore-missing-args HOST:/etc/{rabbitmq,haproxy,keepalived,hosts,hostname} rendered/HOST/"
+_FETCH = (
+    "rsync -aLR --mkpath --ignore-missing-args HOST:/etc/{rabbitmq,haproxy,keepalived,hosts,hostname} rendered/HOST/"
+)
 
 
 def reject_templates(layout: Layout) -> None:
     """Raise UserInputError if a program has only templates, which would leave it with its defaults."""
     folder, places = layout.listing.folder, (layout.shared, *layout.hosts.values())
     main = [(kind, path) for place in places for kind, path in place.main.items()]
-    rendered = {re.split(r"[-.]", kind)[0] for kind, _ in main}
-    found = [name for name in layout.list_loose_files() if (m := _TEMPLATE.fullmatch(name)) and m[1] not in rendered]
+    rendered = {kind.partition(".")[0] for kind, _ in main}
+    found = [name for name in layout.list_loose_files() if (m := _TEMPLATE.search(name)) and m[1] not in rendered]
     found += [str(path.relative_to(folder)) for _, path in main if _PLACEHOLDER.search(read_head(path))]
-    if not found:
-        return
-    if any(name.endswith("Chart.yaml") for name in layout.listing.files) and (error := _explain_kubernetes(layout)):
-        raise error
+    if found:
+        is_chart = any(name.endswith("Chart.yaml") for name in layout.listing.files)
+        raise (_explain_kubernetes(layout) if is_chart else None) or _explain_templates(layout, found)
+
+
+def _explain_templates(layout: Layout, names: Sequence[str]) -> UserInputError:
     remedy = f"render them into a folder per host, and name that folder. Copy the results from each server ({_FETCH})"
-    if jinja := next((name for name in found if name.endswith(".j2")), None):
+    if jinja := next((name for name in names if name.endswith(".j2")), None):
         target = f"rendered/{{{{ inventory_hostname }}}}/{jinja.rpartition('/')[2].removesuffix('.j2')}"
         command = f"ansible GROUP -i INVENTORY -c local -m template -a 'src={jinja} dest=\"{target}\"'"
         remedy += f", or create the folders and render each template ({command})"
-    raise UserInputError(f"deployment {folder}", f"templates ({format_list(found)})", "rendered files", remedy)
+    got = f"templates ({format_list(names)})"
+    return UserInputError(f"deployment {layout.listing.folder}", got, "rendered files", remedy)
 
 
 def explain_missing_brokers(layout: Layout) -> UserInputError:
@@ -45,6 +51,8 @@ def explain_missing_brokers(layout: Layout) -> UserInputError:
     what = f"deployment {layout.listing.folder}"
     if error := _explain_kubernetes(layout):
         return error
+    if templates := [name for name in layout.list_loose_files() if _ANY_TEMPLATE.search(name)]:
+        return _explain_templates(layout, templates)
     if kinds := sorted({kind for place in (layout.shared, *layout.hosts.values()) for kind in place.main}):
         expected = "a sub-folder per broker, nodes for peer discovery, or a proxy with servers on the AMQP port"
         remedy = "name the brokers in rmqha.yaml, as in roles: {mq1: broker, mq2: broker, mq3: broker}"

@@ -1,0 +1,318 @@
+"""Imports folders of server files in the layouts that their owners keep."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.config.deployment.describe import describe, format_description
+from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.config.deployment.model import Deployment
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.topology import BY_DISCOVERY, BY_OPERATOR
+
+NET = "198.18.7"
+BROKERS = {f"mq{n}": f"{NET}.{n}0" for n in (1, 2, 3)}
+HOSTS = "".join(f"{address} {name}\n" for name, address in BROKERS.items())
+DISCOVERY = "".join(f"cluster_formation.classic_config.nodes.{n} = rabbit@mq{n}\n" for n in (1, 2, 3))
+EXPORT = json.dumps({"rabbit_version": "3.12.4", "vhosts": [{"name": "shop"}]})
+NONLOCAL = "net.ipv4.ip_nonlocal_bind"
+
+
+def make_haproxy(servers: Mapping[str, str] = BROKERS, bind: str = "*:5670", more: str = "") -> str:
+    lines = "".join(f"  server {name} {at if ':' in at else at + ':5672'} check\n" for name, at in servers.items())
+    return f"{more}\nlisten amqp\n  bind {bind}\n{lines}"
+
+
+def make_keepalived(priority: int = 100, more: str = "", vip: str = f"{NET}.99") -> str:
+    return (
+        f"vrrp_instance a {{\n interface ens3\n priority {priority}\n {more}\n virtual_ipaddress {{\n {vip}\n }}\n}}\n"
+    )
+
+
+PAIR = {
+    "haproxy.cfg": make_haproxy(),
+    "lb1/keepalived.conf": make_keepalived(),
+    "lb2/keepalived.conf": make_keepalived(90),
+}
+
+
+def load(folder: Path, files: Mapping[str, str | Path]) -> Deployment:
+    """Write the files, with a link for each Path, and load them."""
+    for name, content in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        if isinstance(content, Path):
+            (folder / name).symlink_to(content)
+        else:
+            (folder / name).write_text(content, encoding="utf-8")
+    return load_deployment(folder)
+
+
+def get_files(deployment: Deployment, service: str) -> dict[str, ConfigFile]:
+    return {file.target: file for file in deployment.services[service].files}
+
+
+def get_addresses(deployment: Deployment) -> dict[str, str]:
+    return {member.service: member.address for member in deployment.topology.members}
+
+
+@pytest.mark.parametrize("layout", ["{}/etc/", "{}/", "hosts/{}/etc/"])
+def test_a_folder_per_host(tmp_path: Path, layout: str) -> None:
+    files = {"backup.txt": EXPORT}
+    for name in BROKERS:
+        files[layout.format(name) + "rabbitmq/rabbitmq.conf"] = f"# {name}\n{DISCOVERY}"
+        files[layout.format(name) + "rabbitmq/enabled_plugins"] = "[rabbitmq_management]."
+    for name in ("lb1", "lb2"):
+        files[layout.format(name) + "haproxy/haproxy.cfg"] = make_haproxy()
+        files[layout.format(name) + "keepalived/keepalived.conf"] = make_keepalived(vip=f"{NET}.99/22")
+        files[layout.format(name) + "hosts"] = f"{HOSTS}{NET}.1 lb1\n198.18.9.2 lb2\n"
+
+    found = load(tmp_path, files)
+
+    topology = found.topology
+    assert get_addresses(found) == {**BROKERS, "lb1": f"{NET}.1", "lb2": "198.18.9.2"}
+    assert (topology.vip, topology.subnet, topology.other_subnets) == (f"{NET}.99", "198.18.4.0/22", ("198.18.9.0/24",))
+    assert (topology.gateway, topology.joined_by, topology.is_sealed) == (f"{NET}.2", BY_DISCOVERY, True)
+    assert [host.interface for host in topology.hosts] == ["eth0"] * 3 + ["ens3"] * 2
+    assert get_files(found, "mq2")["/etc/rabbitmq/rabbitmq.conf"].text == f"# mq2\n{DISCOVERY}"
+    assert (found.version, found.imported and found.imported.name) == ("3.12.4", "backup.txt")
+    assert (found.assumptions, found.substitutions, found.ignored) == ((), (), ())
+
+
+def test_brokers_without_files_get_only_the_management_plugin(tmp_path: Path) -> None:
+    found = load(tmp_path, {"haproxy.cfg": make_haproxy(bind=f"{NET}.5:5672")})
+
+    assert get_addresses(found) == {**BROKERS, "proxy": f"{NET}.5"}
+    assert [file.content for file in found.services["mq1"].files] == [b"[rabbitmq_management].\n"]
+    assert found.topology.joined_by == BY_OPERATOR
+    assert describe(found).entry_point == f"one proxy: proxy ({NET}.5)"
+
+
+def test_proxies_share_the_hosts_of_brokers(tmp_path: Path) -> None:
+    files = {f"{name}/keepalived.conf": make_keepalived() for name in ("mq1", "mq2")}
+
+    found = load(tmp_path, {**files, "haproxy.cfg": make_haproxy({f"s{name}": name for name in BROKERS})})
+
+    assert describe(found).rows == (
+        ("mq1", f"{NET}.11", "ens3", "RabbitMQ, HAProxy, keepalived (mq1-proxy)"),
+        ("mq2", f"{NET}.12", "ens3", "RabbitMQ, HAProxy, keepalived (mq2-proxy)"),
+        ("mq3", f"{NET}.13", "eth0", "RabbitMQ"),
+    )
+    lines = format_description(describe(found))
+    assert f"  entry point: VIP {NET}.99" in lines
+    assert any(line.startswith("  assumed: No file states these addresses") for line in lines)
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        ("keepalived-master.conf", "keepalived-backup.conf"),
+        ("keepalived.conf.lb1", "keepalived.conf.lb2"),
+        ("keepalived.conf", "keepalived.conf.backup"),
+        ("keepalived/a/keepalived.conf", "keepalived/b/keepalived.conf"),
+    ],
+)
+def test_flat_keepalived_files_are_placed_by_their_peers(tmp_path: Path, names: tuple[str, str]) -> None:
+    texts = [make_keepalived(n, f"unicast_peer {{\n{NET}.{30 - n}\n}}") for n in (10, 20)]
+
+    found = load(tmp_path, {"haproxy.cfg": make_haproxy(), **dict(zip(names, texts, strict=True))})
+
+    files = [get_files(found, name)["/etc/keepalived/keepalived.conf"] for name in ("mq1-proxy", "mq2-proxy")]
+    assert [(file.name, file.text) for file in files] == [("keepalived.conf", text) for text in texts]
+
+
+@pytest.mark.parametrize("copy", ["keepalived.conf.backup", "keepalived.conf.bak", "old/keepalived.conf"])
+def test_an_old_copy_is_not_a_second_proxy(tmp_path: Path, copy: str) -> None:
+    found = load(
+        tmp_path, {"haproxy.cfg": make_haproxy(), **dict.fromkeys(("keepalived.conf", copy), make_keepalived())}
+    )
+
+    assert (len(found.topology.balancers), found.ignored) == (1, (copy,))
+
+
+def test_one_keepalived_file_names_its_hosts(tmp_path: Path) -> None:
+    text = make_keepalived(more=f"@a unicast_src_ip {NET}.3\n@b unicast_src_ip {NET}.4")
+
+    found = load(tmp_path, {"haproxy.cfg": make_haproxy(), "keepalived.conf": text})
+
+    assert get_addresses(found) == {**BROKERS, "a": f"{NET}.3", "b": f"{NET}.4"}
+
+
+@pytest.mark.parametrize("place", ["", "rabbitmq/", "brokers/"])
+def test_classic_settings_with_long_names_are_shared(tmp_path: Path, place: str) -> None:
+    nodes = ",".join(f"'rabbit@{name}.example.org'" for name in BROKERS)
+    files = {
+        f"{place}rabbitmq.config": f"[{{rabbit, [{{cluster_nodes, {{[{nodes}], disc}}}}]}}].",
+        f"{place}rabbitmq-env.conf": "USE_LONGNAME=true\nMNESIA_BASE=/data/mq\n",
+    }
+
+    found = load(tmp_path, {**files, "haproxy.cfg": make_haproxy()})
+
+    assert {b.hostname: b.address for b in found.topology.brokers} == {
+        f"{n}.example.org": a for n, a in BROKERS.items()
+    }
+    assert {"/etc/rabbitmq/rabbitmq.config", "/data/mq/"} <= get_files(found, "mq3").keys()
+    assert found.topology.joined_by == BY_DISCOVERY
+
+
+@pytest.mark.parametrize("files", [{"rabbitmq.conf": DISCOVERY, "hosts": HOSTS}, {"lb1/haproxy.cfg": make_haproxy()}])
+def test_a_mistyped_server_gets_no_broker(tmp_path: Path, files: dict[str, str]) -> None:
+    haproxy = make_haproxy({**BROKERS, "mq3": f"{NET}.33"})
+
+    found = load(tmp_path, {**files, "lb2/haproxy.cfg": haproxy})
+
+    assert {broker.service: broker.address for broker in found.topology.brokers} == BROKERS
+    assert any(f"{NET}.33 is none of the brokers" in text for text in found.assumptions)
+
+
+def test_servers_with_other_labels_are_paired_in_order(tmp_path: Path) -> None:
+    haproxy = make_haproxy({f"node{name[-1]}": address for name, address in BROKERS.items()})
+
+    found = load(tmp_path, {"haproxy.cfg": haproxy, "rabbitmq.conf": DISCOVERY})
+
+    assert {broker.service: broker.address for broker in found.topology.brokers} == BROKERS
+    assert sum("matched by their order" in text for text in found.assumptions) == 3
+
+
+def test_settings_at_a_stated_path_are_the_main_file(tmp_path: Path) -> None:
+    found = load(tmp_path, {"rabbitmq-env.conf": "CONFIG_FILE=/opt/mq/bus\n", "bus.conf": DISCOVERY})
+
+    assert get_files(found, "mq1")["/opt/mq/bus.conf"].name == "rabbitmq.conf"
+    assert describe(found).entry_point.startswith("list of brokers: mq1 (198.18.60.11), mq2")
+
+
+def test_the_management_plugin_is_added_beside_the_users_file(tmp_path: Path) -> None:
+    found = load(tmp_path, {"rabbitmq.conf": DISCOVERY, "enabled_plugins": "[rabbitmq_shovel]."})
+
+    plugins = [(file.target, file.text) for file in found.services["mq1"].files if file.name == "enabled_plugins"]
+    assert plugins == [("/run/rmqha/enabled_plugins", "[rabbitmq_management,rabbitmq_shovel].\n")]
+    assert found.services["mq1"].settings == {"environment": {"RABBITMQ_ENABLED_PLUGINS_FILE": plugins[0][0]}}
+
+
+def test_definitions_that_load_at_boot_are_not_imported_again(tmp_path: Path) -> None:
+    found = load(tmp_path, {"rabbitmq.conf": f"{DISCOVERY}load_definitions = /etc/rabbitmq/a.json", "a.json": EXPORT})
+
+    assert (found.imported, found.version) == (None, "3.12.4")
+    assert "/etc/rabbitmq/a.json" in get_files(found, "mq1")
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        ({}, ((NONLOCAL, "1"),)),
+        ({"sysctl.conf": "vm.swappiness = 1\n"}, ()),
+        ({"sysctl.d/9-ha.conf": f"{NONLOCAL}=1\n", "sysctl.conf": f"{NONLOCAL} = 0\n"}, ((NONLOCAL, "0"),)),
+    ],
+)
+def test_nonlocal_bind_is_assumed_only_without_sysctl_files(
+    tmp_path: Path, files: dict[str, str], expected: object
+) -> None:
+    found = load(tmp_path, {**PAIR, "haproxy.cfg": make_haproxy(bind=f"{NET}.99:5672"), **files})
+
+    assert found.topology.hosts[-1].sysctls == expected
+    assert any(NONLOCAL in text for text in found.assumptions) == (not files)
+
+
+def test_the_vip_is_the_one_that_leads_to_amqp(tmp_path: Path) -> None:
+    files = {"keepalived.conf": make_keepalived(vip=f"{NET}.98\n{NET}.99")}
+
+    assert load(tmp_path, {**files, "haproxy.cfg": make_haproxy(bind=f"{NET}.99:5672")}).topology.vip == f"{NET}.99"
+
+
+def test_haproxy_gets_its_folders_variables_and_names(tmp_path: Path) -> None:
+    more = "global\n chroot /srv/jail\n stats socket /var/run/lb/s\n pidfile /tmp/p\nlisten web\n server w web1:80"
+    haproxy = make_haproxy({**BROKERS, "mq3": "${THIRD}"}, more=more)
+
+    found = load(tmp_path, {"a/etc/haproxy/haproxy.cfg": haproxy, "a/etc/default/haproxy": f'THIRD="{NET}.30"\n'})
+
+    assert [*get_files(found, "a")] == ["/etc/haproxy/haproxy.cfg", "/srv/jail/", "/run/lb/"]
+    assert found.topology.balancers[0].environment == (("THIRD", f"{NET}.30"),)
+    assert get_addresses(found)["mq3"] == f"{NET}.30"
+    assert found.topology.hosts[-1].hosts_file.endswith(" web1\n")
+
+
+def test_nginx_is_opaque(tmp_path: Path) -> None:
+    nginx = "stream {\n upstream a {\n server mq1:5672;\n server mq2:5672;\n # server mq9:5672;\n }\n}\n"
+
+    found = load(tmp_path, {"nginx.conf": nginx, "rmqha.yaml": "entry_port: 5000"})
+
+    topology = found.topology
+    assert ([*found.services], [*get_files(found, "proxy")]) == (["mq1", "mq2", "proxy"], ["/etc/nginx/nginx.conf"])
+    assert (topology.balancers[0].program, topology.entry_port) == ("nginx", 5000)
+    assert topology.images == (("balancer", "nginx:stable"),)
+
+
+@pytest.mark.parametrize("etc", ["a/etc/", "a/"])
+def test_only_what_the_programs_read_is_taken_from_a_whole_etc(tmp_path: Path, etc: str) -> None:
+    (tmp_path / "outside.pem").write_text("outside")
+    more = "global\n crt-base /etc/ssl/private\n ca-base /etc/ssl/certs"
+    files: dict[str, str | Path] = {
+        "haproxy/haproxy.cfg": Path("/etc/haproxy/live.cfg"),
+        "haproxy/live.cfg": make_haproxy(bind="*:5671 ssl crt lb.pem ca-file /etc/haproxy/out.pem", more=more),
+        "haproxy/out.pem": tmp_path / "outside.pem",
+        "keepalived/keepalived.conf": make_keepalived(more="notify /etc/keepalived/n.sh"),
+        "keepalived/n.sh": "#!/bin/sh\ngrep x /etc/passwd /etc/shadow /etc; /usr/bin/perl",
+        "hostname": "edge.example.org\n",
+        "loop": Path("loop"),
+        "up": Path(".."),
+        **dict.fromkeys(("ssl/private/lb.pem", "ssl/private/other.key", "passwd", "group", "shadow", "perl/a"), "x"),
+        **dict.fromkeys(("sysctl.d/keepalived.conf", "security/limits.d/rabbitmq.conf", "docker/a.json"), EXPORT),
+        **{f"ssl/certs/{n}.pem": "x" for n in range(2100)},
+    }
+
+    found = load(tmp_path / "site", {etc + name: content for name, content in files.items()})
+
+    assert get_files(found, "edge").keys() == {
+        *("/etc/haproxy/haproxy.cfg", "/etc/ssl/private/lb.pem"),
+        *("/etc/keepalived/keepalived.conf", "/etc/keepalived/n.sh"),
+    }
+    assert (found.imported, found.ignored) == (None, (f"{etc} (2110 files)",))
+
+
+def test_overrides_state_what_the_files_do_not(tmp_path: Path) -> None:
+    text = f"version: 3.10\nroles: {{a: broker, b: broker}}\nhosts:\n  b: {{address: {NET}.8, interface: bond0}}\n"
+
+    found = load(tmp_path, {"rabbitmq.conf": "heartbeat = 5\n", "rmqha.yaml": text})
+
+    assert [row[:3] for row in describe(found).rows] == [("a", f"{NET}.11", "eth0"), ("b", f"{NET}.8", "bond0")]
+    assert (found.version, found.ignored) == ("3.10", ())
+
+
+@pytest.mark.parametrize(
+    ("files", "message"),
+    [
+        ({"notes.txt": ""}, "nothing recognisable .notes.txt"),
+        ({"rabbitmq.conf": "heartbeat = 5"}, "no file that names a broker.*roles:"),
+        ({**PAIR, "roles/mq/rabbitmq.conf.j2": ""}, "templates.*ansible GROUP .* -m template"),
+        ({"haproxy.cfg": "listen a\n server <%= @name %>:5672"}, "templates .haproxy.cfg.*rsync"),
+        ({"mq.yaml": "kind: RabbitmqCluster\n"}, "Kubernetes is not tested.*rabbitmq.conf"),
+        ({"Chart.yaml": "name: a", "files/rabbitmq.conf": "a = {{ .Values.a }}"}, "Kubernetes is not tested"),
+        ({"rabbitmq.conf": DISCOVERY, "keepalived.conf": make_keepalived()}, "keepalived on a host without"),
+        ({**PAIR, "lb2/keepalived.conf": make_keepalived(vip=f"{NET}.99 dev ens4")}, "of lb2: got ens3 and ens4"),
+        ({**PAIR, "rabbitmq.conf": Path("/nowhere/rabbitmq.conf")}, "broken or leads out of the folder"),
+        ({**PAIR, "a.json": EXPORT, "b.json": EXPORT + " "}, "a.json, b.json.*definitions: FILE"),
+        ({**PAIR, "a.json": EXPORT[:-5]}, "a.json: got invalid JSON"),
+        ({**PAIR, "rabbitmq-env.conf": "CONFIG_FILE=/opt/bus"}, "CONFIG_FILE in .*got /opt/bus"),
+        ({**PAIR, "rmqha.yaml": f"vip: {NET}.7\nhosts: {{mq11: {{}}}}"}, "(?s)keepalived manages.*Also.*write mq1"),
+        ({"haproxy.cfg": make_haproxy({"a": "127.0.0.1:5672", "b": "127.0.0.1:5673"})}, "one broker on each host"),
+        ({"haproxy.cfg": make_haproxy({"a": "mq1:5671"})}, "add the broker's rabbitmq.conf"),
+        ({"a/haproxy.cfg": make_haproxy(), "b/haproxy.cfg": make_haproxy({"x": "x", "y": "y"})}, "no broker in common"),
+        ({"a/lb/haproxy.cfg": make_haproxy(), "b/lb/haproxy.cfg": make_haproxy(bind=":1")}, "one environment"),
+    ],
+)
+def test_refusals_say_what_to_do(tmp_path: Path, files: dict[str, str | Path], message: str) -> None:
+    with pytest.raises(UserInputError, match=message):
+        load(tmp_path, files)
+
+
+def test_a_compose_file_may_be_named_directly(tmp_path: Path) -> None:
+    for name in ("a", "b"):
+        (tmp_path / f"{name}.yaml").write_text(f"services:\n  {name}:\n    image: rabbitmq:3.13-management\n")
+
+    assert [*load_deployment(tmp_path / "b.yaml").services] == ["b"]
+    with pytest.raises(UserInputError, match="does not exist"):
+        load_deployment(tmp_path / "c.yaml")

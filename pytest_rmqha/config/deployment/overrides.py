@@ -74,8 +74,9 @@ def _parse(path: Path) -> yaml.Node | None:
     if not path.is_file() or path.stat().st_size > MAX_BYTES:
         got = f"{path.stat().st_size} bytes" if path.is_file() else "a folder or a broken link"
         raise UserInputError(str(path), got, f"a file of at most {MAX_BYTES} bytes", "draft a new one with rmqha init")
+    text = read_file(path, "").text.replace("\N{NO-BREAK SPACE}", " ")  # as pasted from a web page
     try:
-        node: yaml.Node | None = yaml.compose(read_file(path, "").text, TabTolerantLoader)
+        node: yaml.Node | None = yaml.compose(text, TabTolerantLoader)
     except (yaml.YAMLError, RecursionError) as error:
         mark = getattr(error, "problem_mark", None)
         got = getattr(error, "problem", None) or "control characters or very deep nesting"

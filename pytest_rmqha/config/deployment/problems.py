@@ -37,4 +37,5 @@ class Problems:
             raise first
         lines = [f"  - {error}" for error in others[:MAX_SHOWN]]
         lines += [f"  - and {len(others) - MAX_SHOWN} more"] * (len(others) > MAX_SHOWN)
-        raise UserInputError(first.what, first.got, first.allowed, "\n".join([f"{first.remedy}.", "Also:", *lines]))
+        remedy = "\n".join([f"{first.remedy}.", "Also:", *lines]).removesuffix(".")
+        raise UserInputError(first.what, first.got, first.allowed, remedy)

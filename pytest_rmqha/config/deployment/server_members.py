@@ -177,6 +177,10 @@ class Members:
         for name in dict.fromkeys([*folders, *self._list_named("broker")]):
             self._add_broker(name)
         samples = [broker.files for broker in self.brokers] or [self._create("", "broker").files]
+        for settings in map(read_settings, samples):  # such a file may be the one that lists the nodes
+            for file, line, reason in (one for one in settings.unparsed if one[0].name == "rabbitmq.config"):
+                error = UserInputError(file.where(line), f"a file that {reason}", "Erlang terms", "correct the syntax")
+                self.problems.add(error, decisive=True)
         peers = list(dict.fromkeys(host for files in samples for host in find_peers(files)))
         behind = {proxy.name: self._list_servers(proxy, amqp_ports(samples)) for proxy in self.proxies}
         servers = list(dict.fromkeys(server for own in behind.values() for server in own))

@@ -12,7 +12,9 @@ from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, HostOverride, Overrides, read_overrides
 from pytest_rmqha.errors import UserInputError
 
-TEXT = "version:\t3.10\ncompose: a.yaml\nvip:\nentry_port: 5000\nroles: {no: ignore}\nhosts:\n  a: {interface: ens3}\n"
+TEXT = (
+    "version:\t3.10\ncompose:\xa0a.yaml\nvip:\nentry_port: 5000\nroles: {no: ignore}\nhosts:\n  a: {interface: ens3}\n"
+)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])

@@ -285,6 +285,7 @@ def test_overrides_state_what_the_files_do_not(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("files", "message"),
     [
+        ({"rabbitmq.config": "[{rabbit,\n[}]."}, r"^\S*rabbitmq.config:2: got a file that could not be parsed"),
         ({"notes.txt": ""}, "nothing recognisable .notes.txt"),
         ({"rabbitmq.conf": "heartbeat = 5"}, "no file that names a broker.*roles:"),
         ({**PAIR, "roles/mq/rabbitmq.conf.j2": ""}, "templates.*ansible GROUP .* -m template"),

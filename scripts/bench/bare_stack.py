@@ -1,7 +1,7 @@
 """The baseline for bring-up: the same stack, started with plain docker, Compose and management API calls.
 
-The Compose files, configuration and secrets come from a ``Stack`` that is never started, so both sides start the same thing.
-Both are ready when ``SteadyState`` finds no problem.
+The Compose project, configuration and secrets come from a ``Stack`` that is never started, so both sides start the same thing.
+The hosts and the link proxies are the harness's on both sides. Both are ready when ``SteadyState`` finds no problem.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ from __future__ import annotations
 import io
 import json
 import os
-import socket
 import subprocess
 import tarfile
 import time
@@ -18,14 +17,14 @@ from contextlib import contextmanager
 from typing import Any, cast
 
 import requests
-from pytest_rmqha.stack.override import TOXIPROXY_HOST, build_proxies, host_address
 
+from pytest_rmqha import dialling
 from pytest_rmqha.adapters.engine import RUN_LABEL, FileToPut
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.stack import bring_up
 from pytest_rmqha.stack.stack import Stack
 
-PROXIES, LONGEST, EVERY = "rmqha-toxiproxy", 180.0, 0.1
+LONGEST, EVERY = 180.0, 0.1
 
 
 class Files:
@@ -55,6 +54,7 @@ def files_of(stack: Stack, passwd: bytes) -> dict[str, bytes]:
 
     class Recorded:
         topology, config_files, secrets, engine = stack.topology, stack.config_files, stack.secrets, files
+        configuration = stack.configuration
 
     bring_up.copy_files(cast(Stack, Recorded))
     return files.archives
@@ -75,7 +75,7 @@ class BareStack:
         return "--label", f"{RUN_LABEL}={self.stack.run}"
 
     def _docker(self, *arguments: str, given: bytes | None = None) -> str:
-        environment = {**os.environ, **self.stack.project.environment}
+        environment = {**os.environ, "COMPOSE_PROJECT_NAME": self.stack.project.name}
         done = subprocess.run(
             ["docker", *arguments], input=given, capture_output=True, timeout=LONGEST, env=environment
         )
@@ -84,8 +84,7 @@ class BareStack:
         return done.stdout.decode(errors="replace")
 
     def _compose(self, *arguments: str) -> None:
-        files = [part for file in self.stack.project.files for part in ("-f", file)]
-        self._docker("compose", *files, *arguments)
+        self._docker("compose", "-f", "-", *arguments, given=json.dumps(self.stack.composition.render()).encode())
 
     def _container(self, service: str) -> str:
         """Return the name that Compose gives the container, without spending a command on it."""
@@ -102,11 +101,12 @@ class BareStack:
         began = time.monotonic()
         with self._timed("create containers"):
             self._compose("create", "--pull", "never")
+            self._start_hosts()
             for service, archive in self.archives.items():
                 self._docker("cp", "-", f"{self._container(service)}:/", given=archive)
         if self.stack.link_map:
             with self._timed("link proxies"):
-                self._link_proxies()
+                bring_up.start_links(self.stack)
         with self._timed("start containers"):
             self._compose("up", "-d")
         with self._timed("brokers boot and form the cluster"):
@@ -119,18 +119,10 @@ class BareStack:
             _until(lambda: not self.stack.steady.problems())
         return time.monotonic() - began
 
-    def _link_proxies(self) -> None:
-        stack = self.stack
-        self._compose("up", "-d", PROXIES)
-        prefix = stack.topology.subnet.split("/")[1]
-        script = "\n".join(f"ip addr add {m.address}/{prefix} dev eth0" for m in stack.link_map)
-        inside = ("--network", f"container:{self._container(PROXIES)}", "--cap-add", "NET_ADMIN")
-        self._docker(
-            "run", "--rm", *self._label, *inside, "--entrypoint", "sh", stack.images["balancer"], "-ec", script
-        )
-        url = f"http://{host_address(stack.topology, TOXIPROXY_HOST)}:8474/populate"
-        body = build_proxies(stack.link_map)
-        _until(lambda: requests.post(url, json=body, timeout=2).status_code == 201)
+    def _start_hosts(self) -> None:
+        composition = self.stack.composition
+        composition.hosts.start(with_uplink=composition.hosts.create_uplink(composition.addresses.machine))
+        self.stack.enter_network()
 
     def _queues(self) -> None:
         nodes = self.stack.nodes
@@ -150,11 +142,7 @@ def _runs_everywhere(vhost: dict[str, Any], names: set[str]) -> bool:
 
 
 def _open(host: str, port: int) -> bool:
-    try:
-        socket.create_connection((host, port), timeout=0.5).close()
-    except OSError:
-        return False
-    return True
+    return dialling.probe(host, port, 0.5) == "open"
 
 
 def _until(condition: Callable[[], bool]) -> None:

@@ -106,7 +106,7 @@ def take_away_the_engine() -> None:
     from_settings.validate_machine = nothing
     from_settings.check_running_version = nothing
     from_settings.preflight = findings
-    from_settings.bring_up = SimpleNamespace(require_free_subnet=nothing, refuse_ram_nodes=nothing)  # type: ignore[assignment]
+    from_settings.bring_up = SimpleNamespace(refuse_ram_nodes=nothing)  # type: ignore[assignment]
     from_settings.leftovers = SimpleNamespace(sweep=nothing)  # type: ignore[assignment]
     from_settings.image_store = SimpleNamespace(  # type: ignore[assignment]
         require_present=lambda _: {"broker": "b"},

@@ -164,23 +164,27 @@ class FakeRedirect:
 
 
 class FakeHosts:
-    """Who holds the address of a broker whose container has ended; a member that runs answers itself."""
+    """One host per service. ``off`` holds the services whose host is powered off."""
 
     def __init__(self, containers: FakeContainers) -> None:
-        self.held: set[str] = set()
+        self.off: set[str] = set()
         self._containers = containers
 
-    def hold(self, service: str) -> None:
-        self.held.add(service)
+    def power_off(self, service: str) -> None:
+        self._containers.kill(service)
+        self.off.add(service)
 
-    def release(self, service: str) -> None:
-        self.held.discard(service)
+    def power_on(self, service: str) -> None:
+        self.off.discard(service)
+
+    def is_shared(self, service: str) -> bool:
+        return False
 
     def answer(self, address: str, port: int) -> str:
         service = f"rmq{address.rpartition('.')[2]}"
-        if self._containers.state(service) == "running":
-            return "open"
-        return "refused" if service in self.held else "silent"
+        if service in self.off:
+            return "silent"
+        return "open" if self._containers.state(service) == "running" else "refused"
 
 
 @dataclass

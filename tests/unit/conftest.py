@@ -1,9 +1,10 @@
-"""What one test taught the process as a secret would be masked in the messages that the next one reads."""
+"""Resets the state of the process between tests: the known secrets, the tunnel and the sealed addresses."""
 
 from __future__ import annotations
 
 import pytest
 
+from pytest_rmqha import dialling
 from pytest_rmqha.masking import known
 from pytest_rmqha.masking.values import Values
 
@@ -11,6 +12,11 @@ from pytest_rmqha.masking.values import Values
 @pytest.fixture(autouse=True)
 def no_secret_is_known(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(known, "_known", Values(()))
+
+
+@pytest.fixture(autouse=True)
+def nothing_is_sealed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(dialling, "_routing", dialling._Routing())
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ HANGS = "sleep 600 & echo $! >{child}; wait"
 
 @pytest.fixture
 def project(tmp_path: Path) -> ComposeProject:
-    return ComposeProject("rmqha-it", [tmp_path / "stack.yaml"], {"RMQHA_BROKER_IMAGE": "b"})
+    return ComposeProject("rmqha-it", tmp_path, lambda: {"services": {}})
 
 
 @pytest.fixture
@@ -44,14 +44,30 @@ def test_the_start_names_its_services_and_is_in_a_session_of_its_own(
     told = tmp_path / "told"
     docker.write_text(
         f'#!/bin/sh\nread -r _ _ _ _ _ session _ </proc/$$/stat\necho "$*" >{told}\n'
-        f'echo "$session $$" >>{told}\necho "$COMPOSE_PROJECT_NAME $RMQHA_BROKER_IMAGE" >>{told}\n'
+        f'echo "$session $$" >>{told}\necho "$COMPOSE_PROJECT_NAME $(cat)" >>{told}\n'
     )
     project.start("rmqha-toxiproxy")
     words, session, names = told.read_text().splitlines()
-    assert words.startswith("compose -f ")
+    assert words.startswith("compose -f - ")
     assert words.endswith(" up --detach rmqha-toxiproxy")
     assert len(set(session.split())) == 1
-    assert names == "rmqha-it b"
+    assert names == 'rmqha-it {"services": {}}'
+
+
+def test_the_project_is_rendered_for_each_command_and_never_saved(docker: Path, tmp_path: Path) -> None:
+    folder, document = tmp_path / "project", {"cookie": "first"}
+    folder.mkdir()
+    docker.write_text(f'#!/bin/sh\necho "$* $(cat) $(ls -A)" >>{tmp_path}/told\n')
+    project = ComposeProject("rmqha-it", folder, lambda: document)
+
+    project.create()
+    document["cookie"] = "second"
+    project.replace("rmq1")
+
+    assert (tmp_path / "told").read_text().splitlines() == [
+        'compose -f - create --pull never {"cookie": "first"} ',
+        'compose -f - create --pull never --force-recreate rmq1 {"cookie": "second"} ',
+    ]
 
 
 def test_a_start_that_does_not_end_is_named_with_its_limit_and_goes_with_its_plug_in(

@@ -24,20 +24,20 @@ RULES = (("input", "udp dport 9"), ("input", "meta l4proto 112"))
 
 
 class Helper:
-    """The engine's helper, which answers as told; ``scripts`` is what it was given to run."""
+    """An engine whose host answers as told; ``scripts`` is what it was given to run."""
 
     def __init__(self, answer: ExecResult) -> None:
         self.answer = answer
         self.scripts: list[str] = []
 
-    def in_network_of(self, service: str, image: str, script: str) -> ExecResult:
+    def run_on_host(self, service: str, script: str) -> ExecResult:
         self.scripts.append(script)
         return self.answer
 
 
 def drops(code: int = 0, out: str = "", err: str = "") -> tuple[PacketFilter, Helper]:
     helper = Helper(ExecResult(code, out, err))
-    return PacketFilter(cast(Engine, cast(Any, helper)), "lb1", "image"), helper
+    return PacketFilter(cast(Engine, cast(Any, helper)), "lb1"), helper
 
 
 def test_rules_are_made_in_one_transaction_that_refuses_to_touch_others() -> None:

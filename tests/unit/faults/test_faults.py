@@ -149,10 +149,13 @@ def test_a_killed_broker_leaves_its_host_and_a_killed_host_leaves_nothing(world:
     assert (victim.dialled(), service.in_effect(), host.in_effect()) == ("refused", True, False)
 
     service.heal()
-    assert (victim.dialled(), world.hosts.held) == ("open", set())
+    assert victim.dialled() == "open"
 
     host.inject()
     assert (victim.dialled(), service.in_effect(), host.in_effect()) == ("silent", False, True)
+
+    host.heal()
+    assert victim.dialled() == "open"
 
 
 @pytest.mark.parametrize("fault_of", [node.killed, node.stopped, node.restarted])
@@ -164,7 +167,7 @@ def test_a_broker_whose_host_does_not_refuse_is_another_fault(
     world.loses(victim)
     assert fault.in_effect()
 
-    world.hosts.held.clear()
+    world.hosts.power_off(victim.service)
     assert (victim.dialled(), fault.in_effect()) == ("silent", False)
 
 

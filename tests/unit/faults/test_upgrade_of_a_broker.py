@@ -2,17 +2,12 @@
 
 from __future__ import annotations
 
-import json
 from datetime import UTC, datetime
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
-from unittest import mock
 
 import pytest
-from pytest_rmqha.stack.override import data_volumes
 
-from pytest_rmqha.adapters.compose import ComposeProject
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.expectations.line import Line
@@ -22,6 +17,7 @@ from pytest_rmqha.session.leasing import lease
 from pytest_rmqha.stack import replacing
 from pytest_rmqha.stack.member_logs import MemberLogs, between
 from pytest_rmqha.stack.next_version import NextVersion
+from pytest_rmqha.stack.project import DATA, add_data_volume
 from pytest_rmqha.topology import BrokerSpec, Topology
 from tests.support.fakes import FakeClient, FakeStack, Hands, World
 
@@ -115,15 +111,11 @@ class Engine:
 
     def __init__(self, before: int, after: int) -> None:
         self.numbers = [before, after]
-        self.tags = {"rmq1": "old:1", "rmq2": "new:1", "lb1": "lb:1"}
         self.done: list[str] = []
 
     def read(self, _service: str, path: str) -> bytes:
         assert path == "/etc/passwd"
         return f"rabbitmq:x:{self.numbers[0]}:{self.numbers[0]}::/:/bin/sh\n".encode()
-
-    def members(self) -> dict[str, Any]:
-        return {name: SimpleNamespace(attrs={"Config": {"Image": tag}}) for name, tag in self.tags.items()}
 
     def logs(self, service: str, **_: object) -> str:
         return f"2026-12-23T04:00:00.1Z {service} says goodbye\n"
@@ -142,58 +134,48 @@ class Engine:
         self.done.append(f"host of {service}: {' '.join(command)}")
 
 
-def replaced(tmp_path: Path, engine: Engine) -> Any:
-    def replace(service: str, changed: Path) -> None:
-        engine.done.append(f"replace {service}: {json.dumps(json.loads(changed.read_text())['services'])}")
+def replaced(engine: Engine) -> Any:
+    images = {"rmq2": "new:1"}
+
+    def replace(service: str) -> None:
+        engine.done.append(f"replace {service}: {sorted(images.items())}")
 
     stack = SimpleNamespace(
         engine=engine,
         topology=ONE,
-        reports=tmp_path,
+        composition=SimpleNamespace(service_images=images),
+        configuration=SimpleNamespace(needs_cookie=True),
         project=SimpleNamespace(replace=replace),
         logs=MemberLogs(ONE, cast(Any, engine), cast(Any, None)),
         secrets=SimpleNamespace(cookie="c", admin="a"),
         next_version=NextVersion("new:1", Line("4.2"), {"rmq1": []}),
     )
-    with mock.patch.object(replacing.restart_loop, "install") as install:
-        replacing.put_next_version(cast(Any, stack), "rmq1")
-    install.assert_called_once_with(stack, {"rmq1": "new:1", "rmq2": "new:1"})
+    replacing.put_next_version(cast(Any, stack), "rmq1")
     return stack
 
 
-def test_the_new_container_has_the_cookie_the_data_and_who_was_upgraded_before(tmp_path: Path) -> None:
+def test_the_new_container_has_the_cookie_the_data_and_who_was_upgraded_before() -> None:
     engine = Engine(999, 100)
-    stack = replaced(tmp_path, engine)
+    stack = replaced(engine)
 
     assert engine.done == [
-        'replace rmq1: {"rmq1": {"image": "new:1"}, "rmq2": {"image": "new:1"}}',
+        "replace rmq1: [('rmq1', 'new:1'), ('rmq2', 'new:1')]",
         "forget",
-        "rmq1: /var/lib/rabbitmq/.erlang.cookie (100) /run/rmqha/admin (0)",
+        "rmq1: /run/rmqha/admin (0) /var/lib/rabbitmq/.erlang.cookie (100)",
         "host of rmq1: chown -R 100:100 /var/lib/rabbitmq",
     ]
     assert stack.logs.earlier["rmq1"].endswith("rmq1 says goodbye\n")
 
 
-def test_data_that_has_its_owner_already_is_left_alone(tmp_path: Path) -> None:
+def test_data_that_has_its_owner_already_is_left_alone() -> None:
     engine = Engine(999, 999)
-    replaced(tmp_path, engine)
+    replaced(engine)
     assert not any("chown" in did for did in engine.done)
 
 
 def test_without_a_next_version_nothing_is_replaced() -> None:
     with pytest.raises(HarnessError, match="--rmq-upgrade-to is not set"):
         replacing.put_next_version(cast(Any, SimpleNamespace(next_version=None)), "rmq1")
-
-
-def test_a_container_is_made_anew_with_the_changed_file_on_top(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    project = ComposeProject("rmqha-it", [tmp_path / "stack.yaml"], {})
-    ran: list[list[str]] = []
-    monkeypatch.setattr(project, "_run_bounded", lambda command, _what, within: ran.append([*command, f"{within:g}"]))
-
-    project.replace("rmq1", tmp_path / "more.json")
-
-    files = ["-f", f"{tmp_path}/stack.yaml", "-f", f"{tmp_path}/more.json"]
-    assert ran == [["docker", "compose", *files, "create", "--pull", "never", "--force-recreate", "rmq1", "60"]]
 
 
 def test_the_log_of_a_replaced_container_counts_in_its_time() -> None:
@@ -206,15 +188,19 @@ def test_the_log_of_a_replaced_container_counts_in_its_time() -> None:
 
 
 @pytest.mark.parametrize(
-    ("service", "volumes"),
+    ("service", "sources", "declared"),
     [
-        ({}, {"rmq1": "rmqha-data-rmq1"}),
-        ({"volumes": [{"type": "volume", "target": "/var/lib/rabbitmq"}]}, {"rmq1": "rmqha-data-rmq1"}),
-        ({"volumes": [{"type": "volume", "source": "theirs", "target": "/var/lib/rabbitmq"}]}, {}),
-        ({"tmpfs": ["/var/lib/rabbitmq"]}, {}),
+        ({}, ["rmqha-data-rmq1"], True),
+        ({"volumes": [{"type": "volume", "target": DATA}]}, ["rmqha-data-rmq1"], True),
+        ({"volumes": [{"type": "volume", "source": "theirs", "target": DATA}]}, ["theirs"], False),
+        ({"tmpfs": [DATA]}, [], False),
     ],
 )
 def test_a_broker_without_a_volume_of_its_own_for_its_data_gets_one(
-    service: dict[str, Any], volumes: dict[str, str]
+    service: dict[str, Any], sources: list[str], declared: bool
 ) -> None:
-    assert data_volumes(ONE, {"services": {"rmq1": service}}) == volumes
+    document = {"services": {"rmq1": service}}
+    add_data_volume(document, "rmq1")
+
+    assert [mount["source"] for mount in service.get("volumes", ())] == sources
+    assert ("rmqha-data-rmq1" in document.get("volumes", ())) is declared

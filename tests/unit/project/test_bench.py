@@ -124,6 +124,7 @@ def test_by_hand_the_same_files_are_copied_in() -> None:
     )
     conf = ConfigFile("rabbitmq.conf", Path("rabbitmq.conf"), "/etc/rabbitmq/rabbitmq.conf", b"heartbeat = 20", 0o644)
     stack = SimpleNamespace(topology=topology, config_files={"rmq1": [conf], "lb1": []}, secrets=Secrets(cookie="c"))
+    stack.configuration = SimpleNamespace(deployment=None, needs_cookie=True)
 
     archives = bare_stack.files_of(cast(Stack, stack), b"root:x:0:0::/:\nrabbitmq:x:100:101::/:\n")
 
@@ -140,13 +141,13 @@ def test_containers_are_created_with_options_that_every_compose_has(monkeypatch:
     """``create --quiet-pull`` came with 2.24.7."""
     asked: list[tuple[str, ...]] = []
     stack = bare_stack.BareStack.__new__(bare_stack.BareStack)
-    stack.took, stack.stack = {}, cast(Stack, SimpleNamespace(project=SimpleNamespace(files=["a.yaml"])))
-    monkeypatch.setattr(stack, "_docker", lambda *words: asked.append(words))
+    stack.took, stack.stack = {}, cast(Stack, SimpleNamespace(composition=SimpleNamespace(render=dict)))
+    monkeypatch.setattr(stack, "_docker", lambda *words, given: asked.append(words))
 
     with pytest.raises(AttributeError):  # nothing else of it is there
         stack.up()
 
-    assert asked == [("compose", "-f", "a.yaml", "create", "--pull", "never")]
+    assert asked == [("compose", "-f", "-", "create", "--pull", "never")]
 
 
 # the ledger

@@ -31,6 +31,8 @@ def test_amqp_management_statistics_shells_and_the_way_out_are_told() -> None:
         balancers=balancers,
         project=SimpleNamespace(name="rmqha-r7"),
         topology=SimpleNamespace(members=[*brokers, *balancers]),
+        composition=SimpleNamespace(hosts=SimpleNamespace(has_uplink=lambda: True)),
+        configuration=SimpleNamespace(deployment=None),
     )
 
     told = format_access_instructions(cast(Any, stack))
@@ -52,6 +54,13 @@ def test_amqp_management_statistics_shells_and_the_way_out_are_told() -> None:
         told[-1],
     ]
 
+    stack.worn, stack.composition.hosts.has_uplink = False, lambda: False
+    stack.configuration.deployment = SimpleNamespace(folder="our files")
+    assert format_access_instructions(cast(Any, stack))[-3:-1] == [
+        "this machine has no route to these addresses: connect from a shell",
+        f"{told[-2]} --rmq-deployment='our files'",
+    ]
+
 
 def test_queues_of_a_killed_run_are_gone_before_the_kept_stack_is_looked_at(monkeypatch: pytest.MonkeyPatch) -> None:
     stack = FakeStack(World())
@@ -63,8 +72,8 @@ def test_queues_of_a_killed_run_are_gone_before_the_kept_stack_is_looked_at(monk
     monkeypatch.setattr(kept, "kept_runs", lambda: ("r7",))
     for name, answer in {"is_dirty": False, "digest": "d", "_start_client": None}.items():
         monkeypatch.setattr(kept, name, lambda _stack, answer=answer: answer)
-    monkeypatch.setattr(kept.listening, "require_reachable_client", lambda _stack: None)
-    more = {"run": "r7", "nodes": stack.cluster.nodes, "config_files": {}, "join_network": bool, "connect": bool}
+    more = {"run": "r7", "nodes": stack.cluster.nodes, "config_files": {}, "enter_network": bool, "connect": bool}
+    more["configuration"] = SimpleNamespace(deployment=None)
     engine = SimpleNamespace(container=lambda _service: SimpleNamespace(labels={DIGEST: "d"}))
 
     kept.attach(cast(Any, SimpleNamespace(**vars(stack), **more, engine=engine)))

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import json
 import os
 import subprocess
 from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.adapters.compose import ComposeProject
 from pytest_rmqha.checkers.logs import find_failed_boots
-from pytest_rmqha.stack import restart_loop
+from pytest_rmqha.stack import bring_up, restart_loop
 from pytest_rmqha.timeline import Timeline
 
 OFFICIAL = {"Entrypoint": ["docker-entrypoint.sh"], "Cmd": ["rabbitmq-server"]}
@@ -19,10 +17,13 @@ OFFICIAL = {"Entrypoint": ["docker-entrypoint.sh"], "Cmd": ["rabbitmq-server"]}
 
 @pytest.fixture
 def start(tmp_path):
-    def start(broker, delay=0):
+    def start(broker, delay=0, **options):
         (tmp_path / "sleep").write_text(f"#!/bin/sh\nexec /bin/sleep {delay}\n")
         (tmp_path / "sleep").chmod(0o755)
-        command = [word.replace("$$", "$") for word in restart_loop.wrap_entrypoint({}, {"Cmd": ["sh", "-c", broker]})]
+        script = restart_loop.render_script(**options)
+        assert restart_loop.SIGNAL_THE_BROKER not in script, "it would stop any broker on this machine"
+        wrapped = restart_loop.wrap_entrypoint({}, {"Cmd": ["sh", "-c", broker]}, script)
+        command = [word.replace("$$", "$") for word in wrapped]
         environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
         return subprocess.Popen(command, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, text=True)
 
@@ -43,6 +44,13 @@ def test_failed_boots_are_logged_and_retried_up_to_a_limit(start, broker, failur
     log, _ = loop.communicate(timeout=30)
 
     assert (len(find_failed_boots(log)), loop.returncode) == (failures, code)
+
+
+def test_a_broker_without_a_restart_policy_boots_once(start, tmp_path):
+    loop = start("echo boot >>boots; exit 3", restarts=False)
+    loop.communicate(timeout=30)
+
+    assert ((tmp_path / "boots").read_text(), loop.returncode) == ("boot\n", 3)
 
 
 @pytest.mark.parametrize(
@@ -77,23 +85,21 @@ def test_the_loop_runs_what_docker_would_have_run(service, wrapped):
     assert restart_loop.wrap_entrypoint(service, OFFICIAL)[4:] == wrapped
 
 
-def test_only_images_without_a_loop_get_one(tmp_path, monkeypatch):
-    images = {"official": OFFICIAL, "ours": {"Entrypoint": [restart_loop.OWN_ENTRYPOINT]}}
-    monkeypatch.setattr(restart_loop, "_inspect", lambda _, tag: images[tag])
-    monkeypatch.setattr(restart_loop, "read_config", lambda *_: {"services": {"a": {}, "b": {}}})
-    base, added = tmp_path / "compose.yaml", tmp_path / "compose.restart.json"
-    topology = SimpleNamespace(brokers=[SimpleNamespace(service=name) for name in "ab"])
-    project = ComposeProject("test", [base], {})
-    stack = SimpleNamespace(
-        topology=topology, images={"broker": "ours"}, reports=tmp_path, compose_file=base, project=project
-    )
-
-    restart_loop.install(stack, {"b": "official"})
-    assert list(json.loads(added.read_text())["services"]) == ["b"]
-    assert project._compose.compose_file_name == [str(base), str(added)], "'up' would recreate the containers"
-
-    restart_loop.install(stack)
-    assert project.files == [str(base)]
+@pytest.mark.parametrize(
+    ("service", "image", "expected"),
+    [
+        ({}, OFFICIAL, False),
+        ({}, {"Entrypoint": [restart_loop.OWN_ENTRYPOINT], "Cmd": None}, False),
+        ({"command": ["/opt/rabbitmq/sbin/rabbitmq-server"]}, OFFICIAL, False),
+        ({"entrypoint": ["rabbitmq-server"]}, {"Cmd": ["join.sh"]}, False),
+        ({"command": ["join.sh"]}, OFFICIAL, True),
+        ({"command": ["sh", "-c", "sleep 5; /usr/sbin/rabbitmq-server"]}, OFFICIAL, True),
+        ({"entrypoint": ["/cluster-entrypoint.sh"]}, OFFICIAL, True),
+        ({}, {**OFFICIAL, "Cmd": ["/join.sh"]}, True),
+    ],
+)
+def test_anything_but_the_plain_broker_is_a_start_script(service, image, expected):
+    assert restart_loop.is_start_script(service, image) is expected
 
 
 def test_restarts_during_bring_up_are_on_the_timeline():
@@ -101,6 +107,6 @@ def test_restarts_during_bring_up_are_on_the_timeline():
     topology = SimpleNamespace(brokers=[SimpleNamespace(service=name) for name in logs])
     stack = SimpleNamespace(topology=topology, engine=SimpleNamespace(logs=logs.get), timeline=Timeline())
 
-    restart_loop.record_restarts(stack)
+    bring_up.record_restarts(stack)
 
     assert [event.subject for event in stack.timeline.events] == ["b"]

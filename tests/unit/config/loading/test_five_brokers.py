@@ -2,32 +2,22 @@
 
 from __future__ import annotations
 
-import json
-from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import pytest
 import yaml
-from pytest_rmqha.stack.hosts import known_hosts
-from pytest_rmqha.stack.override import (
-    build_proxies,
-    link_addresses,
-    override,
-    pin_distribution_port,
-    require_free_addresses,
-)
 
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.faults.network import isolated, pair_cut
 from pytest_rmqha.session.capabilities import explain_missing
+from pytest_rmqha.stack.addresses import allocate, list_names
 from pytest_rmqha.stack.from_settings import validate_files
+from pytest_rmqha.stack.project import find_broker_variables
 from tests.support.fakes import World
 
 EXAMPLE = Path(__file__).parents[4] / "examples" / "five-brokers"
@@ -60,39 +50,22 @@ def test_no_line_of_it_is_suspect_where_a_minority_or_a_cold_start_is_in_questio
 
 
 def test_each_of_twenty_links_has_an_address_that_is_nobody_elses(files: Configuration) -> None:
-    links = link_addresses(files.topology)
+    links = allocate(files.topology).links
     addresses = [link.address for link in links]
 
     assert (addresses[0], addresses[-1], len(set(addresses))) == ("198.19.8.201", "198.19.8.220", 20)
-    assert len({proxy["listen"] for proxy in build_proxies(links)}) == 40
-    taken = replace(files.topology.balancers[0], address="198.19.8.220")
-    with pytest.raises(
-        UserInputError, match=r"address of lb1: got 198\.19\.8\.220; .* 198\.19\.8\.198 to 198\.19\.8\.220"
-    ):
-        require_free_addresses(replace(files.topology, balancers=(taken, files.topology.balancers[1])))
+    assert len({link.proxy("dist") for link in links}) == 20
 
 
-def test_a_broker_finds_each_peer_by_any_name_behind_their_own_link(files: Configuration) -> None:
-    links = link_addresses(files.topology)
-    known = known_hosts(files.topology, links, files.node_names)
-    behind = {(link.source, link.target): link.address for link in links}
+def test_each_broker_is_found_by_its_short_and_its_long_name(files: Configuration) -> None:
+    known = dict(list_names(files.topology, files.node_names))
 
-    for source in SERVICES:
-        of = dict(known[source])
-        assert source not in of
-        for target in set(SERVICES) - {source}:
-            assert of[target] == of[f"{target}.five.example"] == behind[source, target]
-    assert dict(known["lb1"])["mq5.five.example"] == "198.19.8.15"
+    for number, service in enumerate(SERVICES, 11):
+        assert known[service] == known[f"{service}.five.example"] == f"198.19.8.{number}"
 
 
 def test_brokers_talk_to_each_other_where_the_link_proxies_listen(files: Configuration) -> None:
-    told = pin_distribution_port(files.topology, files.members)
-    images = {"broker": "b", "balancer": "l", "toxiproxy": "t", "client": "c"}
-    compose: dict[str, Any] = {"services": dict.fromkeys(files.members), "networks": {"backbone": {}}}
-    links = link_addresses(files.topology)
-    services = json.loads(override(files.topology, images, {}, links, compose, told, files.node_names))["services"]
-
-    assert [services[name]["environment"] for name in SERVICES] == [{"RABBITMQ_DIST_PORT": "25672"}] * 5
+    assert find_broker_variables(files.topology, Line("3.10"), files.members, "c") == {"RABBITMQ_DIST_PORT": "25672"}
 
 
 def test_scenarios_of_exactly_three_brokers_are_left_out_with_the_reason(files: Configuration) -> None:

@@ -1,0 +1,271 @@
+"""The run's private Compose project, and the hosts on which its services run."""
+
+from __future__ import annotations
+
+import copy
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from pytest_rmqha.config.compose.container_settings import PROJECT
+from pytest_rmqha.config.deployment.model import Deployment, Service
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.expectations import Line
+from pytest_rmqha.stack import bring_up, project, restart_loop
+from pytest_rmqha.stack.accounts import Secrets
+from pytest_rmqha.stack.composition import Composition
+from pytest_rmqha.topology import Topology
+from tests.unit.stack.test_addresses import topology
+
+IMAGES = {"broker": "b:1", "balancer": "l:1", "toxiproxy": "t:1", "client": "c:1"}
+LABELS = {"rmqha.run": "r1"}
+OFFICIAL = {"Entrypoint": ["docker-entrypoint.sh"], "Cmd": ["rabbitmq-server"]}
+ENGINE: Any = SimpleNamespace(
+    run="r1",
+    helper_labels=LABELS,
+    image_config=lambda tag: OFFICIAL if tag == "official" else {"Entrypoint": [restart_loop.OWN_ENTRYPOINT]},
+)
+
+
+def compose(of: Topology, services: dict[str, Any] | None = None, **sections: Any) -> Composition:
+    members = {member.service: {"networks": {"stack": None}} for member in of.members}
+    source = {"networks": {"stack": {}}, **sections, "services": {**members, **(services or {})}}
+    files = Configuration(of, (), None, {name: [] for name in members}, None)
+    return Composition(ENGINE, files, source, IMAGES, {})
+
+
+def test_every_member_gets_its_image_the_labels_and_no_restart_policy() -> None:
+    services = compose(topology(2, balancers=2), {"rmq1": {"restart": "always"}}).render()["services"]
+
+    assert {name: body["image"] for name, body in services.items()} == {
+        "rmq1": "b:1",
+        "rmq2": "b:1",
+        "lb1": "l:1",
+        "lb2": "l:1",
+        "rmqha-toxiproxy": "t:1",
+        "rmqha-client": "c:1",
+    }
+    assert {(body["labels"]["rmqha.run"], body["restart"]) for body in services.values()} == {("r1", "no")}
+    assert [services[f"rmqha-{role}"]["labels"]["rmqha.role"] for role in ("client", "toxiproxy")] == [
+        "client",
+        "toxiproxy",
+    ]
+
+
+def test_without_links_there_is_no_toxiproxy() -> None:
+    assert set(compose(topology(1, balancers=0)).render()["services"]) == {"rmq1", "rmqha-client"}
+
+
+def test_a_member_and_its_sidecar_have_no_network_but_that_of_their_host() -> None:
+    own = {"ports": [{"target": 5672, "published": "5672"}], "dns": ["198.18.40.53"], "extra_hosts": ["a:198.18.0.9"]}
+    own |= {"hostname": "host1", "networks": {"stack": None}, "sysctls": {"net.core.somaxconn": "1", "kernel.x": "2"}}
+    composition = compose(topology(2), {"rmq1": own, "sidecar": {"network_mode": "service:rmq1"}})
+    source = copy.deepcopy(composition.source)
+
+    document = composition.render()
+
+    assert {name: body["network_mode"] for name, body in document["services"].items()} == {
+        "rmq1": "container:rmqha-r1-host-198.18.40.10",
+        "sidecar": "container:rmqha-r1-host-198.18.40.10",
+        "rmq2": "container:rmqha-r1-host-198.18.40.20",
+        "lb1": "container:rmqha-r1-host-198.18.40.101",
+        "rmqha-client": "container:rmqha-r1-host-198.18.40.199",
+        "rmqha-toxiproxy": "container:rmqha-r1-switch",
+    }
+    assert document["services"]["rmq1"].keys() & own.keys() == {"sysctls"}
+    assert document["services"]["rmq1"]["sysctls"] == {"kernel.x": "2"}
+    assert document["networks"] == {}
+    assert composition.source == source
+
+
+def test_another_service_on_the_network_moves_to_the_uplink_without_its_ports() -> None:
+    web = {"networks": {"stack": {"aliases": ["shop"]}}, "ports": [{"target": 80, "published": "80"}]}
+    fixed = {"networks": {"stack": {"ipv4_address": "198.18.40.197"}}}
+    composition = compose(topology(1), {"web": web, "fixed": fixed})
+
+    document = composition.render()
+
+    body = document["services"]["web"]
+    assert document["networks"] == {"stack": {"name": "rmqha-r1", "external": True}}
+    assert "ports" not in body and "host1:198.18.40.10" in body["extra_hosts"]
+    assert f"{body['networks']['stack']['ipv4_address']} web shop\n" in composition.hosts.find("rmq1").hosts_file
+    assert composition.addresses.machine == "198.18.40.198"
+
+
+def test_whatever_the_project_creates_is_labelled_and_loses_its_name() -> None:
+    external = {"external": True, "name": "theirs"}
+    document = compose(
+        topology(),
+        {"web": {"image": "nginx"}},
+        name=PROJECT,
+        networks={"stack": {}, "default": None, "front": external},
+        volumes={"data1": {"name": f"{PROJECT}_data1"}, "certificates": external},
+    ).render()
+
+    assert "name" not in document
+    assert document["services"]["web"] == {"image": "nginx", "labels": LABELS}
+    assert document["networks"] == {"default": {"labels": LABELS}, "front": external}
+    assert document["volumes"] == {"data1": {"labels": LABELS}, "certificates": external}
+
+
+def test_what_the_compose_file_sets_wins_over_the_defaults() -> None:
+    composition = compose(topology(), {"rmq1": {"ulimits": {"nofile": 5}, "environment": {"http_proxy": "x"}}})
+    composition.open_files = {"broker": 7, "balancer": 9}
+
+    made = composition.render()["services"]
+
+    assert (made["rmq1"]["ulimits"], made["rmq1"]["environment"]["http_proxy"]) == ({"nofile": 5}, "x")
+    assert [made[name]["ulimits"]["nofile"]["soft"] for name in ("rmq2", "lb1")] == [7, 9]
+    assert made["lb1"]["environment"]["http_proxy"] == made["rmqha-client"]["environment"]["HTTPS_PROXY"] == ""
+
+
+def test_the_runs_variables_replace_those_of_brokers_only() -> None:
+    composition = compose(topology(2), {"rmq1": {"environment": {project.COOKIE: "theirs"}}})
+    composition.variables = {project.COOKIE: "ours"}
+
+    made = composition.render()["services"]
+
+    assert [made[name]["environment"].get(project.COOKIE) for name in ("rmq1", "rmq2", "lb1")] == ["ours", "ours", None]
+
+
+def test_only_images_without_a_restart_loop_get_one() -> None:
+    composition = compose(topology(2))
+    composition.service_images["rmq2"] = "official"
+
+    made = composition.render()["services"]
+
+    assert "entrypoint" not in made["rmq1"]
+    assert (made["rmq2"]["image"], made["rmq2"]["entrypoint"]) == (
+        "official",
+        restart_loop.wrap_entrypoint({}, OFFICIAL),
+    )
+
+
+def test_a_deployment_keeps_its_dollar_signs_and_its_restart_policy_and_gets_private_volumes() -> None:
+    settings = {"environment": {"PASSWORD": "a$b${c}"}, "command": ("sh", "-c", "echo $HOME")}
+    services = {"rmq1": Service(settings=settings, volumes=("/data",), hidden=("/logs",), restart="no")}
+    files = Configuration.of_deployment(Deployment(Path(), topology(1, balancers=0), services))
+
+    document = Composition(
+        ENGINE, files, project.render_services(services), {**IMAGES, "broker": "official"}, {}
+    ).render()
+
+    body = document["services"]["rmq1"]
+    assert (body["environment"]["PASSWORD"], body["command"]) == ("a$$b$${c}", ["sh", "-c", "echo $$HOME"])
+    assert body["entrypoint"][2] == project.escape(restart_loop.render_script(restarts=False, has_start_script=True))
+    assert [(one["source"], one["target"], one["volume"]["nocopy"]) for one in body["volumes"]] == [
+        ("rmq1-0", "/data", False),
+        ("rmq1-1", "/logs", True),
+    ]
+    assert document["volumes"] == {"rmq1-0": {"labels": LABELS}, "rmq1-1": {"labels": LABELS}}
+
+
+def test_a_broker_reaches_the_distribution_ports_of_its_peers_through_its_own_link_proxies() -> None:
+    hosts = compose(topology()).hosts
+
+    assert hosts.find("rmq2").redirects == {
+        (peer, port): proxy
+        for peer, proxy in (("198.18.40.10", "198.18.40.203"), ("198.18.40.30", "198.18.40.204"))
+        for port in (4369, 25672)
+    }
+    assert hosts.find("lb1").redirects == {}
+    assert "198.18.40.10 host1 rmq1\n" in hosts.find("rmq2").hosts_file
+
+
+def test_a_link_is_an_epmd_and_a_distribution_proxy() -> None:
+    created: list[Any] = []
+    proxies = SimpleNamespace(version=lambda: "2", populate=created.extend)
+    links = compose(topology(2)).addresses.links[:1]
+
+    bring_up.start_links(cast(Any, SimpleNamespace(proxies=proxies, engine=SimpleNamespace(start=str), link_map=links)))
+
+    assert created == [
+        {"name": "rmq1>rmq2:epmd", "listen": "198.18.40.201:4369", "upstream": "198.18.40.20:4369", "enabled": True},
+        {"name": "rmq1>rmq2:dist", "listen": "198.18.40.201:25672", "upstream": "198.18.40.20:25672", "enabled": True},
+    ]
+
+
+def test_members_with_one_address_share_a_host() -> None:
+    of = topology(2)
+    hosts = compose(replace(of, balancers=(replace(of.balancers[0], address=of.brokers[0].address),))).hosts
+
+    assert hosts.network_mode("lb1") == hosts.network_mode("rmq1") != hosts.network_mode("rmq2")
+    assert [hosts.is_shared(name) for name in ("lb1", "rmq1", "rmq2")] == [True, True, False]
+
+
+@pytest.mark.parametrize(
+    ("line", "stated", "cookie", "added"),
+    [
+        (Line("4.1"), {}, "ours", {}),
+        (Line("4.2"), {}, "ours", {}),
+        (Line("4.2", "mnesia"), {}, "ours", {"RABBITMQ_FEATURE_FLAGS": "-khepri_db"}),
+        (Line("4.2"), {"RABBITMQ_NODE_PORT": "5670"}, "ours", {"RABBITMQ_DIST_PORT": "25672"}),
+        (Line("4.2"), {project.COOKIE: "theirs"}, "ours", {project.COOKIE: "ours"}),
+        (Line("4.2"), {project.COOKIE: "theirs"}, "", {}),
+    ],
+)
+def test_brokers_get_only_the_variables_that_the_run_needs(
+    line: Line, stated: dict[str, str], cookie: str, added: dict[str, str]
+) -> None:
+    of = topology(2)
+    of = replace(of, brokers=(of.brokers[0], replace(of.brokers[1], environment=tuple(stated.items()))))
+
+    assert project.find_broker_variables(of, line, {"rmq1": [], "rmq2": []}, cookie) == added
+
+
+class Creation:
+    """A stack whose hosts and containers are only noted in ``done``."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, *, is_sealed: bool = False, is_free: bool = True) -> None:
+        self.done: list[str] = []
+        self.topology, self.images = replace(topology(), is_sealed=is_sealed), IMAGES
+        self.composition = compose(self.topology)
+        self.composition.hosts = self.hosts = cast(Any, SimpleNamespace(list_misplaced=lambda _: []))
+        self.hosts.create_uplink = lambda _: is_free
+        self.hosts.start = lambda with_uplink: self.done.append(f"uplink: {with_uplink}")
+        self.engine = SimpleNamespace(
+            client=None, helper_labels=LABELS, put=lambda *_: None, clashing_networks=lambda _: ["other"]
+        )
+        self.project, self.secrets, self.enter_network = SimpleNamespace(create=bool), Secrets(), bool
+        monkeypatch.setattr(bring_up, "granted_limits", lambda *_: {})
+        monkeypatch.setattr(bring_up, "copy_files", lambda _: self.done.append("files"))
+
+
+@pytest.mark.parametrize(
+    ("is_sealed", "is_free", "uplink"), [(False, True, True), (False, False, False), (True, True, False)]
+)
+def test_only_an_unsealed_stack_on_a_free_subnet_gets_an_uplink(
+    monkeypatch: pytest.MonkeyPatch, is_sealed: bool, is_free: bool, uplink: bool
+) -> None:
+    stack: Any = Creation(monkeypatch, is_sealed=is_sealed, is_free=is_free)
+    bring_up.create_containers(stack)
+
+    assert stack.done == [f"uplink: {uplink}", "files"]
+
+
+def test_other_services_need_a_free_subnet(monkeypatch: pytest.MonkeyPatch) -> None:
+    stack: Any = Creation(monkeypatch, is_free=False)
+    stack.composition.on_uplink = {"web": "198.18.40.7"}
+
+    with pytest.raises(UserInputError, match=r"already used by other; .* for web"):
+        bring_up.create_containers(stack)
+    assert stack.done == []
+
+
+def test_bring_up_ends_at_a_leak_or_a_misplaced_container(monkeypatch: pytest.MonkeyPatch) -> None:
+    def leak(with_uplink: bool) -> None:
+        raise ToolFailed("not sealed")
+
+    stack: Any = Creation(monkeypatch)
+    stack.hosts.list_misplaced = lambda _: ["rmq2"]
+    with pytest.raises(ToolFailed, match="created rmq2 outside the run's network"):
+        bring_up.create_containers(stack)
+
+    stack.hosts.start = leak
+    with pytest.raises(ToolFailed, match="not sealed"):
+        bring_up.create_containers(stack)
+    assert "files" not in stack.done

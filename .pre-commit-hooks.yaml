@@ -1,3 +1,11 @@
+- id: rmqha-deployment-check
+  name: RabbitMQ deployment
+  description: Each program checks its own files. Needs a docker engine with the images of 'rmqha images build --deployment DIR'.
+  entry: rmqha config check --deployment
+  language: python
+  # The deployment's folder is args. Any file can be part of it, so set 'files' to that folder.
+  pass_filenames: false
+  args: [config]
 - id: rmqha-config-check
   name: RabbitMQ, haproxy and keepalived configuration
   description: Each program checks its own files. Needs a docker engine with the images of 'rmqha images build'.

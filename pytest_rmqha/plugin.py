@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.config.deployment.describe import describe, format_description
+from pytest_rmqha.config.deployment.describe import format_description
 from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
@@ -45,6 +45,7 @@ from pytest_rmqha.session.stash import (
 )
 from pytest_rmqha.session.uncollected import narrowed
 from pytest_rmqha.stack import from_settings
+from pytest_rmqha.stack.substitutions import describe_as_run
 from pytest_rmqha.topology import Topology
 from pytest_rmqha.waiting import scale_budgets
 
@@ -137,7 +138,8 @@ def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
     files = config.stash[CONFIGURATION]
     engine = [config.stash[ENGINE]] if ENGINE in config.stash else []
     stated = list_compose_images(settings, files.topology)
-    images = [f"{role} image: {tag} (from the Compose file)" for role, tag in stated]
+    origin = "the deployment" if files.deployment else "the Compose file"
+    images = [f"{role} image: {tag} (from {origin})" for role, tag in stated]
     if (source := settings.sources["version"]).startswith(OF_IMAGE):
         images.append(f"RabbitMQ series: {settings.line}, {source}")
     if settings.own_files is None:
@@ -145,10 +147,11 @@ def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
             [] if settings.is_reference else ["configuration: reference files only; use --rmq-deployment to test yours"]
         )
         return [*engine, *images, *hint, *describe_two_node_cluster(files.brokers, settings.line)]
+    described = format_description(describe_as_run(files.deployment, settings)) if files.deployment else []
     return [
         *engine,
         *images,
-        *(format_description(describe(files.deployment)) if files.deployment is not None else ()),
+        *map(clean, described),
         *files.origin(),
         *describe_two_node_cluster(files.brokers, settings.line),
         *config_base.format_header(config),
@@ -183,6 +186,8 @@ def pytest_collection_finish(session: pytest.Session) -> None:
         live.begin(config, chosen, ending.estimates(config))
         config.stash[RUN].facts[NARROWED] = narrowed(config)
         if ACCEPTED in config.stash:
+            if deployment := config.stash[CONFIGURATION].deployment:
+                config.stash[RUN].facts["deployment"] = describe_as_run(deployment, config.stash[SETTINGS])
             recorder.write_progress(config, [item.nodeid for item in chosen])
 
 

@@ -1,4 +1,4 @@
-# .github/workflows/rabbitmq.yml: verifies the configuration in config/, in three parallel shards.
+# .github/workflows/rabbitmq.yml: verifies the deployment in config/, in three parallel shards.
 name: RabbitMQ
 on:
   pull_request: # no paths filter: the required check of a skipped workflow stays pending
@@ -10,7 +10,7 @@ permissions:
   contents: read
 env:
   RMQHA: git+https://git.example.org/pytest-rmqha # replace with the URL of the pytest-rmqha repository
-  RMQ_CONFIG: config
+  RMQ_DEPLOYMENT: config
   RMQ_SEED: ${{ github.run_id }} # all shards need the same seed
 
 jobs:
@@ -19,6 +19,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
+      - uses: actions/checkout@v6 # the deployment names the images
       - uses: actions/setup-python@v6
         with:
           python-version: "3.13"
@@ -46,9 +47,9 @@ jobs:
           fetch-depth: 2 # the merge commit and its parents; the first is the base branch
       - id: diff
         run: |
-          test -d "$RMQ_CONFIG" || { echo "::error::RMQ_CONFIG=$RMQ_CONFIG is not a folder: correct it"; exit 1; }
+          test -d "$RMQ_DEPLOYMENT" || { echo "::error::RMQ_DEPLOYMENT=$RMQ_DEPLOYMENT is not a folder: correct it"; exit 1; }
           changed=false
-          git diff --quiet HEAD^ HEAD -- "$RMQ_CONFIG" .github/workflows/rabbitmq.yml || changed=true
+          git diff --quiet HEAD^ HEAD -- "$RMQ_DEPLOYMENT" .github/workflows/rabbitmq.yml || changed=true
           echo "changed=$changed" >> "$GITHUB_OUTPUT"
 
   verify:

@@ -1,8 +1,8 @@
-# .gitlab-ci.yml: verifies the configuration in config/, in three parallel shards. Each runner needs a Docker engine that
+# .gitlab-ci.yml: verifies the deployment in config/, in three parallel shards. Each runner needs a Docker engine that
 # keeps its images, the shell executor, the tag docker-host and concurrent = 1.
 variables:
   RMQHA: git+https://git.example.org/pytest-rmqha # replace with the URL of the pytest-rmqha repository
-  RMQ_CONFIG: config
+  RMQ_DEPLOYMENT: config
   RMQ_SEED: $CI_PIPELINE_ID # all shards need the same seed
 
 default:
@@ -25,7 +25,7 @@ verify:
     # Fetch the deployed configuration, so that scenarios affected by the change run first.
     - git fetch --quiet --depth=1 origin "$CI_MERGE_REQUEST_TARGET_BRANCH_NAME"
     - mkdir deployed
-    - if git archive FETCH_HEAD "$RMQ_CONFIG" | tar -x -C deployed; then export RMQ_CONFIG_BASE="deployed/$RMQ_CONFIG"; fi
+    - if git archive FETCH_HEAD "$RMQ_DEPLOYMENT" | tar -x -C deployed; then export RMQ_CONFIG_BASE="deployed/$RMQ_DEPLOYMENT"; fi
     - rmqha verify --rmq-shard="$CI_NODE_INDEX/$CI_NODE_TOTAL"
   artifacts:
     when: always

@@ -9,9 +9,8 @@ import sys
 from pathlib import Path
 
 from pytest_rmqha.adapters import endpoint
-from pytest_rmqha.adapters.compose import read_config
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.config.compose.reader import from_compose
+from pytest_rmqha.config.deployment.describe import format_description
 from pytest_rmqha.config.lint.definitions import check_importable
 from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -21,9 +20,17 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import REFERENCE, SERIES
 from pytest_rmqha.images import store as image_store
 from pytest_rmqha.images.spec import image_specs
+from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs.settings import OPTIONS, Settings, image_overrides, resolve
-from pytest_rmqha.stack.from_settings import configuration, declared_topology, resolve_series, validate_files
+from pytest_rmqha.stack.from_settings import (
+    build_members,
+    configuration,
+    declared_topology,
+    resolve_series,
+    validate_files,
+)
 from pytest_rmqha.stack.preflight import owner_labels, preflight
+from pytest_rmqha.stack.substitutions import describe_as_run
 
 ROLES = ("broker", "balancer")
 
@@ -34,8 +41,9 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     export = actions.add_parser("export", help="write the reference configuration into a new or empty folder")
     export.add_argument("folder", metavar="DIR")
     export.set_defaults(run=run_export)
-    check = actions.add_parser("check", help="check a configuration folder without starting a stack")
-    check.add_argument("folder", metavar="DIR")
+    check = actions.add_parser("check", help="check a deployment or a configuration folder without starting a stack")
+    check.add_argument("folder", metavar="DIR", nargs="?", help="a folder for --rmq-config")
+    check.add_argument("--deployment", "--rmq-deployment", metavar="DIR", help="a deployment (default: RMQ_DEPLOYMENT)")
     check.add_argument("--topology", "--rmq-topology", metavar="NAME|FILE", help="shipped topology or Compose file")
     for role, alias in (("broker", "--rmq-image"), ("balancer", "--rmq-balancer-image")):
         check.add_argument(f"--{role}-image", alias, metavar="IMAGE", help=f"{role} image instead of the default")
@@ -88,16 +96,22 @@ def plan_export(files: Configuration) -> dict[str, Path]:
 def run_check(arguments: argparse.Namespace) -> int:
     """Check a folder. Return 1 if there are errors, 2 if something could not be checked, and otherwise 0."""
     given = {role: getattr(arguments, f"{role}_image") for role in ROLES}
+    subject = {} if arguments.folder is None else {"config": arguments.folder}
+    if arguments.deployment is not None or not subject:
+        subject["deployment"] = arguments.deployment
     settings = _resolve_settings(
+        **subject,
         version=arguments.version,
         store=arguments.store,
         topology=arguments.topology,
-        config=arguments.folder,
         image=given["broker"],
         balancer_image=given["balancer"],
     )
-    assert settings.config is not None
-    topology = from_compose(read_config(settings.topology_file, {}), settings.topology_name)
+    if settings.own_files is None:
+        raise UserInputError(
+            "DIR", "nothing", "a folder", "name a deployment with --deployment, or a configuration folder"
+        )
+    topology = declared_topology(settings, with_docker=True)
     try:
         settings = resolve_series(settings, topology)
     except UserInputError as error:
@@ -107,8 +121,10 @@ def run_check(arguments: argparse.Namespace) -> int:
     specs = image_specs(settings.version, image_overrides(settings, topology))
     print(endpoint.describe(), file=sys.stderr)
     images = image_store.require_present([spec for spec in specs if spec.role in ROLES])
-    for text in [*files.origin(), *describe_two_node_cluster(files.brokers, settings.line)]:
+    described = format_description(describe_as_run(files.deployment, settings)) if files.deployment else []
+    for text in [*map(clean, described), *files.origin(), *describe_two_node_cluster(files.brokers, settings.line)]:
         print(text)
+    images = {**images, **build_members(files, images, Path.cwd())}
     labels = owner_labels(f"check-{secrets.token_hex(4)}")
     found = preflight(topology, images, files.members, labels, settings.version, imported=files.imported)
     found += check_importable(files.imported, settings.version) if files.imported is not None else []

@@ -6,7 +6,7 @@ import argparse
 import os
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from pytest_rmqha.adapters import endpoint
@@ -16,6 +16,8 @@ from pytest_rmqha.images.spec import PACKAGED, ROLES, image_specs
 from pytest_rmqha.images.store import check_programs, default_series, detect_version, ensure, find_missing
 from pytest_rmqha.runner.image import runner_spec
 from pytest_rmqha.runs import parsers as values
+from pytest_rmqha.runs.settings import resolve
+from pytest_rmqha.stack.from_settings import declared_topology, resolve_series
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -28,6 +30,12 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         dest="line",
         metavar="SERIES",
         help=f"RabbitMQ release series: {', '.join(SERIES)} (default: that of --broker-image, if known; --line is an alias)",
+    )
+    parser.add_argument(
+        "--deployment",
+        "--rmq-deployment",
+        metavar="DIR",
+        help="use the images and the series of this deployment (default: RMQ_DEPLOYMENT)",
     )
     parser.add_argument("--all-lines", action="store_true", help=f"every locally built series: {', '.join(PACKAGED)}")
     parser.add_argument("--runner", action="store_true", help="include the image for 'rmqha run' (about 300 MB)")
@@ -47,8 +55,15 @@ def run(arguments: argparse.Namespace) -> int:
     registry = _parse(values.registry, "--registry", arguments.registry)
     given = {role: _parse(values.image, f"--{role}-image", getattr(arguments, f"{role}_image")) for role in ROLES}
     overrides = {role: image for role, image in given.items() if image}
+    if arguments.deployment and arguments.all_lines:
+        raise UserInputError("--deployment", "--all-lines as well", "one of the two", "omit one of them")
+    line, named = arguments.line, arguments.deployment or os.environ.get("RMQ_DEPLOYMENT", "").strip()
+    stated: dict[str, str] = {}
+    if named and not arguments.all_lines:
+        line, stated = _read_deployment({"deployment": named, "version": line, "image": given["broker"]})
+        overrides = stated | overrides
     print(endpoint.describe(), file=sys.stderr)
-    for series in PACKAGED if arguments.all_lines else (arguments.line or _detect_series(overrides.get("broker")),):
+    for series in PACKAGED if arguments.all_lines else (line or _detect_series(overrides.get("broker")),):
         specs = (*image_specs(series, overrides), *((runner_spec(),) if arguments.runner else ()))
         if arguments.act == "list":
             absent = {spec.role for spec in find_missing(specs)}
@@ -58,10 +73,20 @@ def run(arguments: argparse.Namespace) -> int:
         began = time.monotonic()
         ensure(specs, registry=registry, say=lambda text: print(f"images: {text}", flush=True))
         if arguments.act == "verify":
-            for role, versions in check_programs(specs).items():
+            # A deployment's proxy image need not have both HAProxy and keepalived.
+            checked = [spec for spec in specs if spec.tag != stated.get("balancer")]
+            for role, versions in check_programs(checked).items():
                 print(f"images: {series} {role}: {versions}", flush=True)
         print(f"images: RabbitMQ {series} ready after {time.monotonic() - began:.0f} s", flush=True)
     return 0
+
+
+def _read_deployment(given: Mapping[str, str | None]) -> tuple[str, dict[str, str]]:
+    """Return the release series that a run of the deployment would use, and the images that it names, by role."""
+    environment, here = {"RMQ_VERSION": os.environ.get("RMQ_VERSION", "")}, Path.cwd()
+    settings = resolve(lambda option: given.get(option.name), environment, lambda _: None, here=here, beside_ini=here)
+    topology = declared_topology(settings, with_docker=False)
+    return resolve_series(settings, topology).version, dict(topology.images)
 
 
 def _detect_series(image: str | None) -> str:

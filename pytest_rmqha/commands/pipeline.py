@@ -35,7 +35,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def print_annotations(arguments: argparse.Namespace) -> int:
     found = read_manifest(find_run_folder(arguments.name, arguments.reports), asked_by="rmqha report annotations")
-    files = Checkout(str(found.setting("config") or ""), Path.cwd())
+    files = Checkout(found.own_folder, Path.cwd())
     print(FORMATS[arguments.format](build_annotations(found, files), files), end="")
     return 0
 

@@ -1,4 +1,4 @@
-"""``rmqha run`` runs pytest in a container, for engines whose containers this machine cannot reach."""
+"""``rmqha run`` runs pytest in a container beside the stack."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ ENGINE_TIMEOUT = 60.0  # seconds per call to the engine
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = subparsers.add_parser(
         "run",
-        help="run pytest in a container (for Docker Desktop and remote engines)",
-        description="Run pytest in a container on the stack's network. The project folder and the files named in the "
+        help="run pytest in a container beside the stack",
+        description="Run pytest in a container on the engine. The project folder and the files named in the "
         "arguments are copied in under the same paths, and the reports are copied out.",
     )
     parser.add_argument(
@@ -64,6 +64,7 @@ def run(arguments: argparse.Namespace) -> int:
         arguments=pytest_arguments,
         start=transfer.start,
         files=transfer.files,
+        links=transfer.links,
         generated=plugin_metadata(OWN),
         outputs=transfer.outputs,
         environment={**transfer.environment, "PYTHONPATH": f"{package}:{OWN}:{SITE}"},

@@ -14,6 +14,7 @@ from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema
 
 from pytest_rmqha.catalogue import PROMISE
 from pytest_rmqha.checkers.notes import Note
+from pytest_rmqha.config.deployment.describe import Description
 from pytest_rmqha.location import Location, format_locations
 
 FORMAT: Final = 3
@@ -336,6 +337,7 @@ class Manifest(StackIdentity):
     outages: dict[str, list[FaultOutage]] = Field({}, description="Experiment -> its faults, in order of injection")
     shard: Shard | None = None
 
+    deployment: Description | None = Field(None, description="What was understood of --rmq-deployment")
     config_digest: str = Field("", description="SHA-256 of the Compose file, configuration, variants and agreement")
     config_sha256: dict[str, dict[str, str]] = Field({}, description="Member -> file -> SHA-256")
     imported_sha256: dict[str, str] = {}
@@ -361,6 +363,16 @@ class Manifest(StackIdentity):
     def setting(self, name: str) -> Any:
         """Return the value of a setting, or None if the run did not have it."""
         return self.settings[name].value if name in self.settings else None
+
+    @property
+    def subject(self) -> str:
+        """The deployment that the run tested, or else its topology."""
+        return str(self.setting("deployment") or self.setting("topology"))
+
+    @property
+    def own_folder(self) -> str:
+        """The folder of the user's deployment or configuration, or "" for the reference."""
+        return self.deployment.folder if self.deployment else str(self.setting("config") or "")
 
     def as_dict(self) -> dict[str, Any]:
         """Return the manifest as plain data, without the keys that were never set."""

@@ -55,6 +55,7 @@ class Job:
     environment: Mapping[str, str]
     socket: str = SOCKET  # the path on the engine's host
     size: tuple[int, int] | None = None  # the columns and lines of the terminal, if there is one
+    links: Mapping[Path, Path] = field(default_factory=dict)  # symbolic links to create, with their targets
 
 
 def find_engine_socket(info: Mapping[str, Any], host: str, platform: str = sys.platform) -> str:
@@ -120,7 +121,7 @@ class Runner:
 
     def _put(self, container: Container) -> None:
         try:
-            packed = create_archive(self.job.files, self.job.generated)
+            packed = create_archive(self.job.files, self.job.generated, self.job.links)
         except OSError as error:
             raise UserInputError(
                 "files for the runner",
@@ -226,8 +227,8 @@ class Runner:
             self.say(f"could not search for the leftovers of {self.job.name}: {error}")
 
 
-def create_archive(files: Sequence[Path], generated: Mapping[str, bytes]) -> bytes:
-    """Pack files under their own paths, world-readable and keeping the executable bit. Links are followed."""
+def create_archive(files: Sequence[Path], generated: Mapping[str, bytes], links: Mapping[Path, Path] = {}) -> bytes:
+    """Pack files under their own paths, world-readable and keeping the executable bit. Only ``links`` stay links."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
         for path in files:
@@ -235,6 +236,10 @@ def create_archive(files: Sequence[Path], generated: Mapping[str, bytes]) -> byt
             _add(archive, path.as_posix(), path.read_bytes(), mode, path.stat().st_mtime)
         for name, content in generated.items():
             _add(archive, name, content, 0o644, 0)
+        for path, target in links.items():
+            entry = tarfile.TarInfo(path.as_posix().lstrip("/"))
+            entry.type, entry.linkname = tarfile.SYMTYPE, target.as_posix()
+            archive.addfile(entry)
     return buffer.getvalue()
 
 

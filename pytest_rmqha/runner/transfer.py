@@ -16,10 +16,12 @@ from pathlib import Path
 
 import pytest_rmqha
 from pytest_rmqha.config.compose.env_files import DISABLED, FILES, find_env_files
+from pytest_rmqha.config.compose.services import PROFILES
 from pytest_rmqha.config.loading.tree import list_files
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.runner import rootdir
+from pytest_rmqha.runner.deployment_files import DeploymentFiles
 from pytest_rmqha.runner.ini_file import IniFile
 from pytest_rmqha.runner.rootdir import Root
 from pytest_rmqha.runs.folder import MANIFEST
@@ -27,10 +29,10 @@ from pytest_rmqha.runs.folder import MANIFEST
 LIMIT, MAX_FILES = 64 * 2**20, 10_000  # bytes and files; a typical project is far smaller
 OUTPUTS = ("--junitxml", "--junit-xml", "--alluredir", "--report-log", "--log-file", "--html")
 """These options name pytest's output files. Any other output is discarded with the container."""
-INPUTS = ("topology", "config", "config_base", "agreement", "resume")
+INPUTS = ("deployment", "topology", "config", "config_base", "agreement", "resume")
 GENERATED = ("__pycache__", "node_modules")
 DISPLAY = ("NO_COLOR", "FORCE_COLOR", "PY_COLORS", "TERM", "COLUMNS", "LINES", "TZ")
-FORWARDED = ("PYTEST_ADDOPTS", "CI", *DISPLAY, FILES, DISABLED)
+FORWARDED = ("PYTEST_ADDOPTS", "CI", *DISPLAY, FILES, DISABLED, PROFILES)
 RUNNER_VARIABLES = ("RMQHA_RUNNER", "RMQHA_RUNNER_OWNER")
 
 
@@ -43,6 +45,7 @@ class Transfer:
     reports: Path
     outputs: tuple[Path, ...]
     environment: Mapping[str, str]
+    links: Mapping[Path, Path]
 
 
 def plan_transfer(arguments: Sequence[str], environment: Mapping[str, str], cwd: Path) -> Transfer:
@@ -57,15 +60,25 @@ def plan_transfer(arguments: Sequence[str], environment: Mapping[str, str], cwd:
     named = [*_named_paths(words, cwd), *_inputs(words, environment, ini, cwd)]
     agreement = os.path.normpath(_setting("agreement", words, environment, ini, cwd) or cwd)
     topologies = [p for p in named if p.suffix in (".yaml", ".yml") and p.is_file() and str(p) != agreement]
-    configurations = [_setting(name, words, environment, ini, cwd) for name in ("config", "config_base")]
-    configured = [path for folder in configurations for path in _config_files(folder)]
+    config, base, tested = (
+        _setting(name, words, environment, ini, cwd) for name in ("config", "config_base", "deployment")
+    )
+    deployed = DeploymentFiles()
+    for path in (tested, base) if tested else ():
+        if path is not None and path.exists():
+            deployed.add(path.resolve())
+    configured = [path for folder in (() if tested else (config, base)) for path in _config_files(folder)]
+    configured += [path for path in deployed.files if not any(path.is_relative_to(output) for output in written)]
+    topologies += [path for path in deployed.files if path.suffix in (".yaml", ".yml") and "compose" in path.name]
     wanted = [*_project_paths(root, cwd), *_package_paths(), *named, *configured]
     composed = [path for file in topologies for path in (file, *_referenced_files(file))]
     for file in (*topologies, shipped.topology_file("3node")):  # COMPOSE_ENV_FILES also applies to shipped files
         composed += [path for path in find_env_files(file, environment, cwd) if path.is_file()]
     wanted += composed
     files = {*_collect_files(wanted, written), *written[0].glob(f"*/{MANIFEST}")}
-    return Transfer(cwd, tuple(sorted(files)), written[0], _outermost(written), _environment(environment, composed))
+    files = {path for path in files if deployed.links.keys().isdisjoint((path, *path.parents))}
+    variables = _environment(environment, composed, deployed.variables)
+    return Transfer(cwd, tuple(sorted(files)), written[0], _outermost(written), variables, deployed.links)
 
 
 def _values_of(option: str, words: Sequence[str]) -> list[str]:
@@ -189,12 +202,12 @@ def _outermost(paths: Sequence[Path]) -> tuple[Path, ...]:
     return tuple(dict.fromkeys(p for p in paths if not any(other in p.parents for other in paths)))
 
 
-def _environment(environment: Mapping[str, str], composed: Sequence[Path]) -> dict[str, str]:
+def _environment(environment: Mapping[str, str], composed: Sequence[Path], more: set[str]) -> dict[str, str]:
     """Return the settings, pytest's display variables, and the variables that the Compose files use."""
     referenced = {name for file in composed for name in re.findall(r"\$\{?(\w+)", file.read_text(errors="replace"))}
     return {
         name: value
         for name, value in environment.items()
-        if (name.startswith(("RMQ_", "RMQHA_")) or name in FORWARDED or name in referenced)
+        if (name.startswith(("RMQ_", "RMQHA_")) or name in FORWARDED or name in referenced or name in more)
         and name not in RUNNER_VARIABLES
     }

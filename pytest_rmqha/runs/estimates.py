@@ -25,10 +25,10 @@ def estimate_without_history(declared: float | None, profile: str) -> Estimate:
 
 
 class Estimates:
-    """Durations measured in earlier runs of the same topology and RabbitMQ series. ``manifests`` are newest first."""
+    """Durations measured in earlier runs of the same topology or deployment, and series. ``manifests`` are newest first."""
 
     def __init__(self, manifests: Sequence[Manifest], *, topology: str, version: str) -> None:
-        self._runs = [m for m in manifests if (m.setting("topology"), m.setting("version")) == (topology, version)]
+        self._runs = [m for m in manifests if (m.subject, m.setting("version")) == (topology, version)]
 
     def of(self, nodeids: Sequence[str], fallback: Estimate) -> Estimate:
         """Return the duration of an experiment in the newest run in which its tests passed.

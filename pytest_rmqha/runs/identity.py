@@ -2,18 +2,22 @@
 
 The same image gets a different id on each machine that builds it, so images are compared by tag. The project's own tags end with
 a digest of their sources. Any other tag can point to another image elsewhere or later, so there the ids are compared too.
+An image that each run builds from a deployment's Dockerfile is identified by its base and the digest of the configuration.
 """
 
 from __future__ import annotations
 
 import hashlib
+import json
 import os
 import re
 import sysconfig
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
 import pytest_rmqha
+from pytest_rmqha.config.deployment.model import Deployment
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.images.spec import image_specs
@@ -31,6 +35,7 @@ SAME_SETTINGS = (
 STACK_FIELDS = tuple(StackIdentity.model_fields)
 PROGRAMS = ("rabbitmq", "erlang", "haproxy", "keepalived", "toxiproxy")
 CONTENT_TAG = re.compile(r"rmqha/[a-z]+:\S+-[0-9a-f]{12}")
+USER_BUILD = "rmqha/user-build:"
 RECORDED = {True: "recorded", False: "not recorded"}
 
 Row = tuple[str, object, object]
@@ -83,9 +88,14 @@ def _compare_images(first: StackIdentity, other: StackIdentity) -> list[Row]:
     if first.images and other.images:
         rows.append(("the list of image tags", RECORDED[bool(first.image_tags)], RECORDED[bool(other.image_tags)]))
     members: dict[Row, list[str]] = {}
-    for service in sorted(first.image_tags.keys() & other.image_tags.keys()):
+    built = {
+        name
+        for name in first.image_tags
+        if all(str(stack.image_tags.get(name)).startswith(USER_BUILD) for stack in (first, other))
+    }
+    for service in sorted((first.image_tags.keys() & other.image_tags.keys()) - built):
         members.setdefault(("the image", first.image_tags[service], other.image_tags[service]), []).append(service)
-    for service in sorted(first.images.keys() & other.images.keys()):
+    for service in sorted((first.images.keys() & other.images.keys()) - built):
         if not all(CONTENT_TAG.fullmatch(str(stack.image_tags.get(service, ""))) for stack in (first, other)):
             members.setdefault(("the image id", first.images[service], other.images[service]), []).append(service)
     return rows + [(f"{what} of {', '.join(names)}", a, b) for (what, a, b), names in members.items()]
@@ -133,16 +143,23 @@ def _package_digest() -> str:
     return digest.hexdigest()
 
 
+def _summarise(deployment: Deployment) -> str:
+    """Return all that defines a deployment besides its members' files. Paths differ between checkouts, and are left out."""
+    topology, imported = deployment.topology, deployment.imported
+    services = [
+        (name, one.image, one.settings, one.volumes, one.hidden, one.restart)
+        for name, one in deployment.services.items()
+    ]
+    builds = [(b.dockerfile, b.arguments, b.target) for one in deployment.services.values() if (b := one.build)]
+    return json.dumps(
+        [repr(replace(topology, name="")), services, builds, imported and imported.sha256], sort_keys=True, default=str
+    )
+
+
 def config_digest(settings: Settings, files: Configuration) -> str:
     """Return one SHA-256 over the Compose file, the members' files, the variants and the agreement. It needs no Docker."""
-    digest = hashlib.sha256(settings.topology_file.read_bytes())
-    if (deployment := files.deployment) is not None:
-        services = [
-            (name, one.image, one.settings, one.volumes, one.restart) for name, one in deployment.services.items()
-        ]
-        builds = [one.build.dockerfile for one in deployment.services.values() if one.build]
-        imported = deployment.imported and deployment.imported.sha256
-        digest = hashlib.sha256(repr((files.topology.hosts, files.topology.vip, services, builds, imported)).encode())
+    source = _summarise(files.deployment).encode() if files.deployment else settings.topology_file.read_bytes()
+    digest = hashlib.sha256(source)
     for member, its_files in files.members.items():
         for file in its_files:
             digest.update(f"{member} {file.target} {file.mode} {file.sha256}\n".encode())

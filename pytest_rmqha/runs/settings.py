@@ -27,8 +27,8 @@ from pytest_rmqha.topology import Topology
 KNOBS = OPTIONS  # public alias
 DEFAULT = "default"
 WITHOUT_MIRRORS = "4.0"
-OF_IMAGE = "read off "
-"""The prefix of the source of a release series that was detected from an image."""
+OF_IMAGE = "detected from "
+"""The prefix of the source of a release series that was detected from an image or a deployment."""
 
 
 @dataclass(frozen=True)
@@ -100,6 +100,11 @@ class Settings:
         return self.deployment or self.config
 
     @property
+    def subject(self) -> str:
+        """The deployment under test, or else the topology."""
+        return str(self.deployment or self.topology)
+
+    @property
     def topology_name(self) -> str:
         if self.deployment is not None:
             return self.deployment.name
@@ -132,6 +137,8 @@ class Settings:
                 "value": str(value) if isinstance(value, Path | Shard) else value,
                 "source": self.sources[option.name],
             }
+        if self.deployment is not None:
+            plain["topology"]["value"] = None
         return plain
 
     def header(self) -> list[str]:
@@ -140,7 +147,7 @@ class Settings:
             f"{option.name} {getattr(self, option.name)} ({self.sources[option.name]})"
             for option in OPTIONS
             if option.name in ("seed", "deployment" if self.deployment else "topology")
-            or self.sources[option.name] != DEFAULT
+            or (self.sources[option.name] != DEFAULT and option.name != "topology")
         ]
         return ["rmqha: " + ", ".join(shown)]
 

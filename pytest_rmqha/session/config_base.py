@@ -13,7 +13,8 @@ from pytest_rmqha.config.diagnosis.suspects import find_symptoms
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
-from pytest_rmqha.results.compare.files import deployed_changes
+from pytest_rmqha.results.compare.files import CHANGED, deployed_changes
+from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.experiments import ExperimentGroup
@@ -24,6 +25,7 @@ from pytest_rmqha.stack import from_settings
 FACT = "config_changes"
 CHANGES: pytest.StashKey[list[FileChange]] = pytest.StashKey()
 MAX_LINES = 200
+EVERYTHING = "everything"
 QUEUES, BROKERS = frozenset({0, 2}), frozenset({1, 3, 4, 5})
 """The chapters that test the definitions, and those that test the brokers."""
 
@@ -60,12 +62,18 @@ def _find_changes(settings: Settings, files: Configuration) -> list[FileChange]:
             "both the deployed configuration and the one to test",
             "pass the folder with your change as --rmq-config or --rmq-deployment",
         )
-    if settings.deployment is None:
-        deployed = replace(settings, config=settings.config_base)
-    else:
-        deployed = replace(settings, deployment=settings.config_base)
-    base = from_settings.unchecked_configuration(deployed, files.topology)
-    return deployed_changes(base, files, clean)
+    if settings.deployment is None or files.deployment is None:
+        base = from_settings.unchecked_configuration(replace(settings, config=settings.config_base), files.topology)
+        return deployed_changes(base, files, clean)
+    assert settings.config_base is not None
+    path = settings.config_base / settings.deployment.name if settings.deployment.is_file() else settings.config_base
+    try:
+        base = from_settings.unchecked_configuration(replace(settings, deployment=path), files.topology)
+    except UserInputError as error:  # the change under test may be the one that repairs it
+        note = clean(f"the deployed files cannot be compared: {error}")
+        return [FileChange(EVERYTHING, tuple(files.members), CHANGED, note=note)]
+    assert base.deployment is not None
+    return [*deployed_changes(base, files, clean), *compare_services(base.deployment, files.deployment, clean)]
 
 
 class Relevance:
@@ -98,4 +106,5 @@ def format_header(config: pytest.Config) -> list[str]:
     if not found:
         return [f"nothing has changed in {base}"]
     files = "; ".join(f"{change.name} of {', '.join(change.members)}" for change in found)
-    return [f"changed in {base}: {files}. The affected scenarios run first"]
+    unreadable = [change.note for change in found if change.name == EVERYTHING]
+    return [f"changed in {base}: {files}. The affected scenarios run first", *unreadable]

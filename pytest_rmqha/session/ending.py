@@ -29,7 +29,7 @@ from pytest_rmqha.session.uncollected import list_collection_errors
 
 def estimates(config: pytest.Config) -> Estimates:
     settings = config.stash[SETTINGS]
-    return Estimates(newest_first(settings.reports), topology=settings.topology, version=settings.version)
+    return Estimates(newest_first(settings.reports), topology=settings.subject, version=settings.version)
 
 
 def finish(session: pytest.Session) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 from pytest_rmqha.adapters.compose import ComposeProject
 from pytest_rmqha.config.deployment.model import Build
 from pytest_rmqha.errors import StackNotUp, UserInputError
+from pytest_rmqha.runs.identity import USER_BUILD
 from pytest_rmqha.stack.project import escape
 
 
@@ -16,8 +17,7 @@ def build_images(builds: Mapping[str, Build], bases: Mapping[str, str], folder: 
     """Build each service's image, on the base in ``bases`` if there is one, and return the tags by service."""
     sections = {name: _render(build, bases.get(name, build.base)) for name, build in builds.items()}
     tags = {
-        name: f"rmqha/user-build:{hashlib.sha256(repr(one).encode()).hexdigest()[:16]}"
-        for name, one in sections.items()
+        name: f"{USER_BUILD}{hashlib.sha256(repr(one).encode()).hexdigest()[:16]}" for name, one in sections.items()
     }
     distinct = {tag: name for name, tag in tags.items()}
     services = {name: {"image": tag, "build": escape(sections[name])} for tag, name in distinct.items()}

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import ipaddress
 import os
 import shutil
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -19,8 +18,6 @@ from pytest_rmqha.images.store import find_missing
 from pytest_rmqha.waiting import truncate
 
 MEMORY, DISK = 4.0, 5.0
-POOL = ipaddress.IPv4Network("198.18.0.0/15")
-REFERENCE = ipaddress.IPv4Network("198.18.40.0/24")
 NFT = "nft add table inet rmqha && nft 'add chain inet rmqha cut { type filter hook input priority 0 ; }' && nft list tables"
 INSTALL_HINT = "on Debian, run 'rmqha verify --install-engine' as root"
 
@@ -115,39 +112,6 @@ def _disk() -> CheckResult:
     return free >= DISK, f"{free:.1f} GiB free in {root}, {DISK:.0f} GiB required"
 
 
-def free_subnets(taken: Iterable[str]) -> list[ipaddress.IPv4Network]:
-    """Return the /24 networks reserved for benchmarks (RFC 2544) that overlap none of ``taken``."""
-    used = [ipaddress.ip_network(each, strict=False) for each in taken]
-    ipv4 = [each for each in used if isinstance(each, ipaddress.IPv4Network) and each.prefixlen > 0]
-    return [net for net in POOL.subnets(new_prefix=24) if not any(net.overlaps(each) for each in ipv4)]
-
-
-def parse_routes(table: str) -> list[str]:
-    """Return the networks listed in the text of ``/proc/net/route``."""
-    found = []
-    for row in table.splitlines()[1:]:
-        fields = row.split()
-        address, mask = (ipaddress.IPv4Address(bytes.fromhex(fields[at])[::-1]) for at in (1, 7))
-        found.append(f"{address}/{mask}")
-    return found
-
-
-def _subnets() -> CheckResult:
-    owners: dict[str, str] = {}
-    for network in _client().networks.list():
-        for pool in ((network.attrs or {}).get("IPAM") or {}).get("Config") or []:
-            owners[str(pool.get("Subnet"))] = f"network {network.name}"
-    routes = Path("/proc/net/route")
-    for net in parse_routes(routes.read_text()) if routes.exists() else []:
-        owners.setdefault(str(ipaddress.ip_network(net, strict=False)), "a route of this host")
-    free = free_subnets(owners)
-    text = f"{len(free)} of 512 free in {POOL}"
-    if REFERENCE in free:
-        return True, f"{text}, including the reference stack's {REFERENCE}"
-    owner = next((name for net, name in owners.items() if REFERENCE not in free_subnets([net])), "another network")
-    return False, f"{text}, but the reference stack's {REFERENCE} is used by {owner}"
-
-
 CHECKS: tuple[Check, ...] = (
     Check("docker engine", _engine, f"install and start Docker Engine 20.10 or later ({INSTALL_HINT})"),
     Check("permission", _permission, "run as root or join the docker group, and start the engine"),
@@ -156,5 +120,4 @@ CHECKS: tuple[Check, ...] = (
     Check("nftables", _nftables, "use a kernel with nf_tables (network faults require it)"),
     Check("memory", _memory, "give the engine's host more memory", stops=False),
     Check("disk", _disk, "free some disk space", stops=False),
-    Check("subnet", _subnets, "wait for the other run to finish, or remove its leftovers (rmqha clean)", stops=False),
 )

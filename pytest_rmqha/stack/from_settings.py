@@ -3,22 +3,15 @@
 from __future__ import annotations
 
 import functools
-import os
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
-
-import yaml
 
 from pytest_rmqha.adapters import engine_check, leftovers
 from pytest_rmqha.adapters.commit import read_commit
 from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.config.compose import reader
-from pytest_rmqha.config.compose.env_files import PROJECT, derive_project_name, load_variables
-from pytest_rmqha.config.compose.interpolation import interpolate_tree
-from pytest_rmqha.config.compose.secrets import register_project_secrets
-from pytest_rmqha.config.compose.services import resolve_services
+from pytest_rmqha.config.deployment.compose_files import read_project
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.deployment.model import Deployment
 from pytest_rmqha.config.deployment.problems import Problems
@@ -31,13 +24,11 @@ from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.rabbitmq.broker_environment import reject_duplicate_node_names
 from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.findings import refuse
-from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import SERIES, find_series
 from pytest_rmqha.images import store as image_store
 from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.masking.known import learn
-from pytest_rmqha.masking.words import find_secrets_in_data
 from pytest_rmqha.runs.folder import refuse_unwritable
 from pytest_rmqha.runs.settings import DEFAULT, OF_IMAGE, Settings, configuration_folders, image_overrides
 from pytest_rmqha.stack import bring_up, kept, next_version
@@ -233,7 +224,7 @@ def validate_machine(settings: Settings, topology: Topology) -> None:
 
 
 def declared_topology(settings: Settings, *, with_docker: bool) -> Topology:
-    """Read the topology from the Compose file. A file that uses ``include`` or ``extends`` requires Docker."""
+    """Return the topology of the deployment or the Compose file. ``with_docker``, Compose itself reads and validates it."""
     if settings.deployment is not None:
         return read_deployment(settings.deployment).topology
     file = settings.topology_file
@@ -241,33 +232,4 @@ def declared_topology(settings: Settings, *, with_docker: bool) -> Topology:
         from pytest_rmqha.adapters.compose import read_config
 
         return reader.from_compose(read_config(file, {}), settings.topology_name)
-    register_project_secrets(file)
-    try:
-        config = yaml.load(file.read_bytes(), TabTolerantLoader)  # noqa: S506 - a SafeLoader
-    except (OSError, ValueError, yaml.YAMLError) as error:
-        raise UserInputError("compose file", str(file), "a readable Compose file", f"correct it: {error}") from None
-    if not isinstance(config, dict):
-        raise UserInputError(
-            "compose file", str(file), "a mapping with services and networks", "specify a Compose file"
-        )
-    config = _resolve_compose(config, file)
-    learn(find_secrets_in_data(config))
-    services = config.get("services")
-    bodies = services.values() if isinstance(services, dict) else ()
-    if "include" in config or any(isinstance(body, dict) and "extends" in body for body in bodies):
-        raise UserInputError(
-            "compose file",
-            f"{file}, which includes or extends other files",
-            "a file that can be read without Docker",
-            f"merge the files first and use the result: docker compose -f {file} config > merged.yaml",
-        )
-    return reader.from_compose(config, settings.topology_name)
-
-
-def _resolve_compose(config: dict[str, Any], file: Path) -> dict[str, Any]:
-    """Interpolate variables and resolve the services as Compose would."""
-    known = load_variables(file, os.environ, Path.cwd())
-    name = interpolate_tree(config.get("name"), known, file, "name")
-    known.setdefault(PROJECT, derive_project_name(file, name))
-    filled = {key: interpolate_tree(value, known, file, str(key)) for key, value in config.items()}
-    return resolve_services(filled, file, known)
+    return reader.from_compose(read_project([file]), settings.topology_name)

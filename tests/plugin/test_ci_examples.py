@@ -67,7 +67,8 @@ def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     place = tmp_path / "checkout"
     sh = f"""
-        git init -q -b main ../origin && cp -r {ROOT}/examples/own-files ../origin/config && cd ../origin && git add .
+        git init -q -b main ../origin && cp -r {ROOT}/examples/own-files ../origin/config && cd ../origin
+        echo 'version: "3.10"' > config/rmqha.yaml && git add .
         git -c user.name=a -c user.email=a@example.org commit -qm one && git clone -q . ../checkout
         echo 'heartbeat = 0' >> ../checkout/config/rabbitmq.conf
     """
@@ -144,10 +145,10 @@ def test_github_reports_a_check_for_every_pull_request(checkout: Path, file: str
     bash(commit, checkout).check_returncode()
     script = workflow["jobs"]["changes"]["steps"][-1]["run"]
 
-    bash(script, checkout, RMQ_CONFIG="config", GITHUB_OUTPUT="output").check_returncode()
+    bash(script, checkout, RMQ_DEPLOYMENT="config", GITHUB_OUTPUT="output").check_returncode()
 
     assert (checkout / "output").read_text() == f"changed={changed}\n"
-    assert bash(script, checkout, RMQ_CONFIG="misspelt", GITHUB_OUTPUT="output").returncode == 1
+    assert bash(script, checkout, RMQ_DEPLOYMENT="misspelt", GITHUB_OUTPUT="output").returncode == 1
 
 
 def test_github_restores_the_cache_of_the_default_branch() -> None:

@@ -131,8 +131,9 @@ class _Importer:
         notes, overrides, services = self.notes, self.overrides, self.services
         brokers = self._select_brokers()
         image = version = joined_by = proxy_image = ""
+        of_image = Notes()
         with self.problems.collecting():
-            image, version = brokers_of.choose_image(brokers, overrides.version, notes)
+            image, version = brokers_of.choose_image(brokers, overrides.version, of_image)
         for one in brokers:
             with self.problems.collecting():
                 self._add_broker(one, image, len(brokers))
@@ -185,8 +186,9 @@ class _Importer:
             imported=imported,
             version=version,
             needs_cookie=needs_cookie,
-            assumptions=notes.assumptions,
-            substitutions=notes.substitutions,
+            assumptions=(*of_image.assumptions, *notes.assumptions),
+            substitutions=(*of_image.substitutions, *notes.substitutions),
+            image_notes={"broker": (*of_image.assumptions, *of_image.substitutions)},
             ignored=tuple(f"service {one.name}" for one in ignored),
         )
 

@@ -53,6 +53,7 @@ class Deployment:
     ``imported`` holds the definitions to import once the cluster has formed. ``version`` is the RabbitMQ version that the
     files state, if any. With ``needs_cookie`` the run generates the Erlang cookie; otherwise the services bring their own.
     ``assumptions`` and ``substitutions`` are sentences for the user; ``ignored`` names unrelated files and services.
+    ``image_notes`` repeats, by role, those of the sentences that hold only while no option replaces the role's image.
     """
 
     folder: Path
@@ -64,3 +65,4 @@ class Deployment:
     assumptions: tuple[str, ...] = ()
     substitutions: tuple[str, ...] = ()
     ignored: tuple[str, ...] = ()
+    image_notes: Mapping[str, tuple[str, ...]] = field(default_factory=dict)

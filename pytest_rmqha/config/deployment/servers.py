@@ -24,6 +24,7 @@ from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.topology import AMQP, BY_DISCOVERY, BY_OPERATOR, HAPROXY, BalancerSpec, BrokerSpec, Topology
 
 NGINX_IMAGE = "nginx:stable"
+NGINX_NOTE = f"nginx runs from the image {NGINX_IMAGE}."
 
 
 def import_servers(folder: Path, overrides: Overrides) -> Deployment:
@@ -86,7 +87,7 @@ def import_servers(folder: Path, overrides: Overrides) -> Deployment:
         is_sealed=True,
     )
     substitutions = [f"The management plugin is enabled on {', '.join(extended)}; the tests need it."] * bool(extended)
-    substitutions += [f"nginx runs from the image {NGINX_IMAGE}."] * is_nginx
+    substitutions += [NGINX_NOTE] * is_nginx
     return Deployment(
         folder,
         topology,
@@ -95,6 +96,7 @@ def import_servers(folder: Path, overrides: Overrides) -> Deployment:
         version=overrides.version or version,
         assumptions=tuple(dict.fromkeys([*members.assumptions, *_list_assumptions(members, topology)])),
         substitutions=tuple(dict.fromkeys([*substitutions, *network.substitutions])),
+        image_notes={"balancer": (NGINX_NOTE,)},
         ignored=listing.summarise_unused({*members.used, folder / FILE_NAME, *([export.origin] if export else [])}),
     )
 

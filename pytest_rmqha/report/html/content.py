@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from datetime import datetime
+from pathlib import PurePath
 
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.document import Document
@@ -66,14 +67,17 @@ def list_facts(doc: Document) -> Iterator[tuple[str, str]]:
 
 def describe_stack(doc: Document) -> str:
     topology, series = doc.manifest.setting("topology"), doc.manifest.setting("version")
+    if found := doc.manifest.deployment:
+        name = PurePath(found.folder).name
+        return doc.words("stack_of_deployment", name=name, series=series, entry_point=found.entry_point)
     return doc.words("stack_of", topology=topology, series=series, vip=doc.manifest.stack.get("vip", "?"))
 
 
 def describe_configuration(doc: Document) -> str:
-    words, folder, commit = doc.words, doc.manifest.setting("config"), doc.manifest.config_commit
+    words, folder, commit = doc.words, doc.manifest.own_folder, doc.manifest.config_commit
     if not folder:
         return words("config_reference", version=doc.manifest.versions.get("pytest-rmqha", "?"))
-    text = words("config_own", folder=folder)
+    text = words("config_deployment" if doc.manifest.deployment else "config_own", folder=folder)
     return (
         f"{text}; {words('commit_changed' if commit.changed else 'commit', commit=commit.commit)}" if commit else text
     )

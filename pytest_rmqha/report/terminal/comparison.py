@@ -45,7 +45,8 @@ def format_comparison(comparison: Comparison) -> list[str]:
 
 
 def _describe_run(run: RunFolder) -> str:
-    settings = (f"{name} {run.manifest.setting(name)}" for name in ("topology", "version", "profile"))
+    subject = "deployment" if run.manifest.setting("deployment") else "topology"
+    settings = (f"{name} {run.manifest.setting(name)}" for name in (subject, "version", "profile"))
     return sanitise(f"{run.name}, {', '.join(settings)}: {name_result(run.overall)}")
 
 

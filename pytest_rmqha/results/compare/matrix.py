@@ -94,7 +94,9 @@ def _group_shards(runs: Iterable[RunFolder]) -> list[list[RunFolder]]:
     found: dict[object, list[RunFolder]] = {}
     for run in runs:
         shard = run.manifest.shard
-        key = (shard.of, shard.count, run.manifest.setting("topology")) if shard else run.folder
+        # Shards may have checked a deployment out under different paths.
+        stack = run.manifest.config_digest if run.manifest.deployment else run.manifest.subject
+        key = (shard.of, shard.count, stack) if shard else run.folder
         found.setdefault((format_column_name(run.manifest), key), []).append(run)
     return list(found.values())
 

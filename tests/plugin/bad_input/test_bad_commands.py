@@ -72,7 +72,7 @@ def test_the_doctor_finds_nothing_on_an_empty_machine(world: World) -> None:
     assert found["docker engine"].startswith("MISSING docker engine: docker engine: no socket ")
     assert found["permission"].startswith(f"MISSING permission: {world.place}/none.sock does not exist")
     assert found["one engine"].startswith("MISSING one engine: docker client: none on PATH. To do: set DOCKER_HOST")
-    for name in ("nftables", "memory", "disk", "subnet"):
+    for name in ("nftables", "memory", "disk"):
         assert found[name].startswith(f"unknown {name}: could not be checked (docker engine: no socket "), found[name]
 
 

@@ -13,7 +13,6 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.adapters.leftovers import owner_is_alive, read_start_ticks
-from pytest_rmqha.stack.doctor import REFERENCE, free_subnets, parse_routes
 
 pytestmark = pytest.mark.skipif(not Path("/proc/self/stat").exists(), reason="owners are looked up in /proc")
 
@@ -64,17 +63,3 @@ def test_a_reboot_ends_every_owner() -> None:
 def test_what_cannot_be_known_counts_as_alive(owner: subprocess.Popen[bytes]) -> None:
     assert owner_is_alive(labels(owner.pid, host="elsewhere"))
     assert owner_is_alive(labels(owner.pid, pid=""))
-
-
-def test_the_reference_subnet_is_free_until_something_overlaps_it() -> None:
-    assert len(free_subnets([])) == 512
-    assert REFERENCE not in free_subnets(["198.18.40.0/24"])
-    assert REFERENCE not in free_subnets(["198.18.0.0/16"])
-    assert REFERENCE in free_subnets(["172.17.0.0/16", "0.0.0.0/0", "fd00::/64"])
-
-
-def test_routes_are_read_in_the_order_of_the_kernel() -> None:
-    table = (
-        "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT\nbr 002812C6 0 1 0 0 0 00FFFFFF 0 0 0\n"
-    )
-    assert parse_routes(table) == ["198.18.40.0/255.255.255.0"]

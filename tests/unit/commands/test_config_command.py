@@ -84,7 +84,7 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> list[Finding]:
     def looked(*_: object, **__: object) -> list[Finding]:
         return found
 
-    monkeypatch.setattr(config, "read_config", compose)
+    monkeypatch.setattr("pytest_rmqha.adapters.compose.read_config", compose)
     monkeypatch.setattr(
         "pytest_rmqha.images.store.require_present", lambda specs: {spec.role: spec.tag for spec in specs}
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+import shutil
 from pathlib import Path
 
 import pytest
@@ -14,7 +15,7 @@ from pytest_rmqha.config.source.findings import ERROR, Finding
 from tests.unit.commands.test_config_command import engine as engine
 
 ROOT = Path(__file__).resolve().parents[3]
-[HOOK] = yaml.safe_load((ROOT / ".pre-commit-hooks.yaml").read_text(encoding="utf-8"))
+[OF_DEPLOYMENT, HOOK] = yaml.safe_load((ROOT / ".pre-commit-hooks.yaml").read_text(encoding="utf-8"))
 
 
 @pytest.mark.parametrize("code", [0, 1])
@@ -34,6 +35,18 @@ def test_the_entry_checks_the_folder(
     assert program == "rmqha"
     assert cli.main(words) == code
     assert ("haproxy.cfg:3: error: unknown keyword" in capsys.readouterr().out) is bool(code)
+
+
+@pytest.mark.usefixtures("engine")
+def test_the_other_entry_checks_a_deployment(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    shutil.copytree(ROOT / "examples" / "own-files", tmp_path / "config")
+    (tmp_path / "config" / "rmqha.yaml").write_text('version: "3.10"\n')
+    monkeypatch.chdir(tmp_path)
+
+    assert cli.main([*shlex.split(OF_DEPLOYMENT["entry"])[1:], *OF_DEPLOYMENT["args"]]) == 0
+    assert "entry point: VIP" in capsys.readouterr().out
 
 
 def test_a_change_to_any_file_of_a_configuration_calls_it() -> None:

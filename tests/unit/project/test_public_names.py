@@ -48,15 +48,15 @@ REQUIRED = (
 HOOKS = "capabilities manifest scenario_ended scenarios topology"
 SETTINGS = (
     "topology version store image balancer_image client_image toxiproxy_image config config_base profile seed deadline keep reuse reports "
-    "budget_scale dump shard resume lang plan agreement upgrade_to"
+    "budget_scale dump shard resume lang plan agreement upgrade_to deployment"
 )
 COMMANDS = {
     "verify": "--install-engine",
     "config export": "DIR --version --store",
-    "config check": "DIR --topology --broker-image --balancer-image --version --store",
-    "up": "--topology --version --store --image --balancer-image --client-image --toxiproxy-image --config --reports",
+    "config check": "DIR --deployment --topology --broker-image --balancer-image --version --store",
+    "up": "--deployment --topology --version --store --image --balancer-image --client-image --toxiproxy-image --config --reports",
     "down": "RUN",
-    "images": "list build verify --version --line --all-lines --runner --registry --broker-image --balancer-image --toxiproxy-image --client-image",
+    "images": "list build verify --deployment --version --line --all-lines --runner --registry --broker-image --balancer-image --toxiproxy-image --client-image",
     "clean": "--run --all",
     "doctor": "",
     "init": "DIR",

@@ -56,7 +56,7 @@ def test_the_line_is_read_off_the_image(
     settings = resolve_series(asked(image="team/rabbit:1"), three)
 
     assert (settings.line.name, settings.line.store) == (line, store_of_it)
-    assert settings.sources["version"] == "read off team/rabbit:1"
+    assert settings.sources["version"] == "detected from team/rabbit:1"
 
 
 def test_an_image_that_says_nothing_is_of_the_line_that_was_asked_for(held: dict[str, str], three: Topology) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+import yaml
 
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.source import shipped
@@ -243,11 +244,12 @@ def test_every_shipped_topology_can_be_read_without_docker(name: str) -> None:
     assert (topology.vip is not None) == bool(topology.balancers)
 
 
-def test_a_file_that_includes_others_needs_docker(tmp_path: Any) -> None:
+def test_a_file_that_includes_others_is_read_without_docker(tmp_path: Any) -> None:
+    (tmp_path / "other.yaml").write_text(yaml.safe_dump(GOOD))
     file = tmp_path / "own.yaml"
     file.write_text("include: [other.yaml]\nservices: {}\n")
-    with pytest.raises(UserInputError, match=r"docker compose -f .*own\.yaml config"):
-        declared_topology(settings(str(file)), with_docker=False)
+
+    assert declared_topology(settings(str(file)), with_docker=False) == from_compose(GOOD, "own")
 
 
 def test_an_image_of_somebodys_own_is_kept_and_ours_stands_for_the_lines() -> None:

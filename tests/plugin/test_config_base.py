@@ -124,4 +124,4 @@ def test_a_folder_that_is_not_there_is_refused(session: Session, change: Change)
 def test_what_is_deployed_alone_says_nothing(session: Session, change: Change) -> None:
     result = session(MEASURED, change("haproxy.cfg", "defaults\n")[1])
     assert result.ret == pytest.ExitCode.USAGE_ERROR
-    result.stderr.fnmatch_lines(["ERROR: --rmq-config-base: got no --rmq-config; expected both*"])
+    result.stderr.fnmatch_lines(["ERROR: --rmq-config-base: got no --rmq-config or --rmq-deployment; expected both*"])

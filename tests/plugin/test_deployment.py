@@ -1,0 +1,186 @@
+"""A run of a deployment states what it understood and replaced, and is never presented as the reference."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha import cli
+from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.location import Location
+from pytest_rmqha.report.ci.annotations import Checkout
+from pytest_rmqha.results.compare.services import compare_services
+from pytest_rmqha.results.model import Manifest, StackIdentity
+from pytest_rmqha.runner.transfer import plan_transfer
+from pytest_rmqha.runs.estimates import Estimates
+from pytest_rmqha.runs.identity import compare_stacks
+from pytest_rmqha.runs.manifest import read_manifest
+from pytest_rmqha.runs.merge import merge
+from pytest_rmqha.runs.settings import resolve
+from pytest_rmqha.stack.substitutions import describe_as_run
+from tests.plugin.conftest import Session
+from tests.plugin.test_config_base import written
+from tests.support.manifests import validate
+
+SCENARIO = '@pytest.mark.rmq_scenario("N1")\ndef test_killed(): holds()'
+COMPOSE = """\
+services:
+  mq1: &broker
+    image: rabbitmq:3-management
+    hostname: mq1
+    mem_limit: 1g
+    environment: {SHOP_CODE: 0ldS3cret}
+  mq2: {<<: *broker, hostname: mq2}
+  mq3: {<<: *broker, hostname: mq3}
+  proxy:
+    image: haproxy:2.8
+    volumes: [./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro]
+  shop: {image: shop}
+"""
+HAPROXY = "listen amqp\n  bind :5672\n" + "".join(f"  server mq{n} mq{n}:5672 check\n" for n in (1, 2, 3))
+
+
+@pytest.fixture
+def shop(pytester: pytest.Pytester, session: Session, monkeypatch: pytest.MonkeyPatch) -> Path:
+    pytester.makeconftest("from pytest_rmqha.images import store\nstore.detect_version = lambda image: ''")
+    monkeypatch.setattr("pytest_rmqha.images.store.detect_version", lambda _: "")
+    written(pytester.path / "shop", {"compose.yaml": COMPOSE, "haproxy.cfg": HAPROXY})
+    return pytester.path / "shop"
+
+
+def run(session: Session, folder: Path, *options: str) -> tuple[Manifest, Path]:
+    before = {*Path("reports").glob("*")}
+    session(SCENARIO, f"--rmq-deployment={folder}", "--rmq-seed=1", *options)
+    [made] = {*Path("reports").glob("*")} - before
+    return read_manifest(made, asked_by="test"), made
+
+
+@pytest.mark.parametrize(("lang", "heading"), [("en", "<h3>Substituted</h3>"), ("zh", "<h3>替换</h3>")])
+def test_the_document_shows_what_was_understood(session: Session, shop: Path, lang: str, heading: str) -> None:
+    manifest, folder = run(session, shop, f"--rmq-lang={lang}")
+
+    page, data = (folder / "verdict.html").read_text(), (folder / "manifest.json").read_text()
+    validate(json.loads(data))
+    shown = (heading, "<td>mq2</td>", "one proxy: proxy", "The tag floats", "statistics page", "service shop")
+    assert [text for text in shown if text not in page] == []
+    assert "3node" not in page + data and "reference configuration" not in page and "参考配置" not in page
+    timed = manifest.model_copy(update={"bring_up_seconds": 7.0})
+    assert Estimates([timed], topology=str(shop), version="3.13").bring_up().seconds == 7
+    assert Estimates([timed], topology="3node", version="3.13").bring_up().source == "default"
+    assert Checkout(manifest.own_folder, shop.parent).find(Location("shop/haproxy.cfg").file) == "shop/haproxy.cfg"
+
+
+def test_checkouts_of_one_deployment_merge_and_resume_until_it_changes(session: Session, shop: Path) -> None:
+    copy = shutil.copytree(shop, shop.with_name("copy"))
+    first, second = run(session, shop)[0], run(session, copy)[0]
+
+    assert first.deployment is not None and merge([first, second], "both").deployment == first.deployment
+    (copy / "compose.yaml").write_text(COMPOSE.replace("1g", "2g"))
+    with pytest.raises(UserInputError, match="digest of the configuration"):
+        merge([first, run(session, copy)[0]], "both")
+    refused = session(SCENARIO, f"--rmq-deployment={copy}", f"--rmq-resume={first.run}")
+    assert "the configuration files or the agreement differ" in refused.stderr.str()
+
+
+def test_an_image_built_on_each_machine_does_not_prevent_a_merge() -> None:
+    a, b, other = (
+        StackIdentity(image_tags={"mq1": tag}, images={"mq1": f"sha256:{tag}"})
+        for tag in ("rmqha/user-build:a", "rmqha/user-build:b", "rabbitmq:4")
+    )
+
+    assert all(before == now for _, before, now in compare_stacks(a, b))
+    assert any(before != now for _, before, now in compare_stacks(a, other))
+
+
+@pytest.mark.parametrize(
+    ("options", "version", "said", "unsaid"),
+    [
+        ({}, "3.13", "The tag floats", "replaces"),
+        ({"image": "team/mq:1"}, "", "team/mq:1 replaces rabbitmq:3-management (--rmq-image)", "floats"),
+        ({"version": "3.12"}, "", "rabbitmq:3-management is RabbitMQ 3.12. The run stops if it is not", "floats"),
+        ({"image": "team/mq:1", "version": "4.1"}, "", "RabbitMQ 4.1 replaces the deployment's version", "stops"),
+        ({"balancer_image": "team/lb:1"}, "3.13", "team/lb:1 replaces haproxy:2.8", "Debian"),
+    ],
+)
+def test_options_are_substitutions(shop: Path, options: dict[str, str], version: str, said: str, unsaid: str) -> None:
+    given = {"version": "3.13", **options}
+    settings = resolve(lambda option: given.get(option.name), {}, lambda _: None, here=shop, beside_ini=shop)
+
+    found = describe_as_run(load_deployment(shop), settings)
+
+    text = "\n".join((*found.assumptions, *found.substitutions))
+    assert (found.version, said in text, unsaid in text) == (version, True, False), text
+
+
+def test_changed_service_settings_are_reported_without_their_secrets(session: Session, shop: Path) -> None:
+    shutil.copytree(shop, shop.with_name("deployed"))
+    (shop / "compose.yaml").write_text(COMPOSE.replace("1g", "2g").replace("0ldS3cret", "n3wS3cret"))
+
+    manifest, folder = run(session, shop, "--rmq-config-base=deployed")
+
+    [change] = manifest.config_changes or ()
+    assert (change.members, change.lines) == (("mq1", "mq2", "mq3"), ("-mem_limit: 1g", "+mem_limit: 2g"))
+    assert change.note.endswith("environment.SHOP_CODE")
+    assert "S3cret" not in (folder / "manifest.json").read_text()
+
+
+def test_a_changed_host_is_reported(shop: Path) -> None:
+    base = load_deployment(shop)
+    first, *others = base.topology.hosts
+    now = replace(base, topology=replace(base.topology, declared_hosts=(replace(first, interface="ens1"), *others)))
+
+    [change] = compare_services(base, now, str)
+
+    assert (change.name, change.members, change.lines) == (
+        "the host",
+        ("mq1",),
+        ("-interface: eth0", "+interface: ens1"),
+    )
+
+
+def test_a_base_that_cannot_be_imported_does_not_block_its_repair(session: Session, shop: Path) -> None:
+    written(shop.with_name("deployed"), {"compose.yaml": COMPOSE + "\n  ]"})
+
+    result = session(SCENARIO, "--rmq-deployment=shop", "--rmq-config-base=deployed", "--rmq-plan")
+
+    assert result.ret == 0 and "the deployed files cannot be compared" in result.stdout.str()
+
+
+def test_a_runner_gets_hidden_files_outside_files_links_and_variables(shop: Path) -> None:
+    compose = COMPOSE.replace("./haproxy.cfg", "../shared/haproxy.cfg").replace("1g", "${LIMIT}")
+    written(
+        shop.parent, {"shop/compose.yaml": compose, "shop/.env": "A=1\n", "shared/haproxy.cfg": HAPROXY, "here/a": ""}
+    )
+    (shop / "hosts").symlink_to("/etc/hosts")
+
+    found = plan_transfer([], {"RMQ_DEPLOYMENT": "../shop", "LIMIT": "1g", "OTHER": "x"}, shop.parent / "here")
+
+    assert {shop / "compose.yaml", shop / ".env", shop.parent / "shared/haproxy.cfg"} <= {*found.files}
+    assert found.links == {shop / "hosts": Path("/etc/hosts")} and shop / "hosts" not in found.files
+    assert found.environment.keys() == {"RMQ_DEPLOYMENT", "LIMIT"}
+
+
+def test_the_images_of_a_deployment_are_listed(
+    shop: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("pytest_rmqha.commands.images.find_missing", list)
+
+    assert cli.main(["images", "list", "--deployment", str(shop)]) == 0
+    assert [line.split() for line in capsys.readouterr().out.splitlines() if "rmqha/" not in line] == [
+        ["3.13", "broker", "missing", "rabbitmq:3-management"],
+        ["3.13", "balancer", "missing", "haproxy:2.8"],
+    ]
+
+
+def test_a_check_needs_a_folder_or_a_deployment_but_not_both(shop: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    written(shop.parent, {"config/haproxy.cfg": HAPROXY})
+
+    assert cli.main(["config", "check"]) == 2
+    assert "name a deployment with --deployment" in capsys.readouterr().err
+    assert cli.main(["config", "check", "config", "--deployment", "shop"]) == 2
+    assert "omit one of the two" in capsys.readouterr().err

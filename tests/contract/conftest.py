@@ -11,10 +11,16 @@ import docker.errors
 import pytest
 from docker.types import IPAMConfig, IPAMPool
 
+from pytest_rmqha import dialling
 from pytest_rmqha.adapters.engine import RUN_LABEL, Engine
 from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.images.store import require_present
 from tests.contract.small_run import SmallRun, free_subnet, owned
+
+
+@pytest.fixture(autouse=True)
+def no_tunnel_is_open(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(dialling, "_routing", dialling._Routing())
 
 
 @pytest.fixture(scope="session")

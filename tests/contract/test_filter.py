@@ -25,7 +25,7 @@ OTHER = (("input", "udp dport 7"), ("output", "meta l4proto 112"))
 class Side:
     """``send`` sends one packet to the member's discard port (9); ``end`` ends the member, ``begin`` starts it again.
 
-    ``clear`` takes rules off from within the member: a look from outside costs a helper container.
+    ``clear`` removes all rules. The member holds its own namespace, as a host does.
     """
 
     filter: Filter
@@ -49,14 +49,14 @@ def of_the_fake() -> Side:
 
 @pytest.fixture(scope="module")
 def member(small_run: SmallRun) -> Iterator[Side]:
-    address = small_run.member(IT, "balancer", "600", entrypoint=["sleep"], cap_add=["NET_ADMIN"])
+    address = small_run.member(IT, "client", "600", entrypoint=["sleep"], cap_add=["NET_ADMIN"])
     engine = small_run.engine
 
     def send() -> None:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as wire:
             wire.sendto(b"x", (address, 9))
 
-    drops = PacketFilter(engine, IT, small_run.images["balancer"])
+    drops = PacketFilter(engine, IT)
     clear = functools.partial(engine.must, IT, "nft", "flush", "ruleset")
     yield Side(drops, clear, send, lambda: engine.kill(IT), lambda: engine.start(IT))
     small_run.remove(IT)

@@ -127,7 +127,7 @@ def test_proxies_that_are_closed_together_have_no_toxics_and_open_as_they_were(p
 
 def test_what_one_client_closed_another_one_opens(server: Proxies) -> None:
     server.close([PROXY["name"]])  # type: ignore[list-item]
-    another = Proxies(server.consumer.host)
+    another = Proxies(server.host)
 
     another.enable("a>b:dist", True)
 

@@ -1,7 +1,8 @@
-"""Somebody else's volume holds a file before a run and holds it afterwards, in whichever way the run ends."""
+"""A run leaves the user's volumes, folder and containers untouched, in whichever way it ends."""
 
 from __future__ import annotations
 
+import hashlib
 import os
 import secrets
 import subprocess
@@ -12,11 +13,16 @@ from typing import Any
 
 import pytest
 import yaml
-from pytest_rmqha.stack.override import override
 
 from pytest_rmqha.adapters import leftovers
 from pytest_rmqha.adapters.compose import ComposeProject, read_config
-from pytest_rmqha.topology import BrokerSpec, Topology
+from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.stack import bring_up
+from pytest_rmqha.stack.project import label
+from pytest_rmqha.stack.stack import Stack
+from pytest_rmqha.timeline import Timeline
 from tests.contract.small_run import SmallRun, owned
 
 CONTENT = "orders of ten years"
@@ -55,14 +61,9 @@ def project(small_run: SmallRun, theirs: str, tmp_path: Path) -> Iterator[tuple[
     broker = {"image": image, "entrypoint": ["sleep", "100"], "volumes": mounts, "network_mode": "none"}
     volumes: dict[str, Any] = {"own": None, "named": {"name": theirs}, "external": {"external": True, "name": theirs}}
     file.write_text(yaml.safe_dump({"services": {"mq1": broker, "beside": broker}, "volumes": volumes}))
-    compose = read_config(file, {})
-    shape = Topology("own", (BrokerSpec("mq1", "mq1", "198.18.9.4"),), (), None, "198.18.9.0/24", "198.18.9.1", "stack")
-    added = yaml.safe_load(override(shape, {"broker": image, "client": image}, owned(run), (), compose))
-    del added["services"]["rmqha-client"]
-    for body in added["services"].values():
-        body.pop("extra_hosts", None)
-    (tmp_path / "override.yaml").write_text(yaml.safe_dump(added))
-    yield run, ComposeProject(f"rmqha-{run}", [file, tmp_path / "override.yaml"], {})
+    document = read_config(file, {})
+    label(document, owned(run))
+    yield run, ComposeProject(f"rmqha-{run}", tmp_path, lambda: document)
     for left in leftovers.find_runs(run):
         leftovers.remove(left, lambda _: None)
 
@@ -96,3 +97,65 @@ def test_clean_up_takes_the_runs_own_disks_and_leaves_theirs(
     assert not leftovers.find_runs(run)
     assert not {v.name for v in client.volumes.list()} & set(anonymous)
     assert in_it(small_run, theirs, "cat /there/file") == CONTENT
+
+
+def write_deployment(folder: Path, name: str) -> None:
+    """Write a project whose container and volume are called ``name``, and whose mounts are all writable."""
+    mounts = ["./rabbitmq.conf:/etc/rabbitmq/rabbitmq.conf", "./logs:/logs", "named:/named", "external:/external"]
+    broker = {"image": "rabbitmq:3.10-management", "container_name": name, "hostname": "mq", "volumes": mounts}
+    broker |= {"ports": ["127.0.0.1::5672"], "networks": {"back": {"ipv4_address": "198.18.198.10"}}}
+    volumes = {"named": {"name": name}, "external": {"external": True, "name": name}}
+    networks = {"back": {"ipam": {"config": [{"subnet": "198.18.198.0/24"}]}}}
+    project = {"name": name, "services": {"mq": broker}, "volumes": volumes, "networks": networks}
+    (folder / "logs").mkdir(parents=True)
+    (folder / "logs" / "file").write_text(CONTENT)
+    (folder / "rabbitmq.conf").write_text("heartbeat = 17\n")
+    (folder / "compose.yaml").write_text(yaml.safe_dump(project))
+
+
+def take_checksums(folder: Path) -> dict[Path, object]:
+    def describe(path: Path) -> object:
+        status = path.stat()
+        return path.is_file() and hashlib.sha256(path.read_bytes()).hexdigest(), status.st_mode, status.st_ctime_ns
+
+    return {path: describe(path) for path in (folder, *folder.rglob("*"))}
+
+
+def test_a_real_copy_of_a_deployment_leaves_its_folder_volume_and_container_untouched(
+    small_run: SmallRun, theirs: str, tmp_path: Path, request: pytest.FixtureRequest
+) -> None:
+    client, folder, run = small_run.engine.client, tmp_path / "project", f"contract-{secrets.token_hex(3)}"
+    write_deployment(folder, theirs)
+    original = client.containers.create(
+        small_run.images["client"],
+        entrypoint=["sleep", "600"],
+        name=theirs,
+        network_mode="none",
+        volumes={theirs: {"bind": "/named", "mode": "rw"}},
+        labels={
+            **owned(small_run.engine.run),
+            "com.docker.compose.project": theirs,
+            "com.docker.compose.service": "mq",
+        },
+    )
+    request.addfinalizer(lambda: original.remove(force=True))
+    original.start()
+    checksums, state = take_checksums(folder), client.containers.get(theirs).attrs["State"]
+    files = Configuration.of_deployment(load_deployment(folder))
+    stack = Stack(run, files.topology, small_run.images, files, folder, tmp_path / "reports", Timeline(), Line("3.10"))
+
+    try:
+        bring_up.create_containers(stack)
+        stack.project.start()
+        assert stack.engine.read("mq", "/etc/rabbitmq/rabbitmq.conf") == b"heartbeat = 17\n"
+        assert not stack.engine.container("mq").attrs["HostConfig"]["PortBindings"]
+        assert stack.engine.must("mq", "find", "/named", "/external", "-type", "f") == ""
+        paths = "/etc/rabbitmq/rabbitmq.conf /logs/file /logs/new /named/file /external/file"
+        stack.engine.must("mq", "sh", "-ec", f"for path in {paths}; do echo '# changed' >>$path; done", user="root")
+    finally:
+        stack.down()
+
+    assert not leftovers.find_runs(run) and not volumes_of(client, run)
+    assert take_checksums(folder) == checksums
+    assert state["Running"] and client.containers.get(theirs).attrs["State"] == state
+    assert in_it(small_run, theirs, "cat /there/*") == CONTENT

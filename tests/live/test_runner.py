@@ -1,4 +1,4 @@
-"""Where this machine can't reach container addresses: a plain run says so and leaves nothing, ``rmqha run`` is green.
+"""Where this machine can't reach container addresses: a plain run is green through its tunnel, and so is ``rmqha run``.
 
 The way is blocked as Docker Desktop has none: every packet of this host to the reference's subnet is dropped, and nothing
 else. What containers say to one another does not pass the host's output. Needs root and nft.
@@ -59,25 +59,24 @@ def no_way_to_containers() -> Iterator[None]:
 
 
 def dropped() -> int:
-    """Packets that the rule has dropped: no packet, no proof."""
+    """Return the number of packets that this machine has sent to the subnet."""
     return int(nft("list", "table", "inet", TABLE).split("packets ")[1].split()[0])
 
 
-def test_a_plain_run_says_that_it_cannot_get_there_and_leaves_nothing(tmp_path: Path) -> None:
+def test_a_plain_run_needs_no_route_and_leaves_nothing(tmp_path: Path) -> None:
     done = subprocess.run(
         [BIN / "pytest", "suites", "-k", SCENARIO, f"--rmq-reports={tmp_path}", "-p", "no:cacheprovider"],
         cwd=ROOT,
         capture_output=True,
         text=True,
-        timeout=180,
+        timeout=300,
     )
     said = done.stdout + done.stderr
 
-    assert done.returncode == 4, said[-2000:]
-    assert dropped() > 0
-    assert "network of the run: got no route to rmqha-toxiproxy at 198.18.40.200" in said, said[-2000:]
-    assert "'rmqha run --'" in said
-    assert "Traceback" not in said
+    assert done.returncode == 0, said[-2000:]
+    (manifest,) = tmp_path.glob("*/manifest.json")
+    assert {scenario["outcome"] for scenario in json.loads(manifest.read_text())["scenarios"]} == {"passed"}
+    assert dropped() == 0
     assert left_of_ours() == []
 
 

@@ -73,7 +73,7 @@ def test_neither_left_anything_behind(
 ) -> None:
     engine = docker.from_env()
     for _, output, manifest in (foreign, single):
-        ours = {"label": f"com.docker.compose.project=rmqha-{manifest['run']}"}
+        ours = {"label": f"rmqha.run={manifest['run']}"}
         assert engine.containers.list(all=True, filters=ours) == [], output
         assert engine.networks.list(filters=ours) == [], output
         assert engine.volumes.list(filters=ours) == [], output

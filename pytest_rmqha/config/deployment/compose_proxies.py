@@ -72,9 +72,7 @@ def combine_with_keepalived(one: Candidate, service: Service, beside: Sequence[S
     environment = {
         key: text for part in (*beside, service) for key, text in part.settings.get("environment", {}).items()
     }
-    sentence = (
-        "HAProxy and keepalived run from rmqha's balancer image, with the project's files but not its start command."
-    )
+    sentence = "HAProxy and keepalived run together from the balancer image, with the project's files but not its start command."
     notes.substitute(sentence, one.name)
     settings["environment"] = {**environment, **one.environment}
     return Service(settings=settings, files=tuple(copies.values()), restart=service.restart)

@@ -156,11 +156,11 @@ def test_a_compose_file_is_refused(world: World, text: str | bytes, message: str
 IN_A_PLAN = {
     "a list of services": (
         "services: [mq1, mq2]\n",
-        "services of topology own: got something other than a mapping of services; expected service names, each with a mapping of image, hostname, labels and networks. To do: correct the Compose file.",
+        "services in Compose file */own.yaml: got a malformed value; expected Compose syntax. To do: *",
     ),
     "a service that is a word": (
         "services: {mq1: rabbitmq}\n",
-        "services of topology own: got something other than a mapping of services; expected service names, each with a mapping of image, *",
+        "service mq1 in Compose file */own.yaml: got a malformed value; expected Compose syntax. To do: *",
     ),
     "a tab where YAML wants blanks": (
         "services:\n\tmq1: {}\n",

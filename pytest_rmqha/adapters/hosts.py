@@ -20,7 +20,7 @@ from docker.types import IPAMConfig, IPAMPool
 from pytest_rmqha import dialling
 from pytest_rmqha.adapters.engine import HOST_ROLE, ROLE_LABEL, SERVICE, Engine, as_tool_failure
 from pytest_rmqha.adapters.seal import REPORT, Namespace, require_sealed
-from pytest_rmqha.client import resolver
+from pytest_rmqha.client.resolver import ADDRESS as RESOLVER
 from pytest_rmqha.topology import HostSpec, Topology
 
 SWITCH = "rmqha-switch"
@@ -166,7 +166,7 @@ class Hosts:
     def _start_host(self, number: int, host: Host) -> str:
         self._start_holder(host.holder, host.spec)
         interface = shlex.quote(host.spec.interface)
-        resolver_file = "".join(f"nameserver {one}\n" for one in host.spec.nameservers or (resolver.ADDRESS,))
+        resolver_file = "".join(f"nameserver {one}\n" for one in host.spec.nameservers or (RESOLVER,))
         script = [
             'printf %s "$1" >/etc/hosts; printf %s "$2" >/etc/resolv.conf',
             f"ip link add name {interface} type veth peer name port{number} index {FIRST_PORT_INDEX + number} netns 1",

@@ -77,12 +77,18 @@ def proxy_killed(balancer: Balancer, served: Callable[[], bool]) -> Fault:
         if balancer.state() != "running":
             balancer.start()
 
+    def is_gone() -> bool:
+        try:
+            return balancer.state() == "running" and served()
+        except HarnessError:
+            return False
+
     return Fault(
         title=f"{balancer} killed (whole host)",
         inject=balancer.kill,
         heal=heal,
         in_effect=lambda: balancer.state() == "exited" and _is_silent(balancer),
-        is_gone=lambda: balancer.state() == "running" and served(),
+        is_gone=is_gone,
         within=seconds(10),
         gone_within=seconds(90 if balancer.shares_host else 30),  # a broker on the host must boot too
         targets=(balancer.service,),

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.balancers import SIGNAL_SCRIPT
+from pytest_rmqha.balancers import BOOT_SCRIPT, DEFAULT_COMMANDS, SIGNAL_SCRIPT
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.faults import Fault, vip
 from tests.support.fakes import Answer, World
@@ -57,14 +56,19 @@ def test_a_killed_balancer_is_dead_and_mute_and_started_once(world: World) -> No
     assert world.containers.done == ["kill lb1", "start lb1"]
 
 
+def format_boot(program: str) -> str:
+    return f"sh -c {BOOT_SCRIPT} sh {program} {DEFAULT_COMMANDS[program]}"
+
+
 @pytest.mark.parametrize(
     ("fault_of", "program", "signal", "heal"),
     [
-        (vip.haproxy_killed, "haproxy", "KILL", "pkill -USR1 -f ^/bin/sh /usr/local/bin/start-balancer"),
+        (vip.haproxy_killed, "haproxy", "KILL", format_boot("haproxy")),
         (vip.haproxy_frozen, "haproxy", "STOP", f"sh -c {SIGNAL_SCRIPT} sh -CONT -x haproxy"),
-        (vip.keepalived_stopped, "keepalived", "TERM", "pkill -USR2 -f ^/bin/sh /usr/local/bin/start-balancer"),
-        (vip.keepalived_killed, "keepalived", "KILL", "pkill -USR2 -f ^/bin/sh /usr/local/bin/start-balancer"),
+        (vip.keepalived_stopped, "keepalived", "TERM", format_boot("keepalived")),
+        (vip.keepalived_killed, "keepalived", "KILL", format_boot("keepalived")),
     ],
+    ids=["haproxy killed", "haproxy frozen", "keepalived stopped", "keepalived killed"],
 )
 def test_one_program_of_a_balancer_is_hit_and_booted(
     world: World, fault_of: Callable[..., Fault], program: str, signal: str, heal: str
@@ -206,9 +210,13 @@ def test_a_haproxy_that_has_not_looked_yet_is_not_back(world: World) -> None:
 
 @pytest.mark.parametrize(("answer", "is_dead"), [("silent", True), ("refused", False)])
 def test_a_host_is_dead_only_when_a_peer_gets_no_answer(world: World, answer: str, is_dead: bool) -> None:
-    fault = vip.host_killed(replace(world.balancers[0], hosts=SimpleNamespace(answer=lambda *_: answer)), world.vip)
+    world.hosts.answer = lambda *_: answer
+    fault = vip.host_killed(replace(world.balancers[0], hosts=world.hosts), world.vip)
 
     fault.inject()
     world.pages["lb1"].servers = None
 
     assert fault.in_effect() is is_dead
+    assert world.hosts.off == {"lb1"}
+    fault.heal()
+    assert (world.hosts.off, world.balancers[0].state()) == (set(), "running")

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from pytest_rmqha.dialling import AMQP_HEADER
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.faults import detour as faults
 from pytest_rmqha.faults.chaos import Chaos
@@ -28,7 +29,7 @@ def broker() -> Iterator[str]:
                 except OSError:
                     return
                 with wire:
-                    if wire.recv(8) == faults.AMQP_HEADER:
+                    if wire.recv(8) == AMQP_HEADER:
                         wire.sendall(b"\x01")
 
         threading.Thread(target=serve, daemon=True).start()

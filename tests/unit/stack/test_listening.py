@@ -32,7 +32,6 @@ class Brokers:
         patch.setattr(listening, "await_match", functools.partial(await_match, clock=hands.now, sleep=hands.sleep))
         patch.setattr(listening, "_is_open", lambda host, port: port in ports[host])
         self.nodes = [Named(name) for name in ports]
-        self.link_map = ("a link",)
         self.services, self.line = DEFAULT_SERVICES, Line("3.10")
         self.engine = SimpleNamespace(
             state=lambda _: "running", exec=lambda *_: SimpleNamespace(code=0), logs=lambda _: ""
@@ -52,6 +51,9 @@ class Named:
 
     def state(self) -> str:
         return "running"
+
+    def runs_start_script(self) -> bool:
+        return False
 
 
 def test_one_broker_that_nobody_reaches_is_named_with_its_line(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -103,6 +105,14 @@ def test_where_no_broker_listens_the_harness_is_used_wrongly(monkeypatch: pytest
 def test_brokers_that_listen_are_taken(monkeypatch: pytest.MonkeyPatch) -> None:
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={5672, 15672})
     listening.await_listeners(stack)
+
+
+def test_a_broker_that_listens_is_not_taken_before_its_start_script_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+    stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={5672, 15672})
+    stack.nodes[1].runs_start_script = lambda: True
+
+    with pytest.raises(StackNotUp, match="the start script of b has not finished"):
+        listening.await_listeners(stack)
 
 
 def test_brokers_are_looked_for_where_their_settings_say(monkeypatch: pytest.MonkeyPatch) -> None:

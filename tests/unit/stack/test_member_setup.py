@@ -93,7 +93,8 @@ def test_a_check_has_the_members_variables_mounts_host_name_and_the_names_of_the
     assert (environment["PORT"], environment["ADDRESS"], container.created["hostname"]) == ("5670", "x", "edge")
     assert [(m["Source"], m["Target"], m["ReadOnly"]) for m in container.created["mounts"]] == [("/srv/a", "/a", True)]
     assert environment["RMQHA_HOSTS"].splitlines() == [
-        "192.0.2.1 mq1.example.org mq1 one",
+        "127.0.0.1 localhost",
+        "192.0.2.1 mq1.example.org one mq1",
         "192.0.2.11 edge lb1",
         "192.0.2.50 ldap",
     ]

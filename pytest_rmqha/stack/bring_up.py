@@ -28,7 +28,7 @@ from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS
 from pytest_rmqha.stack.definitions import import_file
 from pytest_rmqha.stack.member_setup import Member, generate_certificates
 from pytest_rmqha.stack.parts import Parts
-from pytest_rmqha.stack.project import DATA, TOXIPROXY
+from pytest_rmqha.stack.project import COOKIE, DATA, TOXIPROXY
 from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, Topology
 from pytest_rmqha.waiting import Budget, await_match, format_value, seconds
 
@@ -103,9 +103,12 @@ def copy_broker_files(stack: Parts, service: str, files: Sequence[ConfigFile]) -
     cookies = [f for f in files if f.target.endswith("/.erlang.cookie") and not isinstance(f, ImageFile)]
     secrets = [FileToPut("/run/rmqha/admin", stack.secrets.admin.encode(), 0o444)]
     secrets += [FileToPut(file.target, file.content, 0o400, uid, gid) for file in cookies]
-    if stack.configuration.needs_cookie:
-        secrets.append(FileToPut(f"{DATA}/.erlang.cookie", stack.secrets.cookie.encode(), 0o400, uid, gid))
-    _copy(stack, stack.topology.member(service), secrets, [file for file in files if file not in cookies])
+    member = stack.topology.member(service)
+    cookie = stack.secrets.cookie if stack.configuration.needs_cookie else dict(member.environment).get(COOKIE)
+    # Erlang needs the file even beside the variable. If a start script's rabbitmqctl creates it first, as root, the boot fails.
+    if cookie and (stack.configuration.needs_cookie or not any(f.target.endswith("/.erlang.cookie") for f in files)):
+        secrets.append(FileToPut(f"{DATA}/.erlang.cookie", cookie.encode(), 0o400, uid, gid))
+    _copy(stack, member, secrets, [file for file in files if file not in cookies])
 
 
 def read_broker_ids(stack: Parts, service: str) -> tuple[int, int]:

@@ -16,7 +16,7 @@ from pytest_rmqha.errors import UserInputError
 
 PROMISE, DEMONSTRATION = KINDS = ("promise", "demonstration")
 PROFILES = ("gate", "nightly", "weekly")
-BALANCERS, AT_THE_END = 7, 10  # values of Scenario.runs_with
+BALANCERS, CLIENTS, AT_THE_END = 7, 8, 10  # values of Scenario.runs_with
 
 
 @dataclass(frozen=True)
@@ -57,6 +57,7 @@ CHAPTERS: Mapping[int, str] = {
     7: "Balancers and VIP",
     8: "Clients",
     9: "Resources and mixed load",
+    10: "Your application",
 }
 CHAPTERS_ZH: Mapping[int, str] = {
     0: "任何配置都必须兑现的承诺",
@@ -69,6 +70,7 @@ CHAPTERS_ZH: Mapping[int, str] = {
     7: "负载均衡器与 VIP",
     8: "客户端",
     9: "资源与混合负载",
+    10: "您的应用程序",
 }
 
 # fmt: off
@@ -376,6 +378,28 @@ SHIPPED = (
     Scenario("L1", 9, "a memory alarm on one broker blocks all publishers but no consumers",
              profile="nightly", situation="memory alarm on one broker",
              title_zh="一个节点的内存告警阻塞所有发布者，但不阻塞消费者"),
+
+    Scenario("A1", 10, "the application recovers when the broker that it is connected to is killed",
+             runs_with=CLIENTS, profile="gate", situation="application's broker killed",
+             title_zh="应用程序所连节点被终止后，应用程序恢复工作"),
+    Scenario("A2", 10, "the application recovers when the leader of its queue is killed",
+             runs_with=CLIENTS, profile="gate", situation="application's queue leader killed",
+             title_zh="应用程序所用队列的主副本被终止后，应用程序恢复工作"),
+    Scenario("A3", 10, "the application recovers when its broker is silently isolated",
+             runs_with=CLIENTS, profile="gate", situation="application's broker silently isolated",
+             title_zh="应用程序所连节点被静默隔离后，应用程序恢复工作"),
+    Scenario("A4", 10, "the application recovers when the VIP holder is killed",
+             runs_with=BALANCERS, profile="gate", situation="VIP holder killed under the application",
+             title_zh="持有 VIP 的主机被终止后，应用程序恢复工作"),
+    Scenario("A5", 10, "the application recovers from a restart of the whole cluster",
+             runs_with=CLIENTS, profile="gate", situation="cluster restarted under the application",
+             title_zh="整个集群重启后，应用程序恢复工作"),
+    Scenario("A6", 10, "the application recovers from a memory alarm",
+             runs_with=CLIENTS, profile="gate", situation="application blocked by a memory alarm",
+             title_zh="内存告警解除后，应用程序恢复工作"),
+    Scenario("A7", 10, "an application that starts while the brokers are down works once they are up",
+             runs_with=CLIENTS, profile="gate", situation="application started before the brokers",
+             title_zh="在节点全部停止时启动的应用程序，在节点启动后开始工作"),
 )
 # fmt: on
 

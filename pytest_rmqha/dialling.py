@@ -6,9 +6,12 @@ production hosts, so the machine's own network is never used for them, not even 
 
 from __future__ import annotations
 
+import contextlib
 import socket
+import socketserver
 import sys
-from collections.abc import Callable, Iterable
+import threading
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from pytest_rmqha.clock import now
@@ -61,6 +64,37 @@ def locate(host: str, port: int, timeout: float) -> Address:
 
 def connect(host: str, port: int, timeout: float) -> socket.socket:
     return socket.create_connection(locate(host, port, timeout), timeout=timeout)
+
+
+@contextlib.contextmanager
+def forwarding(hosts: Sequence[str], port: int) -> Iterator[Address]:
+    """Listen on a loopback address, and join each connection to the first of the hosts that accepts one."""
+
+    class Handler(socketserver.BaseRequestHandler):
+        def handle(self) -> None:
+            for host in hosts:
+                with contextlib.suppress(OSError, ToolFailed), connect(host, port, 3) as remote:
+                    remote.settimeout(None)
+                    threading.Thread(target=_copy, args=(remote, self.request), daemon=True).start()
+                    _copy(self.request, remote)
+                    return
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as server:
+        server.daemon_threads = True
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield "127.0.0.1", server.server_address[1]
+        finally:
+            server.shutdown()
+
+
+def _copy(source: socket.socket, target: socket.socket) -> None:
+    with contextlib.suppress(OSError):
+        target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        while data := source.recv(65536):
+            target.sendall(data)
+    with contextlib.suppress(OSError):
+        target.shutdown(socket.SHUT_RDWR)
 
 
 def probe(host: str, port: int, timeout: float = 1.0) -> str:

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Protocol
 
 from pytest_rmqha import clock
+from pytest_rmqha.applications.application import Application, ApplicationContainers
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.cluster import Cluster, Node
@@ -16,6 +19,7 @@ from pytest_rmqha.expectations.line import QUORUM_MEMBERS, Line
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.links import Detour, Links
 from pytest_rmqha.location import Diagnosis, Location
+from pytest_rmqha.objectives import Objectives
 from pytest_rmqha.outside import BrokerApi, ClientWire, Filter
 from pytest_rmqha.queues.queue import LossyQueues
 from pytest_rmqha.steady import SteadyState
@@ -56,6 +60,7 @@ class LeasedStack(Protocol):
     def api_at(self, address: str) -> BrokerApi: ...
     def entry_api(self) -> BrokerApi: ...
     def filter_on(self, service: str) -> Filter: ...
+    def prepare_application(self, file: Path, vhost: str) -> ApplicationContainers: ...
     def upgrade(self, service: str) -> None: ...
     def suspects(self, measures: Iterable[str]) -> list[Location]: ...
     def diagnose(self, measures: Iterable[str], hosts: Iterable[str] = (), since: float = 0.0) -> Diagnosis: ...
@@ -91,6 +96,11 @@ class Stage:
     """If false, a classic queue that does not recover causes a rebuild instead of a failure."""
     overload: str = ""
     """After the scenario, this explains why the machine was too slow for its time limits to count, if it was."""
+    objectives: Objectives = field(default_factory=Objectives)
+    application_file: Path | None = None
+    applications: list[Application] = field(default_factory=list)
+    clean_up: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
+    """These callbacks run when the lease ends, after the faults have been healed."""
 
     @property
     def balancers(self) -> tuple[Balancer, ...]:
@@ -193,6 +203,26 @@ class Stage:
         self.workloads.append(workload)
         return workload
 
+    def create_application(self, file: Path | None = None) -> Application:
+        """Create an instance of the application in ``file`` (default: ``--rmq-app``), in place of any earlier one."""
+        if (file := file or self.application_file) is None:
+            raise HarnessError("no application: pass its Compose file, or set --rmq-app")
+        for earlier in self.applications:
+            earlier.containers.remove()
+        containers = self.stack.prepare_application(file, self.cluster.vhost)
+        self.clean_up.callback(containers.delete_users)
+        self.clean_up.callback(containers.remove)
+        containers.create()
+        self.applications.append(Application(containers, self.cluster))
+        return self.applications[-1]
+
+    def start_application(self, file: Path | None = None) -> Application:
+        """Start the application and learn what it does. Raise NoVerdict if it does not connect."""
+        application = self.create_application(file)
+        application.containers.start()
+        application.learn()
+        return application
+
     def mirrored(self, name: str, *, home: Node | None = None, copies: int | None = None, **policy: Any) -> str:
         """Declare a durable queue that is mirrored to every node, with automatic sync and ``when-synced`` promotion."""
         definition: dict[str, Any] = {
@@ -250,7 +280,8 @@ class Stage:
     @property
     def histories(self) -> tuple[History, ...]:
         """Return the histories of the finished workloads, in order of creation."""
-        return tuple(w._history for w in self.workloads if w._history is not None)
+        found = (*(w._history for w in self.workloads), *(one.history for one in self.applications))
+        return tuple(history for history in found if history is not None)
 
     @property
     def history(self) -> History | None:

@@ -61,18 +61,18 @@ class Engine:
 
     def container(self, service: str) -> Container:
         """Return the container of a Compose service, even if it has exited."""
-        if service not in self._by_service:
+        if (known := self._by_service.get(service)) is None:
             found = self.client.containers.list(
                 all=True, ignore_removed=True, filters={"label": [f"{RUN_LABEL}={self.run}", f"{SERVICE}={service}"]}
             )
             if len(found) != 1:
                 raise ToolFailed(f"expected one container of service {service} in run {self.run}, found {len(found)}")
-            self._by_service[service] = str(found[0].id)
+            known = self._by_service[service] = str(found[0].id)
         with as_tool_failure(f"could not inspect the container of service {service}"):
-            return self.client.containers.get(self._by_service[service])
+            return self.client.containers.get(known)
 
     def forget(self) -> None:
-        """Clear the caches after the run's containers have been removed."""
+        """Clear the caches after containers have been removed."""
         self._by_service.clear()
         self._shells.clear()
 

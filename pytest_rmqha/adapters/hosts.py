@@ -13,30 +13,36 @@ import shlex
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from typing import Any
 
 import docker.errors
 from docker.types import IPAMConfig, IPAMPool
 
 from pytest_rmqha import dialling
-from pytest_rmqha.adapters.engine import HOST_ROLE, ROLE_LABEL, SERVICE, Engine, as_tool_failure
+from pytest_rmqha.adapters.engine import HOST_ROLE, ROLE_LABEL, RUN_LABEL, SERVICE, Engine, as_tool_failure
 from pytest_rmqha.adapters.seal import REPORT, Namespace, require_sealed
 from pytest_rmqha.client.resolver import ADDRESS as RESOLVER
 from pytest_rmqha.topology import HostSpec, Topology
 
 SWITCH = "rmqha-switch"
 BRIDGE, UPLINK = "br0", "eth0"
-FIRST_PORT_INDEX = 100
+ADDED_LABEL = "rmqha.added-port"
+FIRST_PORT_INDEX, FIRST_ADDED_PORT = 100, 500
 """If both ends of a veth pair have the same index, the kernel takes up to a second to report the carrier."""
 
 
 @dataclass(frozen=True)
 class Host:
-    """A host with its complete ``/etc/hosts``. ``redirects`` maps an (address, port) that it dials to another address."""
+    """A host with its complete ``/etc/hosts``. ``redirects`` maps an (address, port) that it dials to another address.
+
+    Its attempts to connect to ``counted_ports`` are counted in the nftables table ``rmqha_attempts``.
+    """
 
     spec: HostSpec
     services: tuple[str, ...]
     hosts_file: str
     redirects: Mapping[tuple[str, int], str] = field(default_factory=dict)
+    counted_ports: tuple[int, ...] = ()
 
     @property
     def holder(self) -> str:
@@ -51,6 +57,7 @@ class Hosts:
     ) -> None:
         self._engine, self._image, self._topology = engine, image, topology
         self._hosts, self._switch_addresses = tuple(hosts), tuple(switch_addresses)
+        self._added: tuple[Host, ...] = ()
         self._subnets = [ipaddress.ip_network(subnet) for subnet in (topology.subnet, *topology.other_subnets)]
         self._killed: dict[str, list[str]] = {}
         self.uplink = f"rmqha-{engine.run}"
@@ -60,7 +67,7 @@ class Hosts:
 
     def network_mode(self, service: str) -> str:
         """Return the Compose ``network_mode`` that puts a service on its host. Any other runs on the switch."""
-        holder = next((host.holder for host in self._hosts if service in host.services), SWITCH)
+        holder = next((host.holder for host in (*self._hosts, *self._added) if service in host.services), SWITCH)
         return f"container:{self._name(holder)}"
 
     def create_uplink(self, machine_address: str) -> bool:
@@ -88,19 +95,37 @@ class Hosts:
         """Start and connect the hosts. Raise ToolFailed unless their interfaces, routes and rules show no way out."""
         self._killed.clear()
         self._start_holder(SWITCH, HostSpec(SWITCH, self._switch_addresses[0]), with_uplink=with_uplink)
-        with ThreadPoolExecutor(max_workers=len(self._hosts)) as pool:
-            reports = list(pool.map(self._start_host, range(len(self._hosts)), self._hosts))
+        namespaces = self._start_hosts(self._hosts, 0)
         ports = [f"port{number}" for number in range(len(self._hosts))] + [UPLINK] * with_uplink
         script = [f"ip link add {BRIDGE} type bridge mcast_snooping 0", f"ip link set {BRIDGE} up"]
         script += [f"ip addr flush dev {UPLINK}"] * with_uplink
         script += [f"ip link set {port} master {BRIDGE} up" for port in ports]
         report = self._run(SWITCH, [*script, *self._address_script(BRIDGE, self._switch_addresses), REPORT])
-        namespaces = [Namespace("the switch", report, {BRIDGE, *ports})]
-        for host, report in zip(self._hosts, reports, strict=True):
-            namespaces.append(
-                Namespace(f"host {host.spec.name}", report, {host.spec.interface}, self._topology.gateway)
-            )
-        require_sealed(namespaces)
+        require_sealed([Namespace("the switch", report, {BRIDGE, *ports}), *namespaces])
+
+    def add(self, hosts: Sequence[Host]) -> None:
+        """Connect further hosts to the running network, until ``remove_added``."""
+        self._added = tuple(hosts)
+        require_sealed(self._start_hosts(hosts, FIRST_ADDED_PORT))
+        self._run(SWITCH, [f"ip link set port{FIRST_ADDED_PORT + n} master {BRIDGE} up" for n in range(len(hosts))])
+
+    def remove_added(self) -> None:
+        filters: dict[str, Any] = {"label": [f"{RUN_LABEL}={self._engine.run}", ADDED_LABEL]}
+        with as_tool_failure("could not remove the application's hosts"), ThreadPoolExecutor() as pool:
+            if holders := self._engine.client.containers.list(all=True, filters=filters):
+                # The kernel removes a namespace's interfaces only later, and the next host needs the port's name.
+                self._run(SWITCH, [f"ip link del {holder.labels[ADDED_LABEL]} || true" for holder in holders])
+                list(pool.map(lambda holder: holder.remove(force=True), holders))
+        self._added = ()
+        self._engine.forget()
+
+    def _start_hosts(self, hosts: Sequence[Host], first_port: int) -> list[Namespace]:
+        with ThreadPoolExecutor(max_workers=len(hosts)) as pool:
+            reports = pool.map(self._start_host, range(first_port, first_port + len(hosts)), hosts)
+        return [
+            Namespace(f"host {host.spec.name}", report, {host.spec.interface}, self._topology.gateway)
+            for host, report in zip(hosts, reports, strict=True)
+        ]
 
     def list_misplaced(self, services: Sequence[str]) -> list[str]:
         """Return the services whose container was not created in the namespace of its host."""
@@ -145,8 +170,9 @@ class Hosts:
     def _name(self, holder: str) -> str:
         return f"rmqha-{self._engine.run}-{holder.removeprefix('rmqha-')}"
 
-    def _start_holder(self, holder: str, spec: HostSpec, *, with_uplink: bool = False) -> None:
+    def _start_holder(self, holder: str, spec: HostSpec, *, with_uplink: bool = False, added_port: str = "") -> None:
         client = self._engine.client
+        added = {ADDED_LABEL: added_port} if added_port else {}
         attached = {self.uplink: client.api.create_endpoint_config(ipv4_address=spec.address)}
         with as_tool_failure(f"could not start the host {spec.name}"):
             client.containers.create(
@@ -159,12 +185,12 @@ class Hosts:
                 pid_mode=None if holder == SWITCH else f"container:{self._name(SWITCH)}",
                 cap_add=["NET_ADMIN"],
                 sysctls={**dict(spec.sysctls), "net.ipv4.ip_forward": "0"},
-                labels={**self._engine.helper_labels, ROLE_LABEL: HOST_ROLE, SERVICE: holder},
+                labels={**self._engine.helper_labels, ROLE_LABEL: HOST_ROLE, SERVICE: holder, **added},
                 use_config_proxy=False,
             ).start()
 
     def _start_host(self, number: int, host: Host) -> str:
-        self._start_holder(host.holder, host.spec)
+        self._start_holder(host.holder, host.spec, added_port=f"port{number}" if host in self._added else "")
         interface = shlex.quote(host.spec.interface)
         resolver_file = "".join(f"nameserver {one}\n" for one in host.spec.nameservers or (RESOLVER,))
         script = [
@@ -177,6 +203,10 @@ class Hosts:
             rules = (f"ip daddr {to} tcp dport {port} dnat to {via};" for (to, port), via in host.redirects.items())
             chain = f"chain output {{ type nat hook output priority -100; {' '.join(rules)} }}"
             script.append(f"nft 'table ip rmqha_links {{ {chain}; }}'")
+        if host.counted_ports:
+            rules = (f"tcp dport {port} tcp flags syn counter;" for port in host.counted_ports)
+            chain = f"chain output {{ type filter hook output priority 0; {' '.join(rules)} }}"
+            script.append(f"nft 'table ip rmqha_attempts {{ {chain}; }}'")
         return self._run(host.holder, [*script, REPORT], host.hosts_file, resolver_file)
 
     def _up_script(self, host: Host) -> list[str]:

@@ -157,7 +157,7 @@ def _summarise(deployment: Deployment) -> str:
 
 
 def config_digest(settings: Settings, files: Configuration) -> str:
-    """Return one SHA-256 over the Compose file, the members' files, the variants and the agreement. It needs no Docker."""
+    """Return one SHA-256 over the Compose file, the members' files, the variants, the agreement and the application."""
     source = _summarise(files.deployment).encode() if files.deployment else settings.topology_file.read_bytes()
     digest = hashlib.sha256(source)
     for member, its_files in files.members.items():
@@ -165,7 +165,7 @@ def config_digest(settings: Settings, files: Configuration) -> str:
             digest.update(f"{member} {file.target} {file.mode} {file.sha256}\n".encode())
     paths = [folder / "topology.json" for folder in files.folders]
     paths += [path for name in shipped.variants() for path in sorted(shipped.variant_folder(name).rglob("*"))]
-    paths += [settings.agreement] if settings.agreement else []
+    paths += [path for path in (settings.agreement, settings.app) if path]
     for path in paths:
         if path.is_file():
             digest.update(path.name.encode() + path.read_bytes())

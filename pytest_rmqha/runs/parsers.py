@@ -208,6 +208,17 @@ def deployment(text: str, base: Path) -> Path | None:
     return path
 
 
+def application(text: str, base: Path) -> Path | None:
+    if not text:
+        return None
+    file = _resolve(text, base)
+    if not file.is_file():
+        raise BadValue(
+            "a Compose file", f"{file} {'is a folder' if file.is_dir() else 'does not exist'}: correct the path"
+        )
+    return file
+
+
 def deployed(text: str, base: Path) -> Path | None:
     """Return an existing folder. Its contents are not validated, because the change under test may fix them."""
     if not text:

@@ -65,6 +65,7 @@ class Settings:
     sources: Mapping[str, str]
     upgrade_line: str = ""
     deployment: Path | None = None
+    app: Path | None = None
 
     @property
     def line(self) -> Line:

@@ -7,7 +7,7 @@ import contextlib
 import pytest
 
 from pytest_rmqha.adapters import allure, allure_page
-from pytest_rmqha.catalogue import CHAPTERS
+from pytest_rmqha.catalogue import CATALOGUE, CHAPTERS
 from pytest_rmqha.report.html.scenario_page import render_scenario
 from pytest_rmqha.results.model import ScenarioRecord
 from pytest_rmqha.session.markers import MARKS
@@ -19,7 +19,7 @@ def begin(item: pytest.Item) -> None:
     titles = {scenario.id: scenario.title for scenario in marks.scenarios}
     if allure_page.begin("; ".join(f"{name}: {title}" for name, title in titles.items())):
         number = marks.scenarios[0].chapter
-        chapter = f"{number} {CHAPTERS.get(number, 'User-defined scenarios')}"
+        chapter = f"{number} {CHAPTERS[number] if marks.ids[0] in CATALOGUE else 'User-defined scenarios'}"
         allure.label(ids=marks.ids, chapter=chapter, titles=titles, kind=marks.kind)
 
 

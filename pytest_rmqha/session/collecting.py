@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import Iterator, Sequence
+
 import pytest
 
 from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.catalogue import CATALOGUE, Scenario
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.runs import records as runs_records
 from pytest_rmqha.runs import shards
@@ -45,32 +49,25 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
     capabilities = get_user_capabilities(config)
     scenarios = selection.read_marks(items, get_user_scenarios(config), capabilities)
     if not scenarios and not resumed_run.is_requested(config):
+        if _uses_stack(items) and not hasattr(config, "workerinput"):
+            with _as_usage_error():
+                _load_input(config)
+                _check_machine(config, items)
         return
     if hasattr(config, "workerinput"):
         selection.put_back(items, scenarios, [])
         getattr(config, "workeroutput", {})[DROPPED] = True
         return
     selection.refuse_repeats(config)
-    try:
+    with _as_usage_error():
         if not scenarios:
             resumed_run.refuse_empty_selection(config)
-        agreement.load_session_agreement(config, {**CATALOGUE, **get_user_scenarios(config)})
-        topology = config.hook.pytest_rmqha_topology(config=config)
-        config.stash[TOPOLOGY] = topology
-        agreement.record_agreement(config)
-        config.stash[SETTINGS] = from_settings.resolve_series(config.stash[SETTINGS], topology)
-        files = from_settings.configuration(config.stash[SETTINGS], topology)
-        from_settings.validate_files(files)
-        config.stash[CONFIGURATION] = files
+        files = _load_input(config)
         settled = resumed_run.load_settled(config).settled
         found = selection.select(scenarios, config.stash[SETTINGS], files, capabilities, settled)
         selection.refuse_conflicting_markers(found.runs)
         resumed_run.refuse_partial_selection(config, found.runs)
-        if not is_dry_run(config) and any("rmq_stack" in getattr(item, "fixturenames", ()) for item in found.runs):
-            config.stash[ENGINE] = endpoint.describe()
-            from_settings.validate_machine(config.stash[SETTINGS], topology)
-    except (UserInputError, HarnessError) as error:
-        raise pytest.UsageError(str(error)) from None
+        _check_machine(config, found.runs)
     shard = config.stash[SETTINGS].shard
     if shard is not None:
         shard_facts = {"index": shard.index, "count": shard.count, "of": shards.digest(found.all_shards)}
@@ -88,6 +85,38 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
     if found.out:
         config.hook.pytest_deselected(items=found.out)
     config.stash[ACCEPTED] = True
+
+
+@contextlib.contextmanager
+def _as_usage_error() -> Iterator[None]:
+    try:
+        yield
+    except (UserInputError, HarnessError) as error:
+        raise pytest.UsageError(str(error)) from None
+
+
+def _uses_stack(items: Sequence[pytest.Item]) -> bool:
+    return any("rmq_stack" in getattr(item, "fixturenames", ()) for item in items)
+
+
+def _load_input(config: pytest.Config) -> Configuration:
+    """Read and check the agreement, the topology, the configuration and the application."""
+    agreement.load_session_agreement(config, {**CATALOGUE, **get_user_scenarios(config)})
+    config.stash[TOPOLOGY] = topology = config.hook.pytest_rmqha_topology(config=config)
+    agreement.record_agreement(config)
+    config.stash[SETTINGS] = settings = from_settings.resolve_series(config.stash[SETTINGS], topology)
+    files = from_settings.configuration(settings, topology)
+    from_settings.validate_files(files)
+    if settings.app is not None:
+        from_settings.validate_application(settings.app, files)
+    config.stash[CONFIGURATION] = files
+    return files
+
+
+def _check_machine(config: pytest.Config, items: Sequence[pytest.Item]) -> None:
+    if not is_dry_run(config) and _uses_stack(items):
+        config.stash[ENGINE] = endpoint.describe()
+        from_settings.validate_machine(config.stash[SETTINGS], config.stash[TOPOLOGY])
 
 
 def note_not_chosen(items: list[pytest.Item]) -> None:

@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import random
+import secrets
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
+from pytest_rmqha import dialling
+from pytest_rmqha.applications.application import Application
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.cluster import Cluster
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.links import Links
+from pytest_rmqha.masking.known import learn
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.markers import MARKS
@@ -24,6 +28,8 @@ from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import Topology
 from pytest_rmqha.vip import Vip
+
+TEST_USER = "rmqha-test"
 
 
 @pytest.fixture(scope="session")
@@ -90,6 +96,27 @@ def rmq_chaos(rmq_stage: Stage) -> Chaos:
 def rmq_workload(rmq_stage: Stage) -> Callable[..., Any]:
     """A factory for the standard workload on declared queues: ``rmq_workload("queue", ...)``."""
     return rmq_stage.workload
+
+
+@pytest.fixture
+def rmq_amqp_url(rmq_stage: Stage) -> str:
+    """An AMQP URL for code in this process, with a vhost and a user of its own. It leads through the entry point."""
+    api, vhost, password = rmq_stage.cluster.any_answering().api, rmq_stage.cluster.vhost, secrets.token_urlsafe(16)
+    learn([password])
+    api.put_user(TEST_USER, password)
+    rmq_stage.clean_up.callback(
+        lambda: rmq_stage.cluster.any_answering().api.ask("DELETE", f"users/{TEST_USER}", timeout=15)
+    )
+    api.put_permissions(vhost, TEST_USER)
+    endpoint = rmq_stage.services.front
+    host, port = rmq_stage.clean_up.enter_context(dialling.forwarding(rmq_stage.stack.front.split(","), endpoint.port))
+    return f"{'amqps' if endpoint.tls else 'amqp'}://{TEST_USER}:{password}@{host}:{port}/{vhost}"
+
+
+@pytest.fixture
+def rmq_app(request: pytest.FixtureRequest, rmq_stage: Stage) -> Callable[..., Application]:
+    """A function that starts an application: ``rmq_app("app.yaml")``, relative to the test's file, or else ``--rmq-app``."""
+    return lambda file=None: rmq_stage.start_application(None if file is None else request.path.parent / file)
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -116,7 +116,8 @@ def _release(stack: LeasedStack, stage: Stage, vhost: str) -> None:
     """Heal and audit the stack, and always delete the vhost, so that one failed scenario does not fail the next."""
     stack.worn = True
     try:
-        stage.chaos.heal_all()
+        with stage.clean_up:
+            stage.chaos.heal_all()
         _audit(stack, stage)
     except BaseException:
         try:
@@ -228,7 +229,8 @@ def _abandon(stack: LeasedStack, stage: Stage, vhost: str) -> None:
     """Heal and delete the vhost without an audit, as no verdict or scenario follows."""
     stack.worn = True
     try:
-        stage.chaos.heal_all()
+        with stage.clean_up:
+            stage.chaos.heal_all()
     finally:
         with contextlib.suppress(Exception):
             _delete_once(stack, vhost)

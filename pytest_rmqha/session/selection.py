@@ -84,6 +84,8 @@ def explain_deselection(
     """Return why the test is deselected, or "" if it runs."""
     if "upgrade" in marks.requires and settings.upgrade_to is None:
         return "requires --rmq-upgrade-to"
+    if "app" in marks.requires and settings.app is None:
+        return "requires --rmq-app"
     if PROFILES.index(marks.profile) > PROFILES.index(settings.profile):
         return requires_profile(marks.profile)
     if marks.kind == catalogue.DEMONSTRATION and not settings.is_reference:

@@ -15,6 +15,7 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.runs.records import Measured
 from pytest_rmqha.session import allure_view, failure_evidence
+from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.leasing import ENDS_THE_SESSION, blame_version, lease
 from pytest_rmqha.session.markers import MARKS, Marks
@@ -38,6 +39,10 @@ def _create_chaos(stack: Stack) -> Chaos:
     return Chaos(stack.timeline, on_step=allure.step, queue_count=stack.steady.queue_count)
 
 
+def _configure(stage: Stage, config: pytest.Config) -> None:
+    stage.objectives, stage.application_file = get_objectives(config), config.stash[SETTINGS].app
+
+
 @pytest.fixture
 def rmq_stage(request: pytest.FixtureRequest, rmq_stack: Stack) -> Stage:
     """The stage, leased for this test alone. The stack is healed and audited within the test's call phase."""
@@ -46,6 +51,7 @@ def rmq_stage(request: pytest.FixtureRequest, rmq_stack: Stack) -> Stage:
     reduce_queues(request.node, rmq_stack)
     leased = lease(rmq_stack, request.node.name, lambda: _create_chaos(rmq_stack), marks.allowed_logs)
     stage = leased.__enter__()
+    _configure(stage, request.config)
     request.node.stash[STAGE] = stage
     request.node.stash[_LEASE] = leased
     request.addfinalizer(lambda: _leave_uncalled(request, leased))
@@ -127,6 +133,7 @@ def rmq_observe(
             reduce_queues(request.node, rmq_stack)
             leased = lease(rmq_stack, play.__name__, lambda: _create_chaos(rmq_stack), marks.allowed_logs)
             with watch_for_overload(leased, rmq_stack.steady.queue_count) as stage:
+                _configure(stage, request.config)
                 stage.demonstrates = request.config.stash[SETTINGS].is_reference
                 stage.lossy_queues = request.config.stash[AGREEMENT].lossy_queues
                 yield stage

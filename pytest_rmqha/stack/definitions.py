@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from typing import Any
+from urllib.parse import quote
 
 from pytest_rmqha.adapters.management import NoAnswer
 from pytest_rmqha.config.rabbitmq.definitions import parse_definitions
@@ -49,6 +50,24 @@ def import_file(api: BrokerApi, file: ConfigFile, timeline: Timeline) -> None:
                     "definitions that this RabbitMQ version imports",
                     "correct the entry that the broker names, or choose the version with --rmq-version",
                 ) from None
+
+
+def copy_vhost(api: BrokerApi, source: str, target: str, timeline: Timeline) -> None:
+    """Give the vhost ``target`` the policies, exchanges, queues and bindings of ``source``, and its default queue type."""
+    definitions = api.definitions()
+    if (vhost := next((one for one in api.get("vhosts", 15) if one["name"] == source), None)) is None:
+        known = ", ".join(one["name"] for one in definitions["vhosts"] if one["name"] != target)
+        raise UserInputError("label rmqha.vhost", source, f"a vhost of the stack ({known})", "correct the label")
+    if (queue_type := vhost.get("default_queue_type", "undefined")) not in ("undefined", "classic"):
+        api.ask("PUT", f"vhosts/{quote(target, safe='')}", {"default_queue_type": queue_type}, timeout=15)
+    copies = {
+        section: [{**one, "vhost": target} for one in definitions.get(section, ()) if one.get("vhost") == source]
+        for section in ("policies", "parameters", "queues", "exchanges", "bindings")
+    }
+    copies["parameters"] = [one for one in copies["parameters"] if one.get("component") in NEEDED_BY_QUEUES]
+    with timeline.waiting(f"a copy of vhost {source}"):
+        for _, body in split_into_batches(copies):
+            api.ask("POST", "definitions", body, timeout=BATCH_WITHIN.seconds)
 
 
 def split_into_batches(definitions: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:

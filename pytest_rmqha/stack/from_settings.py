@@ -11,6 +11,7 @@ from pytest_rmqha.adapters import engine_check, leftovers
 from pytest_rmqha.adapters.commit import read_commit
 from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.config.compose import reader
+from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.deployment.compose_files import read_project
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.deployment.model import Deployment
@@ -31,7 +32,7 @@ from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.masking.known import learn
 from pytest_rmqha.runs.folder import refuse_unwritable
 from pytest_rmqha.runs.settings import DEFAULT, OF_IMAGE, Settings, configuration_folders, image_overrides
-from pytest_rmqha.stack import bring_up, kept, next_version
+from pytest_rmqha.stack import application, bring_up, kept, next_version
 from pytest_rmqha.stack.accounts import Secrets
 from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS, allocate
 from pytest_rmqha.stack.building import build_images
@@ -214,6 +215,11 @@ def validate_files(files: Configuration) -> None:
     problems.raise_if_any()
 
 
+def validate_application(file: Path, files: Configuration) -> None:
+    """Raise UserInputError unless the application's file is usable, and it is clear which vhost it belongs to."""
+    application.choose_vhost(read_application(file), files)
+
+
 def validate_machine(settings: Settings, topology: Topology) -> None:
     """Raise UserInputError unless the reports folder, the engine and the images are usable. Nothing is changed."""
     refuse_unwritable(settings.reports)
@@ -221,6 +227,8 @@ def validate_machine(settings: Settings, topology: Topology) -> None:
     found = image_store.require_present(image_specs(settings.version, image_overrides(settings, topology)))
     image_store.check_series(found["broker"], settings.version)
     next_version.require_upgrade_image(settings)
+    if settings.app is not None:
+        application.require_images(read_application(settings.app))
 
 
 def declared_topology(settings: Settings, *, with_docker: bool) -> Topology:

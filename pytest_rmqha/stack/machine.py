@@ -6,12 +6,14 @@ import subprocess
 from collections.abc import Callable, Sequence
 
 from pytest_rmqha.adapters import endpoint
+from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.images.store import ensure, find_missing
 from pytest_rmqha.runs.settings import Settings, image_overrides
 from pytest_rmqha.stack import doctor, from_settings
+from pytest_rmqha.stack.application import list_images
 from pytest_rmqha.stack.doctor import Check
 from pytest_rmqha.stack.next_version import list_broker_images
 
@@ -62,6 +64,7 @@ def get_images(settings: Settings, *, registry: str | None, say: Say) -> None:
     topology = from_settings.declared_topology(settings, with_docker=True)
     settings = from_settings.resolve_series(settings, topology)
     specs = [*image_specs(settings.version, image_overrides(settings, topology)), *list_broker_images(settings)]
+    specs += list_images(read_application(settings.app)) if settings.app else []
     for spec in find_missing(specs):
         try:
             ensure([spec], registry=registry, say=say)

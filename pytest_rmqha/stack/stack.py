@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 from pytest_rmqha.adapters import leftovers
 from pytest_rmqha.checkers.logs import AllowedLog
@@ -17,6 +18,7 @@ from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs import saved_config
 from pytest_rmqha.stack import bring_up, evidence, listening, replacing
+from pytest_rmqha.stack.application import RunningContainers
 from pytest_rmqha.stack.diagnosis import diagnose
 from pytest_rmqha.stack.exits import ExitMonitor
 from pytest_rmqha.stack.parts import Parts
@@ -67,6 +69,9 @@ class Stack(Parts):
 
     def note_changes(self, since: float, vhost: str) -> None:
         self.logs.record_changes(since, vhost)
+
+    def prepare_application(self, file: Path, vhost: str) -> RunningContainers:
+        return RunningContainers(self, file, vhost)
 
     def upgrade(self, service: str) -> None:
         replacing.put_next_version(self, service)

@@ -211,6 +211,9 @@ CHECKS: Mapping[str, str] = {
     "joined_again": "the node rejoined after",
     "whole_again": "the cluster was healthy after",
     "loss_is_seen": "messages lost on purpose",
+    "application_publishes_again": "the application published again after",
+    "application_consumes_again": "the application consumed again after",
+    "application_loses_nothing": "messages of the application lost",
 }
 
 PHASES: Mapping[str, str] = {

@@ -206,6 +206,9 @@ CHECKS: Mapping[str, str] = {
     "publishers_are_let_on": "发布者恢复发布用时",
     "joined_again": "节点重新加入用时",
     "whole_again": "集群恢复完整用时",
+    "application_publishes_again": "应用程序恢复发布",
+    "application_consumes_again": "应用程序恢复消费",
+    "application_loses_nothing": "应用程序丢失的消息",
     "loss_is_seen": "故意丢失的消息",
 }
 

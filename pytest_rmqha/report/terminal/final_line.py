@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_rmqha.catalogue import PROMISE
+from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
 from pytest_rmqha.checkers.notes import format_count, format_list
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.results.experiments import Impact, list_ids
@@ -82,8 +83,8 @@ def _list_ids(ids: Sequence[str]) -> str:
     return format_list(ids, MAX_IDS, " ")
 
 
-def _describe_loss(lost: int) -> str:
-    return f"{format_count(lost, 'confirmed message')} {'was' if lost == 1 else 'were'} lost"
+def _describe_loss(lost: int, noun: str = "confirmed message") -> str:
+    return f"{format_count(lost, noun)} {'was' if lost == 1 else 'were'} lost"
 
 
 def _describe_impact(impact: Impact) -> str:
@@ -113,7 +114,11 @@ def _describe_failure(failed: Sequence[ScenarioRecord], impact: Impact) -> str:
     blamed.sort(key=lambda record: all(record.nodeid != other.nodeid for other in worst.records))
     if losing:
         when = f"({worst.title})" if len(losing) == 1 else f"in {len(losing)} experiments"
-        text = f"{count}: {_describe_loss(sum(one.lost or 0 for one in losing))} {when}."
+        # An application may log a message as sent that no broker has confirmed.
+        noun = (
+            "message" if any(c.checker == APPLICATION_LOSS for r in blamed for c in r.checks) else "confirmed message"
+        )
+        text = f"{count}: {_describe_loss(sum(one.lost or 0 for one in losing), noun)} {when}."
     elif any(record.exception and record.exception.stack_not_up for record in blamed):
         text = "the stack did not start with this configuration."
     else:

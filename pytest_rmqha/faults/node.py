@@ -65,7 +65,9 @@ def _make_fault(
         in_effect=in_effect,
         is_gone=lambda: _is_back(cluster, node),
         within=seconds(within),
-        gone_within=seconds(60),
+        gone_within=seconds(
+            120 if node.has_start_script else 60
+        ),  # a script stops the broker to join it, and boots again
         targets=(node.service,),
         undone=lambda: node.state() == "running",
     )

@@ -22,6 +22,8 @@ _SCHEME = r"(?:(?:Basic|Bearer|Token|Digest|ApiKey)(?:\\?\s)+)?"
 _CREDENTIALS = rf"""(?!["']?%)(?:"{_SCHEME}([^"]+)"|'{_SCHEME}([^']+)'|{_SCHEME}((?:\\.|[^\s\\"'])+))"""
 _LOGIN = r"""(?:"[^":]+:([^"]+)"|'[^':]+:([^']+)'|[a-z$][^\s:"'/]*:((?:\\.|[^\s"'\\])+))"""
 _HEADER = r"(?:[\w-]*(?:auth(?:orization)?|token|api-?key|secret|passw(?:or)?d)|cookie)"
+_NGINX = r"(?-i:(?:proxy|grpc|fastcgi|uwsgi|scgi|memcached)_pass\s)"
+"""These directives name an upstream."""
 _KEYS = ("pass", "secret", "token", "cookie", "key")
 _PATTERNS: tuple[tuple[tuple[str, ...], re.Pattern[str]], ...] = tuple(
     (hints, re.compile(pattern, re.IGNORECASE))
@@ -34,7 +36,7 @@ _PATTERNS: tuple[tuple[tuple[str, ...], re.Pattern[str]], ...] = tuple(
             (*_KEYS, "encrypted"),  # Erlang
             rf"(?:{_KEY}|(?<![\w.-])(?:cookie|encrypted|secret|token))[\"']?\s*,\s*(?:<<)?(?:{_QUOTED})",
         ),
-        (_KEYS, rf"(?:^|[{{;]|\buser\s+\S+|\b(?:pre)?setenv)\s*{_KEY}\s+(?!=){_VALUE}"),  # haproxy
+        (_KEYS, rf"(?:^|[{{;]|\buser\s+\S+|\b(?:pre)?setenv)\s*(?!{_NGINX}){_KEY}\s+(?!=){_VALUE}"),  # haproxy
         (("header", "hdr"), rf"\b(?:hdr|(?:set|add)-header)\s+{_HEADER}\s+{_CREDENTIALS}"),
         ((*_KEYS, "auth"), rf"(?<![\w-]){_FIELD}:(?:\\?\s)+{_CREDENTIALS}"),
         (("auth_pass",), rf"\bauth_pass\s+{_VALUE}"),

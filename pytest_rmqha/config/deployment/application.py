@@ -21,7 +21,8 @@ MAX_SERVICES = 20
 EXAMPLE_VARIABLES = {
     "AMQP_URL": "amqp://user@localhost:5672/vhost",
     **{f"AMQP_{part}": part.lower() for part in ("HOST", "HOSTS", "USER", "VHOST")},
-    "AMQP_PORT": "5672", "AMQP_PASSWORD": "password",
+    "AMQP_PORT": "5672",
+    "AMQP_PASSWORD": "password",
 }
 
 

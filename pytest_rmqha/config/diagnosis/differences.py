@@ -61,6 +61,8 @@ class _Comparison:
         own, other = _select(self.own), _select(self.other)
         for target, file in own.items():
             twin = other.get(target)
+            if file.is_script and self.own.is_broker and (twin is None or twin.origin.name != file.origin.name):
+                continue  # the first broker and those that join it have different start scripts
             if twin and file.is_script and twin.mode & ~file.mode & 0o100:
                 yield Difference(
                     locate(file, 1, "not executable", f"executable on {self.partner}", "Make the script executable."),

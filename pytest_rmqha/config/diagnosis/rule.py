@@ -15,6 +15,8 @@ PORTS = "AMQP_PORTS"
 """In ``pattern``, ``required`` and ``setting``: any port on which the brokers listen for AMQP."""
 CHECK_SCRIPTS, NOTIFY_SCRIPTS = "*.sh", "notify*.sh"
 """As ``file``: the scripts that keepalived runs as checks or on transitions, whatever their names."""
+START_SCRIPTS = "start*.sh"
+"""As ``file``: the scripts of a deployment's broker, whatever their names."""
 MAIN_FILES = {
     "rabbitmq": "rabbitmq.conf",
     "haproxy": "haproxy.cfg",

@@ -12,7 +12,7 @@ from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
 
 from pytest_rmqha.config.diagnosis.context import Context, StackContext
-from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS, NOTIFY_SCRIPTS, Rule
+from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS, NOTIFY_SCRIPTS, START_SCRIPTS, Rule
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.haproxy.parser import DEFAULT_AMQP_PORTS, Lines, join_words, split_words
 from pytest_rmqha.config.keepalived.parser import ReadLine, read
@@ -71,6 +71,9 @@ def _lines_of(rule: Rule, context: Context) -> Mapping[ConfigFile, Lines]:
     if rule.file == "rabbitmq.conf":
         settings = [(one.file, (one.line, f"{one.key} = {one.value}")) for one in context.settings.values.values()]
         return {file: [line for source, line in settings if source == file] for file in context.settings.files}
+    if get_member(files).is_broker:
+        is_script_rule = rule.file == START_SCRIPTS
+        return {f: _code_lines(f) for f in files if (f.is_script if is_script_rule else f.name == rule.file)}
     if rule.file == CHECK_SCRIPTS:
         return {file: _code_lines(file) for file in files if file.is_script and _is_check_script(file, context)}
     if rule.file == NOTIFY_SCRIPTS:
@@ -160,13 +163,15 @@ def _apply(rule: Rule, context: Context) -> Iterator[Location]:
     everything = [line for of_file in lines.values() for line in of_file]
     cancelled = _cancelled(context) if rule.only_if or rule.unless else ()
     in_force = [line for line in everything if line not in cancelled]
-    if not lines or (rule.only_if and not _any_matches(rule.only_if, in_force)):
+    has_defaults_only = not lines and rule.file == "rabbitmq.conf" and get_member(context.own).is_broker
+    if (not lines and not has_defaults_only) or (rule.only_if and not _any_matches(rule.only_if, in_force)):
         return
     if rule.unless and _any_matches(rule.unless, in_force):
         return
     is_missing = rule.required and not _any_matches(rule.required, everything)
     if is_missing and (not rule.default or _is_suspect(rule, rule.default, context)):
-        yield locate(next(iter(lines)), 0, f"{rule.setting} is not set", rule.message, rule.fix, rule.id)
+        details = f"{rule.setting} is not set", rule.message, rule.fix, rule.id
+        yield Location(rule.file, None, *details) if has_defaults_only else locate(next(iter(lines)), 0, *details)
     for file, of_file in lines.items() if rule.pattern else ():
         for number, line in of_file:
             for text in _quote_matches(rule, file, number, line, context):

@@ -50,7 +50,8 @@ class Configuration:
         for member in deployment.topology.members:
             files, known = deployment.services[member.service].files, dict(member.environment)
             host = member.hostname.partition(".")[0]
-            members[member.service] = MemberFiles(files, host, member.address, {"HOSTNAME": member.hostname, **known})
+            variables, is_broker = {"HOSTNAME": member.hostname, **known}, member in deployment.topology.brokers
+            members[member.service] = MemberFiles(files, host, member.address, variables, is_broker=is_broker)
         return cls(deployment.topology, (), deployment.folder, members, deployment.imported, deployment)
 
     @classmethod

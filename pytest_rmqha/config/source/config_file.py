@@ -104,8 +104,11 @@ class MemberFiles(list[ConfigFile]):
         host: str | None = None,
         address: str = "",
         environment: Mapping[str, str] | None = None,
+        *,
+        is_broker: bool = False,
     ) -> None:
         super().__init__(files)
+        self.is_broker = is_broker  # a deployment's broker may have no file that shows it
         self.host, self.address, self.environment = host, address, environment or {}
 
 

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
+from urllib.parse import urlsplit
 
 from experiments.probes.backup_servers import backup_brokers, describe_unready
 from experiments.probes.entry_point import find_serving_balancers
@@ -167,7 +168,9 @@ def _probe_endpoints(stage: Stage) -> tuple[tuple[str, ...], int, str]:
     timeout = 20 + 2.0 * len(requests)  # enough even if every request times out
     output = containers.must("rmqha-client", "python3", "-c", PROBE_HTTP, json.dumps(requests), within=timeout)
     answers = [json.loads(line) for line in output.splitlines()]
-    found = [_describe_open_endpoint(*answer) for answer in answers]
+    pages = {urlsplit(url).netloc: url for url, _, _, is_statistics in reversed(answers) if is_statistics}
+    # "stats uri /" serves the same page under every path.
+    found = [_describe_open_endpoint(*answer) for answer in answers if not answer[3] or answer[0] in pages.values()]
     logins = []
     for host in stage.stack.front.split(","):
         place = json.dumps({"host": host, "port": endpoint.port, "tls": endpoint.tls})

@@ -16,7 +16,7 @@ import pytest
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.masking import known
 from pytest_rmqha.masking.values import Values
-from pytest_rmqha.masking.words import find_secrets_in_data
+from pytest_rmqha.masking.words import find_secrets, find_secrets_in_data
 
 SECRET = """a"b'<é>& \\%/+9z"""
 
@@ -138,3 +138,8 @@ def test_data_states_secrets_under_their_names() -> None:
 
     assert set(find_secrets_in_data(data)) >= {"p1", "a b", "7"}
     assert not {"ops", "/x"} & set(find_secrets_in_data(data))
+
+
+def test_an_nginx_upstream_is_not_a_password() -> None:
+    assert list(find_secrets("server { listen 5675; proxy_pass brokers; }")) == []
+    assert list(find_secrets("setenv PROXY_PASS correct-horse")) == ["correct-horse"]

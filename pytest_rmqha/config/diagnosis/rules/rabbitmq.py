@@ -6,7 +6,7 @@ import math
 import re
 
 from pytest_rmqha.config.diagnosis.context import GUEST, Context
-from pytest_rmqha.config.diagnosis.rule import rule
+from pytest_rmqha.config.diagnosis.rule import START_SCRIPTS, rule
 from pytest_rmqha.config.lint.peers import CLASSIC
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, amqp_ports, management_ports
 from pytest_rmqha.config.source.config_file import get_member
@@ -209,6 +209,14 @@ rule(
     symptoms=[Symptom.FORMED, Symptom.LOSS],
     message="the broker boots without its peers, so their newer data is lost",
     fix="Force a boot only by hand, when the peers are permanently lost.",
+)
+rule(
+    id="rabbitmq.reset-at-start",
+    file=START_SCRIPTS,
+    pattern=r"(?=.*\brabbitmqctl\b).*\b(force_)?reset\b",
+    symptoms=[Symptom.FORMED, Symptom.LOSS, Symptom.REPLICAS, Symptom.SYNCHRONISED, Symptom.DECLARED_THINGS],
+    message="a reset at each start deletes the broker's messages and its replicas of quorum queues",
+    fix="Form the cluster with peer discovery, or reset only a broker that has never joined.",
 )
 
 

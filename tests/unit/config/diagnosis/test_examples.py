@@ -12,7 +12,8 @@ from pytest_rmqha.config.diagnosis.rule import DECLARED, Rule
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.config.loading.folder import load_member_files
-from pytest_rmqha.config.source.config_file import MemberFiles
+from pytest_rmqha.config.source.config_file import MemberFiles, read_file
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.location import Location
 from pytest_rmqha.masking.known import clean
 
@@ -95,6 +96,10 @@ EXAMPLES: dict[str, tuple[Files, Files]] = {  # id: (failing, passing)
     "rabbitmq.long-queue-shutdown": values("classic_queue_shutdown_timeout", 600_000, 5000),
     "rabbitmq.short-table-wait": values("mnesia_table_loading_retry_limit", 1, 10),
     "rabbitmq.lossy-partition-strategy": values(STRATEGY, "autoheal", "pause_minority"),
+    "rabbitmq.reset-at-start": (
+        conf("for step in stop_app reset start_app; do rabbitmqctl $step; done", name="join.sh"),
+        conf("rabbitmqctl join_cluster rabbit@rmq1", "# rabbitmqctl reset", name="join.sh"),
+    ),
     "rabbitmq.force-boot": (
         conf("rabbitmqctl force_boot", name="rabbitmq-env.conf"),
         conf("USE_LONGNAME=false", name="rabbitmq-env.conf"),
@@ -216,11 +221,19 @@ def reported(rule: Rule, files: Files, folder: Path) -> list[Location]:
         (folder / name).parent.mkdir(exist_ok=True)
         (folder / name).write_text(text)
     members = [MemberFiles(load_member_files([folder], name, role).values(), name) for name, role in MEMBERS.items()]
+    if "join.sh" in files:
+        members = [MemberFiles([read_file(folder / "join.sh", "/join.sh")], "rmq2", is_broker=True)]
     return [one for symptom in rule.symptoms for one in find_suspects([symptom], members) if one.rule == rule.id]
 
 
 def test_every_rule_has_a_unique_id_and_examples() -> None:
     assert sorted(rule.id for rule in DECLARED) == sorted(EXAMPLES)
+
+
+def test_a_default_is_reported_for_a_broker_without_any_settings_file() -> None:
+    (found,) = find_suspects([Symptom.HEALED], [MemberFiles([], "rmq1", is_broker=True), MemberFiles([], "lb1")])
+
+    assert (found.position, found.text) == ("rabbitmq.conf", "cluster_partition_handling is not set")
 
 
 def test_every_symptom_has_a_rule() -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import base64
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -16,7 +16,7 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.node import Node
 from pytest_rmqha.waiting import truncate
 
-USER_PREFIX = "rmqha-app-"
+USER_PREFIX, OWN_USER = "rmqha-app-", "user "
 PUBLISH, CONFIRM, ACK, AUTO_ACK, ROUTED = "publish", "confirm", "ack", "auto-ack", "routed"
 QUERY = """
 Get = fun proplists:get_value/2,
@@ -94,6 +94,13 @@ class Activity:
     counters: tuple[Counter, ...] = ()
     consumers: tuple[Consumer, ...] = ()
 
+    def select(self, keep: Callable[[Connection], bool]) -> Activity:
+        return Activity(
+            tuple(filter(keep, self.connections)),
+            tuple(one for one in self.counters if keep(one.connection)),
+            tuple(one for one in self.consumers if keep(one.connection)),
+        )
+
 
 def read_activity(via: Node, nodes: Sequence[Node], *, with_state: bool = False) -> Activity:
     """Ask ``via`` about these nodes. One that is down or silent contributes nothing."""
@@ -112,7 +119,7 @@ def parse_activity(rows: Sequence[Mapping[str, Any]]) -> Activity:
     connections = {
         row["id"]: Connection(
             f"{row['id']}/{row['since']}",  # process ids recur after a restart
-            row["user"].removeprefix(USER_PREFIX) if row["user"].startswith(USER_PREFIX) else f"user {row['user']}",
+            row["user"].removeprefix(USER_PREFIX) if row["user"].startswith(USER_PREFIX) else OWN_USER + row["user"],
             row["node"],
             row["peer"],
             row["heartbeat"] if isinstance(row["heartbeat"], int) else 0,

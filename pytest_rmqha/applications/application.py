@@ -3,37 +3,44 @@
 from __future__ import annotations
 
 import contextlib
-import math
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Protocol
+from typing import Any, Protocol
 
-from pytest_rmqha.applications.activity import ACK, AUTO_ACK, PUBLISH, ROUTED, Activity, QueueName, read_activity
+from pytest_rmqha.applications.activity import (
+    ACK,
+    AUTO_ACK,
+    OWN_USER,
+    PUBLISH,
+    ROUTED,
+    Activity,
+    QueueName,
+    read_activity,
+)
+from pytest_rmqha.applications.loss import check_loss, explain_missing, report_unmeasured
 from pytest_rmqha.applications.output import OutputLedger
-from pytest_rmqha.applications.profile import PROCESS, SUBSCRIBE, Duty, Profile
-from pytest_rmqha.checkers.delivery import APPLICATION_LOSS, nothing_confirmed_is_lost
+from pytest_rmqha.applications.profile import SUBSCRIBE, Profile, Sample, build_profile, has_settled, is_judged
+from pytest_rmqha.applications.recovery import Recovery
 from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note, format_count, format_list
 from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
-from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.clock import now
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent, NoVerdict, ToolFailed
-from pytest_rmqha.masking.known import clean
 from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.waiting import Budget, await_match, seconds, truncate, with_grace
+from pytest_rmqha.waiting import Budget, await_match, seconds
 from pytest_rmqha.workload.history import History
 
 CONNECT_WITHIN = seconds(60)
-SHORTEST_WATCH, LONGEST_WATCH = seconds(3), seconds(12)
-"""Before a fault, the application is watched until it has done nothing new for the first, and at most for the second."""
+LONGEST_WATCH = seconds(12)
+LOGGED_WITHIN = seconds(40)
 CLOSED_WITHIN = seconds(20)
 DRAINED_WITHIN = seconds(90)
 """A quorum queue holds the messages of a lost consumer for 60 s by default."""
 STATISTICS_LAG = 6.0
 EVERY = 0.5
-QUOTED_LINES = 4
+REMEDY = "Each service labelled rmqha.role: app must hold an AMQP 0-9-1 connection to $AMQP_URL"
 
 
 class ApplicationContainers(Protocol):
@@ -65,17 +72,14 @@ class Application:
 
     containers: ApplicationContainers
     cluster: Cluster
-    profile: Profile = field(default_factory=lambda: Profile({}, {}, {}, Activity()))
+    profile: Profile = field(default_factory=Profile)
     history: History | None = None
     began: float = field(default_factory=now)
-    _totals: dict[object, int] = field(default_factory=dict)
 
     def read(self, avoiding: Node | None = None, *, with_state: bool = False) -> Activity:
-        """Return what the brokers other than ``avoiding`` see of the application."""
-        excluded = (avoiding,) if avoiding else ()
-        return read_activity(
-            self.cluster.any_answering(excluded), self.cluster.others(*excluded), with_state=with_state
-        )
+        """Return what the brokers other than ``avoiding`` see of the judged services."""
+        activity = self._sample(avoiding, with_state=with_state).activity
+        return activity.select(lambda one: is_judged(one.service, self.containers.judged))
 
     @property
     def broker(self) -> Node:
@@ -88,40 +92,22 @@ class Application:
 
     def learn(self) -> Profile:
         """Wait for the application to connect, and watch what it does. Raise NoVerdict if it does not connect."""
-        self._poll(
-            lambda: not self._list_unconnected() or self._list_ended(), "the application to connect", CONNECT_WITHIN
-        )
-        if absent := self._list_ended() or self._list_unconnected():
-            how = "ended before any fault" if self._list_ended() else f"did not connect within {CONNECT_WITHIN}"
-            remedy = "Each service labelled rmqha.role: app must hold an AMQP 0-9-1 connection to $AMQP_URL"
-            raise NoVerdict(self._with_logs(f"{', '.join(absent)} {how}. {remedy}", absent))
-        began, activity = now(), Activity()
-        times: dict[Duty, list[float]] = defaultdict(list)
-        first_seen: dict[object, float] = {}
-        self._find_progress(self.read())
+        judged = self.containers.judged
+        self._await_connections()
+        samples = [self._sample()]
 
         def is_settled() -> bool:
-            nonlocal activity
-            activity = self.read()
-            for duty in self._find_progress(activity):
-                times[duty].append(now())
-            for one in (*times, *activity.connections, *activity.consumers):
-                first_seen.setdefault(one, now())
-            is_quiet = now() - max(first_seen.values(), default=began) >= SHORTEST_WATCH.seconds
-            return is_quiet and bool(times) and all(len(seen) > 1 for seen in times.values())
+            samples.append(self._sample())
+            return has_settled(samples)
 
         self._poll(is_settled, "the application to settle", LONGEST_WATCH)
-        queues = self._read_lasting_queues(activity)
-        duties = {
-            duty: (seen[-1] - seen[0]) / (len(seen) - 1)
-            for duty, seen in times.items()
-            if len(seen) > 1 and (duty.kind in (PUBLISH, PROCESS) or duty.queue in queues)
-        }
-        duties |= {Duty(c.connection.service, SUBSCRIBE, c.queue): 0.0 for c in activity.consumers if c.queue in queues}
-        if not duties:
-            message = f"the application neither published nor consumed in {LONGEST_WATCH}, so no fault could affect it"
-            raise NoVerdict(self._with_logs(message, self.containers.judged))
-        self.profile = Profile(duties, Counter(one.service for one in activity.connections), queues, activity)
+        queues = self._read_lasting_queues(samples[-1].activity.select(lambda one: is_judged(one.service, judged)))
+        self._require_running()
+        self.profile = build_profile(samples, queues, judged)
+        if not self.profile.duties:
+            message = f"the application neither published steadily nor consumed from a lasting queue in {LONGEST_WATCH}, so no fault could affect it"
+            raise NoVerdict(self._with_logs(message, judged))
+        self.containers.ledger.learn_fan_out({duty.service for duty in self.profile.duties if duty.kind == SUBSCRIBE})
         return self.profile
 
     def check_recovery(
@@ -136,47 +122,20 @@ class Application:
     ) -> list[Verdict]:
         """Wait until the application does again what it did, and judge how long after ``since`` that was.
 
-        Work on the broker ``avoiding`` and on the ``severed`` connections does not count. A duty must be seen twice,
-        because the first time may be work that was already under way.
+        Work on the broker ``avoiding`` and on the ``severed`` connections does not count.
         """
-        limits = {duty: publishing if duty.kind == PUBLISH else delivery for duty in self.profile.duties}
-        times: dict[Duty, list[float]] = defaultdict(list)
-        polls: list[float] = []
+        recovery = Recovery(self.profile, since, publishing, delivery)
+        samples: list[Sample] = []
 
-        def has_recovered() -> bool:
-            activity = self.read(avoiding)
-            progress = self._find_progress(activity)
-            consumers = [one for one in activity.consumers if one.connection.id not in severed]
-            subscribed = {Duty(one.connection.service, SUBSCRIBE, one.queue) for one in consumers}
-            # A standby of a single active consumer gets no messages, and needs none.
-            waiting = {(one.connection.service, one.queue) for one in consumers if not one.is_active}
-            progress |= {duty for duty in limits if (duty.service, duty.queue) in waiting}
-            progress |= {duty for duty in limits if duty.kind == PROCESS and duty.service in dict(waiting)}
-            for duty in (progress | subscribed) & limits.keys() if polls else ():
-                times[duty].append(polls[-1])
-            for duty in [duty for duty in times if duty.kind == SUBSCRIBE and duty not in subscribed]:
-                del times[duty]
-            polls.append(now())
-            overdue = (
-                now() - since - self.profile.duties[d] > with_grace(limits[d]).seconds + 2
-                for d in limits
-                if len(times[d]) < 2
-            )
-            return (
-                bool(self._list_ended()) or (all(overdue) and len(polls) > 3) or all(len(times[d]) > 1 for d in limits)
-            )
+        def is_decided() -> bool:
+            sample = self._sample(avoiding)
+            samples.append(replace(sample, activity=sample.activity.select(lambda one: one.id not in severed)))
+            return bool(self._list_ended()) or recovery.is_decided(samples)
 
-        longest = max(with_grace(limit).stated + self.profile.duties[duty] for duty, limit in limits.items())
-        self._poll(has_recovered, "the application to work again", Budget(longest + 10))
-        if self._list_ended():
-            return [self._check_running(when)]
-        took = {
-            d: max(0.0, times[d][1] - since - self.profile.duties[d]) if len(times[d]) > 1 else math.inf for d in limits
-        }
-        # Without a publisher, a consumer has nothing to do.
-        is_starved = any(duty.kind == PUBLISH and math.isinf(after) for duty, after in took.items())
-        judged = [duty for duty in sorted(limits) if duty.kind in (PUBLISH, SUBSCRIBE) or not is_starved]
-        return [self._check_running(when), *(self._check_duty(duty, took[duty], limits[duty], when) for duty in judged)]
+        self._poll(is_decided, "the application to work again", recovery.longest)
+        if (running := self._check_running(when)).outcome is not Outcome.HELD:
+            return [running]
+        return [running, *(self._quote(verdict, service) for service, verdict in recovery.check(samples, when))]
 
     def check_connections(self) -> list[Verdict]:
         """Check that no service holds more connections than before. One that only a broker still believes in is no leak."""
@@ -204,31 +163,18 @@ class Application:
         ledger = self.containers.ledger
         if not ledger.measures_loss:
             return []
-        sent, began = ledger.sent, now()
-        queued, empty_at = 0, list[float]()
-
-        def is_settled() -> bool:
-            nonlocal queued
-            if not (missing := ledger.find_missing(sent)):
-                return True
-            queued = self._count_queued()
-            if now() - began > STATISTICS_LAG and not queued:
-                empty_at.append(now())
-            # Trailing ids may only be waiting in the consumer's output buffer.
-            return (bool(empty_at) and not missing.trailing) or (not is_working and now() - began > STATISTICS_LAG)
-
-        self._poll(is_settled, "the application's messages to arrive", DRAINED_WITHIN)
+        senders = [service for service, label in ledger.patterns if label == "sent"]
+        if is_working and (silent := self._find_silent(senders)):
+            why = f"{', '.join(silent)} published, but logged nothing that matches rmqha.sent within {LOGGED_WITHIN}. Check the expression, and that the output is not buffered"
+            return [self._quote(report_unmeasured(why), *silent)]
+        sent = ledger.count_sent()
+        queued = self._await_arrival(sent, is_working=is_working)
         missing = ledger.find_missing(sent)
-        late = unseen = Bitmap()
-        if not is_working and queued:
-            late = Bitmap.of(*missing.trailing)
-        if not empty_at or missing.trailing:
-            unseen = Bitmap.of(*missing.overtaken, *missing.trailing) - late
-        if empty_at and not is_working:  # the queues are empty, and nothing more will be received
-            unseen = Bitmap()
+        late, unseen = explain_missing(missing, queued, is_working=is_working)
         names = format_list(sorted(name for _, name in self.profile.queues))
-        self.history = ledger.to_history(sent, names, (self.began, now()), late, unseen)
-        return [self._check_loss(self.history)]
+        self.history = ledger.to_history(len(sent), names, (self.began, now()), late, unseen)
+        verdict = check_loss(self.history, missing, ledger.get_ids(self.history.streams[0].lost, 3), ledger.reused_ids)
+        return [self._quote(verdict, *(senders if verdict.outcome is Outcome.BROKEN else ()))]
 
     def assert_recovers(self, within: float = 20, *, avoiding: Node | None = None) -> None:
         """Fail unless the application works again within these seconds. Pass an isolated broker as ``avoiding``."""
@@ -242,7 +188,7 @@ class Application:
         judge(*self.check_messages())
 
     def list_notes(self) -> list[Note]:
-        notes = list(self.profile.list_notes(self.profile.connections))
+        notes = list(self.profile.list_notes(self.containers.judged))
         notes += [Note(ASSUMPTION, f"application: {text.rstrip('.')}") for text in self.containers.notes]
         if restarted := tuple(service for service in self.containers.judged if self.containers.count_restarts(service)):
             notes.append(Note(KNOWN_RISK, "exited after a fault, and depends on its restart policy", restarted))
@@ -263,60 +209,80 @@ class Application:
         more = "".join(f"; {service} has had {format_count(count, 'restart')}" for service, count in restarts if count)
         return observed("application_is_running", True, f"the application is running {when}{more}")
 
-    def _check_duty(self, duty: Duty, took: float, limit: Budget, when: str) -> Verdict:
-        reason = f"{duty.service} did not {duty.action} within {limit} {when}"
-        if math.isfinite(took):
-            reason = f"{duty.service} took {took:.1f} s to {duty.action} {when} (limit {limit})"
-        if self.profile.queues.get(duty.queue) == 1:
-            reason += "; the queue is not replicated"
-        name = "application_publishes_again" if duty.kind == PUBLISH else "application_consumes_again"
-        verdict = observed(name, took < limit.seconds, reason)
-        timed = replace(verdict, measured=round(took, 3), budget=limit.seconds, measure=limit.measure, unit="s")
-        return self._quote(timed, duty.service)
+    def _sample(self, avoiding: Node | None = None, *, with_state: bool = False) -> Sample:
+        excluded = (avoiding,) if avoiding else ()
+        via, nodes = self.cluster.any_answering(excluded), self.cluster.others(*excluded)
+        activity, counts = read_activity(via, nodes, with_state=with_state), self.containers.ledger.counts
+        return Sample(now(), activity, {name: counts[name, "received"] for name in self.containers.judged})
 
-    def _check_loss(self, history: History) -> Verdict:
-        ledger, (stream,) = self.containers.ledger, history.streams
-        verdict = replace(nothing_confirmed_is_lost(history), checker=APPLICATION_LOSS)
-        if not stream.delivered.count() or ledger.reused_ids > stream.attempted / 2:
-            counts = f"{stream.attempted} distinct ids were logged as sent, and {stream.delivered.count()} of them as received"
-            reason = f"loss was not measured: {counts}. rmqha.sent and rmqha.received must pick the same unique ids"
-            return self._quote(Verdict(Outcome.UNDECIDED, verdict.checker, reason), *self.containers.judged)
-        reason = f"{stream.lost.count()} of {format_count(stream.attempted, 'message')} that the application logged as sent were lost"
-        if lost := ledger.get_ids(stream.lost, 3):
-            reason += f", first {clean(', '.join(lost))}"
-        reason += f"; {stream.late.count()} still queued, {stream.repeated.count()} duplicated"
-        if unseen := stream.unseen.count():
-            reason += f", and {unseen} not received, which may be in a queue that never became empty"
-        senders = [service for service, label in ledger.patterns if label == "sent"]
-        return self._quote(replace(verdict, reason=reason, evidence=()), *senders)
+    def _await_connections(self) -> None:
+        """Wait until each service has been seen connected. One with credentials of its own is recognised by its sockets."""
+        absent = list(self.containers.judged)
 
-    def _find_progress(self, activity: Activity) -> set[Duty]:
-        """Return the duties whose counter has risen since the previous call."""
-        totals: list[tuple[object, Duty, int]] = [
-            (
-                (one.connection.id, one.channel, one.kind, one.resource),
-                Duty(one.connection.service, one.kind, ("", "") if one.kind == PUBLISH else one.resource),
-                one.count,
+        def have_connected() -> bool:
+            connected = {one.service for one in self.read().connections}
+            has_own_users = any(name.startswith(OWN_USER) for name in connected)
+            absent[:] = [
+                service
+                for service in absent
+                if service not in connected and not (has_own_users and self.containers.count_sockets(service))
+            ]
+            return not absent or bool(self._list_ended())
+
+        self._poll(have_connected, "the application to connect", CONNECT_WITHIN)
+        self._require_running()
+        if absent:
+            raise NoVerdict(
+                self._with_logs(f"{', '.join(absent)} did not connect within {CONNECT_WITHIN}. {REMEDY}", absent)
             )
-            for one in activity.counters
-            if one.kind in (PUBLISH, ACK, AUTO_ACK)
-        ]
-        counts = self.containers.ledger.counts
-        totals += [(name, Duty(name, PROCESS), counts[name, "received"]) for name in self.containers.judged]
-        risen = {duty for key, duty, count in totals if count > self._totals.get(key, 0)}
-        self._totals |= {key: count for key, _, count in totals}
-        return risen
+
+    def _require_running(self) -> None:
+        if ended := self._list_ended():
+            raise NoVerdict(self._with_logs(f"{', '.join(ended)} ended before any fault. {REMEDY}", ended))
+
+    def _find_silent(self, senders: Collection[str]) -> list[str]:
+        """Return the steady publishers that log no further id. The ids that they sent during the fault may be unknown too."""
+        counts, publishers = self.containers.ledger.counts, self.profile.publishers
+        is_anonymous = len(senders) == 1 and any(name.startswith(OWN_USER) for name in publishers)
+        before = {name: counts[name, "sent"] for name in senders if name in publishers or is_anonymous}
+
+        def list_silent() -> list[str]:
+            return [name for name, count in before.items() if counts[name, "sent"] == count]
+
+        self._poll(lambda: not list_silent(), "the application to log a sent message", LOGGED_WITHIN)
+        return list_silent()
+
+    def _await_arrival(self, sent: list[int], *, is_working: bool) -> int:
+        """Wait until the ``sent`` messages have arrived or no more will. Return the fewest that were seen queued."""
+        began, queued = now(), list[int]()
+
+        def is_settled() -> bool:
+            if not (missing := self.containers.ledger.find_missing(sent)):
+                return True
+            if now() - began > STATISTICS_LAG:
+                queued.append(self._count_queued())
+            return (0 in queued and not missing.trailing) if is_working else bool(queued)
+
+        self._poll(is_settled, "the application's messages to arrive", DRAINED_WITHIN)
+        return min(queued, default=1)
 
     def _read_lasting_queues(self, activity: Activity) -> Mapping[QueueName, int]:
         """Return the number of replicas of each queue in use that outlives its consumer."""
         used = {one.queue for one in activity.consumers}
         used |= {one.resource for one in activity.counters if one.kind in (ACK, AUTO_ACK, ROUTED)}
-        api, found = self.cluster.any_answering().api, {}
-        for name in sorted(used):
-            with contextlib.suppress(KeyError):
-                if not (queue := api.queue(*name)).get("exclusive") and not queue.get("auto_delete"):
-                    found[name] = len(Replicas.of(queue).members)
-        return found
+        found: dict[QueueName, Mapping[str, Any]] = {}
+
+        def have_statistics() -> bool:
+            """The mirrors of a new classic queue are listed only with its first statistics."""
+            api = self.cluster.any_answering().api
+            for name in sorted(name for name in used if not name[1].startswith("amq.")):
+                with contextlib.suppress(KeyError):
+                    if not (queue := api.queue(*name)).get("exclusive") and not queue.get("auto_delete"):
+                        found[name] = queue
+            return all("members" in queue or "messages" in queue for queue in found.values())
+
+        self._poll(have_statistics, "the statistics of the application's queues", seconds(STATISTICS_LAG))
+        return {name: len(Replicas.of(queue).members) for name, queue in found.items()}
 
     def _count_queued(self) -> int:
         """Count the messages in the application's vhosts, where dead letters are too. An unknown count is taken as one."""
@@ -326,13 +292,6 @@ class Application:
 
     def _list_ended(self) -> list[str]:
         return [service for service in self.containers.judged if self.containers.find_exit_code(service) is not None]
-
-    def _list_unconnected(self) -> list[str]:
-        """Return the services without a connection. One with credentials of its own is recognised by its sockets."""
-        connected = {one.service for one in self.read().connections}
-        has_own_users = bool(connected - {*self.containers.judged})
-        absent = (service for service in self.containers.judged if service not in connected)
-        return [service for service in absent if not (has_own_users and self.containers.count_sockets(service))]
 
     def _poll(self, condition: Callable[[], object], what: str, within: Budget) -> None:
         """Wait until the condition holds or the time is up. Raise ToolFailed if the brokers could not be asked at the end."""
@@ -346,14 +305,12 @@ class Application:
         """Attach the last log lines of these services to a verdict that has not passed."""
         if verdict.outcome is Outcome.HELD:
             return verdict
-        known = [service for service in services if service in self.containers.judged] or self.containers.judged
-        lines = [f"{name}: {clean(line)}" for name in known for line in self.containers.ledger.get_last_lines(name)]
-        return replace(verdict, evidence=tuple(lines[-20:]), findings=tuple(map(self._format_log, known)))
+        ledger = self.containers.ledger
+        known = [service for service in services if not service.startswith(OWN_USER)] or self.containers.judged
+        lines = [
+            f"{name}: {line}" for name in known for line in ledger.get_last_lines(name)[-max(1, 20 // len(known)) :]
+        ]
+        return replace(verdict, evidence=tuple(lines), findings=tuple(map(ledger.format_log, known)))
 
     def _with_logs(self, message: str, services: Collection[str]) -> str:
-        return "; ".join((message, *map(self._format_log, services)))
-
-    def _format_log(self, service: str) -> str:
-        lines = [truncate(clean(line).strip(), 200) for line in self.containers.ledger.get_last_lines(service)]
-        last = [line for line in lines if line][-QUOTED_LINES:]
-        return f"{service} last logged “{' | '.join(last)}”" if last else f"{service} logged nothing"
+        return "; ".join((message, *map(self.containers.ledger.format_log, services)))

@@ -5,13 +5,19 @@ from __future__ import annotations
 import re
 import threading
 from collections import Counter, defaultdict, deque
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.client.ledger import Bitmap
+from pytest_rmqha.masking.known import clean
+from pytest_rmqha.waiting import truncate
 from pytest_rmqha.workload.history import MOST_GAPS, Gap, History, Stream
 
-KEPT_LINES, MAX_LINE = 20, 500
+KEPT_LINES, KEPT_LENGTH, SHOWN_LENGTH = 20, 4000, 500
+"""More of a line is kept than is shown, because a secret that has been cut in two cannot be masked."""
+QUOTED_LINES, QUOTED_LENGTH = 4, 200
+COLOUR = re.compile(r"\x1b\[[0-9;]*m")
+FEWEST_SHARED = 3
 MAX_ID = 200
 BUCKET, SHORTEST_GAP = 0.2, 0.25
 KINDS = {"sent": "publish", "received": "deliver"}
@@ -19,13 +25,18 @@ KINDS = {"sent": "publish", "received": "deliver"}
 
 @dataclass(frozen=True)
 class Missing:
-    """The sent messages that have not been received. One is ``overtaken`` if a message sent after it has been."""
+    """The numbers of sent messages that are not accounted for.
 
-    overtaken: tuple[int, ...]
-    trailing: tuple[int, ...]
+    One is ``overtaken`` if every receiver has logged a later one, and otherwise ``trailing``. One is ``partial`` if it
+    has been received, but less often than it was sent, or not by every receiver of a fan-out.
+    """
+
+    overtaken: tuple[int, ...] = ()
+    trailing: tuple[int, ...] = ()
+    partial: tuple[int, ...] = ()
 
     def __len__(self) -> int:
-        return len(self.overtaken) + len(self.trailing)
+        return len(self.overtaken) + len(self.trailing) + len(self.partial)
 
 
 class OutputLedger:
@@ -36,35 +47,33 @@ class OutputLedger:
         self.counts: Counter[tuple[str, str]] = Counter()
         self._lock = threading.Lock()
         self._lines: dict[str, deque[str]] = defaultdict(lambda: deque(maxlen=KEPT_LINES))
-        self._sent: dict[str, int] = {}
-        self._received: Counter[str] = Counter()
+        self._sent: Counter[str] = Counter()
+        self._received: dict[str, Counter[str]] = defaultdict(Counter)
+        self._fanned_out: list[str] = []
         self._rates: dict[str, Counter[int]] = {kind: Counter() for kind in KINDS.values()}
         self._last: dict[tuple[str, str], float] = {}
         self._gaps: list[Gap] = []
-        self.reused_ids = 0
 
     @property
     def measures_loss(self) -> bool:
         return {label for _, label in self.patterns} == KINDS.keys()
 
     @property
-    def sent(self) -> int:
-        return len(self._sent)
+    def reused_ids(self) -> int:
+        with self._lock:
+            return self._sent.total() - len(self._sent)
 
     def add(self, service: str, line: str, at: float) -> None:
+        line = COLOUR.sub("", line)
         with self._lock:
-            self._lines[service].append(line[:MAX_LINE])
+            self._lines[service].append(line[:KEPT_LENGTH])
             for label in KINDS:
                 pattern = self.patterns.get((service, label))
                 for found in pattern.finditer(line) if pattern else ():
                     self._record(service, label, (found[found.lastindex or 0] or "")[:MAX_ID], at)
 
     def _record(self, service: str, label: str, identifier: str, at: float) -> None:
-        if label == "sent":
-            self.reused_ids += identifier in self._sent
-            self._sent.setdefault(identifier, len(self._sent))
-        else:
-            self._received[identifier] += 1
+        (self._sent if label == "sent" else self._received[service])[identifier] += 1
         self.counts[service, label] += 1
         self._rates[KINDS[label]][int(at / BUCKET)] += 1
         last, self._last[service, label] = self._last.get((service, label), at), at
@@ -72,24 +81,63 @@ class OutputLedger:
             self._gaps.append(Gap(service, KINDS[label], last, at))
 
     def get_last_lines(self, service: str) -> list[str]:
+        """Return the last lines of a service, with secrets masked."""
         with self._lock:
-            return list(self._lines[service])
+            lines = list(self._lines[service])
+        return [clean(line)[:SHOWN_LENGTH] for line in lines]
 
-    def find_missing(self, first: int) -> Missing:
-        """Return the numbers of the missing messages among the ``first`` that were sent."""
+    def format_log(self, service: str) -> str:
+        last = [truncate(line.strip(), QUOTED_LENGTH) for line in self.get_last_lines(service) if line.strip()]
+        return f"{service} last logged “{' | '.join(last[-QUOTED_LINES:])}”" if last else f"{service} logged nothing"
+
+    def learn_fan_out(self, services: Collection[str]) -> None:
+        """Remember which of these services have so far missed no message, although others got the same ones."""
         with self._lock:
-            newest = max((number for name, number in self._sent.items() if name in self._received), default=-1)
-            missing = [number for name, number in self._sent.items() if number < first and name not in self._received]
-        return Missing(tuple(n for n in missing if n < newest), tuple(n for n in missing if n > newest))
+            for service in self._received.keys() & services:
+                own = self._received[service]
+                numbers = [number for number, name in enumerate(self._sent) if name in own]
+                shared = sum(len(self._count_receipts(name)) > 1 for name in own)
+                if numbers and shared >= FEWEST_SHARED and numbers[-1] - numbers[0] < len(numbers):
+                    self._fanned_out.append(service)
+
+    def count_sent(self) -> list[int]:
+        """Return how often each id has been logged as sent. A message's number is its index."""
+        with self._lock:
+            return list(self._sent.values())
+
+    def find_missing(self, sent: Sequence[int]) -> Missing:
+        """Return what is missing of the messages in an earlier result of ``count_sent``."""
+        absent, partial, newest = [], [], dict[str, int]()
+        with self._lock:
+            for number, name in enumerate(self._sent):
+                receipts = self._count_receipts(name)
+                newest |= dict.fromkeys(receipts, number)
+                if number >= len(sent):
+                    continue
+                if not receipts:
+                    absent.append(number)
+                elif sum(receipts.values()) < sent[number] or self._is_skipped(receipts, newest):
+                    partial.append(number)
+        reached = min(newest.values(), default=-1)
+        return Missing(tuple(n for n in absent if n < reached), tuple(n for n in absent if n > reached), tuple(partial))
+
+    def _is_skipped(self, receipts: Collection[str], started: Collection[str]) -> bool:
+        """A receiver of a fan-out is owed nothing from before its first message, when its queue may not have existed."""
+        return any(service in started and service not in receipts for service in self._fanned_out)
+
+    def _count_receipts(self, name: str) -> dict[str, int]:
+        return {service: found[name] for service, found in self._received.items() if name in found}
 
     def get_ids(self, numbers: Bitmap, most: int) -> list[str]:
         with self._lock:
-            return [name for name, number in self._sent.items() if numbers.test(number)][:most]
+            return [name for number, name in enumerate(self._sent) if numbers.test(number)][:most]
 
     def to_history(self, first: int, queue: str, window: tuple[float, float], late: Bitmap, unseen: Bitmap) -> History:
         """Return the history of the ``first`` messages. What the application logged as sent counts as confirmed."""
         with self._lock:
-            times = [self._received[name] for name in list(self._sent)[:first]]
+            # Where services get a copy each, only a repetition within one of them is a duplicate.
+            combine = max if self._fanned_out else sum
+            times = [combine([0, *self._count_receipts(name).values()]) for name in list(self._sent)[:first]]
             open_gaps = (Gap(service, KINDS[label], at, window[1]) for (service, label), at in self._last.items())
             gaps = (*self._gaps, *(gap for gap in open_gaps if gap.seconds >= SHORTEST_GAP))
             rates = {

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise
 
-from pytest_rmqha.applications.activity import ACK, AUTO_ACK, CONFIRM, PUBLISH, Activity, QueueName
+from pytest_rmqha.applications.activity import ACK, AUTO_ACK, CONFIRM, OWN_USER, PUBLISH, Activity, QueueName
 from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, Note
 
+STEADY_FOR = 3.0
+"""Work that ends within these seconds, such as a burst at start-up, is not expected again."""
 PROCESS, SUBSCRIBE = "process", "subscribe"
 ACTIONS = {
     PUBLISH: "publish again",
@@ -32,45 +36,127 @@ class Duty:
 
 
 @dataclass(frozen=True)
-class Profile:
-    """``duties`` maps each duty to the usual seconds between two messages. ``queues`` holds the replicas of lasting queues."""
+class Sample:
+    """What the brokers saw at one moment, and how many messages each service had logged as received."""
 
-    duties: Mapping[Duty, float]
-    connections: Mapping[str, int]
-    queues: Mapping[QueueName, int]
+    at: float
     activity: Activity
+    received: Mapping[str, int] = field(default_factory=dict)
 
-    def list_notes(self, services: Collection[str]) -> Iterator[Note]:
-        """Yield the risks that the brokers can see, and what cannot be checked because a service was idle."""
-        counters, consumers = self.activity.counters, self.activity.consumers
+
+@dataclass(frozen=True)
+class Profile:
+    """``duties`` maps each duty to the seconds that its usual pauses may add to a measurement.
+
+    ``queues`` holds the number of replicas of each lasting queue. ``suppliers`` is the publishing of services that are
+    not judged, on which the judged ones may depend for work.
+    """
+
+    duties: Mapping[Duty, float] = field(default_factory=dict)
+    queues: Mapping[QueueName, int] = field(default_factory=dict)
+    activity: Activity = field(default_factory=Activity)
+    suppliers: Mapping[Duty, float] = field(default_factory=dict)
+
+    @property
+    def connections(self) -> Mapping[str, int]:
+        return Counter(one.service for one in self.activity.connections)
+
+    @property
+    def publishers(self) -> set[str]:
+        return {duty.service for duty in self.duties if duty.kind == PUBLISH}
+
+    def list_notes(self, judged: Collection[str]) -> Iterator[Note]:
+        """Yield the risks that the brokers can see, and what cannot be checked."""
+        for kind, found in ((KNOWN_RISK, self._find_risks()), (NOT_TESTED, self._find_unchecked(judged))):
+            yield from (Note(kind, text, tuple(sorted(names))) for text, names in found.items() if names)
+
+    def _find_risks(self) -> dict[str, set[str]]:
+        counters = self.activity.counters
         confirming = {one.channel for one in counters if one.kind == CONFIRM}
-        publishing = {duty.service for duty in self.duties if duty.kind == PUBLISH}
-        unconfirmed = {
-            one.connection.service for one in counters if one.kind == PUBLISH and one.channel not in confirming
-        }
-        busy = {(duty.service, duty.queue) for duty in self.duties if duty.kind in (ACK, AUTO_ACK)}
-        notes = {
-            (KNOWN_RISK, "publishes without confirms, so it cannot know whether a message arrived"): unconfirmed
-            & publishing,
-            (
-                KNOWN_RISK,
-                "consumes with automatic acknowledgement, so messages in transit are lost with the connection",
-            ): {one.connection.service for one in consumers if not one.acknowledges and one.queue in self.queues},
-            (KNOWN_RISK, "has a connection without heartbeats, so it may not notice a dead peer"): {
+        unconfirmed = {c.connection.service for c in counters if c.kind == PUBLISH and c.channel not in confirming}
+        return {
+            "publishes without confirms, so it cannot know whether a message arrived": unconfirmed & self.publishers,
+            "consumes with automatic acknowledgement, so messages in transit are lost with the connection": {
+                c.connection.service for c in self.activity.consumers if not c.acknowledges and c.queue in self.queues
+            },
+            "has a connection without heartbeats, so it may not notice a dead peer": {
                 one.service for one in self.activity.connections if not one.heartbeat
             },
-            (KNOWN_RISK, "is not replicated, so it is down while its node is"): {
+            "is not replicated, so it is down while its node is": {
                 f"queue {name}" for (_, name), replicas in self.queues.items() if replicas < 2
             },
-            (
-                NOT_TESTED,
-                "no steady deliveries, so only the subscription is checked, and not that messages are processed",
-            ): {
+        }
+
+    def _find_unchecked(self, judged: Collection[str]) -> dict[str, set[str]]:
+        busy = {(duty.service, duty.queue) for duty in self.duties if duty.kind in (ACK, AUTO_ACK)}
+        published = {one.connection.service for one in self.activity.counters if one.kind == PUBLISH}
+        own_users = {name for name in self.connections if name.startswith(OWN_USER)}
+        idle = {*self.connections, *(() if own_users else judged)} - {duty.service for duty in self.duties}
+        return {
+            "no steady deliveries, so only the subscription is checked, and not that messages are processed": {
                 f"queue {duty.queue[1]} of {duty.service}"
                 for duty in self.duties
                 if duty.kind == SUBSCRIBE and (duty.service, duty.queue) not in busy
             },
-            (NOT_TESTED, "was idle, so it is only checked that it keeps running and leaks no connections"): {*services}
-            - {duty.service for duty in self.duties},
+            "did not publish steadily, so it is not checked that it publishes again": published
+            - self.publishers
+            - idle,
+            "was idle, so it is only checked that it keeps running and leaks no connections": idle,
+            "is not $AMQP_USER, so the services that share it are judged as one": own_users
+            if len(judged) > 1
+            else set(),
         }
-        yield from (Note(kind, text, tuple(sorted(names))) for (kind, text), names in notes.items() if names)
+
+
+def is_judged(service: str, judged: Collection[str]) -> bool:
+    """Return whether a connection's service is judged. Credentials of its own could belong to any service."""
+    return service in judged or service.startswith(OWN_USER)
+
+
+def list_progress(samples: Sequence[Sample]) -> list[set[Duty]]:
+    """Return, for each sample but the first, the duties whose counter has risen."""
+    known: dict[object, int] = {}
+    progress = []
+    for sample in samples:
+        totals: dict[tuple[Duty, object], int] = {(Duty(name, PROCESS), ""): n for name, n in sample.received.items()}
+        for one in sample.activity.counters:
+            if one.kind in (PUBLISH, ACK, AUTO_ACK):
+                duty = Duty(one.connection.service, one.kind, ("", "") if one.kind == PUBLISH else one.resource)
+                totals[duty, (one.connection.id, one.channel, one.resource)] = one.count
+        progress.append({key[0] for key, count in totals.items() if count > known.get(key, 0)})
+        known.update(totals.items())
+    return progress[1:]
+
+
+def has_settled(samples: Sequence[Sample]) -> bool:
+    """Return whether there is work, all of it is steady, and no connection or consumer is new."""
+    first_seen: dict[object, float] = {}
+    for sample in samples:
+        for one in (*sample.activity.connections, *sample.activity.consumers):
+            first_seen.setdefault(one, sample.at)
+    spans = [samples[seen[-1]].at - samples[seen[0]].at for seen in _index_work(samples).values()]
+    return bool(spans) and min(*spans, samples[-1].at - max(first_seen.values(), default=0.0)) >= STEADY_FOR
+
+
+def build_profile(samples: Sequence[Sample], queues: Mapping[QueueName, int], judged: Collection[str]) -> Profile:
+    """Derive the duties from the samples. Only the lasting ``queues`` count: others may come back under a new name."""
+    duties = {}
+    for duty, seen in _index_work(samples).items():
+        span = samples[seen[-1]].at - samples[seen[0]].at
+        is_steady = len(seen) > 1 and (span >= STEADY_FOR or seen[-1] == len(samples) - 1)
+        if is_steady and (duty.kind in (PUBLISH, PROCESS) or duty.queue in queues):
+            longest_pause = max(samples[later - 1].at - samples[earlier].at for earlier, later in pairwise(seen))
+            duties[duty] = span / (len(seen) - 1) + longest_pause
+    activity = samples[-1].activity.select(lambda one: is_judged(one.service, judged))
+    duties |= {Duty(c.connection.service, SUBSCRIBE, c.queue): 0.0 for c in activity.consumers if c.queue in queues}
+    own = {duty: slack for duty, slack in duties.items() if is_judged(duty.service, judged)}
+    suppliers = {duty: slack for duty, slack in duties.items() if duty not in own and duty.kind == PUBLISH}
+    return Profile(own, queues, activity, suppliers)
+
+
+def _index_work(samples: Sequence[Sample]) -> dict[Duty, list[int]]:
+    seen = defaultdict(list)
+    for index, duties in enumerate(list_progress(samples), 1):
+        for duty in duties:
+            seen[duty].append(index)
+    return seen

@@ -39,7 +39,7 @@ from pytest_rmqha.waiting import Budget, seconds
 MAX_ROUNDS = 3
 HELD_FOR = seconds(3)
 """An alarm or an outage lasts this long after it has reached the application, so that its error handling runs."""
-Targets = Callable[[Activity], dict[object, str]]
+Targets = Callable[[Activity], dict[str, str]]
 """Maps each thing that a fault must hit to the node that it is on, the most important first."""
 
 
@@ -47,6 +47,13 @@ Targets = Callable[[Activity], dict[object, str]]
 class Result:
     verdicts: tuple[Verdict, ...]
     notes: tuple[Note, ...]
+
+    def with_note(self, note: Note) -> Result:
+        return replace(self, notes=(*self.notes, note))
+
+    def with_missed(self, text: str, names: Collection[str]) -> Result:
+        """Add a note on the parts of the application that the fault did not reach, if there are any."""
+        return self.with_note(Note(NOT_TESTED, text, tuple(sorted(names)))) if names else self
 
 
 @experiment(seconds=40)
@@ -60,11 +67,11 @@ def application_loses_its_queue_leader(stage: Stage) -> Result:
     application = stage.start_application()
     require(application.profile.queues, "the application uses no queue that outlives its connection")
 
-    def locate_leaders(activity: Activity) -> dict[object, str]:
+    def locate_leaders(activity: Activity) -> dict[str, str]:
         api, queues = stage.cluster.any_answering().api, application.profile.queues
         busy = [one.resource for one in activity.counters if one.kind in (ACK, AUTO_ACK, ROUTED)]
         chosen = [queue for queue in queues if queue in busy] or queues
-        return {queue: leader for queue in chosen if (leader := Replicas.of(api.queue(*queue)).leader)}
+        return {f"queue {queue[1]}": leader for queue in chosen if (leader := Replicas.of(api.queue(*queue)).leader)}
 
     return _hit_each(stage, application, locate_leaders, lambda node: killed(stage.cluster, node), BROKER_KILL)
 
@@ -103,7 +110,7 @@ def application_sees_the_cluster_restart(stage: Stage) -> Result:
 @experiment(seconds=25)
 def application_meets_a_memory_alarm(stage: Stage) -> Result:
     application = stage.start_application()
-    publishers = {duty.service for duty in application.profile.duties if duty.kind == PUBLISH}
+    publishers = application.profile.publishers
     blocked: set[str] = set()
 
     def find_blocked() -> set[str]:
@@ -118,8 +125,11 @@ def application_meets_a_memory_alarm(stage: Stage) -> Result:
     verdicts = application.check_recovery(_last(stage, "fault.healed"), limit, limit, when="after the alarm cleared")
     require(blocked or not publishers or not _has_passed(verdicts), "the alarm did not block any of its connections")
     result = _finish(stage, application, verdicts)
-    unaffected = Note(NOT_TESTED, "the application did not publish, so a memory alarm could not block it")
-    return result if publishers else replace(result, notes=(*result.notes, unaffected))
+    if not publishers:
+        return result.with_note(
+            Note(NOT_TESTED, "the application did not publish, so a memory alarm could not block it")
+        )
+    return result.with_missed("was not blocked by the memory alarm", publishers - blocked)
 
 
 @experiment(seconds=45)
@@ -145,13 +155,13 @@ def application_starts_before_the_brokers(stage: Stage) -> Result:
     )
 
 
-def _locate_connections(activity: Activity) -> dict[object, str]:
+def _locate_connections(activity: Activity) -> dict[str, str]:
     """Locate each service's publishing and consuming. Publishing comes first, because that is where messages are lost."""
-    found: dict[object, str] = {}
+    found: dict[str, str] = {}
     for one in (one for one in activity.counters if one.kind == PUBLISH):
-        found.setdefault((one.connection.service, "publishing"), one.connection.node)
-    for one in sorted(activity.consumers, key=lambda one: not one.acknowledges):
-        found.setdefault((one.connection.service, "consuming"), one.connection.node)
+        found.setdefault(f"the publisher of {one.connection.service}", one.connection.node)
+    for consumer in sorted(activity.consumers, key=lambda one: not one.acknowledges):
+        found.setdefault(f"the consumer of {consumer.connection.service}", consumer.connection.node)
     return found
 
 
@@ -160,9 +170,10 @@ def _hit_each(
 ) -> Result:
     """Inject the fault on one broker after another, until every target has been on a broker at the moment of its fault."""
     verdicts: list[Verdict] = []
-    hit: set[object] = set()
+    hit, targets = set[str](), set[str]()
     for _ in range(MAX_ROUNDS):
         pending = {target: node for target, node in locate(application.read()).items() if target not in hit}
+        targets |= pending.keys()
         if not pending or not _has_passed(verdicts):
             break
         victim = stage.cluster.node(next(iter(pending.values())))
@@ -172,7 +183,10 @@ def _hit_each(
         if _has_passed(verdicts):
             verdicts += _check(stage, application, situation, f"after {victim} had returned", since=clock.now())
     require(hit, "the application had no publisher, consumer or queue at which to aim the fault")
-    return _finish(stage, application, verdicts)
+    missed = targets - hit if _has_passed(verdicts) else ()
+    return _finish(stage, application, verdicts).with_missed(
+        f"was on none of the brokers that were hit in {MAX_ROUNDS} rounds", missed
+    )
 
 
 def _check(

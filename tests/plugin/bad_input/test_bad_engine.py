@@ -213,18 +213,6 @@ def test_a_store_that_the_line_can_not_run_on(world: World) -> None:
     )
 
 
-def test_a_subnet_that_clashes_with_a_network_on_the_engine(world: World) -> None:
-    world.engine.answers["/networks"] = [
-        {"Id": "n1", "Name": "office_vpn", "IPAM": {"Config": [{"Subnet": "198.18.0.0/16"}]}, "Labels": {}}
-    ]
-    world.refuses(
-        world.pytest(),
-        "*subnet of topology 3node: got 198.18.40.0/24, already used by office_vpn (198.18.0.0/16); expected a subnet that "
-        "overlaps no other Docker network. To do: stop the other run (rmqha clean), remove that network, or give the "
-        "topology another subnet.*",
-    )
-
-
 def test_a_run_to_reuse_that_is_not_there(world: World) -> None:
     world.refuses(
         world.pytest("--rmq-reuse=20260101-120000-abcd"),

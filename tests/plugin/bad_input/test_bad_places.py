@@ -151,23 +151,12 @@ def test_a_compose_file_that_this_user_may_not_read(world: World) -> None:
 
 
 @pytest.mark.parametrize(
-    ("subnet", "brokers", "message"),
-    [
-        (
-            "198.18.7.0/25",
-            3,
-            "198 to 206 (runner, load client and link proxies). To do: use a larger subnet in the Compose file, *",
-        ),
-        (
-            "198.18.7.0/24",
-            9,
-            "198 to 272 (runner, load client and link proxies). To do: *",
-        ),
-    ],
+    ("subnet", "brokers", "free", "needed"),
+    [("198.18.7.0/28", 4, 9, 16), ("198.18.7.0/24", 16, 237, 244)],
     ids=["a small subnet", "many brokers"],
 )
 @pytest.mark.parametrize("plan", [False, True], ids=["run", "plan"])
-def test_no_room_in_the_subnet(world: World, subnet: str, brokers: int, message: str, plan: bool) -> None:
+def test_no_room_in_the_subnet(world: World, subnet: str, brokers: int, free: int, needed: int, plan: bool) -> None:
     services = "\n".join(
         f"  mq{n}: {{image: x, hostname: mq{n}, labels: {{rmqha.role: broker}}, networks: {{stack: {{ipv4_address: 198.18.7.{10 + n}}}}}}}"
         for n in range(brokers)
@@ -177,19 +166,6 @@ def test_no_room_in_the_subnet(world: World, subnet: str, brokers: int, message:
 
     world.refuses(
         world.pytest("--rmq-topology=./own.yaml", *(["--rmq-plan"] if plan else [])),
-        f"ERROR: subnet of topology own: got {subnet} with {brokers} brokers; expected a subnet with room for host numbers "
-        + message,
-    )
-
-
-def test_an_address_that_the_harness_needs(world: World) -> None:
-    world.write(
-        "own.yaml",
-        "services:\n  mq1: {image: x, hostname: mq1, labels: {rmqha.role: broker}, networks: {stack: {ipv4_address: 198.18.7.199}}}\n"
-        "networks: {stack: {ipam: {config: [{subnet: 198.18.7.0/24}]}}}\n",
-    )
-    world.refuses(
-        world.pytest("--rmq-topology=./own.yaml"),
-        "ERROR: address of mq1: got 198.18.7.199; expected an address outside 198.18.7.198 to 198.18.7.199, which the "
-        "harness reserves. To do: give mq1 another address in own.",
+        f"ERROR: subnet of topology own: got {subnet} with {free} free addresses; expected {needed} free addresses, for the "
+        "load client and one link proxy per ordered pair of brokers. To do: use a larger subnet, or fewer brokers.",
     )

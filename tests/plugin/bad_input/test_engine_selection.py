@@ -51,7 +51,7 @@ def test_a_process_keeps_its_engine_when_the_context_changes(world: World, other
     leftovers.find_runs()
     Puller(None, print, failed_registries={}).pull("image:1")
     with pytest.raises(StackNotUp):
-        ComposeProject("run", [world.write("compose.yaml", "services: {a: {image: image}}")], {}).start()
+        ComposeProject("run", world.place, lambda: {"services": {"a": {"image": "image"}}}).start()
 
     assert other.asked == []
     assert all(path in " ".join(world.engine.made) for path in ("/images/create", "/networks/create"))

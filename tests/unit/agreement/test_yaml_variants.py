@@ -82,7 +82,8 @@ def in_any_order(topology: Topology) -> object:
     members = {
         m.service: {**asdict(m), "environment": dict(m.environment), "hosts": {*m.hosts}} for m in topology.members
     }
-    return {**asdict(topology), "brokers": None, "balancers": None, "members": members}
+    hosts = {*topology.declared_hosts}
+    return {**asdict(topology), "brokers": None, "balancers": None, "declared_hosts": hosts, "members": members}
 
 
 @QUICK

@@ -44,13 +44,11 @@ def brought_up(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *, strikes: bool
         "make_stack": lambda *_: stack,
         "run_preflight": stack.checked,
         "check_running_version": lambda *_: stack.did.append("version"),
-        "read_config": lambda *_: {},
-        "from_compose": lambda *_: None,
     }
     for name, value in said.items():
         monkeypatch.setattr(up, name, value)
-    for name in ("configuration", "validate_files", "validate_machine"):
-        monkeypatch.setattr(from_settings, name, lambda *_: None)
+    for name in ("declared_topology", "configuration", "validate_files", "validate_machine"):
+        monkeypatch.setattr(from_settings, name, lambda *_, **__: None)
     monkeypatch.setattr(from_settings, "resolve_series", lambda settings, _topology: settings)
     monkeypatch.setattr(kept, "keep", stack.keep)
     monkeypatch.chdir(tmp_path)

@@ -9,6 +9,7 @@ import pytest
 import yaml
 
 from pytest_rmqha.config.compose.reader import from_compose
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations.line import SERIES
@@ -136,14 +137,14 @@ def test_the_same_again_and_a_stack_of_another_run_are_refused(
 
 def files_of(settings: Settings, three: Topology) -> str:
     """What the next version of rmq1 reads."""
-    found = next_version.next_version(settings, three)
+    found = next_version.next_version(settings, Configuration(three, (), None, {}, None))
     assert found is not None
     return "".join(file.content.decode() for file in found.members["rmq1"])
 
 
 def test_the_next_version_gets_the_reference_of_its_own_line(held: dict[str, str], three: Topology) -> None:
     assert not held
-    assert next_version.next_version(asked(), three) is None
+    assert next_version.next_version(asked(), Configuration(three, (), None, {}, None)) is None
 
     mirrored = resolve_series(asked(version="3.12", upgrade_to="3.13"), three)
     assert mirrored.files_like == "3.10"

@@ -10,10 +10,9 @@ from typing import Any
 import docker.errors
 import pytest
 
-from pytest_rmqha.adapters import own_container, route
+from pytest_rmqha.adapters import own_container
 from pytest_rmqha.adapters.leftovers import owner_is_alive
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.waiting import seconds
 
 OUTSIDE = {"rmqha.pid": "7", "rmqha.host": "outside", "rmqha.boot-id": "b", "rmqha.start": "9"}
 
@@ -144,49 +143,3 @@ def test_a_runner_of_another_engine_is_refused(engine: Any, monkeypatch: pytest.
     monkeypatch.setenv("RMQHA_RUNNER", "elsewhere")
     with pytest.raises(UserInputError, match="elsewhere, which does not exist on the engine"):
         own_container.join(engine, "198.18.40.198")
-
-
-class InState:
-    def __init__(self, state: str) -> None:
-        self.of = state
-
-    def state(self, service: str) -> str:
-        return self.of
-
-
-def listening() -> socket.socket:
-    door = socket.create_server(("127.0.0.1", 0))
-    door.settimeout(5)
-    return door
-
-
-def test_a_connection_and_a_refusal_are_answers() -> None:
-    with listening() as door:
-        port = int(door.getsockname()[1])
-        assert route.is_reachable("127.0.0.1", port)
-    assert route.is_reachable("127.0.0.1", port)
-
-
-@pytest.mark.usefixtures("outside")
-def test_a_silent_address_of_a_running_container_is_one_message(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(route, "is_reachable", lambda *_: False)
-    with pytest.raises(UserInputError) as told:
-        route.require_reachable(InState("running"), "rmqha-toxiproxy", "198.18.40.200", 8474, seconds(0.1))
-
-    said = str(told.value)
-    assert said.startswith("network of the run: got no route to rmqha-toxiproxy at 198.18.40.200;")
-    assert "'rmqha run --'" in said
-    assert "\n" not in said
-
-
-@pytest.mark.usefixtures("outside")
-def test_a_container_that_does_not_run_is_somebody_elses_to_explain(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(route, "is_reachable", lambda *_: False)
-    route.require_reachable(InState("exited"), "rmqha-toxiproxy", "198.18.40.200", 8474, seconds(0.1))
-
-
-@pytest.mark.usefixtures("in_runner")
-def test_in_a_runner_the_same_silence_is_ours(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(route, "is_reachable", lambda *_: False)
-    with pytest.raises(ToolFailed, match="the runner in its network cannot reach"):
-        route.require_reachable(InState("running"), "rmqha-toxiproxy", "198.18.40.200", 8474, seconds(0.1))

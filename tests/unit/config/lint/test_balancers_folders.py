@@ -68,8 +68,9 @@ def test_haproxy_is_started_with_its_folder_where_there_is_one() -> None:
     put: dict[str, list[FileToPut]] = {}
     engine = SimpleNamespace(put=put.__setitem__, holds=lambda *_: True)
     members = {"lb1": haproxy("", "global"), "lb2": haproxy("")}
-    topology = SimpleNamespace(brokers=(), balancers=[BalancerSpec(name, name, "192.0.2.1") for name in members])
+    topology = SimpleNamespace(members=[BalancerSpec(name, name, "192.0.2.1") for name in members])
     stack = SimpleNamespace(topology=topology, config_files=members, secrets=Secrets(), engine=engine)
+    stack.configuration = SimpleNamespace(deployment=None)
 
     bring_up.copy_files(cast(Parts, stack))
 

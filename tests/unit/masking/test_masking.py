@@ -142,4 +142,4 @@ def test_data_states_secrets_under_their_names() -> None:
 
 def test_an_nginx_upstream_is_not_a_password() -> None:
     assert list(find_secrets("server { listen 5675; proxy_pass brokers; }")) == []
-    assert list(find_secrets("setenv PROXY_PASS correct-horse")) == ["correct-horse"]
+    assert set(find_secrets("setenv PROXY_PASS correct-horse")) == {"correct-horse"}

@@ -33,7 +33,7 @@ from pytest_rmqha.waiting import Budget, await_match, seconds
 from pytest_rmqha.workload.history import History
 
 CONNECT_WITHIN = seconds(60)
-LONGEST_WATCH = seconds(12)
+BEGUN_WITHIN, LONGEST_WATCH = seconds(30), seconds(12)
 LOGGED_WITHIN = seconds(40)
 CLOSED_WITHIN = seconds(20)
 DRAINED_WITHIN = seconds(90)
@@ -94,6 +94,7 @@ class Application:
         """Wait for the application to connect, and watch what it does. Raise NoVerdict if it does not connect."""
         judged = self.containers.judged
         self._await_connections()
+        self._poll(lambda: self._has_begun() or self._list_ended(), "the application to begin its work", BEGUN_WITHIN)
         samples = [self._sample()]
 
         def is_settled() -> bool:
@@ -235,6 +236,18 @@ class Application:
             raise NoVerdict(
                 self._with_logs(f"{', '.join(absent)} did not connect within {CONNECT_WITHIN}. {REMEDY}", absent)
             )
+
+    def _has_begun(self) -> bool:
+        """Return whether start-up is over. A worker may connect, and even publish, long before it consumes."""
+        activity, judged, ledger = self.read(), self.containers.judged, self.containers.ledger
+        active = {one.connection.service for one in activity.counters}
+        active |= {one.connection.service for one in activity.consumers}
+        if any(service not in active for service in judged if service in {one.service for one in activity.connections}):
+            return False
+        if ledger.measures_loss:
+            return any(count for (_, label), count in list(ledger.counts.items()) if label == "received")
+        filled = {one.resource for one in activity.counters if one.kind == ROUTED}
+        return len(judged) == 1 or filled <= {one.queue for one in activity.consumers}
 
     def _require_running(self) -> None:
         if ended := self._list_ended():

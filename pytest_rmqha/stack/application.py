@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import re
 import secrets
@@ -38,6 +39,7 @@ from pytest_rmqha.topology import HostSpec
 
 PREFIX = "rmqha-app-"
 """The application's services may have the same names as the stack's."""
+KEPT_LINES = 1000
 ENTRY_NAME = "rabbitmq.rmqha.test"
 """This name resolves to every address of an entry point that has several."""
 
@@ -139,6 +141,10 @@ class RunningContainers:
         """Remove the containers. ``delete_users`` must wait until the brokers are back."""
         for follower in self._followers:
             follower.stop()
+        for name in self._file.services if self._followers else ():
+            with contextlib.suppress(ToolFailed):  # the evidence of a failure is saved after the instance has gone
+                self._stack.logs.earlier[PREFIX + name] = self._engine.logs(PREFIX + name, tail=KEPT_LINES)
+        self._followers.clear()
         self._remove_containers()
 
     def delete_users(self) -> None:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import functools
+import itertools
 import json
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -10,12 +12,13 @@ from dataclasses import asdict
 from typing import Any, TypeVar
 from urllib.parse import quote
 
+from pytest_rmqha import dialling
 from pytest_rmqha.adapters.archives import FileToPut
 from pytest_rmqha.adapters.haproxy import STATS_FILE, render_stats_config
 from pytest_rmqha.adapters.hosts import SWITCH
 from pytest_rmqha.adapters.open_files import granted_limits
 from pytest_rmqha.checkers.logs import ENDED
-from pytest_rmqha.config.deployment.model import ImageFile
+from pytest_rmqha.config.deployment.model import ImageFile, Service
 from pytest_rmqha.config.loading.origin import CONF, is_user_supplied
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, build_drop_in_options, find_file
@@ -23,6 +26,7 @@ from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp, ToolFailed, User
 from pytest_rmqha.expectations.line import KHEPRI, KHEPRI_FLAG, MNESIA, SERIES, Line, format_series
 from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.faults import membership
+from pytest_rmqha.node import Node
 from pytest_rmqha.stack.accounts import ADMIN, CHECK_USER, SECRETS_FILE
 from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS
 from pytest_rmqha.stack.definitions import import_file
@@ -150,6 +154,32 @@ def start_links(stack: Parts) -> None:
             for name, port in DISTRIBUTION_PORTS.items()
         ]
     )
+
+
+def start_members(stack: Parts) -> None:
+    """Start every service. Brokers that join by a script do so in turn: simultaneous joins can wedge Mnesia (3.10.8)."""
+    deployment = stack.configuration.deployment
+    joining = [node for node in stack.nodes if deployment and _joins(deployment.services[node.service])]
+    if len(joining) > 1:
+        stack.project.start(*(node.service for node in stack.nodes if node not in joining[1:]))
+        for earlier, node in itertools.pairwise(joining):
+            with contextlib.suppress(StackNotUp):  # it may be waiting for this one; the wait for all brokers decides
+                _await(
+                    functools.partial(_has_joined, stack, earlier), bool, f"the start script of {earlier}", seconds(90)
+                )
+            stack.project.start(node.service)
+    stack.project.start()
+
+
+def _joins(service: Service) -> bool:
+    texts = [str(service.settings.get(key)) for key in ("command", "entrypoint")]
+    return any("join_cluster" in text for text in (*texts, *(file.text for file in service.files if file.is_script)))
+
+
+def _has_joined(stack: Parts, node: Node) -> bool:
+    if node.state() != "running":
+        return True
+    return dialling.probe(node.address, stack.services.amqp.port, 0.5) == "open" and not node.runs_start_script()
 
 
 def record_restarts(stack: Parts) -> None:

@@ -102,7 +102,7 @@ class Stack(Parts):
             with self._timed("link proxies"):
                 bring_up.start_links(self)
         with self._timed("start containers"):
-            self.project.start()
+            bring_up.start_members(self)
         exits = ExitMonitor(self.nodes, self.entry_proxies, vip=self.vip is not None)
         with self._timed("brokers boot and form the cluster"):
             listening.await_listeners(self, exits.check)

@@ -63,3 +63,4 @@ def _list_additions(deployment: Deployment) -> Iterator[str]:
         yield f"A broker that fails by itself is restarted after 10 s, at most {MAX_RESTARTS} times. A killed one is not."
     if topology.joined_by == BY_SCRIPT or any(one.build or is_start_script(one.settings, {}) for one in brokers):
         yield "Where a script starts a broker, a clean stop sends SIGTERM to the broker itself, not to the script."
+        yield "Brokers that join by a script are first started one after another, and later all at once."

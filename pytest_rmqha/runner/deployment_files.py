@@ -1,15 +1,18 @@
-"""Lists what a runner needs to import a deployment exactly as this machine would."""
+"""Lists what a runner needs to read a deployment or an application exactly as this machine would."""
 
 from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.deployment.compose_project import SKIPPED_FOLDERS
 from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.config.deployment.model import Service
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
 
 
@@ -23,19 +26,32 @@ class DeploymentFiles:
 
     def add(self, path: Path) -> None:
         """Add a deployment with its hidden files, and what it uses outside its folder. The runner reports its errors."""
-        folders = {path if path.is_dir() else path.parent}
         with contextlib.suppress(UserInputError):
             deployment = load_deployment(path)
-            services = deployment.services.values()
-            folders |= {one.build.context for one in services if one.build}
-            used = [*(file for one in services for file in one.files), *filter(None, [deployment.imported])]
-            self.files += [file.origin for file in used if file.origin.is_absolute() and file.origin.is_file()]
-            self.variables |= {name for one in services for name in one.settings.get("environment", ())} - {"PATH"}
-        for one in (one for folder in folders for one in _walk(folder)):
+            self._add_services(deployment.services.values())
+            self._add_origins(filter(None, [deployment.imported]))
+        self.add_folder(path if path.is_dir() else path.parent)
+
+    def add_application(self, file: Path) -> None:
+        """Add what an application's services mount and build from. The runner reports its errors."""
+        with contextlib.suppress(UserInputError):
+            self._add_services(read_application(file).services.values())
+
+    def add_folder(self, folder: Path) -> None:
+        for one in _walk(folder):
             if one.is_symlink():
                 self.links[one] = one.readlink()
             elif one.is_file() and os.access(one, os.R_OK):
                 self.files.append(one)
+
+    def _add_services(self, services: Collection[Service]) -> None:
+        for context in {one.build.context for one in services if one.build}:
+            self.add_folder(context)
+        self._add_origins(file for one in services for file in one.files)
+        self.variables |= {name for one in services for name in one.settings.get("environment", ())} - {"PATH"}
+
+    def _add_origins(self, used: Iterable[ConfigFile]) -> None:
+        self.files += [file.origin for file in used if file.origin.is_absolute() and file.origin.is_file()]
 
 
 def _walk(folder: Path) -> Iterator[Path]:

@@ -29,7 +29,7 @@ from pytest_rmqha.runs.folder import MANIFEST
 LIMIT, MAX_FILES = 64 * 2**20, 10_000  # bytes and files; a typical project is far smaller
 OUTPUTS = ("--junitxml", "--junit-xml", "--alluredir", "--report-log", "--log-file", "--html")
 """These options name pytest's output files. Any other output is discarded with the container."""
-INPUTS = ("deployment", "topology", "config", "config_base", "agreement", "resume")
+INPUTS = ("deployment", "topology", "config", "config_base", "app", "agreement", "resume")
 GENERATED = ("__pycache__", "node_modules")
 DISPLAY = ("NO_COLOR", "FORCE_COLOR", "PY_COLORS", "TERM", "COLUMNS", "LINES", "TZ")
 FORWARDED = ("PYTEST_ADDOPTS", "CI", *DISPLAY, FILES, DISABLED, PROFILES)
@@ -67,6 +67,10 @@ def plan_transfer(arguments: Sequence[str], environment: Mapping[str, str], cwd:
     for path in (tested, base) if tested else ():
         if path is not None and path.exists():
             deployed.add(path.resolve())
+    if (app := _setting("app", words, environment, ini, cwd)) and app.is_file():
+        deployed.add_application(app := app.resolve())
+        if not _is_shared(app.parent):
+            deployed.add_folder(app.parent)
     configured = [path for folder in (() if tested else (config, base)) for path in _config_files(folder)]
     configured += [path for path in deployed.files if not any(path.is_relative_to(output) for output in written)]
     topologies += [path for path in deployed.files if path.suffix in (".yaml", ".yml") and "compose" in path.name]

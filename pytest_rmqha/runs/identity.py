@@ -17,7 +17,8 @@ from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
 import pytest_rmqha
-from pytest_rmqha.config.deployment.model import Deployment
+from pytest_rmqha.config.deployment.application import read_application
+from pytest_rmqha.config.deployment.model import Deployment, Service
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.images.spec import image_specs
@@ -62,9 +63,10 @@ def inherited_stack(manifest: Manifest) -> StackIdentity:
 
 def compare_runs(first: Manifest, other: Manifest) -> list[Row]:
     """Return everything that must be equal for two runs to be merged."""
+    subject = " and the application" if first.setting("app") or other.setting("app") else ""
     return [
         *((name, first.setting(name), other.setting(name)) for name in SAME_SETTINGS),
-        ("the digest of the configuration", first.config_digest or None, other.config_digest or None),
+        (f"the digest of the configuration{subject}", first.config_digest or None, other.config_digest or None),
         ("the digest of the code", RECORDED[first.code_sha256 is not None], RECORDED[other.code_sha256 is not None]),
         (DISTRIBUTION, first.versions.get(DISTRIBUTION), other.versions.get(DISTRIBUTION)),
         *compare_stacks(first, other),
@@ -146,14 +148,33 @@ def _package_digest() -> str:
 def _summarise(deployment: Deployment) -> str:
     """Return all that defines a deployment besides its members' files. Paths differ between checkouts, and are left out."""
     topology, imported = deployment.topology, deployment.imported
-    services = [
-        (name, one.image, one.settings, one.volumes, one.hidden, one.restart)
-        for name, one in deployment.services.items()
+    summary = [
+        repr(replace(topology, name="")),
+        *_summarise_services(deployment.services),
+        imported and imported.sha256,
     ]
-    builds = [(b.dockerfile, b.arguments, b.target) for one in deployment.services.values() if (b := one.build)]
-    return json.dumps(
-        [repr(replace(topology, name="")), services, builds, imported and imported.sha256], sort_keys=True, default=str
+    return json.dumps(summary, sort_keys=True, default=str)
+
+
+def _summarise_services(services: Mapping[str, Service]) -> tuple[object, object]:
+    return (
+        [(name, one.image, one.settings, one.volumes, one.hidden, one.restart) for name, one in services.items()],
+        [(b.dockerfile, b.arguments, b.target) for one in services.values() if (b := one.build)],
     )
+
+
+def _summarise_application(file: Path, reports: Path) -> str:
+    """Return an application's services, labels and mounted files. A mounted project may contain the reports."""
+    application = read_application(file)
+    mounted = [
+        (name, one.target, one.sha256)
+        for name, service in application.services.items()
+        for one in service.files
+        if not one.origin.is_relative_to(reports)
+    ]
+    patterns = sorted((*key, pattern.pattern) for key, pattern in application.patterns.items())
+    labels = (application.judged, application.vhost, patterns)
+    return json.dumps([*_summarise_services(application.services), mounted, labels], sort_keys=True, default=str)
 
 
 def config_digest(settings: Settings, files: Configuration) -> str:
@@ -165,7 +186,9 @@ def config_digest(settings: Settings, files: Configuration) -> str:
             digest.update(f"{member} {file.target} {file.mode} {file.sha256}\n".encode())
     paths = [folder / "topology.json" for folder in files.folders]
     paths += [path for name in shipped.variants() for path in sorted(shipped.variant_folder(name).rglob("*"))]
-    paths += [path for path in (settings.agreement, settings.app) if path]
+    paths += [settings.agreement] if settings.agreement else []
+    if settings.app:
+        digest.update(_summarise_application(settings.app, settings.reports).encode())
     for path in paths:
         if path.is_file():
             digest.update(path.name.encode() + path.read_bytes())

@@ -92,7 +92,8 @@ def find_differences(
     if not manifest.config_digest:
         found.append("it recorded no digest of its files")
     elif manifest.config_digest != digest:
-        found.append("the configuration files or the agreement differ")
+        application = "the application, " if settings.app or manifest.setting("app") else ""
+        found.append(f"{application}the configuration files or the agreement differ")
     found += _describe([("pytest-rmqha", manifest.versions.get("pytest-rmqha"), our_version())])
     if manifest.code_sha256 is None:
         found.append("it recorded no digest of its code")

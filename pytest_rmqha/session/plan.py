@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.expectations.scenarios import describe_expectations
 from pytest_rmqha.runs.estimates import Estimate, Estimates, minutes
 from pytest_rmqha.runs.settings import Settings
@@ -19,11 +21,24 @@ def plan_lines(experiments: Sequence[ExperimentGroup], settings: Settings, estim
         return []
     durations = [estimates.of(experiment.nodeids, experiment.estimate) for experiment in experiments]
     tests_per_id = Counter(name for one in experiments for item in one.items for name in item.stash[MARKS].ids)
-    lines: list[str] = []
+    lines = list(_format_application(settings.app)) if settings.app else []
     for number, (experiment, duration) in enumerate(zip(experiments, durations, strict=True), 1):
         lines += _format_heading(number, experiment, duration)
         lines += _format_scenarios(experiment, settings, tests_per_id)
     return [*lines, _format_total(experiments, durations, estimates.bring_up())]
+
+
+def _format_application(file: Path) -> Iterator[str]:
+    application = read_application(file)
+    yield f"application {file}"
+    for name, service in application.services.items():
+        logged = " and ".join(kind for kind in ("sent", "received") if (name, kind) in application.patterns)
+        role = "judged" if name in application.judged else "runs, but is not judged"
+        image = "built from its Dockerfile" if service.build else service.image
+        yield f"    {name} ({image}): {role}" + (f"; logs the ids that it has {logged}" if logged else "")
+    if not application.patterns:
+        yield "    message loss is not measured without the labels rmqha.sent and rmqha.received"
+    yield from (f"    {note}" for note in application.notes)
 
 
 def _format_heading(number: int, experiment: ExperimentGroup, duration: Estimate) -> Iterator[str]:

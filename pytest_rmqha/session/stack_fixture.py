@@ -64,7 +64,7 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         run.facts["preflight"] = run_preflight(stack, rmq_settings)
         start_stack(stack, rmq_settings)
         run.facts["bring_up_seconds"] = round(time.monotonic() - began, 1)
-        run.facts |= {**describe_stack(stack), "stack": (programs := versions.read_versions(stack))}
+        run.facts |= {**describe_stack(stack, rmq_settings.app), "stack": (programs := versions.read_versions(stack))}
         resumed_run.refuse_another_stack(request.config)
         allure.write_environment(allure_folder, programs)
         request.config.stash[STACK] = stack

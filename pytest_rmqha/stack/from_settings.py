@@ -174,12 +174,14 @@ def describe_files(stack: Stack) -> dict[str, object]:
     return facts
 
 
-def describe_stack(stack: Stack) -> dict[str, object]:
-    """Return the manifest entries of a running stack: bring-up times and images."""
+def describe_stack(stack: Stack, app: Path | None = None) -> dict[str, object]:
+    """Return the manifest entries of a running stack: bring-up times, and its images with those of the application."""
+    services = read_application(app).services if app else {}
+    tags = {application.PREFIX + name: one.image for name, one in services.items() if one.build is None}
     return {
         "bring_up": {label: round(took, 1) for label, took in stack.took.items()},
-        "images": dict(stack.engine.image_digests()),
-        "image_tags": dict(image_tags(stack.engine)),
+        "images": {**stack.engine.image_digests(), **{name: stack.engine.image_id(tag) for name, tag in tags.items()}},
+        "image_tags": {**image_tags(stack.engine), **tags},
         "made_of": {"compose": stack.compose_digest},
     }
 

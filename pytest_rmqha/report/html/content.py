@@ -63,6 +63,8 @@ def list_facts(doc: Document) -> Iterator[tuple[str, str]]:
     shown = ("pytest-rmqha", "python", "docker engine", "compose", "kernel")
     yield words("tested_with"), " · ".join(f"{name}\u00a0{tools[name]}" for name in shown if tools.get(name))
     yield words("configuration"), describe_configuration(doc)
+    if application := manifest.setting("app"):
+        yield words("application"), application
 
 
 def describe_stack(doc: Document) -> str:

@@ -115,6 +115,7 @@ TEXTS: Mapping[str, str] = {
     "never_started": "Unknown, because the stack did not start.",
     "tested_with": "Tested with",
     "configuration": "Configuration",
+    "application": "Application",
     "config_own": "{folder}, with missing files taken from the reference configuration",
     "config_reference": "the reference configuration of pytest-rmqha {version}",
     "commit": "Git commit {commit}",

@@ -113,6 +113,7 @@ TEXTS: Mapping[str, str] = {
     "never_started": "系统未能启动，版本未知。",
     "tested_with": "检验工具",
     "configuration": "配置",
+    "application": "应用程序",
     "config_own": "{folder}；其中没有的文件取自参考配置",
     "config_reference": "pytest-rmqha {version} 的参考配置",
     "commit": "git 提交 {commit}",

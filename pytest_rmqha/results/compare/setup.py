@@ -5,7 +5,7 @@ from __future__ import annotations
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.runs.identity import SAME_SETTINGS, Row, compare_stacks
 
-SETTINGS = (*(name for name in SAME_SETTINGS if name != "seed"), "deployment", "config", "agreement")
+SETTINGS = (*(name for name in SAME_SETTINGS if name != "seed"), "deployment", "config", "app", "agreement")
 """The seed is omitted, because every run draws its own."""
 
 

@@ -30,8 +30,16 @@ PLANTED = {
     ),
     "test_a_watcher_that_died": ("HarnessError", r"the watcher of lb1 stopped"),
     "test_a_client_that_dies": ("ToolFailed", r"the load client is gone"),
+    "test_an_application_without_confirms": (
+        "InvariantNotUpheld",
+        r"\b[1-9]\d* of \d+ messages that the application logged as sent were lost",
+    ),
+    "test_an_application_that_forgets_to_subscribe": (
+        "InvariantNotUpheld",
+        r"consumer did not subscribe to queue orders again",
+    ),
 }
-TWINS = ("test_the_ordinary_load", "test_the_ordinary_kill", "test_the_ordinary_cut", "test_the_ordinary_vip")
+TWINS = tuple(f"test_the_ordinary_{name}" for name in ("load", "kill", "cut", "vip", "application"))
 
 
 @pytest.mark.parametrize("name", PLANTED)

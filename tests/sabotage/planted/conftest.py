@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -11,6 +12,9 @@ import pytest
 from pytest_rmqha import clock
 from pytest_rmqha.adapters.engine import FileToPut
 from pytest_rmqha.client import sabotage
+from pytest_rmqha.config.source import shipped
+
+sys.path.append(str(shipped.suites_folder()))  # for the shipped experiments
 
 Struck = Callable[[], bool]
 

@@ -9,6 +9,7 @@ import contextlib
 import io
 import sys
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -37,7 +38,8 @@ Each row is one test. Where a scenario has several tests, the row also gives the
   A *demonstration* applies an unsafe setting or action and must observe its cost; it runs on the reference stack only.
 - **profile**: *gate* tests always run. `--rmq-profile=nightly` adds the *nightly* tests, and `--rmq-profile=weekly` runs all tests.
 - **topology**, **RabbitMQ**: the shipped topologies and release series on which the test runs, each series with its default
-  metadata store. R9 runs only with `--rmq-upgrade-to`, and G13 only with a proxy that has no VIP partner.
+  metadata store. R9 runs only with `--rmq-upgrade-to`, A1 to A7 only with [`--rmq-app`](applications.md),
+  and G13 only with a proxy that has no VIP partner.
 
 Time limits are listed in [Options](options.md). To see which tests a run would select, and why the others are deselected, add
 `--rmq-plan` to its command line."""
@@ -69,6 +71,7 @@ def load_reference_stack(topology: str, series: str) -> tuple[Settings, Configur
         options["upgrade_to"] = PATHS[series][0]
     here = Path.cwd()
     settings = resolve(lambda option: options.get(option.name), {}, lambda _: None, here=here, beside_ini=here)
+    settings = replace(settings, app=Path("app.yaml"))  # selection asks only whether there is one
     return settings, configuration(settings, declared_topology(settings, with_docker=False))
 
 

@@ -162,7 +162,7 @@ def pytest_rmqha_capabilities(config):
     )
     result.assert_outcomes(passed=1, deselected=1)
     result.stdout.fnmatch_lines(
-        ["own (X1) * passed", "10 User-defined scenarios * 1 * 0 * 0 * 0", "deselected N1: no gpu"]
+        ["own (X1) * passed", "11 User-defined scenarios * 1 * 0 * 0 * 0", "deselected N1: no gpu"]
     )
 
 

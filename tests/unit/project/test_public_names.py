@@ -30,7 +30,7 @@ SIGNATURES = (HERE / "public_signatures.txt").read_text().splitlines()
 STACK = "cluster config_files engine folders front imported load_password timeline topology worn"
 FIXTURES = (
     "rmq_balancers rmq_budget rmq_chaos rmq_cluster rmq_links rmq_observe rmq_random rmq_settings rmq_stack rmq_stage "
-    "rmq_timeline rmq_topology rmq_vip rmq_workload"
+    "rmq_timeline rmq_topology rmq_vip rmq_workload rmq_amqp_url rmq_app"
 )
 MARKED = {
     "rmq_scenario": "ids kind",
@@ -43,12 +43,12 @@ MARKED = {
 }
 REQUIRED = (
     "majority all_disc balancers five_nodes khepri links mirrors mnesia no_mirrors one_disc quorum ram reference single three_nodes "
-    "two_balancers two_discs two_nodes two_rams vip vip_amqp vip_management haproxy proxy_amqp no_vip_pair"
+    "two_balancers two_discs two_nodes two_rams vip vip_amqp vip_management haproxy proxy_amqp no_vip_pair app"
 )
 HOOKS = "capabilities manifest scenario_ended scenarios topology"
 SETTINGS = (
     "topology version store image balancer_image client_image toxiproxy_image config config_base profile seed deadline keep reuse reports "
-    "budget_scale dump shard resume lang plan agreement upgrade_to deployment"
+    "budget_scale dump shard resume lang plan agreement upgrade_to deployment app"
 )
 COMMANDS = {
     "verify": "--install-engine",

@@ -1,0 +1,216 @@
+"""``--rmq-app`` selects its chapter, refuses a bad file at once, and is part of the identity of a run."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.config.deployment.application import read_application
+from pytest_rmqha.config.source import shipped
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.results.compare.setup import differences
+from pytest_rmqha.results.model import Manifest, StackIdentity
+from pytest_rmqha.runner.transfer import plan_transfer
+from pytest_rmqha.runs.identity import compare_stacks
+from pytest_rmqha.runs.manifest import read_manifest
+from pytest_rmqha.runs.merge import merge
+from pytest_rmqha.stack import from_settings
+from tests.plugin.conftest import Session, in_session
+from tests.plugin.test_config_base import written
+
+ROOT = Path(__file__).parents[2]
+CHAPTER = [f"A{number}" for number in range(1, 8)]
+SCENARIO = '@pytest.mark.rmq_scenario("A1")\n@pytest.mark.rmq_requires("app")\ndef test_killed(): holds()'
+APP = """\
+services:
+  worker:
+    image: shop:1
+    volumes: [./worker.py:/worker.py]
+    labels:
+      rmqha.role: app
+      rmqha.sent: 'sent (\\S+)'
+      rmqha.received: 'got (\\S+)'
+  db: {image: "postgres:16"}
+  mq: {image: "rabbitmq:4"}
+"""
+WITHOUT_STACK = """
+from unittest.mock import MagicMock
+from pytest_rmqha.session import collecting
+
+collecting.endpoint.describe = lambda: "no engine"
+collecting.from_settings.validate_machine = MagicMock()
+
+@pytest.fixture
+def rmq_stack(): return MagicMock()
+
+@pytest.fixture
+def rmq_stage(rmq_stack):
+    import contextlib
+    with contextlib.ExitStack() as clean_up:
+        stage = MagicMock(clean_up=clean_up)
+        stage.cluster.vhost, stage.services.front.tls = "own", False
+        yield stage
+
+def test_url(rmq_amqp_url):
+    assert rmq_amqp_url.startswith("amqp://rmqha-test:") and "@127.0.0.1:" in rmq_amqp_url and rmq_amqp_url.endswith("/own")
+
+def test_app(rmq_app, rmq_stage, request):
+    rmq_app("shop/app.yaml")
+    rmq_stage.start_application.assert_called_once_with(request.path.parent / "shop/app.yaml")
+"""
+
+
+@pytest.fixture
+def app(pytester: pytest.Pytester) -> Path:
+    written(pytester.path / "shop", {"app.yaml": APP, "worker.py": "print(1)\n"})
+    return pytester.path / "shop" / "app.yaml"
+
+
+def run(session: Session, *options: str) -> tuple[Manifest, Path]:
+    before = {*Path("reports").glob("*")}
+    session(SCENARIO + '\n@pytest.mark.rmq_scenario("N1")\ndef test_other(): holds()', "--rmq-seed=1", *options)
+    [made] = {*Path("reports").glob("*")} - before
+    return read_manifest(made, asked_by="test"), made
+
+
+def plan(*options: str) -> str:
+    result = in_session(str(shipped.suites_folder()), "--rmq-plan", *options)
+    assert result.ret == 0, result.stderr.str()
+    return result.stdout.str()
+
+
+def test_the_keyword_selects_the_chapter_and_the_plan_describes_the_application(app: Path) -> None:
+    text = plan(f"--rmq-app={app}", "-k", "application", "--rmq-profile=weekly", "--rmq-version=4.3")
+
+    assert sorted(re.findall(r"^    ([A-Z]\d+) ", text, re.MULTILINE)) == CHAPTER
+    assert f"application {app}\n    worker (shop:1): judged; logs the ids that it has sent and received\n" in text
+    assert "db (postgres:16): runs, but is not judged" in text and re.search(r"mq.*not started", text)
+
+
+def test_without_the_option_the_chapter_is_deselected_with_a_reason(app: Path) -> None:
+    assert f"deselected {' '.join(CHAPTER)} (7 tests): requires --rmq-app\n" in plan()
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "message"),
+    [
+        ("      rmqha.role: app\n", "", "at least one service with the label rmqha.role: app"),
+        ("rmqha.received", "rmqha.recieved", "one of rmqha.role, rmqha.vhost, rmqha.sent, rmqha.received"),
+        ("role: app", "role: worker", "label rmqha.role of service worker"),
+        ("sent (\\S+)", "sent (\\S+", "missing ), unterminated subpattern"),
+        ("sent (\\S+)", "(sent) (\\S+)", "write other groups as (?:...)"),
+        (APP, "", "a mapping with services"),
+    ],
+    ids=["no label", "unknown label", "unknown role", "bad expression", "two groups", "empty"],
+)
+def test_a_bad_file_gives_one_message(session: Session, app: Path, old: str, new: str, message: str) -> None:
+    app.write_text(APP.replace(old, new))
+
+    result = session(SCENARIO, f"--rmq-app={app}")
+
+    errors = result.stderr.str()
+    assert (result.ret, errors.count("ERROR"), errors.count(message)) == (4, 1, 1), errors
+    assert "Traceback" not in errors and not Path("reports").exists()
+
+
+@pytest.mark.parametrize(("name", "message"), [("shop/ap.yaml", "does not exist"), ("shop", "is a folder")])
+def test_a_path_that_is_not_a_file_is_refused(session: Session, app: Path, name: str, message: str) -> None:
+    result = session(SCENARIO, f"--rmq-app={name}")
+
+    assert result.ret == 4 and f"{name} {message}" in result.stderr.str()
+
+
+def test_definitions_with_several_vhosts_need_the_label(session: Session, app: Path) -> None:
+    names = ("billing", "orders")
+    queues = [{"name": "q", "vhost": name, "durable": True, "auto_delete": False, "arguments": {}} for name in names]
+    definitions = {"vhosts": [{"name": name} for name in names], "queues": queues}
+    written(Path("config"), {"definitions.json": json.dumps(definitions)})
+    options = (f"--rmq-app={app}", "--rmq-config=config", "--rmq-plan")
+
+    refused = session(SCENARIO, *options)
+    app.write_text(APP.replace("role: app", "role: app\n      rmqha.vhost: orders"))
+
+    assert refused.ret == 4 and re.search(r"billing.*orders.*the label rmqha\.vhost", refused.stderr.str(), re.DOTALL)
+    assert session(SCENARIO, *options).ret == 0
+
+
+def test_a_session_of_plain_tests_lists_no_promises(session: Session, app: Path) -> None:
+    result = session(WITHOUT_STACK)
+
+    result.assert_outcomes(passed=2)
+    assert result.ret == 0 and not re.search("promise|INCOMPLETE|HA verdict", result.stdout.str())
+
+
+@pytest.mark.parametrize(("lang", "label"), [("en", "Application"), ("zh", "应用程序")])
+def test_the_document_names_the_application(session: Session, app: Path, lang: str, label: str) -> None:
+    _, folder = run(session, f"--rmq-app={app}", f"--rmq-lang={lang}")
+
+    assert re.search(rf">{label}</\w+>\s*<\w+>{re.escape(str(app))}<", (folder / "verdict.html").read_text())
+
+
+def test_checkouts_of_one_application_merge_and_resume_until_it_changes(session: Session, app: Path) -> None:
+    copy = shutil.copytree(app.parent, app.parent.with_name("copy")) / app.name
+    first, second, without = (
+        run(session, *options)[0] for options in ([f"--rmq-app={app}"], [f"--rmq-app={copy}"], [])
+    )
+
+    assert merge([first, second], "both").config_digest == first.config_digest
+    copy.with_name("worker.py").write_text("print(2)\n")
+    for other in (run(session, f"--rmq-app={copy}")[0], without):
+        with pytest.raises(UserInputError, match="digest of the configuration and the application"):
+            merge([first, other], "both")
+    refused = session(SCENARIO, f"--rmq-app={copy}", f"--rmq-resume={first.run}")
+    assert refused.ret == 4 and "the application, the configuration files or" in refused.stderr.str()
+    assert ("the setting app", "not set", str(app)) in differences(without, first)
+
+
+def test_a_rebuilt_image_is_another_application(app: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(from_settings, "image_tags", lambda _: {})
+
+    def identify(shop_id: str) -> StackIdentity:
+        engine = SimpleNamespace(image_digests=dict, image_id={"shop:1": shop_id, "postgres:16": "sha256:0"}.get)
+        stack: Any = SimpleNamespace(took={}, engine=engine, compose_digest="0")
+        facts: Any = from_settings.describe_stack(stack, app)
+        return StackIdentity(images=facts["images"], image_tags=facts["image_tags"])
+
+    rows = compare_stacks(identify("sha256:a"), identify("sha256:b"))
+
+    assert [row for row in rows if row[1] != row[2]] == [("the image id of rmqha-app-worker", "sha256:a", "sha256:b")]
+
+
+def test_a_runner_gets_the_folder_outside_mounts_and_variables(app: Path) -> None:
+    shop, root = app.parent, app.parents[1]
+    app.write_text(APP.replace("./worker.py", "../code").replace("shop:1", "shop:${TAG}"))
+    written(root, {"code/main.py": "", "shop/.env": "A=1\n", "shop/settings/a.ini": "", "here/a": ""})
+
+    found = plan_transfer([], {"RMQ_APP": "../shop/app.yaml", "TAG": "1", "OTHER": "x"}, root / "here")
+
+    assert {app, shop / ".env", shop / "settings/a.ini", root / "code/main.py"} <= {*found.files}
+    assert found.environment.keys() == {"RMQ_APP", "TAG"}
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_file_saved_on_windows_reads_the_same(app: Path, encoding: str) -> None:
+    clean = read_application(app)
+
+    app.write_text(APP, encoding=encoding, newline="\r\n")
+
+    assert read_application(app) == clean
+
+
+@pytest.mark.parametrize(
+    "file",
+    sorted([*ROOT.glob("examples/apps/*/*.yaml"), *ROOT.glob("tests/live/apps/*.yaml")]),
+    ids=lambda file: f"{file.parent.name}/{file.name}",
+)
+def test_a_shipped_application_is_readable_and_uses_an_example_image(file: Path) -> None:
+    application = read_application(file)
+
+    built = {f"rmqha/example-{one.parent.name}" for one in ROOT.glob("examples/apps/*/Dockerfile")}
+    assert {service.image for service in application.services.values()} <= built

@@ -144,7 +144,14 @@ def test_a_session_of_plain_tests_lists_no_promises(session: Session, app: Path)
     result = session(WITHOUT_STACK)
 
     result.assert_outcomes(passed=2)
-    assert result.ret == 0 and not re.search("promise|INCOMPLETE|HA verdict", result.stdout.str())
+    assert result.ret == 0 and not re.search("not collected|INCOMPLETE|HA verdict", result.stdout.str())
+
+
+def test_the_manual_quotes_the_example_test_which_is_short() -> None:
+    example = (ROOT / "examples/apps/test_failover.py").read_text()
+
+    assert f"```python\n{example}```" in (ROOT / "docs/applications.md").read_text()
+    assert len(example.splitlines()) <= 15
 
 
 @pytest.mark.parametrize(("lang", "label"), [("en", "Application"), ("zh", "应用程序")])

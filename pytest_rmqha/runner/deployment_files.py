@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from pytest_rmqha.config.deployment.application import read_application
-from pytest_rmqha.config.deployment.compose_project import SKIPPED_FOLDERS
+from pytest_rmqha.config.deployment.listing import SKIPPED_FOLDERS
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.deployment.model import Service
 from pytest_rmqha.config.source.config_file import ConfigFile

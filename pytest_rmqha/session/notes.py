@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.checkers.notes import KNOWN_RISK, Note, merge_notes
+from pytest_rmqha.config.deployment.manual_setup import NOT_APPLIED
 from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy
@@ -32,9 +33,11 @@ def collect_notes(item: pytest.Item) -> tuple[Note, ...]:
 
 
 def known_risks(configuration: Configuration, line: Line) -> list[Note]:
+    skipped = configuration.deployment.skipped_setup if configuration.deployment else ()
+    found = [Note(KNOWN_RISK, NOT_APPLIED, skipped)] if skipped else []
     if not line.has_mirrors or len(configuration.brokers) < 3:
-        return []
-    return [
+        return found
+    return found + [
         Note(KNOWN_RISK, MIRRORED_RACE, (describe("policy", str(policy.get("vhost")), str(policy.get("name"))),))
         for file in configuration.definitions
         for _, _, policy in iter_policies(file)

@@ -9,9 +9,12 @@ from dataclasses import replace
 from pytest_rmqha.config.compose.container_settings import BITNAMI, FILE_VARIABLE
 from pytest_rmqha.config.compose.reader import SHIPPED_IMAGE_PREFIX
 from pytest_rmqha.config.deployment.compose_files import UNSET
-from pytest_rmqha.config.deployment.compose_mounts import COOKIE, Notes, is_within, make_file
+from pytest_rmqha.config.deployment.compose_mounts import COOKIE, is_within
 from pytest_rmqha.config.deployment.compose_roles import Candidate, join_text, rename_files, split_image
+from pytest_rmqha.config.deployment.discovery import reject_external_discovery
+from pytest_rmqha.config.deployment.generated import MANAGEMENT, PLUGINS, make_plugins_file
 from pytest_rmqha.config.deployment.model import ImageFile, Service
+from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.plugins import WITH_MANAGEMENT
@@ -20,11 +23,10 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import SERIES, parse_version
 from pytest_rmqha.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT
 
-MANAGEMENT = "rabbitmq_management"
 _OFFICIAL = re.compile(r"(?:[\w-]+[.:][\w.:-]+/(?:.+/(?=library/))?)?(?:library/|amd64/|arm64v8/)?rabbitmq")
 _TAG = re.compile(r"(?:latest|(\d[\d.]*(?:-(?:beta|rc)\.?\d*)?))?-?(management)?-?(alpine)?")
 _NAMES = {"CONFIG": "rabbitmq.conf", "ADVANCED_CONFIG": "advanced.config", "CONF_ENV": "rabbitmq-env.conf"}
-_EXTERNAL_BACKEND = re.compile("consul|etcd|k8s|aws")
+_DISCOVERY = re.compile(r"classic_config\.nodes|cluster_nodes|cluster_formation\.dns")
 
 
 def is_official(image: str) -> bool:
@@ -84,18 +86,21 @@ def _read_version(image: str) -> str:
     return next((name for name in reversed(SERIES) if name.startswith(major)), "") if is_official(image) else ""
 
 
-def name_files(one: Candidate, service: Service) -> Service:
+def name_files(one: Candidate, service: Service, notes: Notes) -> Service:
     """Give the standard names to the files that the broker reads, or that a script may put in their place."""
     environment, scripts = one.environment, f"{one.start_script}\n{one.build_steps}"
     paths = dict(BROKER_TARGETS)
     for key, path in environment.items():
         if path and (found := FILE_VARIABLE.fullmatch(key)) and not key.endswith("S"):
-            paths[_NAMES.get(found[1], "enabled_plugins")] = path
+            paths[_NAMES.get(found[1], PLUGINS)] = path
             if found[1] == "CONFIG":
                 stem = re.sub(r"\.conf(ig)?$", "", path)
                 paths |= {name: stem + name.removeprefix("rabbitmq") for name in ("rabbitmq.conf", "rabbitmq.config")}
     names = {path: name for name, path in paths.items()}
     service = rename_files(service, names, (name for name in BROKER_TARGETS if name not in scripts))
+    stated = environment.get("RABBITMQ_CONFIG_FILE")
+    if stated and not any(file.name in ("rabbitmq.conf", "rabbitmq.config") for file in service.files):
+        notes.assume(f"no file of the project is at {stated}, which RABBITMQ_CONFIG_FILE names.", one.name)
     values = read_settings(MemberFiles(service.files, environment=environment)).values
     loaded = (
         setting.value for key, setting in values.items() if key.endswith(("load_definitions", "definitions.local.path"))
@@ -113,40 +118,34 @@ def enable_management(one: Candidate, service: Service, notes: Notes) -> Service
         notes.substitute(sentence, one.name)
         environment = {**service.settings.get("environment", {}), "RABBITMQ_ENABLED_PLUGINS": f"{listed},{MANAGEMENT}"}
         return replace(service, settings={**service.settings, "environment": environment})
-    target = one.environment.get("RABBITMQ_ENABLED_PLUGINS_FILE") or BROKER_TARGETS["enabled_plugins"]
+    target = one.environment.get("RABBITMQ_ENABLED_PLUGINS_FILE") or BROKER_TARGETS[PLUGINS]
     file = next((file for file in service.files if file.target == target), None)
     is_mounted = is_within(target, service.hidden) or (file and not isinstance(file, ImageFile))
     steps = (
         "" if is_mounted else " ".join(re.findall(r"rabbitmq-plugins\s[^;&|\n]*?enable([^;&|\n]*)", one.build_steps))
     )
     built = re.findall(r"(?<![\w-])[a-z]\w+", steps)
-    own = re.findall(r"\w+", re.sub("%.*", "", file.text)) if file else []
+    generated = make_plugins_file(target, file, built)
     is_installed = "rabbitmq-server" in one.build_steps and "rabbit" not in one.image
-    has_image_list = not file and not is_mounted and target == BROKER_TARGETS["enabled_plugins"]
-    if WITH_MANAGEMENT & {*(own if file else built)}:
+    has_image_list = not file and not is_mounted and target == BROKER_TARGETS[PLUGINS]
+    if generated is None or (not file and WITH_MANAGEMENT & {*built}):
         return service
     if has_image_list and not is_installed and not one.image.startswith(SHIPPED_IMAGE_PREFIX):
         if not is_official(one.image):
             notes.assume(f"{one.image} enables the management plugin.", one.name)
         return service
     notes.substitute(sentence, one.name)
-    generated = make_file(target, f"[{','.join(dict.fromkeys([*own, *built, MANAGEMENT]))}].\n")
     others = (other for other in service.files if other is not file)
-    return rename_files(replace(service, files=(*others, generated)), {target: "enabled_plugins"})
+    return rename_files(replace(service, files=(*others, generated)), {target: PLUGINS})
 
 
 def find_join_method(brokers: Sequence[Candidate], services: Mapping[str, Service], notes: Notes) -> str:
     """Return how the cluster forms. Raise UserInputError if that takes a service that the run does not have."""
     is_discovered = False
     for one in brokers:
-        values = read_settings(MemberFiles(services[one.name].files, environment=one.environment)).values
-        for key, setting in values.items():
-            is_backend = key.endswith("discovery_backend")
-            if is_backend and _EXTERNAL_BACKEND.search(setting.value):
-                what = f"peer discovery in {setting.file.where(setting.line)}"
-                expected = "classic_config or dns, because only brokers and proxies are started"
-                raise UserInputError(what, setting.value, expected, "list the nodes with classic_config for the test")
-            is_discovered |= bool(re.search(r"classic_config\.nodes|cluster_nodes|cluster_formation\.dns", key))
+        files = MemberFiles(services[one.name].files, environment=one.environment)
+        reject_external_discovery(files)
+        is_discovered |= any(map(_DISCOVERY.search, read_settings(files).values))
     if any("join_cluster" in one.start_script for one in brokers) and not is_discovered:
         return BY_SCRIPT
     written = "\n".join(f"{one.start_script}\n{one.build_steps}" for one in brokers)
@@ -156,7 +155,7 @@ def find_join_method(brokers: Sequence[Candidate], services: Mapping[str, Servic
     if any(re.search("CLUSTER|JOIN", key) for one in foreign for key in one.environment):
         notes.assume("The brokers' image forms the cluster from its variables.")
         return BY_SCRIPT
-    notes.assume("No broker joins the others by itself, so the run joins them with join_cluster, as an operator would.")
+    notes.assume("No broker joins the others by itself, so the run joins them as disc nodes, with join_cluster.")
     return BY_OPERATOR
 
 

@@ -31,13 +31,17 @@ from pytest_rmqha.masking.known import learn
 from pytest_rmqha.masking.words import find_secrets_in_data
 
 STANDARD_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
-FOLDER, UNSET, MISSING, EXAMPLES = (f"x-rmqha-{key}" for key in ("folder", "unset", "missing", "examples"))
-"""Added keys. A project has its folder and the variables that it uses without a value. A service has its missing env
-files, and the example files that stand in for missing ones."""
+FOLDER, UNSET, INHERITED, READ, INACTIVE, MISSING, EXAMPLES = (
+    f"x-rmqha-{key}" for key in ("folder", "unset", "inherited", "read", "inactive", "missing", "examples")
+)
+"""Added keys. A project has its folder, the variables that it uses without a value, those that it takes from this
+process, the files that were read, and the services of inactive profiles. A service has its missing env files, and the
+example files that stand in for missing ones."""
 MAX_BYTES, MAX_VALUES, MAX_DEPTH = 1_000_000, 200_000, 20
 RESET, OVERRIDE = "!reset", "!override"
 REPLACED = ("command", "entrypoint", "test")
 _PLAIN_VARIABLE = re.compile(rf"\$\$|\$({NAME})|\$\{{({NAME})\}}")
+_VARIABLE = re.compile(rf"\$\$|\$\{{?({NAME})")
 Tree = dict[str, Any]
 Keys = tuple[str, ...]
 
@@ -81,8 +85,10 @@ def read_project(files: Sequence[Path], variables: Mapping[str, str] = {}, *, st
     project = reader.merge_files(files, folder, known, 0)
     for body in () if strict else project["services"].values():
         _replace_missing_env_files(body, [str(example)] if example else [])
-    project = resolve_services(project, files[0], known)
+    declared, project = project["services"], resolve_services(project, files[0], known)
     learn(find_secrets_in_data(project))
+    project[INACTIVE] = {name: body for name, body in declared.items() if name not in project["services"]}
+    project[INHERITED], project[READ] = sorted(reader.used & os.environ.keys() - {"PWD"}), reader.files
     return {"name": known[PROJECT], **project, FOLDER: str(folder), UNSET: sorted(reader.unset)}
 
 
@@ -143,6 +149,8 @@ def _strip_tags(value: Any, keys: Keys, tagged: list[Keys], budget: Iterator[int
 class _Reader:
     def __init__(self) -> None:
         self.unset: set[str] = set()
+        self.used: set[str] = set()
+        self.files: list[str] = []
 
     def merge_files(self, files: Sequence[Path], folder: Path, known: Mapping[str, str], depth: int) -> Tree:
         project: Tree = {"services": {}}
@@ -164,6 +172,8 @@ class _Reader:
         _limit_depth(file, depth)
         register_project_secrets(file)
         raw, tagged = load_file(file)
+        self.files.append(str(_locate(Path.cwd(), file)))
+        self.used |= {*_VARIABLE.findall(str(raw))}
         self.unset |= {a or b for a, b in _PLAIN_VARIABLE.findall(str(raw))} - {"", *known}
         config: Tree = {key: interpolate_tree(value, known, file, key) for key, value in raw.items()}
         with _expecting_syntax("services", file):
@@ -171,9 +181,8 @@ class _Reader:
         for name, body in services.items():
             with _expecting_syntax(f"service {name}", file):
                 services[name] = _expand_service(body or {}, folder)
-                self.unset |= {key for key, value in services[name].get("environment", {}).items() if value is None} - {
-                    *known
-                }
+                passed = {key for key, value in services[name].get("environment", {}).items() if value is None}
+                self.used, self.unset = self.used | passed, self.unset | (passed - {*known})
                 arguments = services[name].get("build", {}).get("args", {})
                 arguments |= {key: known.get(key) for key, value in arguments.items() if value is None}
         with _expecting_syntax("configs, secrets or include", file):

@@ -11,11 +11,13 @@ from typing import Any
 
 from pytest_rmqha.config.compose.container_settings import ENGINE_SOCKETS
 from pytest_rmqha.config.deployment.compose_files import FOLDER
-from pytest_rmqha.config.source.config_file import ConfigFile, read_file
+from pytest_rmqha.config.deployment.generated import make_file
+from pytest_rmqha.config.deployment.notes import Notes
+from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile, read_file
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.masking.known import learn
 
 COOKIE = ".erlang.cookie"
-GENERATED = Path("(generated)")
 MAX_FILES, MAX_MEGABYTES = 5000, 100
 DATA = ("/var/lib", "/var/log", "/data", "/bitnami")
 MACHINE = (
@@ -25,40 +27,8 @@ MACHINE = (
 )
 
 
-@dataclass
-class Notes:
-    """Sentences for the user. One that holds for several services is stated once, after their names."""
-
-    _assumed: dict[str, list[str]] = field(default_factory=dict)
-    _substituted: dict[str, list[str]] = field(default_factory=dict)
-
-    def assume(self, text: str, service: str = "") -> None:
-        self._assumed.setdefault(text, []).append(service)
-
-    def substitute(self, text: str, service: str = "") -> None:
-        self._substituted.setdefault(text, []).append(service)
-
-    @property
-    def assumptions(self) -> tuple[str, ...]:
-        return _format_notes(self._assumed)
-
-    @property
-    def substitutions(self) -> tuple[str, ...]:
-        return _format_notes(self._substituted)
-
-
-def _format_notes(notes: Mapping[str, list[str]]) -> tuple[str, ...]:
-    return tuple(f"{', '.join(dict.fromkeys(names))}: {text}" if any(names) else text for text, names in notes.items())
-
-
 def is_within(path: str | Path, folders: Iterable[str | Path]) -> bool:
     return any(PurePosixPath(path).is_relative_to(folder) for folder in folders)
-
-
-def make_file(target: str, text: str, mode: int = 0o644) -> ConfigFile:
-    """Return a file that is not in the user's folder."""
-    name = PurePosixPath(target).name
-    return ConfigFile(name, GENERATED / name, target, text.encode(errors="surrogateescape"), mode)
 
 
 class Copier:
@@ -143,13 +113,20 @@ def copy_mounts(name: str, body: Mapping[str, Any], project: Mapping[str, Any], 
                 what, expected = f"{kind} of service {name}", "a file, a variable or inline content"
                 got = f"{entry['source']} ({declared.get('file') or 'not in the project'})"
                 raise UserInputError(what, got, expected, "create it with a value for tests")
+            if kind == "secrets" and target in found.files and len(found.files[target].lines) == 1:
+                learn([found.files[target].text.strip()])
     return found
+
+
+def _is_of_the_machine(path: Path) -> bool:
+    """Return whether the path is one of the machine's own, or holds one or the whole home folder."""
+    return is_within(path, MACHINE) or any(is_within(one, [path]) for one in (*MACHINE, os.path.expanduser("~")))  # noqa: PTH111 - never raises
 
 
 def _copy_bind(source: Path, target: str, copier: Copier, found: Mounts) -> None:
     name, notes = copier.service, copier.notes
     places = [path for path in (source, Path(os.path.realpath(source))) if not path.is_relative_to(copier.folder)]
-    if source.name in ENGINE_SOCKETS or any(is_within(path, MACHINE) or path == path.parent for path in places):
+    if source.name in ENGINE_SOCKETS or any(map(_is_of_the_machine, places)):
         notes.substitute(f"{source} belongs to the machine, and is not mounted.", name)
     elif os.path.isfile(source):  # noqa: PTH113 - unlike Path, false inside an unreadable folder
         found.files |= {file.target: file for file in copier.read(source, target)}
@@ -158,8 +135,8 @@ def _copy_bind(source: Path, target: str, copier: Copier, found: Mounts) -> None
     elif is_within(target, DATA) or source.name == "mnesia" or os.path.isdir(source / "mnesia"):  # noqa: PTH112
         found.volumes.append(target)
         notes.substitute(f"an empty volume replaces the host folder at {target}.", name)
-        if os.access(source / COOKIE, os.R_OK):
-            found.files |= {file.target: file for file in copier.read(source / COOKIE, f"{target}/{COOKIE}")}
+        for kept in (one for one in (COOKIE, *BROKER_TARGETS) if os.access(source / one, os.R_OK)):
+            found.files |= {file.target: file for file in copier.read(source / kept, f"{target}/{kept}")}
     elif os.path.isdir(source):  # noqa: PTH112
         found.files |= {file.target: file for file in copier.read(source, target)}
         found.volumes.append(target)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -11,15 +12,21 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
 from pytest_rmqha.config.compose.container_settings import read_container_settings
-from pytest_rmqha.config.deployment.compose_mounts import Notes
 from pytest_rmqha.config.deployment.compose_roles import Candidate, mentions
+from pytest_rmqha.config.deployment.compose_service import get_nested
+from pytest_rmqha.config.deployment.network import (
+    DEFAULT_INTERFACE,
+    AddressPool,
+    find_interface,
+    is_host_address,
+    list_sources,
+)
+from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import HostOverride
-from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, is_ipv4
+from pytest_rmqha.config.keepalived.parser import Statement
+from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import HostSpec
-
-DEFAULT_SUBNET = IPv4Network("198.18.60.0/24")
-FIRST_HOST = 11
 
 
 @dataclass(frozen=True)
@@ -35,7 +42,7 @@ class Network:
 def plan_network(
     members: Sequence[Candidate],
     vip: str | None,
-    instances: Mapping[str, VrrpInstance],
+    instances: Mapping[str, Sequence[Statement]],
     overrides: Mapping[str, HostOverride],
     notes: Notes,
 ) -> Network:
@@ -43,23 +50,27 @@ def plan_network(
     stated = {one.name: overrides.get(one.name) or overrides.get(one.hostname) or HostOverride() for one in members}
     addresses = _find_stated_addresses(members, stated, instances, notes)
     pools = _list_pools(members[0].project)
-    subnets = list(dict.fromkeys(_find_subnet(one, pools) for one in filter(None, (vip, *addresses.values()))))
-    subnet, *others = subnets or [DEFAULT_SUBNET]
-    taken = {vip, *addresses.values()}
-    gateways = (
-        one for pool, one in pools.items() if pool.subnet_of(subnet) and is_ipv4(one) and IPv4Address(one) in subnet
+    lengths = {
+        address: next((one.prefixlen for one in pools if IPv4Address(address) in one), None)
+        for address in filter(None, (vip, *addresses.values()))
+    }
+    project = members[0].project
+    others = (
+        at for name, body in project["services"].items() for at in Candidate(name, body, project).addresses.values()
     )
-    gateway = next(one for one in (*gateways, *map(str, (subnet[n] for n in range(1, 255)))) if one not in taken)
-    free = (str(subnet[n]) for n in range(FIRST_HOST, 255) if str(subnet[n]) not in {*taken, gateway})
+    pool = AddressPool(lengths, [*pools.values(), *others])
+    gateways = (
+        one for one in pools.values() if is_ipv4(one) and IPv4Address(one) in pool.subnet and one not in lengths
+    )
+    gateway = next(gateways, "") or pool.take(1)
     hosts = {}
     for one in members:
         if one.name not in addresses:
-            addresses[one.name] = next(free)
-            notes.assume(f"the address is not stated, and is taken from {subnet}.", one.name)
-        instance = instances.get(one.name)
-        interface = stated[one.name].interface or (
-            instance.values["interface"][1] if instance and "interface" in instance.values else "eth0"
-        )
+            addresses[one.name] = pool.take()
+            notes.assume(f"the address is not stated, and is taken from {pool.subnet}.", one.name)
+        interface = find_interface(one.name, stated[one.name].interface, instances.get(one.name, ()))
+        if interface not in (DEFAULT_INTERFACE, stated[one.name].interface) and one.body.get("network_mode") != "host":
+            notes.assume(f"the interface is {interface}, as keepalived expects; Docker names it eth0.", one.name)
         sysctls = tuple(
             (key, str(value)) for key, value in one.body.get("sysctls", {}).items() if key.startswith("net.")
         )
@@ -70,22 +81,22 @@ def plan_network(
         hosts[one.name] = HostSpec(one.hostname, addresses[one.name], interface, aliases, hosts_file, sysctls)
     _require_unique("host name", {name: host.name for name, host in hosts.items()})
     _require_unique("address", {**addresses, **({"the VIP": vip} if vip else {})})
-    return Network(hosts, str(subnet), gateway, tuple(map(str, others)))
+    return Network(hosts, str(pool.subnet), gateway, pool.other_subnets)
 
 
 def _find_stated_addresses(
     members: Sequence[Candidate],
     stated: Mapping[str, HostOverride],
-    instances: Mapping[str, VrrpInstance],
+    instances: Mapping[str, Sequence[Statement]],
     notes: Notes,
 ) -> dict[str, str]:
     usage = Counter(network for one in members for network in one.addresses)
     found = {}
     for one in members:
         own = [one.addresses[network] for network, _ in usage.most_common() if network in one.addresses]
-        source = instances[one.name].source if one.name in instances else ""
+        source = next(iter(list_sources(instances.get(one.name, ()))), "")
         if address := stated[one.name].address or source or next(iter(own), ""):
-            if not is_ipv4(address):
+            if not is_host_address(address):
                 raise UserInputError(f"address of service {one.name}", address, "an IPv4 address", "correct it")
             found[one.name] = address
         if len(one.body.get("networks", ())) > 1:
@@ -110,9 +121,23 @@ def _list_pools(project: Mapping[str, Any]) -> dict[IPv4Network, str]:
     return found
 
 
-def _find_subnet(address: str, pools: Mapping[IPv4Network, str]) -> IPv4Network:
-    length = next((pool.prefixlen for pool in pools if IPv4Address(address) in pool), 24)
-    return IPv4Network((address, min(length, 24)), strict=False)
+def require_common_networks(brokers: Sequence[Candidate], proxies: Sequence[Candidate]) -> None:
+    """Raise UserInputError if a member cannot reach a broker, which the one network of the copy would conceal."""
+    for one, other in (*itertools.combinations(brokers, 2), *itertools.product(proxies, brokers)):
+        own, theirs = _list_networks(one), _list_networks(other)
+        if "network_mode" not in {**one.body, **other.body} and {*own}.isdisjoint(theirs):
+            what, got = f"networks of {one.name} and {other.name}", f"{', '.join(own)} and {', '.join(theirs)}"
+            remedy = "attach both to one network, or set the role of one to ignore under 'roles:' in rmqha.yaml"
+            raise UserInputError(what, got, "a network in common, so that they reach each other", remedy)
+
+
+def _list_networks(one: Candidate) -> list[str]:
+    keys = one.body.get("networks") or ["default"]
+    external = (get_nested(one.project, "networks", key, "external", "name") for key in keys)
+    return [
+        str(old or get_nested(one.project, "networks", key, "name") or key)
+        for key, old in zip(keys, external, strict=True)
+    ]
 
 
 def _require_unique(what: str, values: Mapping[str, str]) -> None:

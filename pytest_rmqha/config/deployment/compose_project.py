@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import itertools
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -19,33 +18,33 @@ from pytest_rmqha.config.deployment import compose_proxies as proxies_of
 from pytest_rmqha.config.deployment import compose_roles as roles
 from pytest_rmqha.config.deployment.compose_files import (
     FOLDER,
-    MAX_BYTES,
+    INACTIVE,
+    INHERITED,
+    READ,
     STANDARD_NAMES,
     UNSET,
     add_override_file,
     load_file,
     read_project,
 )
-from pytest_rmqha.config.deployment.compose_mounts import Notes
-from pytest_rmqha.config.deployment.compose_network import plan_network, reject_replicas
+from pytest_rmqha.config.deployment.compose_network import plan_network, reject_replicas, require_common_networks
 from pytest_rmqha.config.deployment.compose_roles import BROKER, PROXY, Candidate
-from pytest_rmqha.config.deployment.compose_service import copy_service
+from pytest_rmqha.config.deployment.compose_service import copy_service, get_nested
 from pytest_rmqha.config.deployment.dockerfile import replace_base
+from pytest_rmqha.config.deployment.listing import list_near_top, read_head
+from pytest_rmqha.config.deployment.manual_setup import find_setup_files, is_export, sets_up
 from pytest_rmqha.config.deployment.model import Deployment, Service
+from pytest_rmqha.config.deployment.network import read_instances
+from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
 from pytest_rmqha.config.deployment.problems import Problems
+from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
-from pytest_rmqha.config.source.config_file import BROKER_TARGETS, Export, MemberFiles, convert_to_utf8, read_file
+from pytest_rmqha.config.source.config_file import BROKER_TARGETS, Export, MemberFiles, find_file, read_file
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import AMQP, HAPROXY, BalancerSpec, BrokerSpec, Topology
 
-MAX_DEPTH, MAX_ENTRIES = 3, 20_000
-SKIPPED_FOLDERS = ("node_modules", "vendor", "venv", "mnesia")
 FILE_SUFFIXES = (".conf", ".config", ".cfg", ".json", ".sh", ".pem", ".crt", ".key", ".yaml", ".yml", ".ez")
-SETUP_NOT_RUN = "not run, so any policies, definitions and cluster joins made there are missing from the test."
-_SETUP = re.compile(
-    r"join_cluster|set_policy|import_definitions|api/(?:policies|definitions)|rabbitmqadmin.*(?:import|policy)"
-)
 
 
 def find_compose_files(folder: Path, overrides: Overrides) -> tuple[Path, ...]:
@@ -57,7 +56,9 @@ def find_compose_files(folder: Path, overrides: Overrides) -> tuple[Path, ...]:
         files = tuple(folder / name for name in re.split("[:;]", listed)) if listed else add_override_file(standard)
         if _has_broker(files, overrides):
             return files
-    others = (path for path in _walk(folder) if path.suffix in (".yml", ".yaml") and ".override." not in path.name)
+    others = (
+        path for path in list_near_top(folder) if path.suffix in (".yml", ".yaml") and ".override." not in path.name
+    )
     projects = (add_override_file(path) for path in others if path != standard and _is_compose_file(path))
     found = [files for files in projects if _has_broker(files, overrides)]
     if len(found) > 1:
@@ -67,30 +68,12 @@ def find_compose_files(folder: Path, overrides: Overrides) -> tuple[Path, ...]:
     return found[0] if found else ()
 
 
-def _walk(folder: Path) -> Iterator[Path]:
-    """Yield the small files near the top of the folder."""
-    budget = MAX_ENTRIES
-    for place, folders, names in os.walk(folder):
-        is_deep = len(Path(place).relative_to(folder).parts) >= MAX_DEPTH
-        folders[:] = sorted(one for one in folders if not is_deep and one[0] != "." and one not in SKIPPED_FOLDERS)
-        if (budget := budget - len(names) - 1) < 0:
-            return
-        paths = (Path(place, name) for name in sorted(names))
-        yield from (
-            path for path in paths if os.access(path, os.R_OK) and path.is_file() and path.stat().st_size <= MAX_BYTES
-        )
-
-
-def _read_text(path: Path) -> str:
-    return convert_to_utf8(path.read_bytes()).decode(errors="replace")
-
-
 def _is_compose_file(path: Path) -> bool:
     try:
         config = load_file(path)[0]
     except UserInputError:
-        return "compose" in path.name and "{%" not in _read_text(path)
-    is_named = "compose" in path.name or re.search(r"^(?:services|include):", _read_text(path), re.MULTILINE)
+        return "compose" in path.name and "{%" not in read_head(path)
+    is_named = "compose" in path.name or re.search(r"^(?:services|include):", read_head(path), re.MULTILINE)
     return bool(is_named) and (isinstance(config.get("services"), dict) or "include" in config)
 
 
@@ -99,7 +82,7 @@ def _has_broker(files: Sequence[Path], overrides: Overrides) -> bool:
     try:
         return bool(_find_brokers(_list_candidates(read_project(files, strict=False)), overrides))
     except UserInputError:
-        return any(not os.access(file, os.R_OK) or "rabbit" in _read_text(file).lower() for file in files)
+        return any(not os.access(file, os.R_OK) or "rabbit" in read_head(file).lower() for file in files)
 
 
 def _list_candidates(project: Mapping[str, Any]) -> list[Candidate]:
@@ -121,7 +104,7 @@ class _Importer:
     def __init__(self, folder: Path, project: Mapping[str, Any], overrides: Overrides) -> None:
         self.folder, self.project, self.overrides = folder, project, overrides
         self.notes, self.problems = Notes(), Problems()
-        self.paths = list(_walk(Path(project[FOLDER])))
+        self.paths = list(list_near_top(Path(project[FOLDER])))
         self.candidates = [self._add_local_build(one) for one in _list_candidates(project)]
         self.services: dict[str, Service] = {}
         self.programs: dict[str, str] = {}
@@ -144,7 +127,14 @@ class _Importer:
         with self.problems.collecting():
             proxy_image = proxies_of.choose_proxy_image({one.name: services[one.name] for one in proxies})
         with self.problems.collecting():
-            vip, instances = proxies_of.find_vip(proxies, services, overrides.vip)
+            require_common_networks(brokers, proxies)
+        with self.problems.collecting():
+            instances = {
+                one.name: read_instances(files, one.hostname.partition(".")[0])
+                for one in proxies
+                if find_file(files := services[one.name].files, "keepalived.conf")
+            }
+            vip = proxies_of.find_vip(instances, overrides.vip)
             network = plan_network(members, vip, instances, overrides.hosts, notes)
         with self.problems.collecting():
             imported = self._read_definitions()
@@ -155,12 +145,9 @@ class _Importer:
             for one in members
         }
         places = {name: (name, host.name, host.address) for name, host in network.hosts.items()}
-        types = {
-            one.name: "ram" if one.body.get("labels", {}).get("rmqha.node-type") == "ram" else "disc" for one in brokers
-        }
         topology = Topology(
             name=self.folder.resolve().name,
-            brokers=tuple(BrokerSpec(*places[name], kind, variables[name]) for name, kind in types.items()),
+            brokers=tuple(BrokerSpec(*places[one.name], environment=variables[one.name]) for one in brokers),
             balancers=tuple(
                 BalancerSpec(*places[one.name], _read_limit(one), variables[one.name], program=self.programs[one.name])
                 for one in proxies
@@ -190,6 +177,7 @@ class _Importer:
             substitutions=(*of_image.substitutions, *notes.substitutions),
             image_notes={"broker": (*of_image.assumptions, *of_image.substitutions)},
             ignored=tuple(f"service {one.name}" for one in ignored),
+            skipped_setup=() if imported else tuple(self._list_skipped_setup(brokers, ignored)),
         )
 
     def _add_local_build(self, one: Candidate) -> Candidate:
@@ -235,7 +223,7 @@ class _Importer:
         if count > 1 and (mode := one.body.get("network_mode", "bridge")) not in ("bridge", "default"):
             expected = "a network of its own for each broker, so that it can be cut off from the others"
             raise UserInputError(f"network_mode of service {one.name}", mode, expected, "remove it")
-        service = brokers_of.name_files(one, self._copy(one))
+        service = brokers_of.name_files(one, self._copy(one), self.notes)
         if service.build and image and service.build.base != image:
             service = replace(service, build=replace_base(service.build, image))
         service = replace(service, image="" if service.build else image)
@@ -275,6 +263,11 @@ class _Importer:
             service = proxies_of.combine_with_keepalived(
                 one, service, [self._copy(other) for other in beside], self.notes
             )
+            if not any(
+                re.search("NET_ADMIN|ALL", str(part.body.get("cap_add"))) or part.body.get("privileged")
+                for part in (one, *beside)
+            ):
+                self.notes.assume("keepalived has NET_ADMIN, which it needs but the project does not grant.", one.name)
             self.sidecars += [other.name for other in beside]
         else:
             service, program = proxies_of.prepare_proxy(one, service, self.notes)
@@ -298,21 +291,47 @@ class _Importer:
         """Name what would change the stack but is not part of the run."""
         if unset := self.project[UNSET]:
             self.notes.assume(f"These variables are not set, and are empty: {', '.join(unset)}.")
-        used = {file.origin for service in self.services.values() for file in service.files}
+        if inherited := self.project[INHERITED]:
+            self.notes.assume(f"These variables have the values of this run's environment: {', '.join(inherited)}.")
+        for name in self.project[INACTIVE]:
+            self.notes.assume("not run, because COMPOSE_PROFILES does not name its profile.", name)
+        beside = Path(self.project[READ][0]).parent
+        for path in (path for path in self.paths if path.parent == beside and str(path) not in self.project[READ]):
+            if re.fullmatch(r".*compose.*\.ya?ml", path.name) and not self.overrides.compose:
+                self.notes.assume(
+                    f"not applied. If it is deployed, list it under 'compose:' in {FILE_NAME}.", path.name
+                )
         for one in ignored:
-            with contextlib.suppress(UserInputError):
-                if _SETUP.search(" ".join(one.words)):
-                    self.notes.assume(SETUP_NOT_RUN, one.name)
             if AMQP.port in one.ports and one.name not in self.overrides.roles:
                 sentence = f"not run, although it has port {AMQP.port}. If clients connect to it, state its role in {FILE_NAME}."
                 self.notes.assume(sentence, one.name)
             if roles.is_keepalived(one):
                 self.notes.assume("not run, because it shares no proxy's network; its VIP is not tested.", one.name)
-        folder = Path(self.project[FOLDER])
-        scripts = (path for path in self.paths if path.suffix in (".sh", ".ps1", ".bat") or path.name == "Makefile")
-        found = (path for path in scripts if path not in used and _SETUP.search(_read_text(path)))
-        for path in itertools.islice(found, 10):
-            self.notes.assume(SETUP_NOT_RUN, str(path.relative_to(folder)))
+
+    def _list_skipped_setup(self, brokers: Sequence[Candidate], ignored: Sequence[Candidate]) -> Iterator[str]:
+        """Yield the jobs, hooks, scripts and exports whose policies or definitions no broker applies by itself."""
+        inactive = [Candidate(name, body, self.project) for name, body in self.project[INACTIVE].items()]
+        for one in (*ignored, *inactive):
+            with contextlib.suppress(UserInputError):
+                configs = (
+                    get_nested(self.project, "configs", entry["source"], "content")
+                    for entry in one.body.get("configs", ())
+                )
+                if sets_up("\n".join([" ".join(one.words), *map(str, configs)])):
+                    yield f"service {one.name}"
+        yield from (f"post_start of {one.name}" for one in brokers if sets_up(str(one.body.get("post_start"))))
+        loaded, run = set(), set()
+        for one in brokers:
+            files = MemberFiles(self.services[one.name].files, environment=one.environment)
+            loaded |= {file.origin for file in find_boot_definitions(files)}
+            started = f"{one.start_script}\n{one.build_steps}\n{one.body.get('healthcheck')}"
+            run |= {file.origin for file in files if roles.mentions(started, [PurePosixPath(file.target).name])}
+        unused = {os.path.relpath(path, self.project[FOLDER]): path for path in self.paths if path not in run}
+        is_set_up = bool(loaded) or any(sets_up(one.start_script) for one in brokers)
+        yield from find_setup_files(unused, has_definitions=is_set_up)
+        yield from (
+            name for name, path in unused.items() if not is_set_up and path.suffix == ".json" and is_export(path)
+        )
 
 
 def _share_network(a: Candidate, b: Candidate) -> bool:

@@ -9,10 +9,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.config.compose.reader import SHIPPED_IMAGE_PREFIX
-from pytest_rmqha.config.deployment.compose_mounts import Notes
 from pytest_rmqha.config.deployment.compose_roles import Candidate, rename_files, split_image
 from pytest_rmqha.config.deployment.model import Service
-from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, is_ipv4, read_vrrp
+from pytest_rmqha.config.deployment.network import is_host_address, list_vips
+from pytest_rmqha.config.deployment.notes import Notes
+from pytest_rmqha.config.keepalived.parser import Statement
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, ConfigFile, find_file
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import AMQP, HAPROXY
@@ -78,22 +79,18 @@ def combine_with_keepalived(one: Candidate, service: Service, beside: Sequence[S
     return Service(settings=settings, files=tuple(copies.values()), restart=service.restart)
 
 
-def find_vip(
-    proxies: Sequence[Candidate], services: Mapping[str, Service], stated: str
-) -> tuple[str | None, dict[str, VrrpInstance]]:
-    """Return the VIP, if there is one, and the VRRP instance that manages it on each proxy."""
-    read = {one.name: read_vrrp(services[one.name].files, one.hostname.partition(".")[0]) for one in proxies}
-    pairs = [(name, instance) for name, vrrp in read.items() if vrrp for instance in vrrp.instances]
-    vips = sorted({vip for _, instance in pairs for vip in instance.vips if is_ipv4(vip)})
-    if not any(read.values()) and not stated:
-        return None, {}
-    labels = (str(one.body.get("labels", {}).get("rmqha.vip") or "") for one in proxies)
-    vip = stated or next(filter(None, labels), "") or (vips[0] if len(vips) == 1 else "")
+def find_vip(instances: Mapping[str, Sequence[Statement]], stated: str) -> str | None:
+    """Return the VIP, if there is one. ``instances`` holds the VRRP statements of each proxy with keepalived."""
+    statements = [one for own in instances.values() for one in own]
+    vips = sorted(filter(is_host_address, list_vips(statements)))
+    if not instances and not stated:
+        return None
+    vip = stated or (vips[0] if len(vips) == 1 else "")
     if vip not in vips:
         remedy = "name the one that clients use with 'vip:' in rmqha.yaml" if vips else "write it in keepalived.conf"
         got = ", ".join(vips) or "none"
         raise UserInputError("virtual addresses in keepalived.conf", got, vip or "one IPv4 address", remedy)
-    return vip, {name: instance for name, instance in pairs if vip in instance.vips}
+    return vip
 
 
 def choose_proxy_image(services: Mapping[str, Service]) -> str:

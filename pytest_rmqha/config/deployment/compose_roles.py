@@ -13,10 +13,11 @@ from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.config.deployment.compose_files import MISSING
-from pytest_rmqha.config.deployment.compose_mounts import Notes, is_within
+from pytest_rmqha.config.deployment.compose_mounts import is_within
 from pytest_rmqha.config.deployment.compose_service import copy_service, read_build, split_command
 from pytest_rmqha.config.deployment.dockerfile import Stage
 from pytest_rmqha.config.deployment.model import Service
+from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
 
@@ -24,6 +25,10 @@ BROKER, PROXY, KEEPALIVED, IGNORE = "broker", "proxy", "keepalived", "ignore"
 LABELS = {"broker": BROKER, "balancer": PROXY, "proxy": PROXY, "client": IGNORE, "toxiproxy": IGNORE, "ignore": IGNORE}
 _TOOL = re.compile(r"exporter|perf-?test|consumer|producer|publisher|client|admin|operator|scout")
 _PROXY = re.compile(r"nginx|openresty|envoy|traefik|caddy|socat|proxy|balancer|gobetween")
+_JOB = re.compile(
+    r"(?<![\w-])(?:rabbitmq(?:ctl|admin|-diagnostics|-plugins|-queues)|curl|wget|sleep|tail|chown)(?![\w-])"
+)
+_SERVER = re.compile(r"rabbitmq-server|docker-entrypoint\.sh(?! +rabbitmq(?:ctl|admin))|supervisord")
 _BROKER_PATHS = ("/etc/rabbitmq", "/var/lib/rabbitmq")
 
 
@@ -205,11 +210,8 @@ def is_broker(one: Candidate) -> bool:
     is_image = one.program == "rabbitmq" or one.image.startswith("rmqha/broker") or is_named
     if not (is_image or has_paths or "rabbitmq-server" in one.build_steps):
         return False
-    script = one.start_script
-    is_job = mentions(
-        script, ["rabbitmqctl", "rabbitmqadmin", "rabbitmq-diagnostics", "curl", "sleep", "tail", "chown"]
-    )
-    return not is_job or bool(re.search(r"rabbitmq-server|docker-entrypoint\.sh|supervisord", script))
+    script = re.sub(r"\becho\s[^;&|\n]*", "", one.start_script)
+    return not _JOB.search(script) or bool(_SERVER.search(script))
 
 
 def is_proxy(one: Candidate, brokers: Sequence[Candidate], ports: Collection[int]) -> bool:

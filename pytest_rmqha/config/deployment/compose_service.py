@@ -11,15 +11,14 @@ from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.config.deployment.compose_files import EXAMPLES, FOLDER, MISSING
-from pytest_rmqha.config.deployment.compose_mounts import Copier, Notes, copy_mounts, is_within
+from pytest_rmqha.config.deployment.compose_mounts import Copier, copy_mounts, is_within
 from pytest_rmqha.config.deployment.dockerfile import Stage, list_image_files, read_dockerfile
 from pytest_rmqha.config.deployment.model import Service
+from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import learn
-
-__all__ = ["Notes", "copy_service", "read_build", "split_command"]
 
 KEPT = (
     *("command", "entrypoint", "environment", "user", "working_dir", "healthcheck", "depends_on", "init", "ulimits"),
@@ -101,17 +100,17 @@ def _copy_settings(name: str, body: Mapping[str, Any]) -> dict[str, Any]:
     linked = {str(link).partition(":")[0]: {"condition": "service_started"} for link in body.get("links", ())}
     if linked:
         settings["depends_on"] = {**linked, **settings.get("depends_on", {})}
-    if memory := _get_nested(body, "deploy", "resources", "limits", "memory"):
+    if memory := get_nested(body, "deploy", "resources", "limits", "memory"):
         settings["mem_limit"] = memory
     return settings
 
 
 def _read_restart(body: Mapping[str, Any]) -> str:
-    condition = str(_get_nested(body, "deploy", "restart_policy", "condition"))
+    condition = str(get_nested(body, "deploy", "restart_policy", "condition"))
     return {"any": "always", "on-failure": "on-failure", "none": "no"}.get(condition, str(body.get("restart") or "no"))
 
 
-def _get_nested(value: Any, *keys: str) -> Any:
+def get_nested(value: Any, *keys: str) -> Any:
     for key in keys:
         value = value.get(key) if isinstance(value, Mapping) else None
     return value

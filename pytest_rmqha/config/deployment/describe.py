@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.config.deployment.manual_setup import NOT_APPLIED
 from pytest_rmqha.config.deployment.model import Deployment
 from pytest_rmqha.config.source.config_file import find_file
 from pytest_rmqha.report.terminal.layout import format_table, get_width, wrap
@@ -30,7 +31,7 @@ class Description:
 
 
 def describe(deployment: Deployment) -> Description:
-    topology = deployment.topology
+    topology, skipped = deployment.topology, format_list(deployment.skipped_setup, MAX_IGNORED)
     programs = {broker.service: "RabbitMQ" for broker in topology.brokers}
     for proxy in topology.balancers:
         has_keepalived = topology.vip and find_file(deployment.services[proxy.service].files, "keepalived.conf")
@@ -48,7 +49,7 @@ def describe(deployment: Deployment) -> Description:
         topology.joined_by,
         deployment.version,
         deployment.imported.origin.name if deployment.imported else "",
-        deployment.assumptions,
+        (*[f"{skipped}: {NOT_APPLIED}."] * bool(skipped), *deployment.assumptions),
         deployment.substitutions,
         deployment.ignored,
     )

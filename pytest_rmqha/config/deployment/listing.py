@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -17,6 +17,8 @@ MAX_ENTRIES = 100_000
 MAX_LINKS = 10
 MAX_NAMED = 3
 HEAD_BYTES = 200_000
+NEAR_DEPTH, NEAR_ENTRIES = 3, 20_000
+SKIPPED_FOLDERS = ("node_modules", "vendor", "venv", "mnesia")
 
 
 @dataclass
@@ -97,6 +99,18 @@ def _find_host_root(folder: Path, place: Path, target: Path) -> tuple[Path, Path
         return etc.parent, Path(*target.parts[1:])
     inside = Path(*target.parts[2:]) if target.is_relative_to("/etc") else Path(*target.parts[1:])
     return next((one for one in above if os.path.lexists(one / inside)), folder), inside
+
+
+def list_near_top(folder: Path) -> Iterator[Path]:
+    """Yield the files near the top of a folder that may hold a whole application."""
+    budget = NEAR_ENTRIES
+    for place, folders, names in os.walk(folder):
+        is_deep = len(Path(place).relative_to(folder).parts) >= NEAR_DEPTH
+        folders[:] = sorted(one for one in folders if not is_deep and one[0] != "." and one not in SKIPPED_FOLDERS)
+        if (budget := budget - len(names) - 1) < 0:
+            return
+        paths = (Path(place, name) for name in sorted(names))
+        yield from (path for path in paths if os.access(path, os.R_OK) and path.is_file())
 
 
 def read_head(path: Path) -> str:

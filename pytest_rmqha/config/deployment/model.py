@@ -54,6 +54,7 @@ class Deployment:
     files state, if any. With ``needs_cookie`` the run generates the Erlang cookie; otherwise the services bring their own.
     ``assumptions`` and ``substitutions`` are sentences for the user; ``ignored`` names unrelated files and services.
     ``image_notes`` repeats, by role, those of the sentences that hold only while no option replaces the role's image.
+    ``skipped_setup`` names the jobs and files that set policies or definitions in the deployment, but not in the run.
     """
 
     folder: Path
@@ -65,4 +66,5 @@ class Deployment:
     assumptions: tuple[str, ...] = ()
     substitutions: tuple[str, ...] = ()
     ignored: tuple[str, ...] = ()
+    skipped_setup: tuple[str, ...] = ()
     image_notes: Mapping[str, tuple[str, ...]] = field(default_factory=dict)

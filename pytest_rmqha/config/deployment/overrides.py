@@ -131,7 +131,10 @@ class _Reader:
         return found
 
     def _read_host(self, node: yaml.Node, name: str) -> HostOverride:
-        rules = {"address": (is_ipv4, "an IPv4 address"), "interface": (INTERFACE.fullmatch, "a name such as ens192")}
+        rules: dict[str, tuple[Callable[[str], object], str]] = {
+            "address": (is_ipv4, "an IPv4 address"),
+            "interface": (INTERFACE.fullmatch, "a name such as ens192"),
+        }
         given = self.read_mapping(node, f"host {name}", rules).items()
         return HostOverride(
             **{k: self._read_text(n, f"{k} of {name}", *rules[k]) for k, n in given if not _is_empty(n)}

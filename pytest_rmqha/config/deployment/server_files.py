@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import contextlib
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
+from pytest_rmqha.config.deployment.generated import PLUGINS, make_file, make_plugins_file
 from pytest_rmqha.config.deployment.listing import read_head
+from pytest_rmqha.config.deployment.manual_setup import is_export
 from pytest_rmqha.config.deployment.server_layout import MAIN_FILES, NGINX_CONF, Layout
 from pytest_rmqha.config.haproxy.parser import Section
 from pytest_rmqha.config.loading.member_files import Collector
@@ -18,13 +19,11 @@ from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.definitions import parse_definitions
 from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
-from pytest_rmqha.config.rabbitmq.erlang_terms import parse_terms
 from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.config_file import ConfigFile, Export, MemberFiles, find_file, read_file
 from pytest_rmqha.errors import UserInputError
 
-GENERATED = Path("(generated)")
-PLUGINS, NONLOCAL_BIND = "enabled_plugins", "net.ipv4.ip_nonlocal_bind"
+NONLOCAL_BIND = "net.ipv4.ip_nonlocal_bind"
 _OF_THE_SYSTEM = re.compile(
     r"/etc/(?:passwd|g?shadow|group|hosts|hostname|resolv\.conf|nsswitch\.conf|localtime|os-release|profile|bash.*|ld\.so.*"
     r"|ssh|sudoers.*|pam\.d|security|alternatives|init\.d|rc\.d|systemd|sysctl.*|(?:default|sysconfig)/haproxy)(?:/.*)?"
@@ -33,7 +32,6 @@ _OF_THE_SYSTEM = re.compile(
 """Files that belong to the image or to the run, even if a script names them."""
 _EXISTING_FOLDERS = ("/", "/run", "/tmp", "/var", "/var/lib", "/var/log", "/var/tmp", "/etc", "/dev")  # noqa: S108
 _FOLDER_VARIABLES = ("MNESIA_BASE", "MNESIA_DIR", "LOG_BASE", "PID_FILE")
-_EXPORT_KEY = re.compile(r'"(?:rabbit(?:mq)?_version"\s*:|(?:vhosts|queues|exchanges|policies|permissions)"\s*:\s*\[)')
 _NONLOCAL_BIND = re.compile(r"^[ \t-]*net[./]ipv4[./]ip_nonlocal_bind\s*=\s*(\d)", re.MULTILINE)
 
 
@@ -135,18 +133,14 @@ class HostFiles(Tree):
 
 def add_management_plugin(files: Sequence[ConfigFile]) -> tuple[list[ConfigFile], dict[str, str]] | None:
     """Return the files and the variables that enable the management plugin, or None if it is enabled."""
-    own, names = find_file(files, PLUGINS), ["rabbitmq_management"]
+    own = find_file(files, PLUGINS)
     if get_variable("ENABLED_PLUGINS", files, {})[0]:
         require_management_plugin(files)
         return None
-    if own is not None and own.text.strip():
-        with contextlib.suppress(UserInputError):
-            require_management_plugin(files)
-            return None
-        names += [part.text for part in parse_terms(own.text)[0].parts]
     stated = get_variable("ENABLED_PLUGINS_FILE", files, {})[0]
     target = stated or (f"/run/rmqha/{PLUGINS}" if own else MAIN_FILES[PLUGINS])
-    generated = ConfigFile(PLUGINS, GENERATED / PLUGINS, target, f"[{','.join(names)}].\n".encode(), 0o644)
+    if (generated := make_plugins_file(target, own)) is None:
+        return None
     variables = {"RABBITMQ_ENABLED_PLUGINS_FILE": target} if own and not stated else {}
     return [*(file for file in files if file.name != PLUGINS), generated], variables
 
@@ -176,15 +170,14 @@ def list_broker_folders(files: MemberFiles) -> Iterator[ConfigFile]:
 def _make_folders(paths: Sequence[PurePosixPath], mode: int) -> Iterator[ConfigFile]:
     for target in dict.fromkeys(re.sub(r"^/var/run\b", "/run", str(path)) for path in paths if path.is_absolute()):
         if target not in _EXISTING_FOLDERS and "$" not in target:
-            name = f"{PurePosixPath(target).name}/"
-            yield ConfigFile(name, GENERATED / name, f"{target}/", b"", mode)
+            yield make_file(f"{target}/", "", mode)
 
 
 def find_export(layout: Layout, stated: str, brokers: Sequence[Sequence[ConfigFile]]) -> tuple[Export | None, str]:
     """Return the definitions that no setting loads at boot, and the RabbitMQ version that any definitions state."""
     folder, loaded = layout.listing.folder, [file for files in brokers for file in find_boot_definitions(files)]
     loose = (path for path in layout.list_loose_files().values() if path.suffix not in (".pem", ".key"))
-    paths = [folder / stated] if stated else [path for path in loose if _is_export(read_head(path))]
+    paths = [folder / stated] if stated else [path for path in loose if is_export(path)]
     exports = {file.content: file for file in (read_file(path, "") for path in reversed(paths))}
     others = [file for content, file in exports.items() if all(content != one.content for one in loaded)]
     if len(others) > 1:
@@ -202,7 +195,3 @@ def find_export(layout: Layout, stated: str, brokers: Sequence[Sequence[ConfigFi
     numbers = (found[0] for version in versions if (found := re.match(r"\d+\.\d+(?:\.\d+)?", str(version))))
     export = next((Export(file.name, file.origin, "", file.content, file.mode) for file in others), None)
     return export, next(numbers, "")
-
-
-def _is_export(head: str) -> bool:
-    return head.lstrip().startswith("{") and _EXPORT_KEY.search(head) is not None

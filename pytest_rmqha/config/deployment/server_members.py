@@ -9,13 +9,16 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 
+from pytest_rmqha.config.deployment.discovery import HOST_NAME, find_peers
+from pytest_rmqha.config.deployment.network import is_host_address, list_sources, read_instances
+from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import Overrides
 from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.deployment.server_files import HostFiles
 from pytest_rmqha.config.deployment.server_layout import BROKER_KINDS, HAPROXY_CFG, KEEPALIVED_CONF, NGINX_CONF, Layout
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, DEFAULT_MANAGEMENT_PORTS, FAMILY, NO_TCP_PORT
 from pytest_rmqha.config.haproxy.parser import Section, find_amqp_sections, read_sections
-from pytest_rmqha.config.keepalived.parser import Statement, parse_statements, read
+from pytest_rmqha.config.keepalived.parser import Statement
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
@@ -23,7 +26,6 @@ from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, PLUGIN_PORTS, amqp_
 from pytest_rmqha.config.source.config_file import MemberFiles, find_haproxy_config
 from pytest_rmqha.errors import UserInputError
 
-_HOST_NAME = re.compile(r"[A-Za-z0-9][\w.-]*", re.ASCII)
 _NGINX_SERVER = re.compile(r"^[^#\n]*?\b(?:server|proxy_pass)\s+([\w.-]+):(\d+)", re.MULTILINE)
 
 
@@ -57,9 +59,7 @@ class Member:
 
     @cached_property
     def statements(self) -> list[Statement]:
-        """Return the statements of its VRRP instances."""
-        found = parse_statements(read(self.files, self.files.host).lines)
-        return [one for one in found if one.block and one.block[0].startswith("vrrp_instance")]
+        return read_instances(self.files, self.files.host)
 
 
 @dataclass(frozen=True)
@@ -70,24 +70,10 @@ class _Server:
     backend: str
 
 
-def is_host_address(text: str) -> bool:
-    return is_ipv4(text) and not text.startswith(("127.", "0."))
-
-
 def split_address(address: str) -> tuple[str, str]:
     """Return the host and the port of an HAProxy address. The host is empty unless it is a name or an IPv4 address."""
     host, _, port = FAMILY.sub("", address).partition(":")
-    return host if _HOST_NAME.fullmatch(host) and not NO_TCP_PORT.match(address) else "", port
-
-
-def find_peers(files: MemberFiles) -> list[str]:
-    """Return the hosts of the nodes that peer discovery lists."""
-    values = read_settings(files).values
-    backend = values.get("cluster_formation.peer_discovery_backend")
-    if backend is not None and not backend.value.endswith("classic_config"):
-        return []
-    nodes = (one.value for key, one in values.items() if key.startswith("cluster_formation.classic_config.nodes."))
-    return [host for node in nodes if _HOST_NAME.fullmatch(host := node.strip("\"'").partition("@")[2])]
+    return host if HOST_NAME.fullmatch(host) and not NO_TCP_PORT.match(address) else "", port
 
 
 class Members:
@@ -96,7 +82,7 @@ class Members:
     def __init__(self, layout: Layout, overrides: Overrides, problems: Problems) -> None:
         self.layout, self.overrides, self.problems = layout, overrides, problems
         self.used: set[Path] = set()
-        self.assumptions: list[str] = []
+        self.notes = Notes()
         self.addresses: dict[str, str] = {}
         self.brokers: list[Member] = []
         self.proxies: list[Member] = []
@@ -116,7 +102,7 @@ class Members:
         tree = HostFiles(self.layout, name, self.used)
         stated = tree.read_system_file("/etc/hostname") if name in self._places else None
         hostname = next((n for _, line in (stated.bare_lines if stated else ()) for n in line.split()), name)
-        hostname = hostname if _HOST_NAME.fullmatch(hostname) and not hostname.startswith("localhost") else name
+        hostname = hostname if HOST_NAME.fullmatch(hostname) and not hostname.startswith("localhost") else name
         hostname = f"host-{hostname.replace('.', '-')}" if is_ipv4(hostname) else hostname
         hostname = re.sub(r"[^A-Za-z0-9_.-]+", "-", hostname).strip("-_.") or "host"
         variables = tree.read_haproxy_variables() if role == "balancer" else {}
@@ -156,15 +142,12 @@ class Members:
             self.used -= {file.origin for proxy in self.proxies if not proxy.sections for file in proxy.files}
             self.proxies = [proxy for proxy in self.proxies if proxy.sections]
         if len(self.proxies) == 1:
-            self.assumptions.append(
+            self.notes.assume(
                 "There is one proxy, because the folder has one set of its files. If there are more, give each a "
                 "sub-folder, or name them under roles in rmqha.yaml."
             )
         for proxy in self.proxies:
-            sources = [
-                one.words[1] for one in proxy.statements if one.words[0].endswith("cast_src_ip") and one.words[1:]
-            ]
-            self._claim(proxy, sources, self.proxies)
+            self._claim(proxy, list_sources(proxy.statements), self.proxies)
 
     @staticmethod
     def _claim(member: Member, addresses: Sequence[str], others: Sequence[Member]) -> None:
@@ -187,7 +170,7 @@ class Members:
         named = [*peers, *(name for server in servers for name in (server.label, server.host))]
         is_anonymous = len(folders) == 1 and not any(map(self.brokers[0].is_called, named))
         if is_anonymous and max(len(peers), len({server.host for server in servers})) > 1:
-            self.assumptions.append(f"All brokers use the RabbitMQ files of {folders[0]}, which names none of them.")
+            self.notes.assume(f"All brokers use the RabbitMQ files of {folders[0]}, which names none of them.")
             place = self._places[folders[0]]
             self.layout.shared.main |= {kind: path for kind, path in place.main.items() if kind in BROKER_KINDS}
             self.layout.shared.roots += place.roots
@@ -212,7 +195,7 @@ class Members:
         broker.aliases.append(name)
         if broker.name in self._places:
             node = get_variable("NODENAME", broker.files, broker.files.environment)[0].partition("@")[2]
-            if _HOST_NAME.fullmatch(node) and not node.startswith(LOOPBACK) and not self._find_broker(node):
+            if HOST_NAME.fullmatch(node) and not node.startswith(LOOPBACK) and not self._find_broker(node):
                 broker.aliases.append(node)
             values = read_settings(broker.files).values.items()
             bound = [one.value.partition(":")[0] for key, one in values if key.startswith("listeners.")]
@@ -238,7 +221,7 @@ class Members:
                 broker.hostname = peer
 
     def _pair(self, broker: Member, host: str, source: str) -> None:
-        self.assumptions.append(f"{host} in {source} is the broker {broker.name}; they were matched by their order.")
+        self.notes.assume(f"{host} in {source} is the broker {broker.name}; they were matched by their order.")
         broker.aliases.append(host)
         self._claim(broker, [self.addresses.get(host, host)], self.brokers)
 
@@ -276,7 +259,7 @@ class Members:
             if free and (has_address or len(left) == len(self.brokers)):
                 self._pair(free.pop(0), host, "the proxy's servers")
             elif is_complete or self._find_broker(server.label):
-                self.assumptions.append(f"The proxy's server {host} is none of the brokers, so nothing answers there.")
+                self.notes.assume(f"The proxy's server {host} is none of the brokers, so nothing answers there.")
             else:
                 label = server.label.partition(".")[0].replace("_", "-")
                 is_usable = is_ipv4(host) and label[:1].isalpha() and not self._find_broker(label)

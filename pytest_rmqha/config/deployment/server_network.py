@@ -3,44 +3,41 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from ipaddress import IPv4Address, IPv4Network
 
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, INTERFACE, HostOverride, suggest
+from pytest_rmqha.config.deployment.network import (
+    DEFAULT_INTERFACE,
+    AddressPool,
+    find_interface,
+    is_host_address,
+    list_vips,
+)
+from pytest_rmqha.config.deployment.overrides import FILE_NAME, HostOverride, suggest
 from pytest_rmqha.config.deployment.server_files import NONLOCAL_BIND
-from pytest_rmqha.config.deployment.server_members import Member, Members, is_host_address, split_address
+from pytest_rmqha.config.deployment.server_members import Member, Members, split_address
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, read_binds
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, amqp_ports
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import HostSpec, ServiceEndpoint
 
-DEFAULT_NETWORK = "198.18.60.0"
 NOWHERE = "198.19.255.254"
 """The address of the servers that a proxy names but that are not part of the stack."""
 _LOCALHOST = "127.0.0.1 localhost\n"
-SMALLEST_PREFIX, LARGEST_PREFIX, FIRST_HOST = 24, 8, 11
 
 
 class Network:
     """The network of the members. Creating it gives each of them an address."""
 
     def __init__(self, members: Members) -> None:
-        self.members, self.problems, self.assumptions = members, members.problems, members.assumptions
+        self.members, self.problems, self.notes = members, members.problems, members.notes
         self.everyone = [*members.brokers, *members.proxies]
-        self.substitutions: list[str] = []
-        self._vips = {
-            address: prefix
-            for proxy in members.proxies
-            for one in proxy.statements
-            if one.block[1:] in (("virtual_ipaddress",), ("virtual_ipaddress_excluded",))
-            for address, _, prefix in [one.words[0].partition("/")]
-        }
+        self._vips = list_vips(one for proxy in members.proxies for one in proxy.statements)
         self.vip = self._choose_vip()
         self._locate_proxies()
-        known = [address for address in (self.vip, *(member.address for member in self.everyone)) if address]
-        self.subnets = self._find_subnets(known or [DEFAULT_NETWORK])
-        self._taken = {*known, *self._vips, *members.addresses.values(), *self._list_mentioned_addresses()}
-        self.gateway = next(self._list_free_addresses(1))
+        known = filter(is_host_address, (self.vip or "", *(member.address for member in self.everyone), *self._vips))
+        reserved = (*members.addresses.values(), *self._list_mentioned_addresses())
+        self.pool = AddressPool({address: self._vips.get(address) for address in known}, reserved)
+        self.gateway = self.pool.take(1)
         self._allocate()
 
     def _list_bound(self, proxy: Member, *, only_amqp: bool = False) -> list[str]:
@@ -61,7 +58,7 @@ class Network:
         candidates = [stated] if stated in usable else [vip for vip in usable if vip in bound] or usable
         if len(candidates) > 1:
             others = ", ".join(candidates[1:])
-            self.assumptions.append(f"Clients use the VIP {candidates[0]}, not {others}; vip in {FILE_NAME} chooses.")
+            self.notes.assume(f"Clients use the VIP {candidates[0]}, not {others}; vip in {FILE_NAME} chooses.")
         return next(iter(candidates), None)
 
     def _list_peers(self, proxy: Member) -> list[str]:
@@ -85,42 +82,22 @@ class Network:
             if beside is not None:
                 beside.address = proxy.address
 
-    def _find_subnets(self, addresses: Sequence[str]) -> list[IPv4Network]:
-        found: list[IPv4Network] = []
-        for address in (*addresses, *filter(is_host_address, self._vips)):
-            stated = self._vips.get(address, "")
-            prefix = max(min(int(stated), SMALLEST_PREFIX), LARGEST_PREFIX) if stated.isdecimal() else SMALLEST_PREFIX
-            while not any(IPv4Address(address) in subnet for subnet in found):
-                subnet = IPv4Network((address, prefix), strict=False)
-                if IPv4Address(address) in (subnet[0], subnet[-1]) and address != DEFAULT_NETWORK:
-                    prefix -= 1  # the real subnet must be larger
-                else:
-                    found = [subnet if one.subnet_of(subnet) else one for one in found] + [subnet]
-        return list(dict.fromkeys(found))
-
     def _list_mentioned_addresses(self) -> Iterator[str]:
         for proxy in self.members.proxies:
             yield from (*self._list_peers(proxy), *self._list_bound(proxy))
             yield from (split_address(one.address)[0] for section in proxy.sections for one in section.servers)
 
-    def _list_free_addresses(self, first: int) -> Iterator[str]:
-        subnet = self.subnets[0]
-        base = int(IPv4Network((self.vip or subnet[0], SMALLEST_PREFIX), strict=False)[0])
-        yield from (one for at in range(first, 255) if (one := str(IPv4Address(base + at))) not in self._taken)
-        raise UserInputError(f"subnet {subnet}", "no free address", "a few for the run", "shorten the hosts files")
-
     def _allocate(self) -> None:
-        self._taken.add(self.gateway)
-        free, assumed = self._list_free_addresses(FIRST_HOST), []
+        assumed = []
         for member in self.everyone:
             if not member.address:
-                address = next(free)
+                address = self.pool.take()
                 assumed.append(f"{member.hostname} {address}")
                 for other in self.everyone:
                     if other is member or (not other.address and other.name == member.name):
                         other.address = address
         if assumed:
-            self.assumptions.append(f"No file states these addresses, so they were chosen: {', '.join(assumed)}.")
+            self.notes.assume(f"No file states these addresses, so they were chosen: {', '.join(assumed)}.")
 
     def build_hosts(self) -> tuple[HostSpec, ...]:
         """Return one host per address. It has the name of its broker, if it has one."""
@@ -162,13 +139,14 @@ class Network:
         for name in (name for name in strangers if name not in text.split()):
             address = self.members.addresses.get(name) or ((self.vip or last.address) if name in bound else NOWHERE)
             text = f"{text or _LOCALHOST}{address} {name}\n"
-            self.substitutions += [f"{name} is not part of the stack; its name leads nowhere."] * (address == NOWHERE)
+            if address == NOWHERE:
+                self.notes.substitute(f"{name} is not part of the stack; its name leads nowhere.")
         nonlocal_bind = last.tree.read_nonlocal_bind()
         if nonlocal_bind is None and (
             not self._vips.keys().isdisjoint(bound) or (self.vip and {*strangers} & {*bound})
         ):
             nonlocal_bind = "1"
-            self.assumptions.append(f"{NONLOCAL_BIND} is 1, because HAProxy binds the VIP and there is no sysctl file.")
+            self.notes.assume(f"{NONLOCAL_BIND} is 1, because HAProxy binds the VIP and there is no sysctl file.")
         names = dict.fromkeys(name for member in group for name in member.names if " " not in name)
         aliases = tuple(name for name in names if name != first.hostname and name.isascii())
         sysctls = ((NONLOCAL_BIND, nonlocal_bind),) if nonlocal_bind else ()
@@ -176,16 +154,6 @@ class Network:
 
     def _find_interface(self, group: Sequence[Member]) -> str:
         given = (host for name, host in self.members.overrides.hosts.items() if any(m.is_called(name) for m in group))
-        names = [next(given, HostOverride()).interface]
-        for one in group[-1].statements:
-            names += one.words[1:2] if one.words[0] == "interface" else []
-            names += one.words[:1] if one.block[1:] == ("track_interface",) else []
-            names += one.words[one.words.index("dev") + 1 :][:1] if "dev" in one.words else []
-        found = [name for name in dict.fromkeys(names) if name not in ("", "lo")] or ["eth0"]
-        what = f"network interfaces of {group[-1].name}"
-        if len(found) > 1:
-            remedy = "test a copy of keepalived.conf that names only the interface on which clients reach RabbitMQ"
-            self.problems.add(UserInputError(what, " and ".join(found), "one, because a run has one network", remedy))
-        elif not INTERFACE.fullmatch(found[0]):
-            self.problems.add(UserInputError(what, found[0], "a name such as ens192", "write the server's own"))
-        return found[0]
+        with self.problems.collecting():
+            return find_interface(group[-1].name, next(given, HostOverride()).interface, group[-1].statements)
+        return DEFAULT_INTERFACE

@@ -6,8 +6,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from pytest_rmqha.config.deployment.discovery import find_peers, reject_external_discovery
 from pytest_rmqha.config.deployment.listing import list_folder
+from pytest_rmqha.config.deployment.manual_setup import find_setup_files
 from pytest_rmqha.config.deployment.model import Deployment, Service
+from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
 from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.deployment.server_files import (
@@ -17,9 +20,10 @@ from pytest_rmqha.config.deployment.server_files import (
     list_haproxy_folders,
 )
 from pytest_rmqha.config.deployment.server_layout import read_layout
-from pytest_rmqha.config.deployment.server_members import Member, Members, find_peers
+from pytest_rmqha.config.deployment.server_members import Member, Members
 from pytest_rmqha.config.deployment.server_network import Network
 from pytest_rmqha.config.deployment.unsupported import explain_missing_brokers, reject_templates
+from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.topology import AMQP, BY_DISCOVERY, BY_OPERATOR, HAPROXY, BalancerSpec, BrokerSpec, Topology
 
@@ -47,6 +51,7 @@ def import_servers(folder: Path, overrides: Overrides) -> Deployment:
     for broker in members.brokers:
         files = [file for file in broker.files if export is None or file.content != export.content]
         with problems.collecting():
+            reject_external_discovery(broker.files)
             if added := add_management_plugin(files):
                 files, broker.variables = added
                 extended.append(names[broker])
@@ -76,26 +81,28 @@ def import_servers(folder: Path, overrides: Overrides) -> Deployment:
             for p in members.proxies
         ),
         network.vip,
-        str(network.subnets[0]),
+        str(network.pool.subnet),
         network.gateway,
         "stack",
         images=(("balancer", NGINX_IMAGE),) if is_nginx else (),
         declared_hosts=hosts,
-        other_subnets=tuple(map(str, network.subnets[1:])),
+        other_subnets=network.pool.other_subnets,
         joined_by=BY_DISCOVERY if _has_discovery(members.brokers) else BY_OPERATOR,
         entry_port=overrides.entry_port or AMQP.port if is_nginx else None,
         is_sealed=True,
     )
-    substitutions = [f"The management plugin is enabled on {', '.join(extended)}; the tests need it."] * bool(extended)
-    substitutions += [NGINX_NOTE] * is_nginx
+    notes = _complete_notes(members, topology, extended)
+    unused = {name: path for name, path in layout.list_loose_files().items() if path not in members.used}
+    has_definitions = any(find_boot_definitions(broker.files) for broker in members.brokers)
     return Deployment(
         folder,
         topology,
         services,
         imported=export,
         version=overrides.version or version,
-        assumptions=tuple(dict.fromkeys([*members.assumptions, *_list_assumptions(members, topology)])),
-        substitutions=tuple(dict.fromkeys([*substitutions, *network.substitutions])),
+        assumptions=notes.assumptions,
+        substitutions=notes.substitutions,
+        skipped_setup=() if export else tuple(find_setup_files(unused, has_definitions=has_definitions)),
         image_notes={"balancer": (NGINX_NOTE,)},
         ignored=listing.summarise_unused({*members.used, folder / FILE_NAME, *([export.origin] if export else [])}),
     )
@@ -120,12 +127,16 @@ def _has_discovery(brokers: Sequence[Member]) -> bool:
     return all(read_settings(one.files).files for one in brokers) and any(find_peers(one.files) for one in brokers)
 
 
-def _list_assumptions(members: Members, topology: Topology) -> list[str]:
-    found = []
+def _complete_notes(members: Members, topology: Topology, extended: Sequence[str]) -> Notes:
+    notes = members.notes
+    if extended:
+        notes.substitute(f"The management plugin is enabled on {', '.join(extended)}; the tests need it.")
+    if topology.images:
+        notes.substitute(NGINX_NOTE)
     if bare := [broker.hostname for broker in members.brokers if not read_settings(broker.files).files]:
-        found.append(f"The folder has no RabbitMQ settings for {', '.join(bare)}, so RabbitMQ's defaults apply.")
+        notes.assume(f"The folder has no RabbitMQ settings for {', '.join(bare)}, so RabbitMQ's defaults apply.")
     if topology.joined_by == BY_OPERATOR and len(topology.brokers) > 1:
-        found.append("The brokers are joined with rabbitmqctl join_cluster, as an operator would join them.")
+        notes.assume("The brokers are joined with rabbitmqctl join_cluster, as an operator would join them.")
     if topology.entry_port and not members.overrides.entry_port:
-        found.append(f"Clients reach nginx on port {topology.entry_port}; entry_port in rmqha.yaml states another.")
-    return found
+        notes.assume(f"Clients reach nginx on port {topology.entry_port}; entry_port in rmqha.yaml states another.")
+    return notes

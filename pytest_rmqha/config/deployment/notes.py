@@ -1,0 +1,32 @@
+"""Collects what an importer assumed or substituted."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+
+@dataclass
+class Notes:
+    """Sentences for the user. One that holds for several services is stated once, after their names."""
+
+    _assumed: dict[str, list[str]] = field(default_factory=dict)
+    _substituted: dict[str, list[str]] = field(default_factory=dict)
+
+    def assume(self, text: str, service: str = "") -> None:
+        self._assumed.setdefault(text, []).append(service)
+
+    def substitute(self, text: str, service: str = "") -> None:
+        self._substituted.setdefault(text, []).append(service)
+
+    @property
+    def assumptions(self) -> tuple[str, ...]:
+        return _format_notes(self._assumed)
+
+    @property
+    def substitutions(self) -> tuple[str, ...]:
+        return _format_notes(self._substituted)
+
+
+def _format_notes(notes: Mapping[str, list[str]]) -> tuple[str, ...]:
+    return tuple(f"{', '.join(dict.fromkeys(names))}: {text}" if any(names) else text for text, names in notes.items())

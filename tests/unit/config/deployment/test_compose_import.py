@@ -8,12 +8,16 @@ from typing import Any
 import pytest
 import yaml
 
+from pytest_rmqha.checkers.notes import summarise_notes
 from pytest_rmqha.config.deployment.compose_project import find_compose_files, import_compose
+from pytest_rmqha.config.deployment.describe import describe
 from pytest_rmqha.config.deployment.model import Deployment, ImageFile
 from pytest_rmqha.config.deployment.overrides import Overrides
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import find_file
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import SERIES
+from pytest_rmqha.expectations.line import SERIES, Line
+from pytest_rmqha.session.notes import known_risks
 from pytest_rmqha.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT, HAPROXY
 
 Body = dict[str, Any]
@@ -74,6 +78,7 @@ def test_only_brokers_and_their_proxy_run(tmp_path: Path) -> None:
         "app": {"build": "absent", "env_file": "absent.env", "environment": ["URL=amqp://a:5672"]},
         "exporter": {"image": "someone/rabbitmq-exporter", "environment": ["RABBITMQ_NODENAME=a"]},
         "init": {"image": IMAGE, "command": "rabbitmqctl -n rabbit@a set_policy p . {}"},
+        "queues": {"image": IMAGE, "command": "sh -c 'echo rabbitmq-server is up; rabbitmq-queues grow rabbit@b all'"},
         "web": {"image": "nginx", "volumes": ["./web.conf:/etc/nginx/nginx.conf"]},
     }
     services = {**brokers(depends_on=["init"]), "lb": {**LB, "depends_on": ["a", "app"]}, **others}
@@ -83,8 +88,48 @@ def test_only_brokers_and_their_proxy_run(tmp_path: Path) -> None:
     assert "depends_on" not in found.services["a"].settings and list(found.services["lb"].settings["depends_on"]) == [
         "a"
     ]
-    assert any(text.startswith("init, join.sh: not run") for text in found.assumptions)
+    assert found.skipped_setup == ("service init",)
     assert found.topology.is_sealed and found.topology.entry_addresses == ("198.18.60.13",)
+
+
+POLICY = "#!/bin/sh\nrabbitmqctl set_policy p . {}\n"
+EXPORT = '{"policies": []}'
+LOADING = {"rabbitmq.conf": "load_definitions = /d.json", "d.json": EXPORT}
+
+
+@pytest.mark.parametrize(
+    ("services", "files", "expected"),
+    [
+        (brokers(volumes=["./ha.sh:/ha.sh"]), {"ha.sh": POLICY}, ("ha.sh",)),
+        (brokers(volumes=["./ha.sh:/s.sh"], command="/s.sh"), {"ha.sh": f"{POLICY}rabbitmq-server"}, ()),
+        (brokers(post_start=[{"command": "rabbitmqctl set_policy"}]), {}, ("post_start of a", "post_start of b")),
+        ({**brokers(), "j": {"image": "curl", "profiles": ["x"], "command": "a/api/policies/p"}}, {}, ("service j",)),
+        (brokers(), {"ha.sh": "# rabbitmqctl set_policy"}, ()),
+        (brokers(), {"README.md": POLICY}, ("README.md",)),
+        (brokers(volumes=["./d.json:/d.json"]), LOADING, ("d.json",)),
+        (brokers(volumes=["./d.json:/d.json", CONF]), {**LOADING, "README.md": POLICY}, ()),
+    ],
+)
+def test_policies_that_no_broker_sets_are_named(
+    tmp_path: Path, services: dict[str, Body], files: dict[str, str], expected: tuple[str, ...]
+) -> None:
+    assert load(tmp_path, services, files).skipped_setup == expected
+
+
+def test_missing_policies_qualify_the_plan_and_the_verdict_until_they_are_imported(tmp_path: Path) -> None:
+    found = load(tmp_path, brokers(), {"ha.sh": POLICY})
+    (line,) = summarise_notes(known_risks(Configuration.of_deployment(found), Line("3.12")))
+    assert line.startswith("known risk: ha.sh: the policies or definitions set there are MISSING")
+    assert describe(found).assumptions[0].startswith("ha.sh: the policies")
+    assert not load(tmp_path, brokers(), {"d.json": EXPORT}, definitions="d.json").skipped_setup
+
+
+def test_what_may_differ_from_the_deployment_is_listed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("V_FILE", "/absent")
+    services = {**brokers(environment={"RABBITMQ_CONFIG_FILE": "${V_FILE:-/a}"}), "lb": {**LB, "profiles": ["x"]}}
+    text = "\n".join(load(tmp_path, services, {"compose.live.yaml": "services: {}"}).assumptions)
+    assert "this run's environment: V_FILE." in text and "a, b: no file of the project is at /absent" in text
+    assert "lb: not run, because COMPOSE_PROFILES" in text and "compose.live.yaml: not applied" in text
 
 
 def test_stated_roles_win_over_labels_and_images(tmp_path: Path) -> None:
@@ -220,6 +265,7 @@ def test_keepalived_runs_beside_haproxy_on_our_image(tmp_path: Path, edge: dict[
     assert (topology.hosts[-1].address, topology.hosts[-1].interface) == ("198.19.7.2", "ens5")
     assert {file.target for file in service.files} == {"/etc/haproxy/haproxy.cfg", "/etc/keepalived/keepalived.conf"}
     assert not service.build and not found.ignored and not any(isinstance(file, ImageFile) for file in service.files)
+    assert all(any(word in text for text in found.assumptions) for word in ("NET_ADMIN", "Docker names it eth0"))
 
 
 def test_stated_addresses_and_names_are_kept(tmp_path: Path) -> None:
@@ -227,7 +273,7 @@ def test_stated_addresses_and_names_are_kept(tmp_path: Path) -> None:
     networks: {{n: {{ipam: {{config: [{{subnet: 198.19.3.0/28, gateway: 198.19.3.14}}]}}}}}}
     services:
       a: {{image: '{IMAGE}', hostname: h, container_name: c, networks: {{n: {{ipv4_address: 198.19.3.11, aliases: [x]}}}}}}
-      b: {{image: '{IMAGE}', links: ['a:y'], extra_hosts: ['z:198.19.3.9'], sysctls: [net.core.somaxconn=9, kernel.x=1]}}"""
+      b: {{image: '{IMAGE}', networks: [n], links: ['a:y'], extra_hosts: ['z:198.19.3.9'], sysctls: [net.core.somaxconn=9, kernel.x=1]}}"""
     found = load(tmp_path, {}, {"compose.yaml": text})
     a, b = found.topology.hosts
     assert (found.topology.subnet, found.topology.gateway) == ("198.19.3.0/24", "198.19.3.14")
@@ -260,6 +306,8 @@ def test_stated_addresses_and_names_are_kept(tmp_path: Path) -> None:
             brokers(volumes=["${V_DIR}/absent.conf:/etc/rabbitmq/rabbitmq.conf"]),
             "(?s)service a.*not set: V_DIR.*service b",
         ),
+        ({**brokers(), "lb": {**LB, "networks": ["edge"]}}, "networks of lb and a: got edge and default"),
+        ({**brokers(), "c": {"image": IMAGE, "networks": ["n"]}}, "networks of a and c"),
         ({**brokers(), "lb": {"image": "haproxy"}}, "configuration of proxy lb"),
         ({**brokers(), "lb": {**LB, "volumes": ["./local:/etc/haproxy/haproxy.cfg"]}}, "no broker of this project"),
         ({**brokers(), "lb": {"image": "x/haproxy", "volumes": ["./docker.sock:/s"]}}, "asks the container engine"),

@@ -11,9 +11,10 @@ import yaml
 
 from pytest_rmqha.config.deployment import compose_mounts
 from pytest_rmqha.config.deployment.compose_files import read_project
-from pytest_rmqha.config.deployment.compose_service import Notes, copy_service
+from pytest_rmqha.config.deployment.compose_service import copy_service
 from pytest_rmqha.config.deployment.dockerfile import read_dockerfile, replace_base
 from pytest_rmqha.config.deployment.model import ImageFile, Service
+from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import masked
 
@@ -75,6 +76,23 @@ def test_engine_sockets_and_machine_paths_are_dropped(tmp_path: Path, monkeypatc
     service, notes = copy(tmp_path / "p", {"volumes": ["./docker.sock:/s", "../machine:/m"]}, {"docker.sock": ""})
     assert (service.files, service.volumes) == ((), ())
     assert notes.count("belongs to the machine") == 2
+
+
+def test_a_folder_that_holds_the_home_folder_is_not_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HOME", str(tmp_path / "home/me"))
+    service, notes = copy(tmp_path / "p", {"volumes": ["~:/a", "../home:/b"]}, {"../home/me/key": "k"})
+    assert not service.files and notes.count("belongs to the machine") == 2
+
+
+def test_settings_in_a_data_folder_are_kept(tmp_path: Path) -> None:
+    service, _ = copy(tmp_path, {"volumes": ["./d:/data"]}, {"d/rabbitmq.conf": "c", "d/queue": "messages"})
+    assert list_contents(service) == {"/data/rabbitmq.conf": "c"}
+
+
+def test_a_secret_is_registered_wherever_it_is_mounted(tmp_path: Path) -> None:
+    body = {"secrets": [{"source": "s", "target": "/opt/s.txt"}]}
+    copy(tmp_path, body, {"s": "Jd83nVq41c\n"}, secrets={"s": {"file": "s"}})
+    assert masked("Jd83nVq41c") == "***"
 
 
 def test_links_out_of_the_project_are_reported(tmp_path: Path) -> None:

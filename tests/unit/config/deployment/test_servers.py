@@ -189,8 +189,24 @@ def test_the_management_plugin_is_added_beside_the_users_file(tmp_path: Path) ->
     found = load(tmp_path, {"rabbitmq.conf": DISCOVERY, "enabled_plugins": "[rabbitmq_shovel]."})
 
     plugins = [(file.target, file.text) for file in found.services["mq1"].files if file.name == "enabled_plugins"]
-    assert plugins == [("/run/rmqha/enabled_plugins", "[rabbitmq_management,rabbitmq_shovel].\n")]
+    assert plugins == [("/run/rmqha/enabled_plugins", "[rabbitmq_shovel,rabbitmq_management].\n")]
     assert found.services["mq1"].settings == {"environment": {"RABBITMQ_ENABLED_PLUGINS_FILE": plugins[0][0]}}
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"), [("% none", "[rabbitmq_management].\n"), ("[rabbitmq_shovel", "[rabbitmq_shovel")]
+)
+def test_a_plugin_list_is_completed_but_not_repaired(tmp_path: Path, text: str, expected: str) -> None:
+    found = load(tmp_path, {"rabbitmq.conf": DISCOVERY, "enabled_plugins": text})
+
+    assert [file.text for file in found.services["mq1"].files if file.name == "enabled_plugins"] == [expected]
+
+
+def test_a_script_that_sets_policies_is_named_until_there_is_an_export(tmp_path: Path) -> None:
+    files = {**PAIR, "ha.sh": "rabbitmqctl set_policy p . {}", "board.json": '{"rabbitmq_version": true}'}
+
+    assert load(tmp_path, files).skipped_setup == ("ha.sh",)
+    assert load(tmp_path, {"export.json": EXPORT}).skipped_setup == ()
 
 
 def test_definitions_that_load_at_boot_are_not_imported_again(tmp_path: Path) -> None:
@@ -286,6 +302,7 @@ def test_overrides_state_what_the_files_do_not(tmp_path: Path) -> None:
     ("files", "message"),
     [
         ({"rabbitmq.config": "[{rabbit,\n[}]."}, r"^\S*rabbitmq.config:2: got a file that could not be parsed"),
+        ({**PAIR, "rabbitmq.conf": "cluster_formation.peer_discovery_backend = aws"}, "peer discovery in .*got aws"),
         ({"notes.txt": ""}, "nothing recognisable .notes.txt"),
         ({"rabbitmq.conf": "heartbeat = 5"}, "no file that names a broker.*roles:"),
         ({**PAIR, "roles/mq/rabbitmq.conf.j2": ""}, "templates.*ansible GROUP .* -m template"),

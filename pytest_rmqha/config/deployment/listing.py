@@ -14,7 +14,6 @@ from pytest_rmqha.config.source.config_file import convert_to_utf8
 from pytest_rmqha.errors import UserInputError
 
 MAX_ENTRIES = 100_000
-MAX_LINKS = 10
 MAX_NAMED = 3
 HEAD_BYTES = 200_000
 NEAR_DEPTH, NEAR_ENTRIES = 3, 20_000
@@ -62,43 +61,15 @@ def list_folder(folder: Path) -> Listing:
             remedy = "name a folder that holds only the servers' configuration"
             raise UserInputError(f"deployment {folder}", f"more than {MAX_ENTRIES} files", "fewer", remedy)
     for link in links:
-        name, real = link.relative_to(folder).as_posix(), _resolve(folder, link)
-        if real is not None and real.is_file():
+        name, real = link.relative_to(folder).as_posix(), Path(os.path.realpath(link))
+        if real.is_relative_to(folder) and real.is_file():
             listing.files[name] = real
-        elif real is not None and real.is_dir() and not link.is_relative_to(real):
+        elif real.is_relative_to(folder) and real.is_dir() and not link.is_relative_to(real):
             below = listing.select_below(real.relative_to(folder).as_posix())
             listing.files |= {f"{name}/{key}": path for key, path in below.items() if len(listing.files) < MAX_ENTRIES}
         else:
             listing.broken.append(name)
     return listing
-
-
-def _resolve(folder: Path, link: Path) -> Path | None:
-    """Follow a link step by step, taking absolute targets from the host's folder. Return None if it leaves the folder."""
-    place, rest, hops = link.parent, [link.name], 0
-    while rest:
-        step = rest.pop(0)
-        place = place.parent if step == ".." else place / step
-        if hops > MAX_LINKS or not place.is_relative_to(folder) or not os.path.lexists(place):
-            return None
-        if place.is_symlink():
-            hops += 1
-            target, place = place.readlink(), place.parent
-            if target.is_relative_to(folder):
-                place, target = folder, target.relative_to(folder)
-            elif target.is_absolute():
-                place, target = _find_host_root(folder, place, target)
-            rest[:0] = target.parts
-    return place
-
-
-def _find_host_root(folder: Path, place: Path, target: Path) -> tuple[Path, Path]:
-    """Return the folder that stands for / or /etc, and the target relative to it."""
-    above = [one for one in (place, *place.parents) if one.is_relative_to(folder)]
-    if etc := next((one for one in reversed(above) if one.name == "etc" and one != folder), None):
-        return etc.parent, Path(*target.parts[1:])
-    inside = Path(*target.parts[2:]) if target.is_relative_to("/etc") else Path(*target.parts[1:])
-    return next((one for one in above if os.path.lexists(one / inside)), folder), inside
 
 
 def list_near_top(folder: Path) -> Iterator[Path]:

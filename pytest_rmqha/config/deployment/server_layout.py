@@ -30,6 +30,8 @@ _NOT_IN_USE = re.compile(
 _UNUSED_FOLDER = re.compile(
     r".*\.d|(?:.*[-_.])?(?:bak|old|orig)|backups|archive|examples?|samples?|docs?", re.IGNORECASE
 )
+_FOLDER = "(?:rabbitmq|haproxy|keepalived)"
+_NEEDED = re.compile(rf"(?:^|/)(?:{'|'.join(MAIN_FILES)}|etc/{_FOLDER}|{_FOLDER}/conf\.d(?:/[^/]+)?)$")
 _IDENTITY = re.compile(r"^[ \t]*(?:state|priority|unicast_src_ip)[ \t]+(\S+)", re.MULTILINE)
 _CONTENT = {
     HAPROXY_CFG: r"^[ \t]*(?:listen|backend)\s",
@@ -112,7 +114,7 @@ def read_layout(listing: Listing, ignored: Collection[str], problems: Problems) 
                 remedy = "name the folder of one environment, with a sub-folder for each host"
                 problems.add(UserInputError(f"{one.kind} in {listing.folder}", got, "one for each host", remedy))
     for name in listing.broken:
-        if re.search(rf"(?:^|/)(?:{'|'.join(MAIN_FILES)}|(?:rabbitmq|haproxy|keepalived)/conf\.d/[^/]+)$", name):
+        if _NEEDED.search(name):
             remedy = "copy the file itself, for example with cp -L or rsync -L"
             got = "a link that is broken or leads out of the folder"
             problems.add(UserInputError(str(listing.folder / name), got, "a file in the folder", remedy), decisive=True)

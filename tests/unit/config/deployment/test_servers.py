@@ -267,7 +267,7 @@ def test_only_what_the_programs_read_is_taken_from_a_whole_etc(tmp_path: Path, e
     (tmp_path / "outside.pem").write_text("outside")
     more = "global\n crt-base /etc/ssl/private\n ca-base /etc/ssl/certs"
     files: dict[str, str | Path] = {
-        "haproxy/haproxy.cfg": Path("/etc/haproxy/live.cfg"),
+        "haproxy/haproxy.cfg": Path("live.cfg"),
         "haproxy/live.cfg": make_haproxy(bind="*:5671 ssl crt lb.pem ca-file /etc/haproxy/out.pem", more=more),
         "haproxy/out.pem": tmp_path / "outside.pem",
         "keepalived/keepalived.conf": make_keepalived(more="notify /etc/keepalived/n.sh"),
@@ -312,6 +312,7 @@ def test_overrides_state_what_the_files_do_not(tmp_path: Path) -> None:
         ({"rabbitmq.conf": DISCOVERY, "keepalived.conf": make_keepalived()}, "keepalived on a host without"),
         ({**PAIR, "lb2/keepalived.conf": make_keepalived(vip=f"{NET}.99 dev ens4")}, "of lb2: got ens3 and ens4"),
         ({**PAIR, "rabbitmq.conf": Path("/nowhere/rabbitmq.conf")}, "broken or leads out of the folder"),
+        ({**PAIR, "mq1/etc/rabbitmq": Path("/nowhere")}, "etc/rabbitmq: got a link that is broken"),
         ({**PAIR, "a.json": EXPORT, "b.json": EXPORT + " "}, "a.json, b.json.*definitions: FILE"),
         ({**PAIR, "a.json": EXPORT[:-5]}, "a.json: got invalid JSON"),
         ({**PAIR, "rabbitmq-env.conf": "CONFIG_FILE=/opt/bus"}, "CONFIG_FILE in .*got /opt/bus"),

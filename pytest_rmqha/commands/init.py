@@ -7,8 +7,8 @@ from pathlib import Path
 
 from pytest_rmqha.config.deployment.describe import describe, format_description
 from pytest_rmqha.config.deployment.loader import load_deployment
-from pytest_rmqha.config.deployment.model import Deployment
 from pytest_rmqha.config.deployment.overrides import FILE_NAME
+from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.errors import UserInputError
 
 EXAMPLES = """

@@ -11,8 +11,8 @@ from pathlib import Path
 from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.deployment.listing import SKIPPED_FOLDERS
 from pytest_rmqha.config.deployment.loader import load_deployment
-from pytest_rmqha.config.deployment.model import Service
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.errors import UserInputError
 
 

@@ -18,9 +18,9 @@ from pathlib import Path, PurePosixPath
 
 import pytest_rmqha
 from pytest_rmqha.config.deployment.application import read_application
-from pytest_rmqha.config.deployment.model import Deployment, Service
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
+from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.results.model import Manifest, StackIdentity
 from pytest_rmqha.runs.manifest import file_sha256, installed_version

@@ -22,10 +22,10 @@ from pytest_rmqha.applications.output import OutputLedger
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.clock import now
 from pytest_rmqha.config.deployment.application import ApplicationFile, read_application
-from pytest_rmqha.config.deployment.model import ImageFile
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.origin import is_user_supplied
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
+from pytest_rmqha.config.source.deployment import ImageFile
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.images.spec import ImageSpec
 from pytest_rmqha.images.store import find_missing

@@ -18,10 +18,10 @@ from pytest_rmqha.adapters.haproxy import STATS_FILE, render_stats_config
 from pytest_rmqha.adapters.hosts import SWITCH
 from pytest_rmqha.adapters.open_files import granted_limits
 from pytest_rmqha.checkers.logs import ENDED
-from pytest_rmqha.config.deployment.model import ImageFile, Service
 from pytest_rmqha.config.loading.origin import CONF, is_user_supplied
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, build_drop_in_options, find_file
+from pytest_rmqha.config.source.deployment import ImageFile, Service
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp, ToolFailed, UserInputError
 from pytest_rmqha.expectations.line import KHEPRI, KHEPRI_FLAG, MNESIA, SERIES, Line, format_series
 from pytest_rmqha.expectations.problems import Measure, blaming

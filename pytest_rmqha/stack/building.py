@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from pytest_rmqha.adapters.compose import ComposeProject
-from pytest_rmqha.config.deployment.model import Build
+from pytest_rmqha.config.source.deployment import Build
 from pytest_rmqha.errors import StackNotUp, UserInputError
 from pytest_rmqha.runs.identity import USER_BUILD
 from pytest_rmqha.stack.project import escape

@@ -14,7 +14,6 @@ from pytest_rmqha.config.compose import reader
 from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.deployment.compose_files import read_project
 from pytest_rmqha.config.deployment.loader import load_deployment
-from pytest_rmqha.config.deployment.model import Deployment
 from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.lint.consistency import require_distribution_port
 from pytest_rmqha.config.lint.definitions import check_importable
@@ -24,6 +23,7 @@ from pytest_rmqha.config.loading.folder import check_folder, compute_digests
 from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.rabbitmq.broker_environment import reject_duplicate_node_names
 from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
+from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.config.source.findings import refuse
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import SERIES, find_series

@@ -10,9 +10,9 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
 from pytest_rmqha.config.compose.container_settings import PROJECT
-from pytest_rmqha.config.deployment.model import Service
 from pytest_rmqha.config.rabbitmq.broker_environment import may_be_set
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.expectations.line import KHEPRI_FLAG, MNESIA, Line
 from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS
 from pytest_rmqha.topology import Pairs, Topology

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from pytest_rmqha.config.deployment.describe import Description, describe
-from pytest_rmqha.config.deployment.model import Deployment
+from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.expectations.line import find_series
 from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.runs.settings import Settings

@@ -11,9 +11,9 @@ from typing import Any
 from pytest_rmqha.config.deployment.compose_files import read_project
 from pytest_rmqha.config.deployment.compose_roles import split_image
 from pytest_rmqha.config.deployment.compose_service import copy_service
-from pytest_rmqha.config.deployment.model import Service
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.problems import Problems
+from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.errors import UserInputError
 
 ROLE, VHOST = "rmqha.role", "rmqha.vhost"

@@ -13,12 +13,12 @@ from pytest_rmqha.config.deployment.compose_mounts import COOKIE, is_within
 from pytest_rmqha.config.deployment.compose_roles import Candidate, join_text, rename_files, split_image
 from pytest_rmqha.config.deployment.discovery import reject_external_discovery
 from pytest_rmqha.config.deployment.generated import MANAGEMENT, PLUGINS, make_plugins_file
-from pytest_rmqha.config.deployment.model import ImageFile, Service
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.plugins import WITH_MANAGEMENT
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, MemberFiles, find_file
+from pytest_rmqha.config.source.deployment import ImageFile, Service
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import SERIES, parse_version
 from pytest_rmqha.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT

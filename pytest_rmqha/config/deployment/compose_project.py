@@ -33,7 +33,6 @@ from pytest_rmqha.config.deployment.compose_service import copy_service, get_nes
 from pytest_rmqha.config.deployment.dockerfile import replace_base
 from pytest_rmqha.config.deployment.listing import list_near_top, read_head
 from pytest_rmqha.config.deployment.manual_setup import find_setup_files, is_export, sets_up
-from pytest_rmqha.config.deployment.model import Deployment, Service
 from pytest_rmqha.config.deployment.network import read_instances
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
@@ -41,6 +40,7 @@ from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, Export, MemberFiles, find_file, read_file
+from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import AMQP, HAPROXY, BalancerSpec, BrokerSpec, Topology
 

@@ -10,11 +10,11 @@ from dataclasses import replace
 
 from pytest_rmqha.config.compose.reader import SHIPPED_IMAGE_PREFIX
 from pytest_rmqha.config.deployment.compose_roles import Candidate, rename_files, split_image
-from pytest_rmqha.config.deployment.model import Service
 from pytest_rmqha.config.deployment.network import is_host_address, list_vips
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.keepalived.parser import Statement
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, ConfigFile, find_file
+from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import AMQP, HAPROXY
 

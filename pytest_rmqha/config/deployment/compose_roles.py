@@ -16,9 +16,9 @@ from pytest_rmqha.config.deployment.compose_files import MISSING
 from pytest_rmqha.config.deployment.compose_mounts import is_within
 from pytest_rmqha.config.deployment.compose_service import copy_service, read_build, split_command
 from pytest_rmqha.config.deployment.dockerfile import Stage
-from pytest_rmqha.config.deployment.model import Service
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.errors import UserInputError
 
 BROKER, PROXY, KEEPALIVED, IGNORE = "broker", "proxy", "keepalived", "ignore"

@@ -13,10 +13,10 @@ from typing import Any
 from pytest_rmqha.config.deployment.compose_files import EXAMPLES, FOLDER, MISSING
 from pytest_rmqha.config.deployment.compose_mounts import Copier, copy_mounts, is_within
 from pytest_rmqha.config.deployment.dockerfile import Stage, list_image_files, read_dockerfile
-from pytest_rmqha.config.deployment.model import Service
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import learn
 

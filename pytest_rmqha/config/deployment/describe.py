@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.deployment.manual_setup import NOT_APPLIED
-from pytest_rmqha.config.deployment.model import Deployment
 from pytest_rmqha.config.source.config_file import find_file
+from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.report.terminal.layout import format_table, get_width, wrap
 from pytest_rmqha.topology import HAPROXY, Topology
 

@@ -15,8 +15,8 @@ from typing import Any
 
 from pytest_rmqha.config.compose.interpolation import NAME, InterpolationError, interpolate
 from pytest_rmqha.config.deployment.compose_mounts import Copier
-from pytest_rmqha.config.deployment.model import Build, ImageFile
 from pytest_rmqha.config.source.config_file import read_file
+from pytest_rmqha.config.source.deployment import Build, ImageFile
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import learn
 from pytest_rmqha.masking.words import find_secrets_in_data

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 from pytest_rmqha.config.deployment.compose_project import find_compose_files, import_compose
-from pytest_rmqha.config.deployment.model import Deployment
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, read_overrides
 from pytest_rmqha.config.deployment.servers import import_servers
+from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.errors import UserInputError
 
 

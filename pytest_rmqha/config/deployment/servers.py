@@ -9,7 +9,6 @@ from pathlib import Path
 from pytest_rmqha.config.deployment.discovery import find_peers, reject_external_discovery
 from pytest_rmqha.config.deployment.listing import list_folder
 from pytest_rmqha.config.deployment.manual_setup import find_setup_files
-from pytest_rmqha.config.deployment.model import Deployment, Service
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
 from pytest_rmqha.config.deployment.problems import Problems
@@ -25,6 +24,7 @@ from pytest_rmqha.config.deployment.server_network import Network
 from pytest_rmqha.config.deployment.unsupported import explain_missing_brokers, reject_templates
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.topology import AMQP, BY_DISCOVERY, BY_OPERATOR, HAPROXY, BalancerSpec, BrokerSpec, Topology
 
 NGINX_IMAGE = "nginx:stable"

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
-from pytest_rmqha.config.deployment.model import Deployment
 from pytest_rmqha.config.keepalived.vrrp import find_other_vips
 from pytest_rmqha.config.loading.endpoints import find_services, find_unrelated_servers, format_header_lines
 from pytest_rmqha.config.loading.folder import load_members
@@ -24,6 +23,7 @@ from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_names
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
 from pytest_rmqha.config.source.config_file import ConfigFile, Export, MemberFiles
+from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.topology import HAPROXY, Services, Topology
 
 Files = Mapping[str, list[ConfigFile]]

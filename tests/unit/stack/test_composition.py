@@ -11,8 +11,8 @@ from typing import Any, cast
 import pytest
 
 from pytest_rmqha.config.compose.container_settings import PROJECT
-from pytest_rmqha.config.deployment.model import Deployment, Service
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations import Line
 from pytest_rmqha.stack import bring_up, project, restart_loop

@@ -11,10 +11,10 @@ import yaml
 from pytest_rmqha.checkers.notes import summarise_notes
 from pytest_rmqha.config.deployment.compose_project import find_compose_files, import_compose
 from pytest_rmqha.config.deployment.describe import describe
-from pytest_rmqha.config.deployment.model import Deployment, ImageFile
 from pytest_rmqha.config.deployment.overrides import Overrides
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import find_file
+from pytest_rmqha.config.source.deployment import Deployment, ImageFile
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import SERIES, Line
 from pytest_rmqha.session.notes import known_risks

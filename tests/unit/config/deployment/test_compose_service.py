@@ -13,8 +13,8 @@ from pytest_rmqha.config.deployment import compose_mounts
 from pytest_rmqha.config.deployment.compose_files import read_project
 from pytest_rmqha.config.deployment.compose_service import copy_service
 from pytest_rmqha.config.deployment.dockerfile import read_dockerfile, replace_base
-from pytest_rmqha.config.deployment.model import ImageFile, Service
 from pytest_rmqha.config.deployment.notes import Notes
+from pytest_rmqha.config.source.deployment import ImageFile, Service
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import masked
 

@@ -175,7 +175,9 @@ class Application:
         names = format_list(sorted(name for _, name in self.profile.queues))
         self.history = ledger.to_history(len(sent), names, (self.began, now()), late, unseen)
         verdict = check_loss(self.history, missing, ledger.get_ids(self.history.streams[0].lost, 3), ledger.reused_ids)
-        return [self._quote(verdict, *(senders if verdict.outcome is Outcome.BROKEN else ()))]
+        if verdict.outcome is Outcome.BROKEN:
+            return [self._quote(verdict, *senders)]
+        return [self._quote(verdict) if is_working else verdict]  # a failed recovery has quoted the log already
 
     def assert_recovers(self, within: float = 20, *, avoiding: Node | None = None) -> None:
         """Fail unless the application works again within these seconds. Pass an isolated broker as ``avoiding``."""
@@ -267,13 +269,15 @@ class Application:
 
     def _await_arrival(self, sent: list[int], *, is_working: bool) -> int:
         """Wait until the ``sent`` messages have arrived or no more will. Return the fewest that were seen queued."""
-        began, queued = now(), list[int]()
+        began, queued, api = now(), list[int](), self.cluster.any_answering().api
 
         def is_settled() -> bool:
             if not (missing := self.containers.ledger.find_missing(sent)):
                 return True
             if now() - began > STATISTICS_LAG:
-                queued.append(self._count_queued())
+                # Without consumers the backlog grows, and the statistics lag behind it.
+                ready = 0 if is_working else sum(api.counts(*name)[0] for name in self.profile.queues)
+                queued.append(max(ready, self._count_queued()))
             return (0 in queued and not missing.trailing) if is_working else bool(queued)
 
         self._poll(is_settled, "the application's messages to arrive", DRAINED_WITHIN)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from oracle import require
 
+from experiments.partitions.isolated_backend import give_metadata_leadership
 from experiments.probes.polling import matches_in_time, poll_until
 from pytest_rmqha import clock
 from pytest_rmqha.applications.activity import ACK, AUTO_ACK, PUBLISH, ROUTED, Activity
@@ -59,7 +60,14 @@ class Result:
 @experiment(seconds=40)
 def application_loses_its_broker(stage: Stage) -> Result:
     application = stage.start_application()
-    return _hit_each(stage, application, _locate_connections, lambda node: killed(stage.cluster, node), BROKER_KILL)
+
+    def kill(node: Node) -> Fault:
+        # The harder case: the exclusive queues of a killed metadata leader are not deleted until it returns (4.3.6).
+        if stage.line.store == KHEPRI:
+            give_metadata_leadership(node, stage.cluster)
+        return killed(stage.cluster, node)
+
+    return _hit_each(stage, application, _locate_connections, kill, BROKER_KILL)
 
 
 @experiment(seconds=30)

@@ -1,4 +1,4 @@
-"""Celery with the two settings that its manual gives for quorum queues. Run as a script, this is the producer."""
+"""Celery with quorum queues and otherwise its defaults. Run as a script, this is the producer."""
 
 import os
 import time
@@ -9,7 +9,6 @@ from kombu.exceptions import OperationalError
 
 app = Celery("orders", broker=os.environ["AMQP_URL"])
 app.conf.task_default_queue_type = "quorum"
-app.conf.broker_transport_options = {"confirm_publish": True}
 
 
 @app.task(name="process")

@@ -115,18 +115,18 @@ def move_metadata_leader_from(spared: Node, cluster: Cluster) -> Node:
     G1's idle clients need one broker without a fault for 90 s, and earlier kills tend to make that one the leader. If
     the transfer fails, G1 only takes longer.
     """
-    leader = metadata_leader(cluster)
-    if leader == spared:
-        successor = cluster.others(spared)[-1]
-        with contextlib.suppress(BudgetSpent, ToolFailed):
-            leader.evaluate(TRANSFER_LEADERSHIP % successor.name)
-            await_match(
-                lambda: metadata_leader(cluster),
-                lambda now: now == successor,
-                what=f"{successor} to lead the metadata store",
-                within=seconds(5),
-            )
+    if metadata_leader(cluster) == spared:
+        give_metadata_leadership(cluster.others(spared)[-1], cluster)
     return metadata_leader(cluster)
+
+
+def give_metadata_leadership(successor: Node, cluster: Cluster) -> None:
+    """Try to make ``successor`` the leader of the metadata store."""
+    with contextlib.suppress(BudgetSpent, ToolFailed):
+        if (leader := metadata_leader(cluster)) != successor:
+            leader.evaluate(TRANSFER_LEADERSHIP % successor.name)
+            what = f"{successor} to lead the metadata store"
+            await_match(lambda: metadata_leader(cluster), lambda now: now == successor, what=what, within=seconds(5))
 
 
 def _await_drained(stage: Stage, victim: Node, cut: float) -> float | None:

@@ -58,9 +58,9 @@ def _expand_braced(text: str, environment: Mapping[str, str]) -> tuple[str, str]
     if found is not None and (end := _find_closing_brace(text[: found.end()])) is not None:
         found = BRACED.fullmatch(text, 2, end)
     if found is None:
-        fragment = re.split(r"(?<=\})|\n", text)[0]  # cut here, because a password may follow
+        # The text is not quoted: a stray "${" is typically part of a password.
         remedy = "correct it, or write $$ for a dollar sign"
-        raise InterpolationError(fragment, "$NAME, ${NAME} or ${NAME:-default}", remedy)
+        raise InterpolationError('a "${" that starts no valid variable', "$NAME, ${NAME} or ${NAME:-default}", remedy)
     name, sign, word = found["name"], found["sign"] or "", found["word"] or ""
     value = environment.get(name)
     is_set = bool(value) if sign.startswith(":") else value is not None

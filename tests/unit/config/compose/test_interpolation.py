@@ -51,6 +51,7 @@ WRONG_ENV_FILES = {
     'A=1\n\nB="secret\n': 3,
     "A=${B:?say it}secret": 1,
     "A=${B!}secret": 1,
+    "A=pass${secret": 1,
 }
 MEMBER = """
 services:

@@ -6,23 +6,41 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import HarnessError, PortRefused
+from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, PortRefused
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.waiting import seconds
 
+GAVE_UP = "by itself; giving up after"
+"""The restart loop logs this as its last line."""
+
 
 def all_nodes_joined(cluster: Cluster) -> bool:
-    """Return whether every node has finished starting, and reports every node as running."""
+    """Return whether every node has finished starting, and reports every node as running.
+
+    Raise InvariantNotUpheld if one has failed to boot and will not be restarted, because waiting would be in vain.
+    """
     names = frozenset(n.name for n in cluster.nodes)
     try:
         return all(not n.runs_start_script() and n.running_peers() == names for n in cluster.nodes)
     except HarnessError:
+        _require_a_restart(cluster)
         return False
+
+
+def _require_a_restart(cluster: Cluster) -> None:
+    exited = (node for node in cluster.nodes if node.state() == "exited")
+    if failed := [node.service for node in exited if GAVE_UP in node.containers.logs(node.service, tail=1)]:
+        error = InvariantNotUpheld(
+            f"{' and '.join(failed)} failed to boot and stayed down. If the Compose file has no restart policy, add one, "
+            "such as 'restart: unless-stopped'"
+        )
+        error.hosts = tuple(failed)
+        raise error
 
 
 def _is_back(cluster: Cluster, node: Node) -> bool:
     try:
-        return node.state() == "running" and all_nodes_joined(cluster)
+        return all_nodes_joined(cluster) and node.state() == "running"
     except HarnessError:
         return False
 

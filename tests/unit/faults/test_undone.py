@@ -128,3 +128,16 @@ def test_faults_say_that_they_are_undone_when_our_own_part_is() -> None:
     assert not slowed(world.cluster, (link,), milliseconds=5).undone()
     balancer.filter.drop([("input", "tcp")])
     assert not vip.vrrp_dropped(balancer, world.vip).undone()
+
+
+def test_a_broker_that_fails_to_boot_for_good_fails_the_scenario_without_a_wait(monkeypatch) -> None:
+    world = World()
+    fault = killed_whole(world.cluster)
+    world.containers.kill(world.nodes[1].service)
+    monkeypatch.setattr(world.containers, "logs", lambda *_, **__: "Killed", raising=False)
+    assert not fault.is_gone()
+
+    last_line = "start-broker: the broker ended with 1 by itself; giving up after 0 restarts"
+    monkeypatch.setattr(world.containers, "logs", lambda *_, **__: last_line)
+    with pytest.raises(InvariantNotUpheld, match=f"{world.nodes[1]} failed to boot and stayed down"):
+        fault.is_gone()

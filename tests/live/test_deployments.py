@@ -1,0 +1,145 @@
+"""Deployments of the common shapes, started from unedited files. Official images are replaced by their imitations."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import docker
+import pytest
+from imitation import imitate, imitate_balancer, management, plain
+
+ROOT = Path(__file__).resolve().parents[2]
+SERVED = "served_and_spread or has_its_replicas"
+DISCOVERY = "cluster_formation.peer_discovery_backend = classic_config\n" + "".join(
+    f"cluster_formation.classic_config.nodes.{n} = rabbit@mq{n}\n" for n in (1, 2, 3)
+)
+BROKERS = """\
+x-broker: &broker
+  image: rabbitmq:${RABBITMQ_TAG}
+  environment: {RABBITMQ_ERLANG_COOKIE: "${COOKIE}"}
+  volumes: [./rabbitmq:/etc/rabbitmq]
+  networks: [bus]
+services:
+  mq1: {<<: *broker, hostname: mq1, container_name: shop-mq1}
+  mq2: {<<: *broker, hostname: mq2, container_name: shop-mq2}
+  mq3: {<<: *broker, hostname: mq3, container_name: shop-mq3}
+"""
+PROJECT = {
+    ".env": "RABBITMQ_TAG=4.3-management\nCOOKIE=made-up-cookie\n",
+    "rabbitmq/rabbitmq.conf": DISCOVERY,
+    "rabbitmq/enabled_plugins": "[rabbitmq_management].\n",
+}
+
+
+def write_haproxy(servers, options="", more=""):
+    lines = "".join(f"  server mq{n} {address}:5672 check inter 1s{options}\n" for n, address in enumerate(servers, 1))
+    return (
+        f"{more}defaults\n  mode tcp\n  timeout connect 3s\n  timeout client 3h\n  timeout server 3h\n"
+        f"listen amqp\n  bind :5672\n  balance roundrobin\n{lines}"
+    )
+
+
+def write_keepalived(priority):
+    return (
+        f"vrrp_instance mq {{\n  state BACKUP\n  nopreempt\n  interface eth0\n  virtual_router_id 7\n  priority {priority}\n"
+        "  virtual_ipaddress {\n    198.18.71.100/24\n  }\n}\n"
+    )
+
+
+RESOLVERS = {
+    **PROJECT,
+    "compose.yaml": BROKERS
+    + """\
+  proxy:
+    image: haproxy:lts
+    ports: ["5672:5672"]
+    volumes: [./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro]
+    depends_on: [mq1, mq2, mq3]
+    networks: [bus]
+networks:
+  bus: {external: true}
+""",
+    "haproxy.cfg": write_haproxy(
+        ("mq1", "mq2", "mq3"), " resolvers docker init-addr none", "resolvers docker\n  nameserver dns 127.0.0.11:53\n"
+    ),
+}
+SIDECARS = {
+    **PROJECT,
+    "compose.yaml": BROKERS
+    + "".join(
+        f"""\
+  edge{n}:
+    image: haproxy:lts
+    volumes: [./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro]
+    networks: {{bus: {{ipv4_address: 198.18.71.2{n}}}}}
+  vrrp{n}:
+    image: example/keepalived
+    network_mode: service:edge{n}
+    cap_add: [NET_ADMIN]
+    volumes: [./vrrp{n}.conf:/etc/keepalived/keepalived.conf:ro]
+"""
+        for n in (1, 2)
+    )
+    + "networks:\n  bus: {ipam: {config: [{subnet: 198.18.71.0/24}]}}\n",
+    "haproxy.cfg": write_haproxy(("mq1", "mq2", "mq3")),
+    "vrrp1.conf": write_keepalived(150),
+    "vrrp2.conf": write_keepalived(100),
+}
+FLAT = {
+    "rmqha.yaml": 'version: "4.3"\n',
+    "haproxy.cfg": write_haproxy(f"198.18.72.1{n}" for n in (1, 2, 3)),
+    "rabbitmq.conf": "heartbeat = 30\n",
+}
+
+
+@pytest.fixture(scope="module")
+def broker_image():
+    imitate(docker.from_env(timeout=120), "4.3")
+    return f"--rmq-image={management('4.3')}"
+
+
+def write(folder, files):
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+    return folder
+
+
+def verify(folder, files, *options):
+    """Return scenario id -> its record in the manifest, after checking that the deployment was only read."""
+    deployment = write(folder / "shop", files)
+    command = [sys.executable, "-m", "pytest", "suites", f"--rmq-deployment={deployment}", f"--rmq-reports={folder}"]
+    with (folder / "output.txt").open("w") as output:
+        subprocess.run([*command, "--tb=short", *options], cwd=ROOT, stdout=output, stderr=output, timeout=900)
+    manifests = list(folder.glob("*/manifest.json"))
+    assert manifests, (folder / "output.txt").read_text()
+    assert {str(p.relative_to(deployment)): p.read_text() for p in deployment.rglob("*") if p.is_file()} == files
+    return {name: one for one in json.loads(manifests[0].read_text())["scenarios"] for name in one["ids"]}
+
+
+def list_outcomes(records):
+    return {name: record["outcome"] for name, record in records.items()}
+
+
+def test_a_mounted_configuration_folder_and_a_proxy_that_resolves_names(tmp_path, broker_image):
+    imitate_balancer(docker.from_env(timeout=120), "haproxy")
+    proxy = f"--rmq-balancer-image={plain('haproxy')}"
+
+    records = verify(tmp_path, RESOLVERS, broker_image, proxy, "-k", f"{SERVED} or single_point")
+
+    assert list_outcomes(records) == {"G3": "passed", "G6": "passed", "G13": "failed"}
+
+
+def test_keepalived_beside_each_proxy_moves_the_vip(tmp_path, broker_image):
+    records = verify(tmp_path, SIDECARS, broker_image, "-k", f"{SERVED} or killing_the_holders_host")
+
+    assert list_outcomes(records) == dict.fromkeys(("G3", "G6", "V2"), "passed")
+
+
+def test_a_flat_folder_with_one_proxy(tmp_path):
+    records = verify(tmp_path, FLAT, "-k", f"{SERVED} or single_point")
+
+    assert list_outcomes(records) == {"G3": "passed", "G6": "passed", "G13": "failed"}

@@ -26,6 +26,8 @@ from pytest_rmqha.topology import HostSpec, Topology
 
 SWITCH = "rmqha-switch"
 BRIDGE, UPLINK = "br0", "eth0"
+BRIDGE_MAC = "02:00:00:00:00:01"
+"""Without an address of its own, a bridge changes it as ports come and go, which cuts the links between the brokers."""
 ADDED_LABEL = "rmqha.added-port"
 FIRST_PORT_INDEX, FIRST_ADDED_PORT = 100, 500
 """If both ends of a veth pair have the same index, the kernel takes up to a second to report the carrier."""
@@ -97,7 +99,7 @@ class Hosts:
         self._start_holder(SWITCH, HostSpec(SWITCH, self._switch_addresses[0]), with_uplink=with_uplink)
         namespaces = self._start_hosts(self._hosts, 0)
         ports = [f"port{number}" for number in range(len(self._hosts))] + [UPLINK] * with_uplink
-        script = [f"ip link add {BRIDGE} type bridge mcast_snooping 0", f"ip link set {BRIDGE} up"]
+        script = [f"ip link add {BRIDGE} address {BRIDGE_MAC} type bridge mcast_snooping 0", f"ip link set {BRIDGE} up"]
         script += [f"ip addr flush dev {UPLINK}"] * with_uplink
         script += [f"ip link set {port} master {BRIDGE} up" for port in ports]
         report = self._run(SWITCH, [*script, *self._address_script(BRIDGE, self._switch_addresses), REPORT])

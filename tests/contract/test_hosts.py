@@ -224,6 +224,18 @@ def test_real_multicast_passes_between_hosts(sealed: Run) -> None:
     assert sealed.execute("rmq1", MULTICAST, "ask") == [sealed.second]
 
 
+def test_the_real_switch_keeps_its_mac_address_when_a_port_is_added(sealed: Run) -> None:
+    """A bridge takes the lowest address of its ports, after which hosts send to the old one until their ARP entry expires."""
+    script = (
+        "cat /sys/class/net/br0/address; ip link add lowest address 02:00:00:00:00:00 type veth peer name other; "
+        "ip link set lowest master br0; cat /sys/class/net/br0/address; ip link del lowest"
+    )
+
+    before, after = sealed.engine.run_on_host("rmqha-switch", script).require("adding a port").split()
+
+    assert before == after
+
+
 def test_real_rules_are_set_on_the_host_of_a_service(sealed: Run) -> None:
     target = f"{sealed.second}:{PORTS['rmq2']}"
     redirect = NetworkRedirect(sealed.engine, "rmq1", target, f"{sealed.first}:{PORTS['beside']}")

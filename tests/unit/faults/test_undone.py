@@ -134,6 +134,7 @@ def test_a_broker_that_fails_to_boot_for_good_fails_the_scenario_without_a_wait(
     world = World()
     fault = killed_whole(world.cluster)
     world.containers.kill(world.nodes[1].service)
+    world.nodes[1].api.refuses = True
     monkeypatch.setattr(world.containers, "logs", lambda *_, **__: "Killed", raising=False)
     assert not fault.is_gone()
 

@@ -106,7 +106,7 @@ def await_quorum_without(stage: Stage, node: Node) -> None:
 
 def await_healthy(stage: Stage) -> None:
     """Wait until every broker is a member, all replicas are synchronised and the balancers have all brokers UP."""
-    what = "all brokers and queues to be healthy before the upgrade continues"
+    what = "all brokers and queues to be healthy before the next step"
     with stage.timeline.waiting(what):
         await_match(
             lambda: stage.stack.steady.problems(metadata=False),

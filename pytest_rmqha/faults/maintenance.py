@@ -1,0 +1,56 @@
+"""Routine operations on running brokers: maintenance mode and the rebalancing of queue leaders."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.waiting import seconds
+
+
+def drained(node: Node) -> Fault:
+    """Put the broker into maintenance mode, and heal by reviving it.
+
+    This calls the functions behind ``rabbitmq-upgrade drain`` and ``revive``, because not every image has that command on
+    its PATH. The probe does not use the management API, whose listener may be suspended too (rabbit_maintenance.erl).
+    """
+
+    def read_mark() -> str:
+        return node.evaluate("rabbit_maintenance:is_being_drained_local_read(node()).").strip()
+
+    def heal() -> None:
+        if read_mark() == "true":
+            node.evaluate("rabbit_maintenance:revive().")
+
+    return Fault(
+        title=f"{node} drained",
+        inject=lambda: node.evaluate("rabbit_maintenance:drain()."),
+        heal=heal,
+        in_effect=lambda: read_mark() == "true",
+        is_gone=lambda: read_mark() == "false" and node.answers(),
+        gone_within=seconds(30),
+        targets=(node.service,),
+        undone=lambda: read_mark() == "false",
+    )
+
+
+def rebalance(cluster: Cluster) -> None:
+    """Run ``rabbitmq-queues rebalance`` on the quorum queues of the scenario's vhost."""
+    node, pattern = cluster.any_answering(), f"^{re.escape(cluster.vhost)}$"
+    node.containers.must(node.service, "rabbitmq-queues", "rebalance", "quorum", "--vhost-pattern", pattern)
+
+
+def rebalanced(cluster: Cluster, queues: Sequence[str]) -> Fault:
+    """Rebalance the quorum queues. The fault is in effect once one of ``queues`` has another leader, and needs no heal."""
+    before = {queue: cluster.leader_of(queue) for queue in queues}
+    return Fault(
+        title="queue leaders rebalanced",
+        inject=lambda: rebalance(cluster),
+        heal=lambda: None,
+        in_effect=lambda: any(cluster.leader_of(queue) != leader for queue, leader in before.items()),
+        is_gone=lambda: all(cluster.replicas(queue).leader for queue in queues),
+        targets=tuple(dict.fromkeys(leader.service for leader in before.values())),
+        undone=lambda: True,
+    )

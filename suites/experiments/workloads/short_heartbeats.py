@@ -17,6 +17,11 @@ HEARTBEAT = 4
 def short_heartbeat_load(stage: Stage) -> Workload:
     """Return a load on a replicated and a quorum queue that are led by different brokers."""
     first, second, *_ = stage.cluster.nodes
-    workload = stage.workload(stage.replicated("ha.load", home=first), stage.quorum("quorum.load", home=second))
+    queues = stage.replicated("ha.load", home=first), stage.quorum("quorum.load", home=second)
+    return shorten_heartbeats(stage.workload(*queues))
+
+
+def shorten_heartbeats(workload: Workload) -> Workload:
+    """Give the clients of a workload that has not started yet a short heartbeat, and return it."""
     workload.access = dataclasses.replace(workload.access, heartbeat=HEARTBEAT)
     return workload

@@ -128,6 +128,28 @@ def haproxy_frozen(balancer: Balancer, vip: Vip) -> Fault:
     )
 
 
+def haproxy_reloaded(balancer: Balancer) -> Fault:
+    """Send SIGUSR2 to HAProxy's master process, as ``systemctl reload`` does. There is nothing to heal.
+
+    The fault is in effect once a new worker runs, which needs master-worker mode (``-W``).
+    """
+
+    def list_processes() -> set[str]:
+        return set(balancer.containers.must(balancer.service, "pgrep", "-x", "-r", "R,S,D,I", "haproxy").split())
+
+    before = list_processes()
+    return Fault(
+        title=f"haproxy reloaded on {balancer}",
+        inject=lambda: balancer.containers.must(balancer.service, "pkill", "-USR2", "-o", "-x", "haproxy"),
+        heal=lambda: None,
+        in_effect=lambda: bool(list_processes() - before) and not _is_unresponsive(balancer),
+        is_gone=lambda: not balancer.unchecked(),
+        gone_within=seconds(30),
+        targets=(balancer.service,),
+        undone=lambda: True,
+    )
+
+
 def _signal_keepalived(balancer: Balancer, vip: Vip, signal: str, title: str) -> Fault:
     return _make_fault(
         balancer,

@@ -34,7 +34,7 @@ CHANGES = {
     "nginx": "vip=None, balancers=(replace(first, program='nginx'),), entry_port=5672",
     "brokers": "vip=None, balancers=()",
 }
-OF_HAPROXY = {"V11", "V12", "V18", "V20", "P16"}
+OF_HAPROXY = {"V10", "V11", "V12", "V18", "V20", "P16"}
 OF_KEEPALIVED = {"G7", "G8", "V1", "V2", "V3", "V4", "V5", "V6", "V8", "V19", "V21", "V23"}
 
 
@@ -65,7 +65,7 @@ def test_a_vip_pair_runs_everything_but_the_single_point_of_failure() -> None:
         ("one HAProxy", set(), {"G13"}, "requires a VIP"),
         ("two HAProxies", set(), {"G13"}, "requires a VIP"),
         ("nginx", OF_HAPROXY, {"G13"}, "requires HAProxy (3node has nginx"),
-        ("brokers", {"G6", *OF_HAPROXY}, set(), "requires a proxy (3node has none)"),
+        ("brokers", {"G6", "V17", *OF_HAPROXY}, set(), "requires a proxy (3node has none)"),
     ],
 )
 def test_an_entry_point_loses_only_the_promises_about_what_it_lacks(

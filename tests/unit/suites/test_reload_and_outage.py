@@ -1,0 +1,59 @@
+"""The probes and checks of a reload of HAProxy and of an outage of every proxy."""
+
+from __future__ import annotations
+
+import importlib
+import math
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.faults.vip import haproxy_reloaded
+from pytest_rmqha.workload.history import PROBER, Connect
+from tests.mutation.scenarios import SUITES
+
+PROBES = (Connect(PROBER, 1, 0.1, True), Connect(PROBER, 11, 0.1, True))
+
+
+@pytest.fixture
+def suite(monkeypatch):
+    monkeypatch.syspath_prepend(str(SUITES))
+    return importlib.import_module("test_7_reload_and_outage")
+
+
+@pytest.mark.parametrize(("times", "outcome"), [((1,), Outcome.HELD), ((1, 12), Outcome.BROKEN)])
+def test_a_client_must_not_connect_again_after_the_reload(suite, times, outcome):
+    connects = (*PROBES, *(Connect("idle", at, 0.1, True) for at in times))
+
+    assert suite.check_sessions(connects, 10).outcome is outcome
+
+
+def test_a_reload_without_sessions_is_undecided(suite):
+    with pytest.raises(NoVerdict, match="no client was connected"):
+        suite.check_sessions(PROBES, 10)
+
+
+def test_a_reload_is_in_effect_only_with_a_new_process():
+    balancer = Mock(**{"containers.must.return_value": "7\n9\n"})
+    fault = haproxy_reloaded(balancer)
+
+    fault.inject()
+    assert not fault.in_effect()
+
+    balancer.containers.must.return_value = "7\n9\n31\n"
+    assert fault.in_effect()
+
+
+@pytest.mark.parametrize(("after", "outcome"), [(2, Outcome.HELD), (11, Outcome.BROKEN), (math.inf, Outcome.BROKEN)])
+def test_clients_must_return_in_time(suite, after, outcome):
+    (verdict,) = suite.check_return(SimpleNamespace(confirmed_while_down=0, returned="lb2", served_after=after), 10)
+
+    assert verdict.outcome is outcome
+
+
+def test_an_outage_that_clients_did_not_feel_is_undecided(suite):
+    with pytest.raises(NoVerdict, match="bypass the proxies"):
+        suite.check_return(SimpleNamespace(confirmed_while_down=3, returned="lb2", served_after=1), 10)

@@ -142,6 +142,12 @@ SHIPPED = (
     Scenario("N10", 1, "a freeze of half the tick time stalls publishers but causes no partition",
              profile="nightly", situation="queue leader frozen briefly",
              title_zh="冻结半个心跳时限只会暂停发布，不会造成分区"),
+    Scenario("N11", 1, "a quorum queue survives a freeze beyond the tick time, and the broker rejoins (on Mnesia, after a restart)",
+             profile="weekly", situation="queue leader frozen beyond the tick time",
+             title_zh="冻结超过心跳时限后仲裁队列不丢消息，节点重新加入（Mnesia 上需要重启）"),
+    Scenario("N13", 1, "without a majority a quorum queue confirms nothing, and it recovers without message loss",
+             kind=DEMONSTRATION, profile="nightly", situation="majority of the brokers killed",
+             title_zh="失去多数节点时仲裁队列不确认任何消息，恢复后不丢消息"),
     Scenario("N14", 1, "stop_app hands the queues over while the node stays reachable",
              profile="nightly", situation="queue leader stopped by stop_app",
              title_zh="stop_app 移交队列，节点仍可访问"),
@@ -420,8 +426,7 @@ SHIPPED = (
 
 # Ids without a shipped test. Markers, agreements and stored runs may use them; reports then show the test's name.
 _RESERVED = (
-    (1, PROMISE, "N9 N11 N12"),
-    (1, DEMONSTRATION, "N13"),
+    (1, PROMISE, "N9 N12"),
     (3, PROMISE, "P8 P9 P10 P12 P13 P15"),
     (5, DEMONSTRATION, "C1 C6"),
     (5, PROMISE, "C5 C16"),

@@ -68,3 +68,12 @@ def killed_whole(cluster: Cluster) -> Fault:
         targets=tuple(n.service for n in cluster.nodes),
         undone=lambda: all(n.state() == "running" for n in cluster.nodes),
     )
+
+
+def killed_at_once(cluster: Cluster, nodes: Sequence[Node]) -> Fault:
+    """Kill several brokers at once with SIGKILL. The probe asks no survivor, because a minority may pause."""
+    return replace(
+        killed_whole(replace(cluster, nodes=tuple(nodes))),
+        title=f"{' and '.join(map(str, nodes))} killed at once",
+        is_gone=lambda: all_nodes_joined(cluster),
+    )

@@ -1,0 +1,59 @@
+"""The probes and checks of a lost majority and of a freeze beyond the tick time."""
+
+from __future__ import annotations
+
+import importlib
+import math
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.faults.cluster import killed_at_once
+from tests.mutation.scenarios import SUITES
+from tests.support.fakes import World
+
+
+@pytest.fixture
+def suite(monkeypatch):
+    monkeypatch.syspath_prepend(str(SUITES))
+    return importlib.import_module("test_1_long_failures")
+
+
+def minority(attempted, confirmed, is_paused=False):
+    return SimpleNamespace(survivor="rmq1", attempted=attempted, confirmed=confirmed, is_paused=is_paused)
+
+
+@pytest.mark.parametrize(
+    ("seen", "outcome"),
+    [(minority(300, 0), Outcome.HELD), (minority(0, 0, True), Outcome.HELD), (minority(300, 1), Outcome.BROKEN)],
+)
+def test_a_minority_must_confirm_nothing(suite, seen, outcome):
+    assert suite.check_minority(seen).outcome is outcome
+
+
+def test_a_serving_survivor_without_load_is_undecided(suite):
+    with pytest.raises(NoVerdict, match="offered 0 messages"):
+        suite.check_minority(minority(0, 0))
+
+
+def test_a_kill_of_several_brokers_spares_the_others_and_needs_each_to_be_dead():
+    cluster = World().cluster
+    fault = killed_at_once(cluster, cluster.nodes[1:])
+
+    fault.inject()
+    assert fault.in_effect()
+    assert [node.state() for node in cluster.nodes] == ["running", "exited", "exited"]
+
+    cluster.nodes[1].start()
+    assert not fault.in_effect()
+
+
+@pytest.mark.parametrize("was_restarted", [False, True])
+@pytest.mark.parametrize(("after", "outcome"), [(3, Outcome.HELD), (math.inf, Outcome.BROKEN)])
+def test_a_frozen_broker_must_rejoin_and_a_restart_is_reported(suite, was_restarted, after, outcome):
+    verdict = suite.check_rejoin(SimpleNamespace(victim="rmq3", was_restarted=was_restarted, rejoined_after=after), 60)
+
+    assert verdict.outcome is outcome
+    assert ("needs an operator" in verdict.reason) == was_restarted

@@ -1,0 +1,100 @@
+"""Replace a dead broker under load: forget it, start a blank one under its name, and grow the quorum queues again."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from experiments.probes.polling import poll_until
+from experiments.restart.forced_boot import WIPE
+from experiments.workloads.placement import load_led_by
+from pytest_rmqha import clock, dialling
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.membership import grow_replicas, join_by_hand
+from pytest_rmqha.faults.node import killed
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.replicas import Replicas
+from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.workload.history import History
+
+BACKLOG, MESSAGES = "quorum.backlog", 500
+
+
+@dataclass(frozen=True)
+class Replacement:
+    """Observations of the replacement of a broker."""
+
+    history: History
+    brokers: frozenset[str]
+    in_sync: Mapping[str, frozenset[str]]  # queue -> the nodes with a synchronised replica afterwards
+    complete_after: float  # seconds from the moment at which the blank broker had booted
+
+
+@experiment(seconds=35)
+def a_dead_broker_is_replaced_by_a_blank_one(stage: Stage) -> Replacement:
+    cluster, (keeper, *_, dead) = stage.cluster, stage.cluster.nodes
+    brokers, loses_data = frozenset(node.name for node in cluster.nodes), _holds_irreplaceable_queues(dead)
+    workload = load_led_by(stage, dead)
+    queues = (*workload.queues, stage.quorum(BACKLOG, home=dead))
+    workload.prepare()
+    workload.publish_some(BACKLOG, MESSAGES, stream=BACKLOG)
+    # A blank broker joins only if it has peer discovery or a start script, so the fault is gone once it has booted.
+    kill = dataclasses.replace(killed(cluster, dead), is_gone=lambda: _has_booted(dead), gone_within=seconds(120))
+
+    stage.is_used_up = True  # until the broker is a full member again
+    with workload.running():
+        with stage.chaos.inject(kill):
+            for queue in queues:
+                cluster.await_leader(queue, other_than=dead, within=seconds(15))
+            workload.await_progress(within=seconds(20))
+            _forget(stage, dead, keeper, queues)
+            dead.offline("sh", "-c", WIPE)
+            workload.await_progress(within=seconds(20))
+        booted_at = clock.now()
+        if dead.name not in keeper.view():
+            stage.timeline.add("note", str(dead), "the blank broker did not join by itself, so it is joined by hand")
+            join_by_hand(stage.links, dead, through=keeper)
+        grow_replicas(dead, keeper)
+        in_sync = poll_until(
+            lambda: {queue: cluster.replicas(queue, keeper).in_sync for queue in queues},
+            lambda found: all(nodes == brokers for nodes in found.values()),
+            what="a synchronised replica of every queue on every broker",
+            within=seconds(30),
+            ignore=(ToolFailed,),
+        )
+        complete_after = clock.now() - booted_at
+        workload.consume(BACKLOG)
+    stage.is_used_up = loses_data
+    return Replacement(workload.history, brokers, in_sync, complete_after)
+
+
+def _holds_irreplaceable_queues(node: Node) -> bool:
+    """Return whether the node has a queue's only replica, or a stream, which ``rabbitmq-queues grow`` does not restore."""
+    return any(q.get("type") == "stream" or Replicas.of(q).members == {node.name} for q in node.api.queues())
+
+
+def _has_booted(node: Node) -> bool:
+    return dialling.probe(node.address, node.services.amqp.port) == "open" and not node.runs_start_script()
+
+
+def _forget(stage: Stage, dead: Node, keeper: Node, queues: tuple[str, ...]) -> None:
+    """Remove the broker's replicas and membership, and confirm both: ``shrink`` exits with 0 even if a queue fails."""
+
+    def list_traces() -> list[str]:
+        found = [queue for queue in queues if dead.name in stage.cluster.replicas(queue, keeper).members]
+        return found + [f"the members that {n} lists" for n in stage.cluster.others(dead) if dead.name in n.view()]
+
+    with stage.timeline.waiting(f"{dead} to be forgotten"):
+        keeper.containers.must(keeper.service, "rabbitmq-queues", "shrink", dead.name)
+        keeper.containers.must(keeper.service, "rabbitmqctl", "forget_cluster_node", dead.name)
+        await_match(
+            list_traces,
+            lambda traces: not traces,
+            what=f"{dead} to be removed from the cluster and its queues",
+            within=seconds(15),
+            ignore=(ToolFailed,),
+            error=InvariantNotUpheld,
+        )

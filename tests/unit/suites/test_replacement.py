@@ -1,0 +1,24 @@
+"""The check on the replicas after a broker was replaced."""
+
+from __future__ import annotations
+
+import importlib
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha.checkers.verdict import Outcome
+from tests.mutation.scenarios import SUITES
+
+
+@pytest.mark.parametrize(
+    ("nodes", "outcome", "missing"), [("abc", Outcome.HELD, "none"), ("ab", Outcome.BROKEN, "orders: c")]
+)
+def test_every_queue_needs_a_replica_on_the_new_broker(monkeypatch, nodes, outcome, missing):
+    monkeypatch.syspath_prepend(str(SUITES))
+    seen = SimpleNamespace(brokers=frozenset("abc"), in_sync={"jobs": frozenset("abc"), "orders": frozenset(nodes)})
+
+    verdict = importlib.import_module("test_5_replacement").check_replicas(seen)
+
+    assert verdict.outcome is outcome
+    assert verdict.reason.endswith(f"missing: {missing}")

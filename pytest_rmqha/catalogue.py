@@ -402,6 +402,9 @@ SHIPPED = (
     Scenario("L1", 9, "a memory alarm on one broker blocks all publishers but no consumers",
              profile="nightly", situation="memory alarm on one broker",
              title_zh="一个节点的内存告警阻塞所有发布者，但不阻塞消费者"),
+    Scenario("L2", 9, "a disk alarm blocks publishers on every broker, including one that restarts meanwhile",
+             profile="nightly", situation="queue leader killed during a disk alarm",
+             title_zh="磁盘告警阻塞所有节点上的发布者，包括期间重启的节点"),
 
     Scenario("A1", 10, "the application recovers when the broker that it is connected to is killed",
              runs_with=CLIENTS, profile="gate", situation="application's broker killed",
@@ -439,7 +442,7 @@ _RESERVED = (
     (7, PROMISE, "V9 V13 V14 V15 V16 V22 V24 V25 V26 V27"),
     (8, PROMISE, "K2 K3 K7 K8 K10"),
     (8, DEMONSTRATION, "K5"),
-    (9, PROMISE, "L2 L5 L6 L8 L9 L10"),
+    (9, PROMISE, "L5 L6 L8 L9 L10"),
 )
 
 CATALOGUE: Mapping[str, Scenario] = {

@@ -1,15 +1,16 @@
 """Chapter 9, resources: the effect of one broker's resource alarm on every client."""
 
 import pytest
+from experiments.disk_alarm import the_leader_is_killed_during_a_disk_alarm
 from experiments.resources import one_broker_has_a_memory_alarm
-from limits import check_time
+from limits import check, check_time
 from oracle import build_safety_checkers, require
 
 from pytest_rmqha.checkers.availability import new_connections_are_served_within
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.verdict import judge, verify
-from pytest_rmqha.objectives import MEMORY_ALARM
+from pytest_rmqha.objectives import BROKER_KILL, MEMORY_ALARM
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum")
 
@@ -35,4 +36,28 @@ def test_a_memory_alarm_on_one_broker_blocks_publishers_on_all_and_consumers_on_
         seen.history,
         *build_safety_checkers(blamed),
         new_connections_are_served_within(budget.of(MEMORY_ALARM, "connecting")),
+    )
+
+
+@pytest.mark.rmq_profile("nightly")
+@pytest.mark.rmq_scenario("L2")
+@pytest.mark.rmq_requires("all_disc")
+def test_a_disk_alarm_blocks_publishers_on_every_broker_even_after_the_leader_was_killed(observe, budget, blamed):
+    seen = observe(the_leader_is_killed_during_a_disk_alarm)
+
+    limit = budget.of(BROKER_KILL, "recovery")
+    judge(
+        *check_disk_alarm(seen),
+        check_time("publishers_are_let_on", seen.served_after, limit, "clients", "resume after the alarm"),
+    )
+    verify(seen.history, *build_safety_checkers(blamed))
+
+
+def check_disk_alarm(seen):
+    rule = f"every broker must block new publishers during a disk alarm on {seen.alarmed}"
+    before = f"{rule}; not blocking: {format_names(seen.unblocked_before)}"
+    after = f"{rule}, also after a restart of {seen.killed}; not blocking: {format_names(seen.unblocked_after)}"
+    return (
+        check("a_disk_alarm_blocks_every_broker", not seen.unblocked_before, before),
+        check("the_alarm_outlasts_a_restart", not seen.unblocked_after, after),
     )

@@ -1,0 +1,47 @@
+"""The probes and checks of a disk alarm."""
+
+from __future__ import annotations
+
+import importlib
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.faults.resource import disk_alarm
+from tests.mutation.scenarios import SUITES
+
+LIMIT = 500_000_000
+
+
+def test_the_alarm_follows_the_limit_and_the_heal_restores_it():
+    node, state = Mock(), {"disk_free_limit": LIMIT, "disk_free_alarm": False}
+    node.view.return_value = {node.name: state}
+    node.containers.must.side_effect = lambda *command: state.update(disk_free_limit=int(command[-1]))
+    fault = disk_alarm(Mock(nodes=[node]), node)
+
+    fault.inject()
+    assert state["disk_free_limit"] > LIMIT and not fault.in_effect()
+    state["disk_free_alarm"] = True
+    assert fault.in_effect()
+
+    fault.heal()
+    assert state["disk_free_limit"] == LIMIT and fault.undone() and not fault.is_gone()
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "broken"),
+    [
+        ((), (), []),
+        (("rmq1",), (), ["a_disk_alarm_blocks_every_broker"]),
+        ((), ("rmq2",), ["the_alarm_outlasts_a_restart"]),
+    ],
+)
+def test_every_broker_must_block_publishers_before_and_after_the_kill(monkeypatch, before, after, broken):
+    monkeypatch.syspath_prepend(str(SUITES))
+    seen = SimpleNamespace(alarmed="rmq3", killed="rmq2", unblocked_before=before, unblocked_after=after)
+
+    verdicts = importlib.import_module("test_9_resources").check_disk_alarm(seen)
+
+    assert [verdict.checker for verdict in verdicts if verdict.outcome is not Outcome.HELD] == broken

@@ -389,6 +389,9 @@ SHIPPED = (
     Scenario("K4", 8, "a consumer resubscribes after losing its broker or the VIP, leaving no stale consumer",
              profile="nightly", situation="consumer's connection lost",
              title_zh="失去节点或 VIP 的消费者重新订阅，不留下残余消费者"),
+    Scenario("K7", 8, "at-least-once dead-lettering loses no messages during a partition",
+             profile="weekly", situation="dead-lettering queue's leader isolated",
+             title_zh="网络分区期间，至少一次的死信转发不丢消息"),
     Scenario("K9", 8, "clients reconnect in time using a node list, a short-lived DNS name or the entry point",
              profile="nightly", situation="clients' broker killed",
              title_zh="客户端通过节点列表、短 TTL 的 DNS 或入口都能及时重连"),
@@ -440,7 +443,7 @@ _RESERVED = (
     (6, DEMONSTRATION, "R2"),
     (7, DEMONSTRATION, "V7"),
     (7, PROMISE, "V9 V13 V14 V15 V16 V22 V24 V25 V26 V27"),
-    (8, PROMISE, "K2 K3 K7 K8 K10"),
+    (8, PROMISE, "K2 K3 K8 K10"),
     (8, DEMONSTRATION, "K5"),
     (9, PROMISE, "L5 L6 L8 L9 L10"),
 )

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.expectations.line import KHEPRI, MNESIA, SERIES, Line, format_series
+from pytest_rmqha.expectations.line import KHEPRI, MNESIA, SERIES, Line, format_series, parse_version
 from pytest_rmqha.topology import HAPROXY, Topology
 
 Lack = Callable[[Topology, str], str]
@@ -31,6 +31,14 @@ def _require_store(store: str) -> SeriesCheck:
 def _require_mirrors(_topology: Topology, series: Line) -> str:
     supported = format_series([name for name in SERIES if Line(name).has_mirrors])
     return "" if series.has_mirrors else f"requires mirrored queues (RabbitMQ {supported}, not {series.name})"
+
+
+def _require_series(first: str, feature: str) -> SeriesCheck:
+    def check(_topology: Topology, series: Line) -> str:
+        is_supported = parse_version(series.name) >= parse_version(first)
+        return "" if is_supported else f"requires {feature} (RabbitMQ {first} or later, not {series.name})"
+
+    return check
 
 
 def _count(topology: Topology, noun: str) -> int:
@@ -102,6 +110,7 @@ SERIES_CHECKS: Mapping[str, SeriesCheck] = {
     "mnesia": _require_store(MNESIA),
     "khepri": _require_store(KHEPRI),
     "ram": _require_ram,
+    "safe_dead_lettering": _require_series("3.10", "at-least-once dead-lettering"),
     "stranded_publishers": _require_stranded_publishers,
     "no_stranded_publishers": _require_no_stranded_publishers,
 }

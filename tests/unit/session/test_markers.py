@@ -108,6 +108,8 @@ def three(*node_types: str) -> Topology:
             "on RabbitMQ 3.13 a publisher with default settings may stall, so only the demonstration applies",
         ),
         (("no_stranded_publishers",), "4.0", ""),
+        (("safe_dead_lettering",), "3.9", "requires at-least-once dead-lettering (RabbitMQ 3.10 or later, not 3.9)"),
+        (("safe_dead_lettering",), "3.10", ""),
         (("ram",), "3.10", "requires a RAM node (three has disc nodes only)"),
         (("mirrors", "mnesia", "ram"), "3.13", "requires a RAM node (three has disc nodes only)"),
         (("khepri",), "3.13", "requires Khepri (RabbitMQ 4.0 to 4.3, not 3.13)"),

@@ -163,6 +163,9 @@ SHIPPED = (
     Scenario("N18", 1, "the next consumer takes over when the single active consumer's broker is killed",
              profile="nightly", situation="single active consumer's broker killed",
              title_zh="唯一活动消费者所连节点被终止后，下一个消费者接管"),
+    Scenario("N19", 1, "a stream survives its leader, and its consumers resume at their offset",
+             profile="weekly", situation="stream leader killed",
+             title_zh="流的主副本被终止后不丢消息，消费者从原偏移量继续"),
 
     Scenario("S1", 2, "restarts without synchronisation lose messages if unsynchronised mirrors may be promoted",
              kind=DEMONSTRATION, situation="rolling restart, mirrors unsynchronised",

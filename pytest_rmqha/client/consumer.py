@@ -20,6 +20,7 @@ POLL_INTERVAL = 0.1
 PATIENCE = 15.0
 """Seconds to wait for a delivery. In measurements, deliveries resumed within 11 s of a leader's death."""
 ENOUGH = 20
+OFFSET = "x-stream-offset"
 
 
 class Starvation:
@@ -45,7 +46,8 @@ class Consumer(threading.Thread):
 
     It reconnects if its queue confirms messages for 15 s but delivers none, because the broker may consider it served. With
     ``hold``, it acknowledges nothing until ``release``. With ``follow``, its queue may also receive messages that were
-    published to other queues. With ``timed``, its waits count as stalls.
+    published to other queues. With ``timed``, its waits count as stalls. If it subscribes to a stream with an offset, it
+    resubscribes at the offset after its last message.
     """
 
     def __init__(
@@ -194,6 +196,8 @@ class Consumer(threading.Thread):
             return
         self.arrived += 1
         self.last_arrival = time.monotonic()
+        if OFFSET in self.arguments and OFFSET in (properties.headers or {}):
+            self.arguments[OFFSET] = int(properties.headers[OFFSET]) + 1
         if self.follow and self._record_foreign(body, properties.headers or {}):
             channel.basic_ack(method.delivery_tag)
             return

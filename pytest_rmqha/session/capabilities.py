@@ -111,6 +111,7 @@ SERIES_CHECKS: Mapping[str, SeriesCheck] = {
     "khepri": _require_store(KHEPRI),
     "ram": _require_ram,
     "safe_dead_lettering": _require_series("3.10", "at-least-once dead-lettering"),
+    "streams": _require_series("3.9", "streams"),
     "stranded_publishers": _require_stranded_publishers,
     "no_stranded_publishers": _require_no_stranded_publishers,
 }

@@ -1,0 +1,98 @@
+"""A pytest plugin that plants one defect in each of several shipped scenarios. test_planted_maintenance.py loads it."""
+
+from __future__ import annotations
+
+from urllib.parse import quote
+
+import pytest
+
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.faults import maintenance
+from pytest_rmqha.workload.workload import Workload
+
+
+def ask_queue(cluster, method, queue, action, body=None):
+    return cluster.nodes[0].api.ask(method, f"queues/{quote(cluster.vhost, safe='')}/{queue}/{action}", body)
+
+
+def purge_the_backlog(patch):
+    from experiments.maintenance import routine
+
+    await_healthy = routine.await_healthy
+
+    def await_and_purge(stage):
+        await_healthy(stage)
+        ask_queue(stage.cluster, "DELETE", routine.BACKLOG, "contents")
+
+    patch.setattr(routine, "await_healthy", await_and_purge)
+
+
+def reopen_the_listeners(patch):
+    evaluate, reopen = Node.evaluate, ":drain(), rabbit_maintenance:resume_all_client_listeners()"
+    patch.setattr(Node, "evaluate", lambda node, expression: evaluate(node, expression.replace(":drain()", reopen)))
+
+
+def skip_the_rebalance(patch):
+    patch.setattr(maintenance, "rebalance", lambda _cluster: None)
+
+
+def leave_a_majority(patch):
+    from experiments.node_failure import majority_killed
+
+    kill = majority_killed.killed_at_once
+    patch.setattr(majority_killed, "killed_at_once", lambda cluster, nodes: kill(cluster, nodes[-1:]))
+
+
+def clear_the_alarm_early(patch):
+    from experiments import disk_alarm
+
+    find = disk_alarm._find_unblocked
+
+    def clear_and_find(stage, workload, name):
+        if name == "after":
+            stage.cluster.nodes[-1].evaluate("rabbit_disk_monitor:set_disk_free_limit(1000000).")
+        return find(stage, workload, name)
+
+    patch.setattr(disk_alarm, "_find_unblocked", clear_and_find)
+
+
+def take_messages_before_they_expire(patch):
+    from experiments.partitions import dead_lettering
+
+    isolated = dead_lettering.isolated
+
+    def take_and_isolate(cluster, links, node):
+        body = {"count": 20, "ackmode": "ack_requeue_false", "encoding": "auto"}
+        assert ask_queue(cluster, "POST", dead_lettering.SOURCE, "get", body), "the defect never struck"
+        return isolated(cluster, links, node)
+
+    patch.setattr(dead_lettering, "isolated", take_and_isolate)
+
+
+def skip_the_first_offsets(patch):
+    patch.setattr("experiments.node_failure.stream_leader_killed.START", {"x-stream-offset": "next"})
+    consume = Workload.consume
+
+    def publish_and_consume(workload, queue, **options):
+        workload.publish_some(queue, 10, stream=f"skipped.{queue}")
+        consume(workload, queue, **options)
+
+    patch.setattr(Workload, "consume", publish_and_consume)
+
+
+DEFECTS = {
+    "R1": purge_the_backlog,
+    "R4": reopen_the_listeners,
+    "R6": skip_the_rebalance,
+    "N13": leave_a_majority,
+    "L2": clear_the_alarm_early,
+    "K7": take_messages_before_they_expire,
+    "N19": skip_the_first_offsets,
+}
+
+
+@pytest.fixture(autouse=True)
+def _plant(request, monkeypatch):
+    """Plant the test's defect. The experiments are imported late, because only collection puts them on the path."""
+    if plant := DEFECTS.get(request.node.get_closest_marker("rmq_scenario").args[0]):
+        plant(monkeypatch)

@@ -99,6 +99,8 @@ class Stage:
     objectives: Objectives = field(default_factory=Objectives)
     application_file: Path | None = None
     applications: list[Application] = field(default_factory=list)
+    rollout: Any = None
+    """With ``rmq_requires('rollout')``, the stack runs the deployed files, and this ``Rollout`` applies the change."""
     clean_up: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
     """These callbacks run when the lease ends, after the faults have been healed."""
 

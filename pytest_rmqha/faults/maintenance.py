@@ -1,12 +1,15 @@
-"""Routine operations on running brokers: maintenance mode and the rebalancing of queue leaders."""
+"""Routine operations on a running stack: maintenance mode, restarts and the rebalancing of queue leaders."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from dataclasses import replace
 
+from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.node import stopped
 from pytest_rmqha.waiting import seconds
 
 
@@ -33,6 +36,31 @@ def drained(node: Node) -> Fault:
         gone_within=seconds(30),
         targets=(node.service,),
         undone=lambda: read_mark() == "false",
+    )
+
+
+def drained_and_stopped(cluster: Cluster, node: Node) -> Fault:
+    """Drain the broker, if it is serving, and stop it. It leaves maintenance mode when it boots."""
+    stop = stopped(cluster, node)
+
+    def inject() -> None:
+        if node.answers():
+            drained(node).inject()
+        stop.inject()
+
+    return replace(stop, title=f"{node} drained and restarted", inject=inject)
+
+
+def proxy_stopped(proxy: Balancer) -> Fault:
+    """Stop the proxy's service with SIGTERM, and heal by starting it."""
+    return Fault(
+        title=f"{proxy} restarted",
+        inject=lambda: proxy.containers.stop(proxy.service, grace=10),
+        heal=proxy.start,
+        in_effect=lambda: proxy.state() == "exited",
+        is_gone=lambda: proxy.state() == "running",
+        targets=(proxy.service,),
+        undone=lambda: True,
     )
 
 

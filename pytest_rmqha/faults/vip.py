@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.errors import HarnessError
@@ -134,20 +134,49 @@ def haproxy_reloaded(balancer: Balancer) -> Fault:
     The fault is in effect once a new worker runs, which needs master-worker mode (``-W``).
     """
 
-    def list_processes() -> set[str]:
-        return set(balancer.containers.must(balancer.service, "pgrep", "-x", "-r", "R,S,D,I", "haproxy").split())
-
-    before = list_processes()
+    before = _list_processes(balancer, "haproxy")
     return Fault(
         title=f"haproxy reloaded on {balancer}",
-        inject=lambda: balancer.containers.must(balancer.service, "pkill", "-USR2", "-o", "-x", "haproxy"),
+        inject=lambda: _signal_parent(balancer, before, "USR2"),
         heal=lambda: None,
-        in_effect=lambda: bool(list_processes() - before) and not _is_unresponsive(balancer),
+        in_effect=lambda: (
+            bool(_list_processes(balancer, "haproxy").keys() - before.keys()) and not _is_unresponsive(balancer)
+        ),
         is_gone=lambda: not balancer.unchecked(),
         gone_within=seconds(30),
         targets=(balancer.service,),
         undone=lambda: True,
     )
+
+
+def keepalived_reloaded(balancer: Balancer) -> Fault:
+    """Send SIGHUP to keepalived's parent process, as ``systemctl reload`` does. Its log confirms the reload."""
+
+    def list_reloads() -> set[str]:
+        return {line for line in balancer.containers.logs(balancer.service).splitlines() if "Reloading" in line}
+
+    before = list_reloads()
+    return Fault(
+        title=f"keepalived reloaded on {balancer}",
+        inject=lambda: _signal_parent(balancer, _list_processes(balancer, "keepalived"), "HUP"),
+        heal=lambda: None,
+        in_effect=lambda: bool(list_reloads() - before),
+        is_gone=lambda: True,
+        targets=(balancer.service,),
+        undone=lambda: True,
+    )
+
+
+def _list_processes(balancer: Balancer, program: str) -> dict[str, str]:
+    """Map the program's processes to their parents. The official HAProxy image has no pgrep."""
+    lines = balancer.containers.must(balancer.service, "sh", "-c", "cat /proc/[0-9]*/stat 2>/dev/null; true")
+    fields = (line.split()[:4] for line in lines.splitlines() if f" ({program}) " in line)
+    return {pid: parent for pid, _, state, parent in fields if state != "Z"}
+
+
+def _signal_parent(balancer: Balancer, processes: Mapping[str, str], signal: str) -> None:
+    parents = [pid for pid, parent in processes.items() if parent not in processes]
+    balancer.containers.must(balancer.service, "sh", "-c", f'kill -{signal} "$@"', "sh", *parents)
 
 
 def _signal_keepalived(balancer: Balancer, vip: Vip, signal: str, title: str) -> Fault:

@@ -122,6 +122,23 @@ class Measured:
 
 
 @dataclass(frozen=True)
+class RunbookStep:
+    """One step of a rollout or a rollback: the ``files`` to copy, then the ``commands`` to run.
+
+    ``held`` is the time for which the result was watched, and ``outage`` the longest stall of any client, both in seconds.
+    ``dropped`` counts the clients that had to reconnect. ``problem`` says why the step failed, if it did.
+    """
+
+    action: str
+    files: tuple[str, ...] = ()
+    commands: tuple[str, ...] = ()
+    held: Number = 0.0
+    outage: Number = 0.0
+    dropped: int = 0
+    problem: str = ""
+
+
+@dataclass(frozen=True)
 class ScenarioRecord:
     """The result of one test.
 
@@ -142,6 +159,7 @@ class ScenarioRecord:
     notes: tuple[Note, ...] = ()
     checks: tuple[Check, ...] = ()
     exception: Error | None = None
+    runbook: tuple[RunbookStep, ...] = ()
 
     @property
     def problems(self) -> tuple[Check | Error, ...]:

@@ -58,6 +58,8 @@ OPTIONS: tuple[Option, ...] = (
     Option("config", "", parsers.configuration, "DIR", "folder with the configuration to test (default: the reference)"),
     Option("config_base", "", parsers.deployed, "DIR",
          "currently deployed files; scenarios affected by their differences from the tested ones run first"),
+    Option("rollout", "0", parsers.flag, "",
+         "also apply the change to a running stack of the --rmq-config-base files under load, and roll it back"),
     Option("app", "", parsers.application, "FILE", "Compose file of your application, to test it under the same faults"),
     Option("agreement", "", parsers.agreement, "FILE", "YAML file with your service levels and accepted deviations"),
     Option("profile", "gate", parsers.one_of(*PROFILES), "PROFILE", "set of scenarios to run: gate, nightly or weekly"),

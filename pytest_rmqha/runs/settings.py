@@ -66,6 +66,7 @@ class Settings:
     upgrade_line: str = ""
     deployment: Path | None = None
     app: Path | None = None
+    rollout: bool = False
 
     @property
     def line(self) -> Line:
@@ -198,6 +199,9 @@ def resolve(
     assert set(found) | more == {field.name for field in fields(Settings)}, "table and dataclass differ"
     if found["deployment"] is not None:
         _refuse_beside_deployment(found, sources)
+    if found["rollout"] and found["config_base"] is None:
+        expected = "the deployed files as well, from which the rollout starts"
+        raise UserInputError("--rmq-rollout", "no --rmq-config-base", expected, "add --rmq-config-base=DIR")
     return Settings(**found, sources=sources)
 
 

@@ -126,6 +126,7 @@ CAPABILITIES: Mapping[str, Lack] = {
     **{name: _on_default_store(check) for name, check in SERIES_CHECKS.items()},
     "reference": lambda _topology, _series: "",
     "upgrade": lambda _topology, _series: "",
+    "rollout": lambda _topology, _series: "",
     "app": lambda _topology, _series: "",
     "vip_amqp": _require_vip,
     "vip_management": _require_vip,

@@ -16,6 +16,7 @@ from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.compare.files import CHANGED, deployed_changes
 from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import FileChange
+from pytest_rmqha.rollout.steps import list_obstacles, plan_steps
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.experiments import ExperimentGroup
 from pytest_rmqha.session.markers import MARKS
@@ -54,7 +55,10 @@ def _truncate(change: FileChange) -> FileChange:
     )
 
 
-def _find_changes(settings: Settings, files: Configuration) -> list[FileChange]:
+def read_deployed(settings: Settings, files: Configuration) -> Configuration:
+    """Load the files of ``--rmq-config-base`` in the way that the tested ``files`` were loaded, but unchecked."""
+    base = settings.config_base
+    assert base is not None
     if settings.own_files is None:
         raise UserInputError(
             "--rmq-config-base",
@@ -62,13 +66,26 @@ def _find_changes(settings: Settings, files: Configuration) -> list[FileChange]:
             "both the deployed configuration and the one to test",
             "pass the folder with your change as --rmq-config or --rmq-deployment",
         )
-    if settings.deployment is None or files.deployment is None:
-        base = from_settings.unchecked_configuration(replace(settings, config=settings.config_base), files.topology)
-        return deployed_changes(base, files, clean)
-    assert settings.config_base is not None
-    path = settings.config_base / settings.deployment.name if settings.deployment.is_file() else settings.config_base
+    if settings.deployment is None:
+        return from_settings.unchecked_configuration(replace(settings, config=base), files.topology)
+    path = base / settings.deployment.name if settings.deployment.is_file() else base
+    return from_settings.unchecked_configuration(replace(settings, deployment=path), files.topology)
+
+
+def has_nothing_to_roll_out(settings: Settings, files: Configuration) -> bool:
+    """Return whether the deployed files equal the tested ones. If they are unusable, the rollout itself reports it."""
     try:
-        base = from_settings.unchecked_configuration(replace(settings, deployment=path), files.topology)
+        deployed = read_deployed(settings, files)
+        return not list_obstacles(deployed, files) and not plan_steps(deployed, files)
+    except UserInputError:
+        return False
+
+
+def _find_changes(settings: Settings, files: Configuration) -> list[FileChange]:
+    if settings.deployment is None or files.deployment is None:
+        return deployed_changes(read_deployed(settings, files), files, clean)
+    try:
+        base = read_deployed(settings, files)
     except UserInputError as error:  # the change under test may be the one that repairs it
         note = clean(f"the deployed files cannot be compared: {error}")
         return [FileChange(EVERYTHING, tuple(files.members), CHANGED, note=note)]

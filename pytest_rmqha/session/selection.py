@@ -21,6 +21,7 @@ from pytest_rmqha.runs.parsers import Shard
 from pytest_rmqha.runs.records import NOT_CHOSEN, Deselected, requires_profile
 from pytest_rmqha.runs.settings import PROFILES, Settings
 from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, explain_missing
+from pytest_rmqha.session.config_base import has_nothing_to_roll_out
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS, Marks, read
 
@@ -84,6 +85,10 @@ def explain_deselection(
     """Return why the test is deselected, or "" if it runs."""
     if "upgrade" in marks.requires and settings.upgrade_to is None:
         return "requires --rmq-upgrade-to"
+    if "rollout" in marks.requires and not settings.rollout:
+        return "requires --rmq-rollout"
+    if "rollout" in marks.requires and has_nothing_to_roll_out(settings, files):
+        return "requires a change: the tested files equal the deployed ones"
     if "app" in marks.requires and settings.app is None:
         return "requires --rmq-app"
     if PROFILES.index(marks.profile) > PROFILES.index(settings.profile):

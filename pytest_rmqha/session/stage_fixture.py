@@ -10,13 +10,14 @@ import pytest
 
 from pytest_rmqha.adapters import allure
 from pytest_rmqha.checkers.verdict import revising
-from pytest_rmqha.errors import InvariantNotUpheld
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, UserInputError
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.runs.records import Measured
 from pytest_rmqha.session import allure_view, failure_evidence
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
+from pytest_rmqha.session.config_base import read_deployed
 from pytest_rmqha.session.leasing import ENDS_THE_SESSION, blame_version, lease
 from pytest_rmqha.session.markers import MARKS, Marks
 from pytest_rmqha.session.observation import Observations, Observed, show
@@ -25,6 +26,7 @@ from pytest_rmqha.session.sampling import reduce_queues
 from pytest_rmqha.session.stack_fixture import STACK
 from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN, SETTINGS
 from pytest_rmqha.stack import variants
+from pytest_rmqha.stack.rollout import Rollout, start_deployed
 from pytest_rmqha.stack.stack import Stack
 
 MAX_REBUILDS = 2
@@ -129,11 +131,14 @@ def rmq_observe(
 
         @contextlib.contextmanager
         def open_lease() -> Iterator[Stage]:
-            make_ready(rmq_stack, marks)
-            reduce_queues(request.node, rmq_stack)
+            rollout = _start_rollout(request.config, rmq_stack) if "rollout" in marks.requires else None
+            if rollout is None:
+                make_ready(rmq_stack, marks)
+                reduce_queues(request.node, rmq_stack)
             leased = lease(rmq_stack, play.__name__, lambda: _create_chaos(rmq_stack), marks.allowed_logs)
             with watch_for_overload(leased, rmq_stack.steady.queue_count) as stage:
                 _configure(stage, request.config)
+                stage.rollout, stage.is_used_up = rollout, rollout is not None
                 stage.demonstrates = request.config.stash[SETTINGS].is_reference
                 stage.lossy_queues = request.config.stash[AGREEMENT].lossy_queues
                 yield stage
@@ -148,6 +153,13 @@ def rmq_observe(
         return seen.outcome()
 
     return observe
+
+
+def _start_rollout(config: pytest.Config, stack: Stack) -> Rollout:
+    try:
+        return start_deployed(stack, read_deployed(config.stash[SETTINGS], stack.tested.configuration))
+    except UserInputError as error:
+        raise NoVerdict(f"the rollout was not tested, because the deployed files are unusable: {error}") from None
 
 
 def make_ready(stack: Stack, marks: Marks) -> None:

@@ -141,6 +141,7 @@ def make_stack(
         dump_policy=settings.dump,
         next_version=next_version.next_version(settings, files),
         built_images=build_members(files, images, Path.cwd()),
+        rolls_out=settings.rollout,
     )
 
 

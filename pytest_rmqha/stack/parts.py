@@ -43,6 +43,14 @@ DIGEST = "rmqha.digest"
 FIRST_DETOUR_PORT = 21000
 
 
+@dataclass(frozen=True)
+class Release:
+    """A configuration, and the images that were built from it, by service."""
+
+    configuration: Configuration
+    built_images: Mapping[str, str]
+
+
 @dataclass
 class Parts:
     """The components of one stack. Creating it starts nothing.
@@ -50,6 +58,7 @@ class Parts:
     ``worn`` means that a scenario left it unhealthy, so it needs a rebuild. ``took`` has the seconds per bring-up step.
     ``deleted_queues`` are the vhosts and names of the user's queues that the run deleted as surplus.
     ``compose_file`` is not used for a deployment, whose ``built_images`` are keyed by service.
+    ``tested`` is the release that the stack was created with. Only a stack that ``rolls_out`` ever runs another.
     """
 
     run: str
@@ -70,10 +79,19 @@ class Parts:
     next_version: NextVersion | None = None
     deleted_queues: set[tuple[str, str]] = field(default_factory=set)
     built_images: Mapping[str, str] = field(default_factory=dict)
+    rolls_out: bool = False
 
     def __post_init__(self) -> None:
         self.engine = Engine(self.run)
         self.reports.mkdir(parents=True, exist_ok=True)
+        self.load_client = LoadClient(self.engine, self.timeline)
+        self.tested = Release(self.configuration, self.built_images)
+        self.assemble(self.tested)
+
+    def assemble(self, release: Release) -> None:
+        """Derive the containers and their handles from a release. The stack must be down."""
+        self.configuration, self.built_images = release.configuration, release.built_images
+        self.topology = self.configuration.topology
         if (deployment := self.configuration.deployment) is None:
             source, folder = read_config(self.compose_file, image_variables(self.images)), self.compose_file.parent
         else:
@@ -92,7 +110,7 @@ class Parts:
             self.images,
             variables,
             dict(self.built_images),
-            replaces_brokers=self.next_version is not None,
+            replaces_brokers=self.next_version is not None or self.rolls_out,
         )
         self.link_map = self.composition.addresses.links
         self.project = ComposeProject(f"rmqha-{self.run}", folder, self.composition.render)
@@ -135,7 +153,6 @@ class Parts:
             opaque_proxies=tuple(proxy for proxy in self.entry_proxies if proxy not in self.balancers),
         )
         self._detour_numbers: dict[str, int] = {}
-        self.load_client = LoadClient(self.engine, self.timeline)
         self.watchers = Watchers(self.timeline, self.balancers, self.vip, other_vips=self.other_vips)
         self.logs = MemberLogs(self.topology, self.engine, self.timeline)
 

@@ -16,18 +16,24 @@ from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.masking.known import clean
+from pytest_rmqha.rollout.state import State, read_state
 from pytest_rmqha.runs import saved_config
 from pytest_rmqha.stack import bring_up, evidence, listening, replacing
 from pytest_rmqha.stack.application import RunningContainers
 from pytest_rmqha.stack.diagnosis import diagnose
 from pytest_rmqha.stack.exits import ExitMonitor
-from pytest_rmqha.stack.parts import Parts
+from pytest_rmqha.stack.parts import Parts, Release
 from pytest_rmqha.waiting import seconds
 
 
 @dataclass
 class Stack(Parts):
-    """A run's stack. ``up`` brings it to steady state or raises StackNotUp; ``down`` removes it."""
+    """A run's stack. ``up`` brings it to steady state or raises StackNotUp; ``down`` removes it.
+
+    ``tested_state`` is the state after a fresh boot of the tested release, if the stack ``rolls_out``.
+    """
+
+    tested_state: State | None = None
 
     def dump(self, name: str, error: str = "", *, logs_only: bool = False) -> None:
         """Save the stack's logs and state in the run's folder, with secrets masked, as ``--rmq-dump`` allows."""
@@ -80,12 +86,18 @@ class Stack(Parts):
     def upgrade_line(self) -> Line | None:
         return self.next_version.line if self.next_version is not None else None
 
-    def rebuild(self, variant: str | None = None) -> None:
+    def read_state(self) -> State:
+        return read_state(self.cluster, self.balancers)
+
+    def rebuild(self, variant: str | None = None, release: Release | None = None) -> None:
+        """Replace the stack with a new one of ``release``, by default the tested one."""
         self.timeline.add("note", "stack", "taken down for a rebuild")
         self.worn = True
         self.failed_rebuilds += 1
         self.down()
         self.engine.forget()
+        if self.rolls_out:
+            self.assemble(release or self.tested)
         self.logs.earlier.clear()
         self.composition.service_images = dict(self.built_images)
         self.variant = variant
@@ -120,6 +132,8 @@ class Stack(Parts):
             )
         with self._timed("files in place"):
             bring_up.require_unchanged_files(self)
+        if self.rolls_out and self.configuration is self.tested.configuration:
+            self.tested_state = self.read_state()
         self.connect()
 
     def down(self) -> None:

@@ -191,6 +191,16 @@ class History:
         others = self.without_waits_of(*(stream.name for stream in self.streams if not wanted(stream.name)))
         return dataclasses.replace(others, streams=tuple(stream for stream in self.streams if wanted(stream.name)))
 
+    def during(self, start: float, end: float) -> History:
+        """Return the history with only the stalls and connection attempts that began in an interval."""
+        return dataclasses.replace(
+            self,
+            gaps=tuple(gap for gap in self.gaps if start <= gap.start < end),
+            connects=tuple(connect for connect in self.connects if start <= connect.at < end),
+            faults=tuple(fault for fault in self.faults if start <= fault.start < end),
+            window=(start, max([end, *(min(g.end, self.window[1]) for g in self.gaps if start <= g.start < end)])),
+        )
+
     def without_waits_of(self, *roles: str) -> History:
         """Return the history without the stalls and connection attempts of these clients. Their messages are kept."""
         return dataclasses.replace(

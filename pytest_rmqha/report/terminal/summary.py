@@ -45,6 +45,7 @@ def format_summary(manifest: Manifest, document: Path | None, width: int = 100, 
         final = [*(line for text in final[:-1] for line in wrap(text, width)), sanitise(final[-1] + report)]
     blocks = [
         _format_faults(experiments, width),
+        *(_format_runbook(record) for record in records if record.runbook),
         *_format_failures(manifest, width, verbose),
         *(_format_details(records, experiments, width) if verbose and records else ()),
         [*(line for note in notes for line in wrap(note, width)), *(kept if manifest.kept else ()), *repeat],
@@ -69,6 +70,14 @@ def _format_faults(experiments: Sequence[Experiment], width: int) -> list[str]:
         first, *rest = wrap(with_ids if len(with_ids) <= room else one.title, room)
         rows += [(first, *values), *((line, "", "", "") for line in rest)]
     return format_table(rows, right=(1, 2))
+
+
+def _format_runbook(record: ScenarioRecord) -> list[str]:
+    rows = [
+        (f"{number}. {step.action}", _format_outage(step.outage), str(step.dropped), "FAILED" if step.problem else "")
+        for number, step in enumerate(record.runbook, 1)
+    ]
+    return format_table([(f"steps of {' '.join(record.ids)}", "outage", "dropped", ""), *rows], right=(1, 2))
 
 
 def _format_lost(experiment: Experiment) -> str:

@@ -17,6 +17,7 @@ from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.workload import HOLDS
 
 RATE, TOTAL_RATE = 60, 240
+FILLING, TRICKLE = 1000, 10
 READY_WITHIN = seconds(20)
 
 
@@ -33,10 +34,11 @@ class Messages:
 class QueueLoad:
     """A load on a set of queues. Clients are numbered, so that message sizes do not depend on queue names."""
 
-    def __init__(self, stage: Stage, targets: Sequence[Target]) -> None:
+    def __init__(self, stage: Stage, targets: Sequence[Target], standard: Sequence[str] = ()) -> None:
+        """``standard`` names the test queues among the targets that ``workload.running`` loads."""
         self.stage, self.targets = stage, targets
         self.readable = sorted({q for target in targets for q in (target.queue, *target.dead_letter_queues)}, key=str)
-        self.workload = stage.workload(holds=lambda names: bool(self._not_empty(names)), broker=None)
+        self.workload = stage.workload(*standard, holds=lambda names: bool(self._not_empty(names)), broker=None)
         self.workload.prepare()
         self._live: Sequence[Target] = ()
 
@@ -68,14 +70,7 @@ class QueueLoad:
         self._subscribe(targets, "stalled", hold=True, prefetch=HOLDS, reconnect=False)
         for target in targets:
             self._publish(target, "backlog", limit=target.backlog, window=50)
-        await_match(
-            lambda: self.workload.status()["streams"],
-            lambda streams: not any(streams[self._name(target, "backlog")]["alive"] for target in targets),
-            what="the broker to answer every message of the backlog",
-            within=seconds(60),
-            every=0.05,
-            error=NoVerdict,
-        )
+        self._await_backlog(targets)
         for target in targets:
             self.workload.stop(role=self._name(target, "stalled"))
         # One failover can return a message twice. Do so on purpose, or a delivery limit of 1 would fail by chance.
@@ -88,12 +83,9 @@ class QueueLoad:
 
     def collect(self) -> tuple[History, tuple[Messages, ...]]:
         """Drain each queue and its dead-letter queues. Return the live traffic's history, and all messages."""
-        existing = {(one["vhost"], one["name"]) for one in self.stage.cluster.any_answering().api.queues()}
-        for number, queue in enumerate(self.readable):
-            if (queue.vhost, queue.name) in existing:
-                self.workload.consume(queue.name, role=f"reader.{number}", vhost=queue.vhost, follow=True, timed=False)
-        history = self.workload.collect()
-        self.workload.mark_unread(self._not_empty([stream.queue for stream in history.streams if stream.lost.count()]))
+        existing = self.read_back(self.readable)
+        self.workload.collect()
+        self.mark_unread()
         streams = {stream.name: stream for stream in self.workload.history.streams}
         return self.workload.history.only(lambda name: not name.startswith("backlog.")), tuple(
             Messages(
@@ -103,6 +95,38 @@ class QueueLoad:
                 (target.queue.vhost, target.queue.name) not in existing,
             )
             for target in self.targets
+        )
+
+    def fill(self, targets: Sequence[Target]) -> None:
+        """Publish a backlog to each queue and keep adding to it slowly, without a consumer."""
+        for target in targets:
+            self._publish(target, "backlog", limit=FILLING, window=100)
+            self._publish(target, "live", rate=TRICKLE)
+        self._await_backlog(targets)
+
+    def read_back(self, queues: Sequence[Queue]) -> set[tuple[str, str]]:
+        """Start a reader on each of the queues that still exists. Return the vhosts and names of all existing queues."""
+        existing = {(one["vhost"], one["name"]) for one in self.stage.cluster.any_answering().api.queues()}
+        for number, queue in enumerate(queues):
+            if (queue.vhost, queue.name) in existing:
+                self.workload.consume(queue.name, role=f"reader.{number}", vhost=queue.vhost, follow=True, timed=False)
+        return existing
+
+    def mark_unread(self) -> None:
+        streams = self.workload.history.streams
+        self.workload.mark_unread(self._not_empty([stream.queue for stream in streams if stream.lost.count()]))
+
+    def list_streams(self, targets: Sequence[Target]) -> set[str]:
+        return {self._name(target, role) for target in targets for role in ("live", "backlog")}
+
+    def _await_backlog(self, targets: Sequence[Target]) -> None:
+        await_match(
+            lambda: self.workload.status()["streams"],
+            lambda streams: not any(streams[self._name(target, "backlog")]["alive"] for target in targets),
+            what="the broker to answer every message of the backlog",
+            within=seconds(60),
+            every=0.05,
+            error=NoVerdict,
         )
 
     def _name(self, target: Target, role: str) -> str:

@@ -1,0 +1,102 @@
+"""Boots the deployed files in place of the tested ones, and carries out the steps between the two on the running stack."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from pytest_rmqha.adapters.archives import FileToPut
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.errors import NoVerdict, StackNotUp, UserInputError
+from pytest_rmqha.rollout.state import State
+from pytest_rmqha.rollout.steps import BROKERS, Step, list_obstacles
+from pytest_rmqha.stack import bring_up, project
+from pytest_rmqha.stack.accounts import ADMIN
+from pytest_rmqha.stack.definitions import import_file
+from pytest_rmqha.stack.from_settings import build_members
+from pytest_rmqha.stack.parts import Release
+from pytest_rmqha.stack.stack import Stack
+
+
+@dataclass(frozen=True)
+class Rollout:
+    """A stack that runs the ``deployed`` release. The two states are those after a fresh boot of each release."""
+
+    stack: Stack
+    deployed: Release
+    tested: Release
+    deployed_state: State
+    tested_state: State
+
+    def import_definitions(self, release: Release) -> str:
+        """Import the release's definitions, and return what the broker rejected, if anything.
+
+        They are also copied to the brokers, which may load them at their next boot.
+        """
+        stack, configuration = self.stack, release.configuration
+        targets = {file.target for file in configuration.definitions}
+        for broker, files in configuration.brokers.items():
+            self._replace_files(broker, [file for file in files if file.target in targets], ())
+        api = stack.cluster.any_answering().api
+        try:
+            for file in configuration.definitions:
+                import_file(api, file, stack.timeline)
+        except UserInputError as error:
+            return str(error.got)
+        for vhost in api.get("vhosts", 30):
+            api.put_permissions(vhost["name"], ADMIN)
+        return ""
+
+    def install(self, step: Step) -> None:
+        """Put the step's files in place. The member must be running; its programs read them when they reload or start."""
+        self._replace_files(step.member, step.files, step.removed)
+
+    def prepare_start(self, step: Step, release: Release) -> None:
+        """Complete the change of a stopped member: a new container if the step needs one, and files with their owners."""
+        stack, configuration = self.stack, release.configuration
+        stack.topology, stack.configuration = configuration.topology, configuration
+        stack.config_files = {**stack.config_files, step.member: configuration.members[step.member]}
+        if step.recreates:
+            assert configuration.deployment is not None
+            stack.composition.configuration = configuration
+            stack.composition.source = project.render_services(configuration.deployment.services)
+            stack.composition.service_images = dict(release.built_images)
+            stack.logs.keep(step.member)
+            stack.project.replace(step.member)
+            stack.engine.forget()
+        if step.recreates or step.phase == BROKERS:
+            bring_up.copy_files(stack, only=[step.member])
+
+    def _replace_files(self, member: str, files: Sequence[ConfigFile], removed: Sequence[str]) -> None:
+        stack = self.stack
+        if removed:
+            stack.engine.must(member, "rm", "-f", "--", *removed, user="root")
+        if files:
+            stack.engine.put(member, [FileToPut(file.target, file.content, file.mode) for file in files])
+        replaced = {*removed, *(file.target for file in files)}
+        kept = [file for file in stack.config_files[member] if file.target not in replaced]
+        stack.config_files = {**stack.config_files, member: [*kept, *files]}
+
+
+def start_deployed(stack: Stack, deployed: Configuration) -> Rollout:
+    """Rebuild the stack from the deployed files. Raise NoVerdict if there is nothing running to roll the change out to."""
+    tested = stack.tested
+    if obstacles := list_obstacles(deployed, tested.configuration):
+        raise NoVerdict(
+            f"the rollout was not tested, because this change cannot be applied to a running test stack: it changes "
+            f"{'; '.join(obstacles)}. Verify it without --rmq-rollout, and a new RabbitMQ version with --rmq-upgrade-to"
+        )
+    if stack.tested_state is None:  # a reused stack was not booted by this run
+        stack.rebuild()
+    assert stack.tested_state is not None
+    try:
+        release = Release(deployed, build_members(deployed, stack.images, Path.cwd()))
+        stack.rebuild(release=release)
+    except (StackNotUp, UserInputError) as error:
+        raise NoVerdict(f"the rollout was not tested, because the deployed files do not come up: {error}") from error
+    # An address that only one of the two releases manages has no holder for a part of the rollout.
+    shared = tuple(vip for vip in stack.other_vips if vip.address in tested.configuration.other_vips)
+    stack.steady = replace(stack.steady, other_vips=shared)
+    return Rollout(stack, release, tested, stack.read_state(), stack.tested_state)

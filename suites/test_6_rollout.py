@@ -1,0 +1,114 @@
+"""Chapter 6, planned maintenance: the rollout of a change to the running stack (``--rmq-rollout``)."""
+
+from dataclasses import replace
+
+import pytest
+from experiments.maintenance.rollout import MAX_HOLD, the_change_is_rolled_out_and_back
+from limits import blame, check
+from oracle import UNIVERSAL, build_checkers, require
+
+from pytest_rmqha.checkers.availability import gaps_under_load
+from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
+from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, Note, format_count, format_list
+from pytest_rmqha.checkers.verdict import judge
+from pytest_rmqha.checkers.vip import one_holder_outside_transitions
+from pytest_rmqha.location import Diagnosis
+from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL
+from pytest_rmqha.results.model import RunbookStep
+from pytest_rmqha.rollout.steps import PROXIES
+from pytest_rmqha.session.notes import add_runbook
+from pytest_rmqha.waiting import seconds
+from pytest_rmqha.workload.history import PROBER
+
+pytestmark = [pytest.mark.rmq_requires("rollout", "majority", "all_disc"), pytest.mark.rmq_fresh_cluster]
+
+TRANSITION = seconds(5)
+BY_HAND = "An import neither deletes anything nor alters an existing queue or exchange, so this needs a step by hand"
+
+
+@pytest.mark.rmq_scenario("R7")
+def test_every_step_of_the_rollout_keeps_the_service(observe, budget, note, request):
+    seen = observe(the_change_is_rolled_out_and_back)
+
+    add_runbook(request.node, *(describe_step(seen, one) for one in seen.forward.outcomes))
+    note(*seen.notes, *list_short_holds(seen.forward))
+    standard = seen.history.only(lambda name: name in seen.standard_streams)
+    safety = nothing_confirmed_is_lost(seen.history), *(checker(standard) for checker in UNIVERSAL[1:])
+    judge(*check_steps(seen, seen.forward, budget, "rollout"), *safety)
+
+
+@pytest.mark.rmq_scenario("R10")
+def test_the_rollout_ends_like_a_fresh_boot(observe):
+    seen = observe(the_change_is_rolled_out_and_back)
+
+    require(seen.forward.unapplied is not None, "the rollout stopped before its end (R7)")
+    judge(check_applied(seen.forward.unapplied))
+
+
+@pytest.mark.rmq_scenario("R11")
+def test_every_step_of_the_rollback_keeps_the_service(observe, budget, note, request):
+    seen = observe(the_change_is_rolled_out_and_back)
+
+    add_runbook(request.node, *(describe_step(seen, one) for one in seen.back.outcomes))
+    if left := seen.back.unapplied:
+        note(Note(KNOWN_RISK, f"the rollback does not restore this. {BY_HAND}", tuple(map(str, left))))
+    if seen.forward.unapplied is None:  # the outage of the failed step lasts into its rollback
+        judge(check_healthy(seen.back, "rollback"))
+    else:
+        judge(*check_steps(seen, seen.back, budget, "rollback"))
+
+
+def check_applied(unapplied):
+    reason = "the stack has the state that a fresh boot of the new files gives it"
+    if unapplied:
+        reason = (
+            f"a fresh boot of the new files differs from the end state: {format_list(unapplied, 5, '; ')}. {BY_HAND}"
+        )
+    return check("the_change_is_applied", not unapplied, reason)
+
+
+def check_healthy(run, name):
+    last = run.outcomes[-1]
+    reason = f"the stack was healthy after each step of the {name} ({format_count(len(run.outcomes), 'step')})"
+    if last.problem:
+        reason = f"the {name} stopped at step {len(run.outcomes)}, “{last.step}”: {last.problem}"
+    return check("every_step_leaves_the_stack_healthy", not last.problem, reason, Diagnosis(last.step.locations))
+
+
+def check_steps(seen, run, budget, name):
+    """Judge each step under the limits of its kind, and return the worst verdict of each check."""
+    by_check = zip(*(check_step(seen, outcome, budget) for outcome in run.outcomes), strict=True)
+    return check_healthy(run, name), *(max(same, key=lambda v: (v.outcome, v.measured or 0)) for same in by_check)
+
+
+def check_step(seen, outcome, budget):
+    situation = BALANCER_FAILOVER if outcome.step.phase == PROXIES else BROKER_KILL
+    history = seen.history.during(*outcome.window)
+    verdicts = [checker(history) for checker in build_checkers(budget, situation)[len(UNIVERSAL) :]]
+    if any(event.kind == "vip" for event in seen.events):
+        unheld = budget.of(BALANCER_FAILOVER, "failover")
+        verdicts.append(one_holder_outside_transitions(seen.events, TRANSITION, window=outcome.window, unheld=unheld))
+    diagnosis = Diagnosis(outcome.step.locations)
+    return [blame(replace(one, reason=f"at “{outcome.step}”, {one.reason}"), diagnosis) for one in verdicts]
+
+
+def describe_step(seen, outcome):
+    step, history = outcome.step, seen.history.during(*outcome.window)
+    gaps = (*gaps_under_load(history, "publish"), *gaps_under_load(history, "deliver"))
+    return RunbookStep(
+        action=str(step),
+        files=(*(file.target or file.name for file in step.files), *(f"{path} (delete)" for path in step.removed)),
+        commands=step.commands,
+        held=outcome.held,
+        outage=max((min(gap.end, history.window[1]) - gap.start for gap in gaps), default=0.0),
+        dropped=len({connect.role for connect in history.connects} - {PROBER}),
+        problem=outcome.problem,
+    )
+
+
+def list_short_holds(run):
+    return [
+        Note(NOT_TESTED, f"a timer of {one.timers:g} s; no step is held for more than {MAX_HOLD:g} s", (str(one.step),))
+        for one in run.outcomes
+        if one.held < one.timers
+    ]

@@ -38,7 +38,8 @@ Each row is one test. Where a scenario has several tests, the row also gives the
   A *demonstration* applies an unsafe setting or action and must observe its cost; it runs on the reference stack only.
 - **profile**: *gate* tests always run. `--rmq-profile=nightly` adds the *nightly* tests, and `--rmq-profile=weekly` runs all tests.
 - **topology**, **RabbitMQ**: the shipped topologies and release series on which the test runs, each series with its default
-  metadata store. R9 runs only with `--rmq-upgrade-to`, A1 to A7 only with [`--rmq-app`](applications.md),
+  metadata store. R9 runs only with `--rmq-upgrade-to`, R7, R10 and R11 only with [`--rmq-rollout`](rollouts.md),
+  A1 to A7 only with [`--rmq-app`](applications.md),
   and G13 only with a proxy that has no VIP partner.
 
 Time limits are listed in [Options](options.md). To see which tests a run would select, and why the others are deselected, add

@@ -63,7 +63,7 @@ jobs:
         shard: [1, 2, 3]
     steps:
       - uses: actions/checkout@v6
-      - uses: actions/checkout@v6 # the deployed configuration; scenarios affected by the change run first
+      - uses: actions/checkout@v6 # the deployed configuration, from which the change is rolled out
         with:
           ref: ${{ github.base_ref }}
           path: deployed
@@ -80,6 +80,7 @@ jobs:
       - run: rmqha verify --rmq-shard=${{ matrix.shard }}/${{ strategy.job-total }}
         env:
           RMQ_CONFIG_BASE: ${{ hashFiles('deployed/config/**') && 'deployed/config' }}
+          RMQ_ROLLOUT: ${{ hashFiles('deployed/config/**') && '1' }}
       - uses: actions/upload-artifact@v6
         if: ${{ !cancelled() }}
         with:

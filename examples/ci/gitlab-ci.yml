@@ -22,10 +22,10 @@ verify:
   parallel: 3
   timeout: 40 minutes
   script:
-    # Fetch the deployed configuration, so that scenarios affected by the change run first.
+    # Fetch the deployed configuration, from which the change is rolled out.
     - git fetch --quiet --depth=1 origin "$CI_MERGE_REQUEST_TARGET_BRANCH_NAME"
     - mkdir deployed
-    - if git archive FETCH_HEAD "$RMQ_DEPLOYMENT" | tar -x -C deployed; then export RMQ_CONFIG_BASE="deployed/$RMQ_DEPLOYMENT"; fi
+    - if git archive FETCH_HEAD "$RMQ_DEPLOYMENT" | tar -x -C deployed; then export RMQ_CONFIG_BASE="deployed/$RMQ_DEPLOYMENT" RMQ_ROLLOUT=1; fi
     - rmqha verify --rmq-shard="$CI_NODE_INDEX/$CI_NODE_TOTAL"
   artifacts:
     when: always

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import hashlib
 import sys
 from collections.abc import Sequence
 
@@ -13,6 +15,7 @@ from pytest_rmqha.results.model import Manifest, StackIdentity
 from pytest_rmqha.runs import identity, resume
 from pytest_rmqha.runs.resume import Resumed
 from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.session.config_base import read_deployed
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS, TOPOLOGY
 
 EARLIER: pytest.StashKey[Manifest | None] = pytest.StashKey()
@@ -31,6 +34,10 @@ def load_settled(config: pytest.Config) -> Resumed:
     """Return what the earlier run has settled, if any, and record the digests that a later run will compare."""
     settings, earlier = config.stash[SETTINGS], config.stash[EARLIER]
     digest = identity.config_digest(settings, config.stash[CONFIGURATION])
+    if settings.rollout:  # its verdicts depend on the deployed files too
+        with contextlib.suppress(UserInputError):
+            deployed = identity.config_digest(settings, read_deployed(settings, config.stash[CONFIGURATION]))
+            digest = hashlib.sha256(f"{digest} {deployed}".encode()).hexdigest()
     # sys.modules holds only the last of several conftest files.
     code = identity.code_digest([*sys.modules.values(), *config.pluginmanager.get_plugins()], config.rootpath)
     images = identity.requested_images(settings, config.stash[TOPOLOGY])

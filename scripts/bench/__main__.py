@@ -1,4 +1,4 @@
-"""``python -m scripts.bench [bring-up] [rates] [ledger] [share]`` runs the named benchmarks, by default all of them.
+"""``python -m scripts.bench [bring-up] [rates] [perftest] [ledger] [share]`` runs the named benchmarks, by default all of them.
 
 The environment selects the stack (``RMQ_VERSION``, ``RMQ_TOPOLOGY`` and so on). The results are printed and written to
 ``reports/bench.json``. The exit code is 1 if a target is missed.
@@ -11,16 +11,17 @@ import os
 import subprocess
 import sys
 import tempfile
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.runs import manifest as runs_manifest
 from pytest_rmqha.runs.settings import Settings, resolve
-from scripts.bench import bring_up, ledger, rates, share
-from scripts.bench.row import AT_MOST, Row, table, write
+from scripts.bench import bring_up, ledger, perftest, rates, share
+from scripts.bench.row import AT_LEAST, AT_MOST, Row, table, write
 
-PARTS = ("bring-up", "rates", "ledger", "share")
+PARTS = ("bring-up", "rates", "perftest", "ledger", "share")
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -56,6 +57,22 @@ def measure_share(folder: Path | None) -> list[Row]:
     return [Row(f"harness share of run {folder.name}", found.percent, "%", AT_MOST, share.MOST, detail)]
 
 
+def compare_with_perftest(settings: Settings, place: Path, plan: rates.Plan) -> list[Row]:
+    """Return the comparison, or say why there is none. If PerfTest fails, the target is missed."""
+    cache = perftest.find_cache()
+    try:
+        if not (obstacle := perftest.explain_missing_tools(cache)):
+            perftest.fetch(cache)
+            with bring_up.running_stack(settings, place) as (stack, _):
+                if not (obstacle := perftest.explain_missing_route(stack)):
+                    report(f"perftest: alternating between the load client and PerfTest {perftest.VERSION}")
+                    return perftest.measure(stack, plan, cache)
+    except ToolFailed as error:
+        return [Row(perftest.TITLE, 0, "", AT_LEAST, 1, {"not measured:": str(error)})]
+    report(f"perftest: skipped, because {obstacle}; the load client was not compared with PerfTest")
+    return []
+
+
 def run_benchmarks(parts: list[str], settings: Settings, run: Path | None, rounds: int, plan: rates.Plan) -> list[Row]:
     rows: list[Row] = []
     with tempfile.TemporaryDirectory() as place:
@@ -65,6 +82,8 @@ def run_benchmarks(parts: list[str], settings: Settings, run: Path | None, round
             with bring_up.running_stack(settings, Path(place)) as (stack, _):
                 report("rates: alternating between the load client and a plain pika script")
                 rows += rates.measure(stack, plan, settings.version)
+        if "perftest" in parts:
+            rows += compare_with_perftest(settings, Path(place), replace(plan, rounds=rounds))
     if "ledger" in parts:
         report("ledger: ten million messages (about two minutes)")
         rows += ledger.measure()
@@ -77,7 +96,10 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="bench", description="Measure the overhead of the harness.")
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)} (default: all)")
     parser.add_argument(
-        "--rounds", type=int, default=3, help="number of bring-ups; rates use three times as many (default: 3)"
+        "--rounds",
+        type=int,
+        default=3,
+        help="number of bring-ups and PerfTest rounds; rates use three times as many (default: 3)",
     )
     parser.add_argument("--seconds", type=float, default=rates.Plan.length, help="duration of each load (default: 6)")
     parser.add_argument("--window", type=int, default=1000, help="maximum unconfirmed messages (default: 1000)")

@@ -107,22 +107,25 @@ def _all(rates: Sequence[float]) -> str:
     return " ".join(f"{rate:.0f}" for rate in rates)
 
 
-def measure_load_client(stage: Stage, queue: str, plan: Plan, consume: bool) -> float:
+def measure_load_client(
+    stage: Stage, queue: str, plan: Plan, consume: bool, *, host: str | None = None, warm_up: float = 0.0
+) -> float:
     """Return the load client's confirms per second. Without a consumer, the messages are consumed and checked afterwards."""
-    load = stage.workload(queue, rate=0, window=plan.window, quiet_clients=False)
+    load = stage.workload(queue, host=host, rate=0, window=plan.window, quiet_clients=False)
     stream, consumer = Workload.stream_of(queue), f"c.{queue}"
     load.prepare()
     if consume:
         load.wire.ask("consume", role=consumer, queue=queue)
     load.wire.ask("publish", stream=stream, queue=queue, rate=0, window=plan.window)
     load.await_progress(within=seconds(20), deliveries=consume)
-    time.sleep(plan.length)
+    time.sleep(warm_up + plan.length)
     load.wire.ask("stop", stream=stream, within=30)
     if not consume:
         load.wire.ask("consume", role=consumer, queue=queue)
     history = load.collect(settle=seconds(120))
     verify(history, nothing_confirmed_is_lost, nothing_comes_from_nowhere, repeats_say_so)
-    return rate_of(history.rates["publish"])
+    buckets = history.rates["publish"]
+    return rate_of([bucket for bucket in buckets if bucket[0] >= buckets[0][0] + warm_up])
 
 
 def measure_script(stack: Stack, stage: Stage, queue: str, plan: Plan, consume: bool) -> float:

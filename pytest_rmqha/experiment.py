@@ -17,23 +17,29 @@ class Declaration:
     seconds: float | None = None
     variant_seconds: Mapping[str, float] = field(default_factory=dict)
     symptoms: frozenset[str] = frozenset()
+    under_load: bool = False
 
     def get_seconds(self, variant: str | None) -> float | None:
         return self.variant_seconds.get(variant or "", self.seconds)
 
 
 def experiment(
-    *, seconds: float | None = None, variant_seconds: Mapping[str, float] | None = None, symptoms: Iterable[str] = ()
+    *,
+    seconds: float | None = None,
+    variant_seconds: Mapping[str, float] | None = None,
+    symptoms: Iterable[str] = (),
+    under_load: bool = False,
 ) -> Callable[[_Function], _Function]:
     """Describe an experiment, or a test that uses none, for planning. The decorator is optional.
 
     ``seconds`` covers the experiment and all its tests; ``variant_seconds`` overrides it for the named variants. The
     duration is used to plan, order and shard a run. It is not a time limit. ``symptoms`` are the ``Symptom`` values that
-    its tests diagnose: under ``--rmq-config-base`` it runs first if a changed line can cause one of them.
+    its tests diagnose: under ``--rmq-config-base`` it runs first if a changed line can cause one of them. With
+    ``under_load``, ``rmq_observe`` runs it under the load that the agreement states, if any.
     """
 
     def declare(function: _Function) -> _Function:
-        setattr(function, _ATTRIBUTE, Declaration(seconds, variant_seconds or {}, frozenset(symptoms)))
+        setattr(function, _ATTRIBUTE, Declaration(seconds, variant_seconds or {}, frozenset(symptoms), under_load))
         return function
 
     return declare

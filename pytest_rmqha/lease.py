@@ -27,6 +27,7 @@ from pytest_rmqha.timeline import Event, Timeline
 from pytest_rmqha.topology import Services
 from pytest_rmqha.vip import Vip
 from pytest_rmqha.workload.history import History
+from pytest_rmqha.workload.load import LoadRun
 from pytest_rmqha.workload.workload import Access, Workload
 
 LOAD_USER = "rmqha-load"
@@ -103,6 +104,8 @@ class Stage:
     """With ``rmq_requires('rollout')``, the stack runs the deployed files, and this ``Rollout`` applies the change."""
     clean_up: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
     """These callbacks run when the lease ends, after the faults have been healed."""
+    load: LoadRun | None = None
+    """The agreement's load, if it runs beside this experiment."""
 
     @property
     def balancers(self) -> tuple[Balancer, ...]:

@@ -16,6 +16,7 @@ from typing import Any
 from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.workload.load import PREFIX
 
 STOP_TIME, RESPONSE_TIME = 10.0, 2.0  # seconds for the client to close its connections, and for a response to arrive
 RESERVED = {"stop": STOP_TIME + RESPONSE_TIME, "republish": RESPONSE_TIME, "get": STOP_TIME + RESPONSE_TIME}
@@ -51,6 +52,8 @@ class LoadClient:
     def _dispatch(self, event: Mapping[str, Any]) -> None:
         if event["event"] == "load":
             self.on_load(float(event["at"]), int(event["confirmed"]), int(event["delivered"]))
+            return
+        if PREFIX in str(event.get("role")):  # experiments read the timeline as a record of their own clients
             return
         details = {k: v for k, v in event.items() if k not in ("event", "at", "role")}
         self.timeline.add(

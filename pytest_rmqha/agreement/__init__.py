@@ -1,1 +1,1 @@
-"""The agreement file: a team's own objectives, time-limited deviations and queues that may lose messages."""
+"""The agreement file: a team's own objectives and load, time-limited deviations and queues that may lose messages."""

@@ -31,6 +31,16 @@ FIELDS: Mapping[str, Mapping[str, str]] = {
         "reason": "why they may lose messages",
     },
 }
+LOAD = "load"
+LOAD_FIELDS: Mapping[str, tuple[str, int, int]] = {  # description, minimum and maximum
+    "rate": ("messages per second", 20, 20_000),
+    "message_size": ("bytes per message", 64, 262_144),
+    "backlog": ("messages that wait in queues", 0, 500_000),
+    "connections": ("idle client connections", 0, 2000),
+}
+MOST_BYTES = {"rate": 10_000_000, "backlog": 200_000_000}
+"""The limits of these fields multiplied by the message size. All brokers share one machine's disk and memory."""
+KEYS = (*FIELDS, LOAD)
 OPTIONAL = frozenset({"vhost"})
 LISTS: Mapping[str, str] = {
     OBJECTIVES: "your own service levels, which replace the defaults",
@@ -54,7 +64,20 @@ def schema() -> dict[str, Any]:
         "type": "object",
         "additionalProperties": False,
         "minProperties": 1,
-        "properties": {name: _build_list_schema(name) for name in FIELDS},
+        "properties": {**{name: _build_list_schema(name) for name in FIELDS}, LOAD: _build_load_schema()},
+    }
+
+
+def _build_load_schema() -> dict[str, Any]:
+    return {
+        "description": "the load under which outages are measured",
+        "type": "object",
+        "additionalProperties": False,
+        "minProperties": 1,
+        "properties": {
+            field: {"description": text, "type": "integer", "minimum": least, "maximum": most}
+            for field, (text, least, most) in LOAD_FIELDS.items()
+        },
     }
 
 

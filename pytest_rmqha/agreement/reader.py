@@ -18,7 +18,18 @@ from pathlib import Path
 import yaml
 
 from pytest_rmqha.agreement.dates import parse_dates
-from pytest_rmqha.agreement.form import DEVIATIONS, FIELDS, LOSSY_QUEUES, OBJECTIVES, OPTIONAL, SAFETY
+from pytest_rmqha.agreement.form import (
+    DEVIATIONS,
+    FIELDS,
+    KEYS,
+    LOAD,
+    LOAD_FIELDS,
+    LOSSY_QUEUES,
+    MOST_BYTES,
+    OBJECTIVES,
+    OPTIONAL,
+    SAFETY,
+)
 from pytest_rmqha.agreement.terms import Agreement, Deviation
 from pytest_rmqha.budgets import BUDGETS
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
@@ -26,6 +37,7 @@ from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.objectives import SITUATIONS, list_metrics
 from pytest_rmqha.queues.queue import LossyQueues
+from pytest_rmqha.workload.load import Load
 
 UNICODE_SPACES = {**dict.fromkeys((0xA0, 0x2007, 0x202F, 0x3000), " "), **dict.fromkeys((0x200B, 0xFEFF))}
 TABBED = re.compile(r" *\t\s*[^\s#]")
@@ -52,8 +64,8 @@ class _Reader:
     def read(self, raw: bytes) -> Agreement:
         root = self._parse_yaml(self._decode(raw))
         if root is None:
-            raise self._make_error(1, "the file", "nothing", ", ".join(FIELDS), "add an entry, or omit --rmq-agreement")
-        lists = self._read_mapping(root, FIELDS, "the file")
+            raise self._make_error(1, "the file", "nothing", ", ".join(KEYS), "add an entry, or omit --rmq-agreement")
+        lists = self._read_mapping(root, KEYS, "the file")
         objectives: dict[tuple[str, str], float] = {}
         for line, entry in self._read_entries(lists, OBJECTIVES):
             key, seconds = self._read_objective(entry)
@@ -68,7 +80,8 @@ class _Reader:
                 raise self._make_error(line, "deviation", got, "no duplicates", "remove one")
             deviations[found.scenario, found.measure] = found
         lossy = tuple(self._read_lossy_queues(entry) for _, entry in self._read_entries(lists, LOSSY_QUEUES))
-        return Agreement(objectives, tuple(deviations.values()), hashlib.sha256(raw).hexdigest(), lossy)
+        load = self._read_load(lists.get(LOAD))
+        return Agreement(objectives, tuple(deviations.values()), hashlib.sha256(raw).hexdigest(), lossy, load)
 
     def _make_error(self, line: int, what: str, got: str, allowed: str, remedy: str) -> UserInputError:
         shown = got if len(got) <= MAX_SHOWN else f"{got[:MAX_SHOWN]} (first {MAX_SHOWN} of {len(got)} characters)"
@@ -156,6 +169,31 @@ class _Reader:
             raise self._make_error(_get_line(entry["pattern"]), "pattern", pattern, "a regular expression", remedy)
         vhost = self._read_text(entry["vhost"], "vhost") if "vhost" in entry else ""
         return LossyQueues(pattern, self._read_text(entry["reason"], "reason"), vhost)
+
+    def _read_load(self, node: yaml.Node | None) -> Load | None:
+        if node is None or _is_null(node) or not (entry := self._read_mapping(node, LOAD_FIELDS, LOAD)):
+            return None
+        load = Load(**{field: self._read_count(value, field) for field, value in entry.items()})
+        for field, most in MOST_BYTES.items():
+            if (count := getattr(load, field)) * load.message_size > most:
+                got = f"{count} messages of {load.message_size} bytes"
+                allowed = (
+                    f"at most {most // 1_000_000} MB of {LOAD_FIELDS[field][0]}, as all brokers share this machine"
+                )
+                remedy = f"set {field} to {most // load.message_size} or less, or lower message_size"
+                raise self._make_error(_get_line(entry.get(field, node)), field, got, allowed, remedy)
+        return load
+
+    def _read_count(self, node: yaml.Node, field: str) -> int:
+        meaning, least, most = LOAD_FIELDS[field]
+        text = node.value.strip() if isinstance(node, yaml.ScalarNode) else ""
+        is_number = re.fullmatch(r"[0-9]{1,12}|[0-9]{1,3}([ ,_][0-9]{3}){1,3}", text)
+        if is_number and least <= (count := int(re.sub(r"\D", "", text))) <= most:
+            return count
+        remedy = "write a whole number without a unit"
+        if is_number:
+            remedy = f"write {least}" if count < least else f"write {most} or less, as all brokers share this machine"
+        raise self._make_error(_get_line(node), field, _describe_node(node), f"{least} to {most} {meaning}", remedy)
 
     def _read_text(self, node: yaml.Node, what: str) -> str:
         if not isinstance(node, yaml.ScalarNode) or not node.value.strip():

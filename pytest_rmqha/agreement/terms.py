@@ -10,6 +10,7 @@ from pytest_rmqha.checkers.verdict import Acceptance, Verdict
 from pytest_rmqha.objectives import SILENT_CLIENT, Objectives
 from pytest_rmqha.queues.queue import LossyQueues
 from pytest_rmqha.waiting import Budget
+from pytest_rmqha.workload.load import Load
 
 
 @dataclass(frozen=True)
@@ -35,6 +36,7 @@ class Agreement:
     deviations: tuple[Deviation, ...] = ()
     sha256: str = ""
     lossy_queues: tuple[LossyQueues, ...] = ()
+    load: Load | None = None
 
     def covering(self, scenario: str, measure: str) -> Deviation | None:
         return next((one for one in self.deviations if (one.scenario, one.measure) == (scenario, measure)), None)
@@ -52,6 +54,7 @@ class Agreement:
             "sha256": self.sha256,
             "objectives": objectives.rows(),
             "deviations": [{**vars(one), "expires": str(one.expires)} for one in self.deviations],
+            **({"load": vars(self.load)} if self.load else {}),
         }
 
 

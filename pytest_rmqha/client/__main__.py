@@ -15,12 +15,15 @@ from .wire import requests, send
 def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
     session = Session()
+    sessions = {"": session}  # a request may name a further session, whose workload runs beside the first
     progress.start(lambda: session.ledger)
     for request in requests():
         if request["do"] == "bye":
             send({"id": request["id"], "ok": True})
             os._exit(0)
-        send({"id": request["id"], **_answer(session, request)})
+        if (name := str(request.get("session", ""))) not in sessions:
+            sessions[name] = Session()
+        send({"id": request["id"], **_answer(sessions[name], request)})
     os._exit(0)
 
 

@@ -67,7 +67,7 @@ class Consumer(threading.Thread):
         self.stopping = threading.Event()
         self.connected = False
         self.last_arrival = time.monotonic()
-        self.arrived = 0
+        self.arrived = self.last_size = 0
         self.held = 0
         self._deadline = time.monotonic() + float(options.get("longest") or LONGEST)
         self._first_due = False
@@ -195,6 +195,7 @@ class Consumer(threading.Thread):
         if self.arrived > 50 and sabotage.is_triggered("stall-consumer"):
             return
         self.arrived += 1
+        self.last_size = len(body)
         self.last_arrival = time.monotonic()
         if OFFSET in self.arguments and OFFSET in (properties.headers or {}):
             self.arguments[OFFSET] = int(properties.headers[OFFSET]) + 1

@@ -13,6 +13,7 @@ from typing import Any
 from . import message, sabotage
 from .connection import Target, close_quietly, open_blocking
 from .consumer import Consumer
+from .crowd import Crowd
 from .idle import Idle
 from .ledger import Ledger
 from .meter import Meter
@@ -30,10 +31,12 @@ REQUIRED_FIELDS = {
     "release": ("role",),
     "idle": ("role",),
     "probe": ("role",),
+    "crowd": ("role", "count"),
+    "census": ("role",),
     "get": ("queue",),
 }
 Response = dict[str, Any]
-Role = Consumer | Idle | Prober
+Role = Consumer | Idle | Prober | Crowd
 
 
 class InvalidRequest(Exception):
@@ -67,6 +70,9 @@ class Session:
             "release": self._release,
             "idle": self._idle,
             "probe": self._probe,
+            "crowd": self._crowd,
+            "census": self._census,
+            "sizes": self._sizes,
             "stop": self._stop,
             "progress": lambda _r: self._progress(),
             "drain": self._drain,
@@ -152,6 +158,20 @@ class Session:
         every, timeout = float(r.get("every", 0.5)), float(r.get("timeout", 5))
         self._start(Prober(str(r["role"]), self._at(r), self.meter, every, timeout))
         return {}
+
+    def _crowd(self, r: dict[str, Any]) -> Response:
+        self._start(Crowd(str(r["role"]), self._at(r), int(r["count"])))
+        return {}
+
+    def _census(self, r: dict[str, Any]) -> Response:
+        crowd = self.roles.get(str(r["role"]))
+        if not isinstance(crowd, Crowd):
+            raise InvalidRequest(f"no crowd {r['role']!r}; known roles: {', '.join(self.roles) or 'none'}")
+        return {"names": list(crowd.names.copy().values()), "last_error": crowd.error}
+
+    def _sizes(self, _r: dict[str, Any]) -> Response:
+        """Return the smallest size among each consumer's latest message, in bytes."""
+        return {"smallest": min((c.last_size for c in self.roles.values() if isinstance(c, Consumer)), default=0)}
 
     def _start(self, role: Role) -> None:
         old = self.roles.get(role.name)

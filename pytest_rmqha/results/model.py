@@ -16,6 +16,7 @@ from pytest_rmqha.catalogue import PROMISE
 from pytest_rmqha.checkers.notes import Note
 from pytest_rmqha.config.deployment.describe import Description
 from pytest_rmqha.location import Location, format_locations
+from pytest_rmqha.workload.load import Load
 
 FORMAT: Final = 3
 PASSED, FAILED, UNDECIDED, HARNESS, SKIPPED = "passed", "failed", "undecided", "harness", "skipped"
@@ -108,7 +109,7 @@ class Measured:
 
     ``outage`` is the longest time, in seconds, that a client was not served, and ``dominating`` describes its longest phase.
     ``play`` names the experiment; tests of one experiment share their measurements. ``undecided`` counts the confirmed messages
-    that could not be verified, for the reason in ``why_undecided``.
+    that could not be verified, for the reason in ``why_undecided``. ``load`` is what was achieved of the agreement's load.
     """
 
     outage: Number | None = None
@@ -119,6 +120,7 @@ class Measured:
     play: str = ""
     undecided: int = 0
     why_undecided: str = ""
+    load: Load | None = None
 
 
 @dataclass(frozen=True)
@@ -313,6 +315,7 @@ class Agreement:
     sha256: str = ""
     objectives: tuple[Objective, ...] = ()
     deviations: tuple[AgreedDeviation, ...] = ()
+    load: Load | None = None
 
 
 class StackIdentity(BaseModel):

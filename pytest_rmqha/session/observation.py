@@ -27,6 +27,7 @@ from pytest_rmqha.runs.records import Measured
 from pytest_rmqha.session.stash import MEASURED, RUN
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import History
+from pytest_rmqha.workload.load import LoadRun
 
 
 @dataclass
@@ -49,6 +50,7 @@ class Observed:
     shown: bool = False
     earlier: tuple[History, ...] = ()
     overload: str = ""
+    load: LoadRun | None = None
 
     @staticmethod
     def of(stage: Stage, result: Any, error: BaseException | None, *, is_over: bool = True) -> Observed:
@@ -71,6 +73,7 @@ class Observed:
             ended,
             earlier=loads[:-1],
             overload=stage.overload,
+            load=stage.load,
         )
 
     def outcome(self) -> Any:
@@ -182,7 +185,8 @@ def _find_longest_gap(load: Figures) -> float | None:
 def show(item: pytest.Item, seen: Observed) -> None:
     run = item.config.stash[RUN]
     try:
-        item.stash[MEASURED] = replace(present(seen, run.folder), play=seen.name)
+        achieved = seen.load.achieved if seen.load else None
+        item.stash[MEASURED] = replace(present(seen, run.folder), play=seen.name, load=achieved)
         by_experiment = run.facts.setdefault("outages", {})
         assert isinstance(by_experiment, dict)
         by_experiment[seen.name] = to_fault_outages(seen.outages())

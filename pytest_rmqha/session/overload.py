@@ -1,6 +1,6 @@
 """Distinguishes a machine that is too slow for large definitions from a configuration that is too slow.
 
-All brokers share this machine's cores. With many queues, a time limit that is missed while the CPUs are saturated says nothing
+All brokers share this machine's cores. With many queues or a stated load, a time limit that is missed while the CPUs are saturated says nothing
 about the user's servers, so it is undecided. A lost message fails regardless.
 """
 
@@ -23,17 +23,18 @@ SATURATED = 0.85
 class CpuMonitor:
     """Measures the machine's CPU use from its creation on."""
 
-    def __init__(self, queues: int) -> None:
-        self._queues = queues
+    def __init__(self, queues: int, is_loaded: bool = False) -> None:
+        self._queues, self._is_loaded = queues, is_loaded
         self._start = read_cpu_times()
 
     def describe_overload(self) -> str:
         """Return why time limits cannot be judged, or an empty string."""
         busy, total = (now - then for now, then in zip(read_cpu_times(), self._start, strict=True))
-        if self._queues <= MANY_QUEUES or not total or busy / total < SATURATED:
+        if (self._queues <= MANY_QUEUES and not self._is_loaded) or not total or busy / total < SATURATED:
             return ""
+        burden = "the stated load" if self._is_loaded else f"{self._queues} queues"
         return (
-            f"this machine is too slow for {self._queues} queues (its {os.cpu_count()} cores were {busy / total:.0%} busy); "
+            f"this machine is too slow for {burden} (its {os.cpu_count()} cores were {busy / total:.0%} busy); "
             "use more cores, or allow more time, as with --rmq-budget-scale=2"
         )
 
@@ -48,9 +49,11 @@ def read_cpu_times() -> tuple[int, int]:
 
 
 @contextlib.contextmanager
-def watch_for_overload(lease: contextlib.AbstractContextManager[Stage], queues: int) -> Iterator[Stage]:
+def watch_for_overload(
+    lease: contextlib.AbstractContextManager[Stage], queues: int, *, is_loaded: bool = False
+) -> Iterator[Stage]:
     """Record an overload on the stage. An experiment that then aborted is undecided, unless it had lost messages."""
-    monitor, stage = CpuMonitor(queues), None
+    monitor, stage = CpuMonitor(queues, is_loaded), None
     try:
         with lease as stage:
             yield stage

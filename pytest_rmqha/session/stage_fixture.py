@@ -11,6 +11,7 @@ import pytest
 from pytest_rmqha.adapters import allure
 from pytest_rmqha.checkers.verdict import revising
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, UserInputError
+from pytest_rmqha.experiment import get_declaration
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.runs.records import Measured
@@ -25,6 +26,7 @@ from pytest_rmqha.session.overload import excuse_time_limit, watch_for_overload
 from pytest_rmqha.session.sampling import reduce_queues
 from pytest_rmqha.session.stack_fixture import STACK
 from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN, SETTINGS
+from pytest_rmqha.session.stated_load import carry_load, judge_load
 from pytest_rmqha.stack import variants
 from pytest_rmqha.stack.rollout import Rollout, start_deployed
 from pytest_rmqha.stack.stack import Stack
@@ -128,6 +130,7 @@ def rmq_observe(
 
     def observe(play: Callable[[Stage], Any]) -> Any:
         marks = request.node.stash[MARKS]
+        load = request.config.stash[AGREEMENT].load if get_declaration(play).under_load else None
 
         @contextlib.contextmanager
         def open_lease() -> Iterator[Stage]:
@@ -136,16 +139,19 @@ def rmq_observe(
                 make_ready(rmq_stack, marks)
                 reduce_queues(request.node, rmq_stack)
             leased = lease(rmq_stack, play.__name__, lambda: _create_chaos(rmq_stack), marks.allowed_logs)
-            with watch_for_overload(leased, rmq_stack.steady.queue_count) as stage:
+            with watch_for_overload(leased, rmq_stack.steady.queue_count, is_loaded=load is not None) as stage:
                 _configure(stage, request.config)
                 stage.rollout, stage.is_used_up = rollout, rollout is not None
                 stage.demonstrates = request.config.stash[SETTINGS].is_reference
                 stage.lossy_queues = request.config.stash[AGREEMENT].lossy_queues
-                yield stage
+                with carry_load(stage, load):
+                    yield stage
 
         seen = _rmq_observations.of(play, open_lease, variant=marks.variant)
         request.node.stash[OBSERVED] = seen
         show(request.node, seen)
+        if seen.load:
+            judge_load(seen.load, (*seen.earlier, *filter(None, [seen.history])))
         # After a loss, nothing is excused: an undecided time limit would end the test before it reports the loss.
         if seen.overload and not request.node.stash.get(MEASURED, Measured()).lost:
             revising.append(lambda verdict: excuse_time_limit(verdict, seen.overload))

@@ -180,6 +180,15 @@ class Workload:
         """Start a client that opens a new connection at intervals of ``every`` seconds."""
         self.wire.ask("probe", role=role, every=every, timeout=timeout)
 
+    def crowd(self, role: str, count: int) -> None:
+        """Start ``count`` idle clients, which share one thread and reconnect. The history does not record them."""
+        self.wire.ask("crowd", role=role, count=count)
+
+    def census(self, role: str) -> tuple[frozenset[str], str]:
+        """Return the names of a crowd's open connections, which change with each reconnection, and its last error."""
+        answer = self.wire.ask("census", role=role, within=10)
+        return frozenset(answer["names"]), str(answer["last_error"])
+
     def stop(self, *, within: float = 30, **who: str) -> None:
         """Stop the publisher ``stream=`` once its messages are answered, or the client ``role=`` (``*`` for all)."""
         self.wire.ask("stop", within=within, **who)

@@ -10,6 +10,7 @@ from pathlib import PurePath
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.document import Document
 from pytest_rmqha.results.experiments import list_ids
+from pytest_rmqha.results.load import list_load_rows
 from pytest_rmqha.results.model import (
     PASSED,
     STALL_CHECKS,
@@ -65,6 +66,7 @@ def list_facts(doc: Document) -> Iterator[tuple[str, str]]:
     yield words("configuration"), describe_configuration(doc)
     if application := manifest.setting("app"):
         yield words("application"), application
+    yield from list_load_rows(words, manifest)
 
 
 def describe_stack(doc: Document) -> str:

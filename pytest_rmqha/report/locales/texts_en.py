@@ -88,6 +88,12 @@ TEXTS: Mapping[str, str] = {
     "note_names": "Applies to",
     "note_text": "Details",
     "note_more": "{n} more",
+    "load_asked": "Load asked",
+    "load_achieved": "Load achieved",
+    "load_scenarios": "Scenarios under this load",
+    "load_figures": "{rate} messages/s of {message_size} bytes, a backlog of {backlog}, {connections} connections",
+    "load_lowest": "{load} (the lowest values measured before a fault)",
+    "load_none": "none; no scenario of this run was measured under it",
     "outages": "Outages",
     "outages_lead": "Each bar is a fault that stalled a client for 0.25 s or more, in the order of the run. A bar can be longer "
     "than the value in the table of promises, because it includes the wait for messages that a dead connection still held when "

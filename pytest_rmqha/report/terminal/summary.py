@@ -18,6 +18,7 @@ from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.layout import format_table, wrap
 from pytest_rmqha.results.document import describe_counts, name_outcome
 from pytest_rmqha.results.experiments import Experiment, chapter, group_experiments, is_demonstration, list_ids, place
+from pytest_rmqha.results.load import list_load_rows
 from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, Deselected, Manifest, ScenarioRecord, worst
 
 WITHOUT_FAULT = frozenset(CATALOGUE[name].situation for name in ("G3", "G10", "G11"))
@@ -176,6 +177,7 @@ def _format_details(
 
 def _list_notes(manifest: Manifest, experiments: Sequence[Experiment], verbose: bool) -> Iterator[str]:
     records = manifest.scenarios
+    yield from (f"{head.lower()}: {text}" for head, text in list_load_rows(LANGUAGES["en"], manifest))
     yield from dict.fromkeys(f"unverified messages: {one.why_undecided}" for one in experiments if one.undecided)
     shown = manifest.preflight if verbose else manifest.preflight[:MAX_PREFLIGHT]
     yield from (f"preflight: {text}" for text in shown)

@@ -65,17 +65,17 @@ class FrozenBroker:
     serving: tuple[str, ...] = ()  # the balancers that clients reached
 
 
-@experiment(seconds=14)
+@experiment(seconds=14, under_load=True)
 def keepalived_is_stopped_on_the_holder(stage: Stage) -> Failover:
     return _run_failover(stage, vip_faults.keepalived_stopped, short_heartbeat_load(stage))
 
 
-@experiment(seconds=8)
+@experiment(seconds=8, under_load=True)
 def the_holders_host_is_killed(stage: Stage) -> Failover:
     return _run_failover(stage, vip_faults.killed, _spread_load(stage))
 
 
-@experiment(seconds=6)
+@experiment(seconds=6, under_load=True)
 def haproxy_is_killed_on_the_holder(stage: Stage) -> Failover:
     return _run_failover(stage, vip_faults.haproxy_killed, _spread_load(stage))
 

@@ -65,7 +65,7 @@ class Takeovers:
     unseen: str  # why the changes were not counted; empty if they were
 
 
-@experiment(seconds=29, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.RETURN, Symptom.TAKE_OVER])
+@experiment(seconds=29, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.RETURN, Symptom.TAKE_OVER], under_load=True)
 def each_balancer_has_its_turn(stage: Stage) -> Takeovers:
     vip = stage.vip
     watched = _preemption_window(stage)

@@ -44,7 +44,7 @@ class ProxyKills:
     kills: tuple[ProxyKill, ...]
 
 
-@experiment(seconds=14)
+@experiment(seconds=14, under_load=True)
 def each_proxy_is_killed(stage: Stage) -> ProxyKills:
     queue = stage.quorum("quorum.entry", home=stage.cluster.nodes[0])
     workload = stage.workload(queue)

@@ -70,7 +70,7 @@ class LeaderKills:
     notes: tuple[Note, ...]
 
 
-@experiment(seconds=28, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.SESSIONS, Symptom.SYNCHRONISED])
+@experiment(seconds=28, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.SESSIONS, Symptom.SYNCHRONISED], under_load=True)
 def the_home_of_queues_like_theirs_is_killed(stage: Stage) -> LeaderKills:
     with user_queues(stage) as found:
         plan = make_plan(read_inventory(stage, found.queues), stage.lossy_queues)

@@ -62,7 +62,7 @@ class LeaderKilled:
     ordinary: DefaultPublisherResult
 
 
-@experiment(seconds=34, symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS])
+@experiment(seconds=34, symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS], under_load=True)
 def the_leaders_node_is_killed(stage: Stage) -> LeaderKilled:
     keeper, victim, *_ = stage.cluster.nodes
     cluster = stage.cluster

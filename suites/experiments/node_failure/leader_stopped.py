@@ -28,7 +28,7 @@ class LeaderStopped:
     quorum_leader_elected: str
 
 
-@experiment(seconds=18)
+@experiment(seconds=18, under_load=True)
 def the_leaders_node_is_stopped(stage: Stage) -> LeaderStopped:
     return _fail_leader(stage, stopped, stage.cluster.nodes[-1])
 

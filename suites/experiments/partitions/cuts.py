@@ -60,7 +60,7 @@ class PartialPartition:
     served_again_after: float
 
 
-@experiment(seconds=14)
+@experiment(seconds=14, under_load=True)
 def a_broker_is_cut_off_cleanly(stage: Stage) -> Isolation:
     *others, victim = stage.cluster.nodes  # spare the first node: G1's idle clients need 90 s without a fault
     workload = load_led_by(stage, victim)
@@ -72,7 +72,7 @@ def a_broker_is_cut_off_cleanly(stage: Stage) -> Isolation:
     return Isolation(workload.history, paused_after, answered)
 
 
-@experiment(seconds=24)
+@experiment(seconds=24, under_load=True)
 def a_broker_is_cut_off_silently(stage: Stage) -> Isolation:
     """Isolate a broker silently. Publishers wait for their confirms until the cut is detected (1.25 tick times).
 
@@ -99,7 +99,7 @@ def a_broker_is_cut_off_silently(stage: Stage) -> Isolation:
     return Isolation(workload.history, paused_after, answered, attempted, confirmed, tick_time)
 
 
-@experiment(seconds=15, symptoms=[Symptom.PARTITION])
+@experiment(seconds=15, symptoms=[Symptom.PARTITION], under_load=True)
 def the_link_of_a_pair_is_cut(stage: Stage) -> PartialPartition:
     """Load only a quorum queue: on RabbitMQ 3.x this cut can lose mirrored messages under any configuration."""
     stage.judges_classic_queues = not stage.line.has_mirrors  # the same race can stop an idle, empty mirrored queue

@@ -18,6 +18,7 @@ from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent, HarnessError, ToolFailed
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.network import isolated
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
@@ -56,18 +57,22 @@ class IsolatedBackend:
         return self.history.without_waits_of("pinned", "c.pinned")
 
 
+@experiment(under_load=True)
 def the_metadata_leader_is_silently_cut_off(stage: Stage) -> IsolatedBackend:
     return _cut_off(stage, lambda leader, _follower: leader, silently=True)
 
 
+@experiment(under_load=True)
 def a_metadata_follower_is_cleanly_cut_off(stage: Stage) -> IsolatedBackend:
     return _cut_off(stage, lambda _leader, follower: follower, silently=False)
 
 
+@experiment(under_load=True)
 def the_metadata_leader_is_cleanly_cut_off(stage: Stage) -> IsolatedBackend:
     return _cut_off(stage, lambda leader, _follower: leader, silently=False)
 
 
+@experiment(under_load=True)
 def a_metadata_follower_is_silently_cut_off(stage: Stage) -> IsolatedBackend:
     return _cut_off(stage, lambda _leader, follower: follower, silently=True)
 

@@ -1,0 +1,132 @@
+"""Many idle clients in one thread. Each opens a connection and a channel, exchanges heartbeats and reconnects when it fails.
+
+They speak AMQP directly, because pika starts a thread for each connection attempt.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import resource
+import threading
+import time
+from typing import Any
+
+from pika import frame, spec
+
+from .connection import CONNECT, Target, back_off, format_error
+from .consumer import LONGEST
+from .tls import create_unverified_context
+
+HANDSHAKE = 15.0  # seconds; a client that gave up sooner would add to the storm that delays it
+RAMP = 500  # first connections per second
+SPARE_FILES = 256  # for the other clients of the process
+HEARTBEAT = frame.Heartbeat().marshal()
+CLOSE = frame.Method(0, spec.Connection.Close(200, "", 0, 0)).marshal()
+
+
+class Crowd(threading.Thread):
+    """Holds ``count`` connections. Each is named ``ROLE.CLIENT.ATTEMPT``, which tells it from a stale one at the broker."""
+
+    def __init__(self, role: str, target: Target, count: int) -> None:
+        super().__init__(name=role, daemon=True)
+        self.target, self.count = target, min(count, _allow_files(count + SPARE_FILES) - SPARE_FILES)
+        self.error = (
+            "" if self.count == count else f"the load client may open only {self.count} connections (ulimit -n)"
+        )
+        self.names: dict[int, str] = {}
+        self.stopping = threading.Event()
+        self._tls = create_unverified_context() if target.tls else None
+
+    def run(self) -> None:
+        asyncio.run(self._run_clients())
+
+    def stop(self) -> None:
+        self.stopping.set()
+
+    async def _run_clients(self) -> None:
+        clients = [asyncio.create_task(self._run_client(number)) for number in range(self.count)]
+        until = time.monotonic() + LONGEST
+        while not self.stopping.is_set() and time.monotonic() < until:
+            await asyncio.sleep(0.1)
+        self.stopping.set()
+        for client in clients:
+            client.cancel()
+        await asyncio.gather(*clients, return_exceptions=True)
+
+    async def _run_client(self, number: int) -> None:
+        await asyncio.sleep(number / RAMP)
+        attempt = tries = 0
+        while not self.stopping.is_set():
+            attempt += 1
+            try:
+                await self._hold_connection(number, f"{self.name}.{number}.{attempt}")
+            except Exception as error:  # retry whatever the cause
+                self.error = format_error(error)
+            tries = 0 if self.names.pop(number, None) else tries + 1
+            await asyncio.sleep(back_off(tries))
+
+    async def _hold_connection(self, number: int, name: str) -> None:
+        target = self.target.next()
+        opening = asyncio.open_connection(target.host, target.port, ssl=self._tls)
+        reader, writer = await asyncio.wait_for(opening, HANDSHAKE if self._tls else CONNECT)
+        try:
+            await asyncio.wait_for(self._shake_hands(reader, writer, name), HANDSHAKE)
+            self.names[number] = name
+            beating = asyncio.create_task(self._send_heartbeats(writer))
+            try:
+                while not self.stopping.is_set():
+                    await asyncio.wait_for(_receive(reader), 2 * target.heartbeat)
+            finally:
+                beating.cancel()
+        finally:
+            if self.stopping.is_set() and not writer.is_closing():
+                writer.write(CLOSE)
+            writer.transport.abort()
+
+    async def _shake_hands(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, name: str) -> None:
+        def send(method: Any, channel: int = 0) -> None:
+            writer.write(frame.Method(channel, method).marshal())
+
+        async def expect(kind: type) -> Any:
+            while not isinstance(method := await _receive(reader), kind):
+                pass
+            return method
+
+        target = self.target
+        writer.write(frame.ProtocolHeader().marshal())
+        await expect(spec.Connection.Start)
+        send(spec.Connection.StartOk({"connection_name": name}, "PLAIN", f"\0{target.user}\0{target.password}"))
+        tune = await expect(spec.Connection.Tune)
+        send(spec.Connection.TuneOk(tune.channel_max, tune.frame_max, target.heartbeat))
+        send(spec.Connection.Open(target.vhost))
+        await expect(spec.Connection.OpenOk)
+        send(spec.Channel.Open(), 1)
+        await expect(spec.Channel.OpenOk)
+
+    async def _send_heartbeats(self, writer: asyncio.StreamWriter) -> None:
+        while True:
+            await asyncio.sleep(self.target.heartbeat / 2)
+            writer.write(HEARTBEAT)
+
+
+async def _receive(reader: asyncio.StreamReader) -> Any:
+    """Return the method of the next frame, or None for a heartbeat. Raise ConnectionError if the broker closes."""
+    try:
+        header = await reader.readexactly(7)
+        data = header + await reader.readexactly(int.from_bytes(header[3:], "big") + 1)
+    except asyncio.IncompleteReadError:
+        raise ConnectionError("closed by the peer") from None
+    method = getattr(frame.decode_frame(data)[1], "method", None)
+    if isinstance(method, spec.Connection.Close):
+        raise ConnectionError(method.reply_text)
+    return method
+
+
+def _allow_files(wanted: int) -> int:
+    """Raise the soft limit of open files to at least ``wanted`` if the hard limit allows it, and return the result."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if soft < wanted:
+        with contextlib.suppress(ValueError, OSError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (min(wanted, hard), hard))
+    return resource.getrlimit(resource.RLIMIT_NOFILE)[0]

@@ -1,0 +1,182 @@
+"""Runs the agreement's load beside an experiment, measures it before the fault, and accounts for its messages afterwards.
+
+The load has a vhost and a client session of its own, so the experiment's queues, clients and checks stay as they are. Each
+broker leads an equal share of it, so that any fault of a broker hits some.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from pytest_rmqha import clock
+from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
+from pytest_rmqha.checkers.verdict import Outcome, judge
+from pytest_rmqha.errors import BudgetSpent, HarnessError, NoVerdict, ToolFailed
+from pytest_rmqha.lease import LOAD_USER, Stage
+from pytest_rmqha.outside import ClientWire
+from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.workload.history import History
+from pytest_rmqha.workload.load import PREFIX, Load, LoadRun
+
+ENOUGH = 0.95  # of the rate
+WARM_UP, PERIOD = 2.0, 4.0  # seconds
+PERIODS = 3
+WINDOW, MOST_UNCONFIRMED = 500, 8_000_000  # messages and bytes, for each publisher or consumer
+SLOWEST = 1000  # messages per second, at which a backlog must at least be filled and drained
+HEARTBEAT = 4  # seconds; a stale session holds its messages until this expires
+CROWD = f"{PREFIX}.idle"
+
+
+@dataclass(frozen=True)
+class SessionWire:
+    """Directs requests to a further session of the load client, which a workload's ``reset`` leaves running."""
+
+    wire: ClientWire
+
+    def ask(self, verb: str, within: float = 30, **arguments: Any) -> Mapping[str, Any]:
+        __tracebackhide__ = True  # arguments may hold a password
+        return self.wire.ask(verb, within, session="stated", **arguments)
+
+
+@contextlib.contextmanager
+def carry_load(stage: Stage, load: Load | None) -> Iterator[None]:
+    """Keep the stack under ``load`` during the block, and record the result as ``stage.load``.
+
+    The block runs even if the load falls short, because it may still show a lost message.
+    """
+    if load is None:
+        yield
+        return
+    stage.load = run = LoadRun()
+    generator = LoadGenerator(stage, load)
+    try:
+        try:
+            with stage.timeline.waiting("the stated load"):
+                generator.start()
+                run.achieved, run.problem = generator.measure()
+        except HarnessError as error:
+            raise NoVerdict(f"the stated load could not be started and measured: {error}") from error
+        yield
+        try:
+            run.history = generator.collect()
+        except HarnessError as error:
+            run.problem = run.problem or f"the stated load did not last until the end of the experiment: {error}"
+    finally:
+        with contextlib.suppress(HarnessError):
+            generator.workload.wire.ask("reset", within=30)
+
+
+def judge_load(run: LoadRun, others: Sequence[History]) -> None:
+    """Fail if the load lost a message. If it was not applied in full, fail on a loss in ``others``, or else raise NoVerdict."""
+    own = [nothing_confirmed_is_lost(run.history)] if run.history else []
+    unverified = (f"the stated load: {one.reason}" for one in own if one.outcome is Outcome.UNDECIDED)
+    problem = run.problem or next(unverified, "")
+    verdicts = [*own, *map(nothing_confirmed_is_lost, others if problem else ())]
+    if losses := [one for one in verdicts if one.outcome is Outcome.BROKEN]:
+        judge(*losses)
+    if problem:
+        raise NoVerdict(problem)
+
+
+def describe_shortfall(asked: Load, achieved: Load, error: str = "") -> str:
+    """Return why the achieved load does not count as the stated one, or "". ``error`` is that of the last failed connection."""
+    cause = f" (last error: {error})" if error else ""
+    parts = (
+        (achieved.rate < ENOUGH * asked.rate, f"{achieved.rate} of {asked.rate} messages per second"),
+        (achieved.message_size < asked.message_size, f"{achieved.message_size} of {asked.message_size} bytes"),
+        (achieved.backlog < asked.backlog, f"{achieved.backlog} of {asked.backlog} messages of backlog"),
+        (achieved.connections < asked.connections, f"{achieved.connections} of {asked.connections} connections{cause}"),
+    )
+    if not (short := [text for is_short, text in parts if is_short]):
+        return ""
+    return (
+        f"this machine did not generate the stated load: {', '.join(short)}. Use more cores or state a lower load, "
+        "unless a limit in the configuration is the cause"
+    )
+
+
+def divide(total: int, parts: int) -> list[int]:
+    return [(total + number) // parts for number in range(parts)]
+
+
+class LoadGenerator:
+    """The queues and clients of a stated load."""
+
+    def __init__(self, stage: Stage, load: Load) -> None:
+        self.load, self.cluster = load, replace(stage.cluster, vhost=f"{stage.cluster.vhost}.load")
+        api = self.cluster.any_answering().api
+        api.put_vhost(self.cluster.vhost)
+        for user in ("rmqha-admin", LOAD_USER):
+            api.put_permissions(self.cluster.vhost, user)
+        own, nodes = replace(stage, cluster=self.cluster, workloads=[]), self.cluster.nodes
+        live = [own.quorum(f"{PREFIX}.live.{node}", home=node) for node in nodes]
+        shares = zip(nodes, divide(load.backlog, len(nodes)), strict=True)
+        self.backlogs = {own.quorum(f"{PREFIX}.backlog.{node}", home=node): count for node, count in shares if count}
+        self.workload = own.workload(*live)
+        self.workload.wire = SessionWire(self.workload.wire)
+        self.window = min(WINDOW, MOST_UNCONFIRMED // load.message_size)
+
+    def start(self) -> None:
+        """Fill the backlog, open the connections and start the traffic. ``measure`` finds out how far that succeeded."""
+        load, workload = self.load, self.workload
+        workload.prepare()
+        options: dict[str, Any] = {"body": load.message_size, "window": self.window}
+        for queue, count in self.backlogs.items():
+            workload.publish(queue, stream=queue, limit=count, patience=60, **options)
+
+        def is_filled() -> bool:
+            return not any(stream["alive"] for stream in workload.status()["streams"].values())
+
+        _wait(is_filled, "the backlog of the stated load", 30 + load.backlog / SLOWEST)
+        workload.stop(stream="*")
+        workload.crowd(CROWD, load.connections)
+        _wait(lambda: len(workload.census(CROWD)[0]) == load.connections, "the connections of the stated load", 30)
+        workload.access = replace(workload.access, heartbeat=HEARTBEAT)
+        workload.open()
+        for queue in workload.queues:
+            workload.consume(queue, prefetch=self.window)
+            workload.publish(queue, rate=load.rate / len(workload.queues), **options)
+
+    def measure(self) -> tuple[Load, str]:
+        """Return what the clients and brokers report, and how it falls short."""
+        rate = self._measure_rate()
+        size = int(self.workload.wire.ask("sizes")["smallest"])
+        backlog = sum(self.cluster.settled_messages(queue, self.cluster.any_answering()) for queue in self.backlogs)
+        names, error = self.workload.census(CROWD)
+        connections = len(names & self.cluster.clients().keys()) if names else 0
+        achieved = Load(rate, size, backlog, connections)
+        return achieved, describe_shortfall(self.load, achieved, error)
+
+    def _measure_rate(self) -> int:
+        """Return the messages per second that are both confirmed and delivered. A brief stall only prolongs the measurement."""
+        streams = [self.workload.stream_of(queue) for queue in self.workload.queues]
+        _pause(WARM_UP)
+        began, before = clock.now(), self.workload.progress()
+        for _ in range(PERIODS):
+            _pause(PERIOD)
+            ended, after = clock.now(), self.workload.progress()
+            moved = min(sum(after[name][kind] - before[name][kind] for name in streams) for kind in (0, 1))
+            if (rate := round(moved / (ended - began))) >= ENOUGH * self.load.rate:
+                break
+        return rate
+
+    def collect(self) -> History:
+        """Check that the traffic outlasted the experiment, then drain all queues."""
+        self.workload.await_progress(within=seconds(60))
+        self.workload.stop(role=CROWD)
+        for queue in self.backlogs:
+            self.workload.consume(queue, prefetch=self.window, timed=False)
+        return self.workload.collect(settle=seconds(20 + self.load.backlog / SLOWEST))
+
+
+def _wait(is_done: Callable[[], bool], what: str, within: float) -> None:
+    with contextlib.suppress(BudgetSpent):
+        await_match(is_done, bool, what=what, within=seconds(within), ignore=(ToolFailed,))
+
+
+def _pause(duration: float) -> None:
+    until = clock.now() + duration
+    _wait(lambda: clock.now() >= until, "the rate of the stated load", duration + 30)

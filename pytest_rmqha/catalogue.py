@@ -420,6 +420,12 @@ SHIPPED = (
     Scenario("L2", 9, "a disk alarm blocks publishers on every broker, including one that restarts meanwhile",
              profile="nightly", situation="queue leader killed during a disk alarm",
              title_zh="磁盘告警阻塞所有节点上的发布者，包括期间重启的节点"),
+    Scenario("L6", 9, "1,000 clients reconnect in time after the VIP moves",
+             profile="nightly", situation="VIP holder killed under 1,000 clients",
+             title_zh="VIP 漂移后，1,000 个客户端及时重新连接"),
+    Scenario("L10", 9, "a backlog of 100,000 messages survives a leader kill and a cluster restart",
+             profile="weekly", situation="leader kill and restart with a large backlog",
+             title_zh="100,000 条积压消息在主副本被终止和集群重启后全部保留"),
 
     Scenario("A1", 10, "the application recovers when the broker that it is connected to is killed",
              runs_with=CLIENTS, profile="gate", situation="application's broker killed",
@@ -457,7 +463,7 @@ _RESERVED = (
     (7, PROMISE, "V9 V13 V14 V15 V16 V22 V24 V25 V26 V27"),
     (8, PROMISE, "K2 K3 K8 K10"),
     (8, DEMONSTRATION, "K5"),
-    (9, PROMISE, "L5 L6 L8 L9 L10"),
+    (9, PROMISE, "L5 L8 L9"),
 )
 
 CATALOGUE: Mapping[str, Scenario] = {

@@ -1,0 +1,66 @@
+"""One run of the scenarios under load on a real stack, each with a planted defect that it must detect.
+
+The defects are in planted_load.py, and the agreement sets limits that no boot can meet. V4 has no defect.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[2]
+LOSS = "nothing_confirmed_is_lost"
+AGREEMENT = """
+load: {rate: 500, message_size: 512, backlog: 900, connections: 50}
+objectives:
+  - {situation: broker_rejoins, measure: recovery, seconds: 0.5}
+  - {situation: cold_start, measure: boot, seconds: 0.5}
+"""
+CASES = {  # id -> part of the test's name, and the checks that must fail
+    "L10": ("a_large_backlog_survives", {LOSS, "the_replica_catches_up", "the_backlog_boots"}),
+    "L6": ("a_thousand_clients_reconnect", {"all_clients_reconnect", "the_brokers_list_every_client"}),
+    "V2": ("killing_the_holders_host_moves", {LOSS}),
+}
+OTHERS = ("stopping_keepalived_moves", "killing_haproxy_on_the_holder_moves")
+
+
+@pytest.fixture(scope="module")
+def records(tmp_path_factory):
+    """Return scenario id -> its record in the manifest."""
+    folder = tmp_path_factory.mktemp("planted")
+    (folder / "agreement.yaml").write_text(AGREEMENT)
+    select = " or ".join([*OTHERS, *(name for name, _ in CASES.values())])
+    command = [
+        sys.executable, "-m", "pytest", "suites", "-p", "tests.live.planted_load", "--rmq-version=4.3",
+        "--rmq-profile=weekly", f"--rmq-agreement={folder}/agreement.yaml", f"--rmq-reports={folder}", "--tb=short",
+        "-k", select,
+    ]  # fmt: skip
+    with (folder / "output.txt").open("w") as output:
+        subprocess.run(command, cwd=ROOT, stdout=output, stderr=subprocess.STDOUT, timeout=900)
+    manifests = list(folder.glob("*/manifest.json"))
+    assert manifests, (folder / "output.txt").read_text()
+    return {name: one for one in json.loads(manifests[0].read_text())["scenarios"] for name in one["ids"]}
+
+
+@pytest.mark.parametrize("scenario", CASES)
+def test_the_defect_fails_its_check(records, scenario):
+    record = records[scenario]
+
+    failed = {check["checker"] for check in record["checks"] if check["outcome"] == "failed"}
+    assert record["outcome"] == "failed", record["error"]
+    assert failed >= CASES[scenario][1], record["error"]
+
+
+def test_a_load_that_is_not_reached_is_undecided(records):
+    assert records["V1"]["outcome"] == "undecided", records["V1"]["error"]
+    assert "of 500 messages per second" in records["V1"]["error"]
+
+
+def test_a_load_that_is_reached_is_measured(records):
+    assert records["V4"]["outcome"] == "passed", records["V4"]["error"]
+    achieved = {"rate": pytest.approx(500, rel=0.1), "message_size": 512, "backlog": 900, "connections": 50}
+    assert records["V4"]["measured"]["load"] == achieved

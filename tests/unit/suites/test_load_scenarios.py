@@ -1,0 +1,61 @@
+"""The probes and checks of the connection storm and the large backlog."""
+
+from __future__ import annotations
+
+import importlib
+import math
+import socket
+import subprocess
+import sys
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha.waiting import seconds
+from tests.mutation.scenarios import SUITES
+
+
+@pytest.fixture
+def load_module(monkeypatch):
+    monkeypatch.syspath_prepend(str(SUITES))
+    return importlib.import_module
+
+
+@pytest.mark.parametrize(
+    ("connected_after", "back_after", "at_brokers", "outcomes"),
+    [
+        (2, 6, 1000, ["HELD", "HELD"]),
+        (2, 12, 1000, ["BROKEN", "HELD"]),
+        (2, 6, 999, ["HELD", "BROKEN"]),
+        (2, math.inf, 500, ["BROKEN", "BROKEN"]),
+        (8, 12, 1000, ["UNDECIDED", "HELD"]),
+        (8, math.inf, 500, ["UNDECIDED"]),
+    ],
+)
+def test_a_late_return_fails_unless_the_machine_is_slow(load_module, connected_after, back_after, at_brokers, outcomes):
+    seen = load_module("experiments.balancers.storm").Storm(
+        None, 1000, connected_after, "lb2", back_after, at_brokers, ""
+    )
+
+    assert [one.word for one in load_module("test_9_load").check_storm(seen, seconds(10))] == outcomes
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+def test_only_established_sessions_to_the_vip_are_counted(load_module):
+    count_sessions = load_module("experiments.balancers.storm").count_sessions
+    containers = SimpleNamespace(must=lambda _service, *command: subprocess.check_output(command, text=True))
+    balancer = SimpleNamespace(service="lb1", containers=containers)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        front = SimpleNamespace(port=listener.getsockname()[1])
+        stage = SimpleNamespace(vip=SimpleNamespace(address="127.0.0.1"), services=SimpleNamespace(front=front))
+        assert count_sessions(stage, balancer) == 0
+        with socket.create_connection(listener.getsockname()), listener.accept()[0]:
+            assert count_sessions(stage, balancer) == 1
+
+
+@pytest.mark.parametrize("key", ["Log Index", "Last Log Index"])
+def test_a_replica_that_is_down_has_no_log_index(load_module, key):
+    status = f'[[{{<<"{key}">>,102003}},{{<<"Commit Index">>,7}}],\n [{{<<"{key}">>,<<>>}}]]'
+    cluster = SimpleNamespace(vhost="v", any_answering=lambda: SimpleNamespace(evaluate=lambda _expression: status))
+
+    assert load_module("experiments.backlog").read_log_indexes(cluster) == [102003]

@@ -53,6 +53,7 @@ def test_every_step_of_the_rollback_keeps_the_service(observe, budget, note, req
     if left := seen.back.unapplied:
         note(Note(KNOWN_RISK, f"the rollback does not restore this. {BY_HAND}", tuple(map(str, left))))
     if seen.forward.unapplied is None:  # the outage of the failed step lasts into its rollback
+        note(Note(NOT_TESTED, "the outages of the rollback, which undid only the steps up to the failed one"))
         judge(check_healthy(seen.back, "rollback"))
     else:
         judge(*check_steps(seen, seen.back, budget, "rollback"))
@@ -68,11 +69,9 @@ def check_applied(unapplied):
 
 
 def check_healthy(run, name):
-    last = run.outcomes[-1]
-    reason = f"the stack was healthy after each step of the {name} ({format_count(len(run.outcomes), 'step')})"
-    if last.problem:
-        reason = f"the {name} stopped at step {len(run.outcomes)}, “{last.step}”: {last.problem}"
-    return check("every_step_leaves_the_stack_healthy", not last.problem, reason, Diagnosis(last.step.locations))
+    stop, steps = run.describe_stop(name), format_count(len(run.outcomes), "step")
+    reason = stop or f"the stack was healthy after each step of the {name} ({steps})"
+    return check("every_step_leaves_the_stack_healthy", not stop, reason, Diagnosis(run.outcomes[-1].step.locations))
 
 
 def check_steps(seen, run, budget, name):

@@ -32,7 +32,8 @@ GENERATED = ("internal_cluster_id", "imported_definition_hash_value")
 """These global parameters differ between two boots of the same files, as do salted password hashes."""
 WITHHELD = ("value",)
 """The value of a parameter may hold credentials."""
-DEFAULT_LOGIN = (
+LOGIN = "the login with default_user and default_pass"
+CHECK_LOGIN = (
     "element(1, rabbit_access_control:check_user_pass_login(rabbit_data_coercion:to_binary(application:get_env(rabbit, "
     "default_user, guest)), rabbit_data_coercion:to_binary(application:get_env(rabbit, default_pass, guest))))."
 )
@@ -63,8 +64,8 @@ class Difference:
 def read_state(cluster: Cluster, balancers: Sequence[Balancer]) -> State:
     node = cluster.any_answering()
     state = dict(list_definitions(node.api.definitions()))
-    if node.evaluate(DEFAULT_LOGIN).strip() == "ok":
-        state["the login with default_user and default_pass"] = {}
+    if node.evaluate(CHECK_LOGIN).strip() == "ok":
+        state[LOGIN] = {}
     for balancer in balancers:
         servers = balancer.page.addresses().items()
         state |= {f"server {name} of HAProxy on {balancer}": {"address": address} for name, address in servers}
@@ -85,9 +86,10 @@ def list_definitions(export: Mapping[str, Any]) -> Iterator[tuple[str, Entry]]:
 def find_unapplied(before: State, wanted: State, found: State) -> list[Difference]:
     """Compare ``found`` with ``wanted`` wherever the change from ``before`` makes a difference.
 
-    Anything else may come and go while the stack runs, as an expiring queue does.
+    Anything else may come and go while the stack runs, as an expiring queue does. The default login is always compared,
+    because each fresh boot accepts its own password.
     """
-    changed = sorted(name for name in {*before, *wanted} if before.get(name) != wanted.get(name))
+    changed = sorted(name for name in {*before, *wanted} if name == LOGIN or before.get(name) != wanted.get(name))
     return [Difference(n, found.get(n), wanted.get(n)) for n in changed if found.get(n) != wanted.get(n)]
 
 

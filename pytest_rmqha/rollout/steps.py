@@ -87,7 +87,7 @@ def _compare(old: Configuration, new: Configuration, member: str, phase: int) ->
         for path, file in after.items()
         if path not in before or (file.content, file.mode) != (before[path].content, before[path].mode)
     )
-    removed = tuple(sorted(before.keys() - after.keys()))
+    removed = tuple(sorted(path for path in before.keys() - after.keys() if not path.endswith("/")))  # folders stay
     recreates = _describe_container(_get_service(old, member)) != _describe_container(_get_service(new, member))
     if not (changed or removed or recreates):
         return None
@@ -110,23 +110,27 @@ def _plan_proxy(old: Configuration, new: Configuration, proxy: BalancerSpec) -> 
     if step is None:
         return None
     files = [*old.members[proxy.service], *new.members[proxy.service]]
-    readers = {_find_reader(path, files) for path in (*(file.target for file in step.files), *step.removed)}
-    if step.recreates or proxy.program != HAPROXY or "" in readers:
+    readers = [_find_readers(path, files) for path in (*(file.target for file in step.files), *step.removed)]
+    if step.recreates or not all(readers) or not _can_reload(old, proxy):
         programs = f"{proxy.program}{f' {KEEPALIVED}' * bool(new.topology.vip)}"
         return replace(step, commands=(_format_restart(new, step, programs),))
-    reloads = tuple(sorted(readers))
+    reloads = tuple(sorted(set().union(*readers)))
     if _is_container(new, step.member) and reloads == (HAPROXY,):
         return replace(step, reloads=reloads, commands=(f"docker compose kill -s USR2 {shlex.quote(step.member)}",))
     return replace(step, reloads=reloads, commands=tuple(f"systemctl reload {program}" for program in reloads))
 
 
-def _find_reader(path: str, files: Sequence[ConfigFile]) -> str:
-    """Return the program that reads a file when it reloads, or "" if only a restart is certain to apply it."""
-    for program in (HAPROXY, KEEPALIVED):
-        folder = f"/etc/{program}/"
-        if folder in path or any(folder in file.target and path in file.text for file in files):
-            return program
-    return ""
+def _find_readers(path: str, files: Sequence[ConfigFile]) -> set[str]:
+    """Return the programs that read a file when they reload. Without any, only a restart is certain to apply it."""
+    naming = [file.target for file in files if any(path in line for _, line in file.bare_lines)]
+    return {program for program in (HAPROXY, KEEPALIVED) if any(f"/etc/{program}/" in at for at in (path, *naming))}
+
+
+def _can_reload(configuration: Configuration, proxy: BalancerSpec) -> bool:
+    """Return whether HAProxy runs in master-worker mode, as it does under the entrypoints of its images."""
+    settings = _get_service(configuration, proxy.service).settings
+    words = [*(settings.get("entrypoint", ["-W"]) or ()), *(settings.get("command") or ())]
+    return proxy.program == HAPROXY and any(word.startswith("-W") for word in words)
 
 
 def _is_container(configuration: Configuration, member: str) -> bool:
@@ -145,4 +149,4 @@ def _locate(old: Iterable[ConfigFile], new: Iterable[ConfigFile]) -> Iterator[Lo
     for file in new:
         lines, earlier = file.lines, before.get(file.target or file.name, [])
         if index := next((n for n, line in enumerate(lines, 1) if earlier[n - 1 : n] != [line]), 0):
-            yield Location(str(file.origin), index, lines[index - 1].strip(), "the first line that this step changes")
+            yield Location(str(file.origin), index, "the first line that this step changes")  # it may be a secret

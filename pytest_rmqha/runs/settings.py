@@ -202,6 +202,9 @@ def resolve(
     if found["rollout"] and found["config_base"] is None:
         expected = "the deployed files as well, from which the rollout starts"
         raise UserInputError("--rmq-rollout", "no --rmq-config-base", expected, "add --rmq-config-base=DIR")
+    if found["rollout"] and found["reuse"]:
+        expected = "a stack of its own, because a rollout replaces the stack"
+        raise UserInputError("--rmq-rollout", "--rmq-reuse as well", expected, "omit one of the two")
     return Settings(**found, sources=sources)
 
 

@@ -228,7 +228,8 @@ def add_admin(stack: Parts) -> None:
 
 def add_check_user(stack: Parts) -> None:
     """Create the user for HAProxy's health check if a haproxy.cfg refers to ``${BROKER_CHECK}``."""
-    if any(CHECK_VARIABLE in file.content for files in stack.configuration.balancers.values() for file in files):
+    balancers = (*stack.configuration.balancers.values(), *stack.tested.configuration.balancers.values())
+    if any(CHECK_VARIABLE in file.content for files in balancers for file in files):
         stack.nodes[0].api.put_user(CHECK_USER, stack.secrets.check, tags="policymaker")
 
 

@@ -63,6 +63,8 @@ def format_access_instructions(stack: Parts) -> list[str]:
     reuse = f"reuse it: pytest --rmq-reuse={stack.run}{options}"
     if stack.worn:
         reuse = "it cannot be reused: a scenario left it unhealthy"
+    if stack.configuration is not stack.tested.configuration:
+        reuse = "it cannot be reused: it runs the deployed files, to which the change was rolled back"
     return [*lines, reuse, f"remove it: rmqha down {stack.run}"]
 
 

@@ -164,8 +164,9 @@ class Parts:
 
     def _make_balancer(self, spec: BalancerSpec) -> Balancer:
         page = StatisticsPage(spec.address, "stats", self.secrets.statistics, STATS_PORT, STATS_URI)
-        packet_filter, elsewhere = self.filter_on(spec.service), self.configuration.servers_elsewhere(spec.service)
-        hosts = self.composition.hosts
+        elsewhere = self.configuration.servers_elsewhere(spec.service)
+        elsewhere |= self.tested.configuration.servers_elsewhere(spec.service)
+        packet_filter, hosts = self.filter_on(spec.service), self.composition.hosts
         return Balancer(spec.service, spec.hostname, spec.address, self.engine, page, packet_filter, elsewhere, hosts)
 
     def _make_link(self, link: LinkAddress, proxies: Proxies) -> Link:

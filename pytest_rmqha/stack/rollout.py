@@ -88,8 +88,6 @@ def start_deployed(stack: Stack, deployed: Configuration) -> Rollout:
             f"the rollout was not tested, because this change cannot be applied to a running test stack: it changes "
             f"{'; '.join(obstacles)}. Verify it without --rmq-rollout, and a new RabbitMQ version with --rmq-upgrade-to"
         )
-    if stack.tested_state is None:  # a reused stack was not booted by this run
-        stack.rebuild()
     assert stack.tested_state is not None
     try:
         release = Release(deployed, build_members(deployed, stack.images, Path.cwd()))

@@ -37,6 +37,7 @@ from pytest_rmqha.workload.history import History
 MIN_HOLD, MAX_HOLD = 3.0, 120.0
 HEALTHY_WITHIN = {DEFINITIONS: seconds(30), PROXIES: seconds(10), BROKERS: seconds(60)}
 MAX_KINDS = 10
+IMPORTED_FIRST = "Definitions are imported first, so a plugin that they need must be enabled by an earlier change"
 LIMITS = ("message-ttl", "expires", "max-length", "max-length-bytes")
 
 
@@ -61,6 +62,10 @@ class Pass:
     outcomes: tuple[Outcome, ...]
     unapplied: Sequence[Difference] | None
 
+    def describe_stop(self, name: str) -> str:
+        last = self.outcomes[-1]
+        return last.problem and f"the {name} stopped at step {len(self.outcomes)}, “{last.step}”: {last.problem}"
+
 
 @dataclass(frozen=True)
 class RolloutAndRollback:
@@ -76,7 +81,7 @@ class RolloutAndRollback:
 def the_change_is_rolled_out_and_back(stage: Stage) -> RolloutAndRollback:
     rollout = stage.rollout
     old, new = rollout.deployed, rollout.tested
-    with _load(stage) as load:
+    with _load(stage) as (load, notes):
         standard = tuple(map(load.workload.stream_of, load.workload.queues))
         steps = _put_standby_first(stage, plan_steps(old.configuration, new.configuration))
         forward = _run_pass(stage, load, steps, new, rollout.deployed_state, rollout.tested_state)
@@ -89,9 +94,10 @@ def the_change_is_rolled_out_and_back(stage: Stage) -> RolloutAndRollback:
         else:
             undo = sorted(_put_standby_first(stage, undo), key=lambda step: -step.phase)
         back = _run_pass(stage, load, undo, old, rollout.tested_state, rollout.deployed_state)
+        if back.unapplied is None and stage.stack.steady.problems():  # the queues cannot be read back
+            stops = (run.describe_stop(name) for name, run in (("rollout", forward), ("rollback", back)))
+            raise InvariantNotUpheld("; ".join(filter(None, stops)))
 
-    filled = tuple(str(one.queue) for one in load.targets if one.queue.vhost != stage.cluster.vhost)
-    notes = [Note(TESTED, "held a backlog during the rollout", filled)] if filled else []
     if limited:
         reason = "the change limits its messages, so their loss during the rollout was not judged"
         notes.append(Note(NOT_TESTED, reason, tuple(str(one.queue) for one in limited)))
@@ -100,7 +106,7 @@ def the_change_is_rolled_out_and_back(stage: Stage) -> RolloutAndRollback:
 
 
 @contextlib.contextmanager
-def _load(stage: Stage) -> Iterator[QueueLoad]:
+def _load(stage: Stage) -> Iterator[tuple[QueueLoad, list[Note]]]:
     """Run the standard load, and fill a test queue and the user's replicated queues, which are read only at the end."""
     standard = [stage.quorum("quorum.load"), *([stage.mirrored("ha.load")] if stage.line.has_mirrors else [])]
     api = stage.cluster.any_answering().api
@@ -114,9 +120,18 @@ def _load(stage: Stage) -> Iterator[QueueLoad]:
             load = QueueLoad(stage, [*filled, *others], standard)
             with load.workload.running():
                 load.fill(filled)
-                yield load
+                yield load, _list_coverage(found.queues, [target.queue for target in filled])
                 load.read_back([target.queue for target in filled])
             load.mark_unread()
+
+
+def _list_coverage(queues: Sequence[Queue], filled: Sequence[Queue]) -> list[Note]:
+    names = {held: tuple(str(queue) for queue in queues if (queue in filled) == held) for held in (True, False)}
+    notes = (
+        Note(TESTED, "held a backlog during the rollout", names[True]),
+        Note(NOT_TESTED, "held no messages during the rollout", names[False]),
+    )
+    return [note for note in notes if note.names]
 
 
 def _to_target(entry: dict) -> Target:
@@ -190,7 +205,7 @@ def _import(stage: Stage, release) -> None:
     )
     with stage.chaos.inject(fault):
         if answers[0]:
-            raise InvariantNotUpheld(f"the running cluster did not import {answers[0]}")
+            raise InvariantNotUpheld(f"the running cluster did not import {answers[0]}. {IMPORTED_FIRST}")
 
 
 def _time_reaction(stage: Stage, step: Step) -> float:

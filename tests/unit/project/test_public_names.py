@@ -112,7 +112,11 @@ def test_the_fakes_that_the_manual_imported_stay() -> None:
 
 
 def test_the_stack_has_what_plays_ask_it_for() -> None:
-    made = set(Parts.__post_init__.__code__.co_names) | set(Parts._make_handles.__code__.co_names)
+    made = (
+        set(Parts.__post_init__.__code__.co_names)
+        | set(Parts.assemble.__code__.co_names)
+        | set(Parts._make_handles.__code__.co_names)
+    )
     known = set(dir(Parts)) | set(Parts.__annotations__) | made
     assert set(STACK.split()) - known == set()
     assert {"wire", "queues", "running", "publish_some", "collect", "history"} <= set(dir(Workload)) | set(

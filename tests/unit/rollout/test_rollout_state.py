@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.rollout.state import find_unapplied, list_definitions
+from pytest_rmqha.rollout.state import LOGIN, find_unapplied, list_definitions
 from pytest_rmqha.workload.history import Connect, Gap, History
 
 POLICY = {"vhost": "shop", "name": "bounded", "pattern": ".", "definition": {"max-length": 9}}
@@ -37,6 +37,10 @@ def test_what_the_change_does_not_concern_may_come_and_go():
     new = {"queues": [queue()], "policies": [POLICY]}
 
     assert compare({"queues": [queue()]}, new, {"policies": [POLICY]}) == []
+
+
+def test_a_default_password_that_did_not_apply_is_reported():
+    assert list(map(str, find_unapplied({LOGIN: {}}, {LOGIN: {}}, {}))) == [f"{LOGIN} is missing"]
 
 
 def test_salted_hashes_generated_ids_and_the_harness_are_ignored():

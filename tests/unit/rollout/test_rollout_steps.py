@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from dataclasses import replace
 
 import pytest
 
@@ -45,9 +46,9 @@ def edited(tmp_path):
 
 @pytest.fixture
 def project(tmp_path):
-    def read(old="", new=""):
+    def read(old="", new="", haproxy=HAPROXY):
         (folder := tmp_path / str(len([*tmp_path.iterdir()]))).mkdir()
-        for name, text in (("compose.yaml", PROJECT), ("haproxy.cfg", HAPROXY)):
+        for name, text in (("compose.yaml", PROJECT), ("haproxy.cfg", haproxy)):
             (folder / name).write_text(text.replace(old, new))
         return Configuration.of_deployment(load_deployment(folder))
 
@@ -78,7 +79,30 @@ def test_a_step_names_its_files_its_command_and_the_changed_line(edited):
 
     assert [file.target for file in step.files] == ["/etc/keepalived/keepalived.conf"]
     assert step.commands == ("systemctl reload keepalived",)
-    assert [location.text for location in step.locations] == ["virtual_router_id 112"]
+    (location,) = step.locations
+    assert step.files[0].lines[location.line - 1].strip() == "virtual_router_id 112"
+    assert "112" not in location.text, "any line may be a secret"
+
+
+def test_a_comment_does_not_make_haproxy_the_reader_of_keepaliveds_file(edited):
+    comment = "haproxy.cfg", "global\n", "# see /etc/keepalived/keepalived.conf\nglobal\n"
+    old, new = edited(*comment), edited(*comment)
+    new.members["lb1"][:] = [
+        replace(file, content=file.content.replace(b"router_id 111", b"router_id 9")) for file in new.members["lb1"]
+    ]
+
+    assert list(map(str, plan_steps(old, new))) == ["reload keepalived on lb1"]
+
+
+def test_haproxy_without_a_master_process_is_restarted(project):
+    command = (
+        "    image: haproxy:lts\n",
+        "    image: haproxy:lts\n    command: sh -c 'haproxy -f /usr/local/etc/haproxy/haproxy.cfg'\n",
+    )
+
+    (step,) = plan_steps(project(*command), project(*command, haproxy=f"{HAPROXY}  maxconn 9\n"))
+
+    assert step.commands == ("docker compose restart proxy",)
 
 
 def test_a_changed_variable_recreates_the_containers_without_showing_its_value(project):

@@ -88,7 +88,8 @@ def _forget(stage: Stage, dead: Node, keeper: Node, queues: tuple[str, ...]) -> 
         return found + [f"the members that {n} lists" for n in stage.cluster.others(dead) if dead.name in n.view()]
 
     with stage.timeline.waiting(f"{dead} to be forgotten"):
-        keeper.containers.must(keeper.service, "rabbitmq-queues", "shrink", dead.name)
+        # 4.3 refuses to shrink on a stopped node; there, forgetting the node removes its replicas.
+        keeper.containers.exec(keeper.service, "rabbitmq-queues", "shrink", dead.name)
         keeper.containers.must(keeper.service, "rabbitmqctl", "forget_cluster_node", dead.name)
         await_match(
             list_traces,

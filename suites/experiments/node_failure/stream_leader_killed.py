@@ -1,7 +1,6 @@
 """Kill the leader of two streams whose consumers use AMQP 0-9-1 and resume at the offset after their last message.
 
-One consumer connects through the entry point. The other can only connect to the killed broker, so it must resume on a replica
-that has caught up.
+One consumer connects through the entry point. The other starts on the killed broker, so it must resume on another.
 """
 
 from __future__ import annotations
@@ -10,11 +9,13 @@ from dataclasses import dataclass
 
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Node
+from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
+from pytest_rmqha.workload.workload import Workload
 
 SHARED, PINNED = "stream.shared", "stream.pinned"
 READER = "reader.pinned"
@@ -25,8 +26,8 @@ START = {"x-stream-offset": "first"}
 class StreamLeaderKilled:
     """Observations of the loss of a stream's leader."""
 
-    history: History  # without the waits of the pinned consumer
-    has_resumed: bool  # whether that consumer connected again after the kill
+    history: History
+    has_resumed: bool  # whether the consumer on the killed broker connected again after the kill
 
 
 @experiment(seconds=30)
@@ -37,7 +38,7 @@ def the_leader_of_a_stream_is_killed(stage: Stage) -> StreamLeaderKilled:
     workload = stage.workload(*streams, holds=lambda _streams: False, broker=None)
     workload.prepare()
     workload.consume(SHARED, arguments=START)
-    workload.consume(PINNED, role=READER, host=victim.address, arguments=START)
+    _consume_on(victim, stage, workload)
     for stream in streams:
         workload.publish(stream, rate=workload.rate)
     workload.await_progress(within=seconds(20))
@@ -46,12 +47,25 @@ def the_leader_of_a_stream_is_killed(stage: Stage) -> StreamLeaderKilled:
         killed_at = clock.now()
         for stream in streams:
             cluster.await_leader(stream, other_than=victim, within=seconds(20))
-        workload.await_progress(within=seconds(20), streams=[workload.stream_of(SHARED)])
-        workload.await_progress(within=seconds(20), deliveries=False)
+        workload.await_progress(within=seconds(20))
     workload.await_progress(within=seconds(40))
     history = workload.collect()
     has_resumed = any(c.ok and c.role == READER and c.at > killed_at for c in history.connects)
-    return StreamLeaderKilled(history.without_waits_of(READER), has_resumed)
+    return StreamLeaderKilled(history, has_resumed)
+
+
+def _consume_on(node: Node, stage: Stage, workload: Workload) -> None:
+    """Start a consumer that knows every broker, until it has chosen ``node``. Each begins with the next address."""
+    brokers = ",".join(one.address for one in stage.cluster.nodes)
+    for _ in stage.cluster.nodes:
+        workload.consume(PINNED, role=READER, host=brokers, arguments=START)
+        clients = await_match(
+            stage.cluster.clients, lambda found: READER in found, what="the consumer to connect", within=seconds(10)
+        )
+        if clients[READER] == node.name:
+            return
+        workload.stop(role=READER)
+    raise NoVerdict(f"no consumer connected to {node}")
 
 
 def _declare_streams(stage: Stage, home: Node) -> tuple[str, str]:

@@ -28,7 +28,8 @@ CAUSES: Mapping[str, str] = {"incompatible_feature_flags": "{incompatible_featur
 UNEXPECTED: Mapping[str, tuple[re.Pattern[str], ...]] = {
     "broker": (
         ENDED,
-        DUMPED,
+        # A SIGKILL may reach Erlang's helper process first. The dump that this begins is cut off by the next boot's log.
+        re.compile(DUMPED.pattern + r"(?! to: \S+?\.\.\.\d{4}-)"),
         re.compile(r"eheap_alloc: Cannot allocate"),
         re.compile(r"Segmentation fault|core dumped"),
     ),

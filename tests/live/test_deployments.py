@@ -143,3 +143,21 @@ def test_a_flat_folder_with_one_proxy(tmp_path):
     records = verify(tmp_path, FLAT, "-k", f"{SERVED} or single_point")
 
     assert list_outcomes(records) == {"G3": "passed", "G6": "passed", "G13": "failed"}
+
+
+def test_a_new_default_password_does_not_apply_to_recreated_brokers(tmp_path, broker_image):
+    def with_password(password):
+        variables = f"{{RABBITMQ_DEFAULT_USER: app, RABBITMQ_DEFAULT_PASS: {password}, RABBITMQ_ERLANG_COOKIE"
+        return {**RESOLVERS, "compose.yaml": RESOLVERS["compose.yaml"].replace("{RABBITMQ_ERLANG_COOKIE", variables)}
+
+    imitate_balancer(docker.from_env(timeout=120), "haproxy")
+    deployed = write(tmp_path / "deployed", with_password("made-up-first"))
+    changed = {**with_password("made-up-second"), "haproxy.cfg": RESOLVERS["haproxy.cfg"].replace("3h", "4h")}
+    options = f"--rmq-balancer-image={plain('haproxy')}", f"--rmq-config-base={deployed}", "--rmq-rollout"
+
+    records = verify(tmp_path, changed, broker_image, *options, "-k", "rollout")
+
+    assert list_outcomes(records) == {"R7": "passed", "R10": "failed", "R11": "passed"}
+    assert "the login with default_user and default_pass is missing" in records["R10"]["error"]
+    actions = [step["action"] for step in records["R7"]["runbook"]]
+    assert actions == ["reload HAProxy on proxy", *(f"drain and recreate mq{n}" for n in (1, 2, 3))]

@@ -105,6 +105,7 @@ def test_github_actions(checkout: Path, tmp_path: Path) -> None:
         "github.run_id": "7",
         "strategy.job-total": str(SHARDS),
         "hashFiles('deployed/config/**') && 'deployed/config'": "deployed/config",
+        "hashFiles('deployed/config/**') && '1'": "1",
     }
 
     def run(job: str, **more: str) -> list[subprocess.CompletedProcess[str]]:

@@ -243,7 +243,7 @@ session_stack.start_stack = lambda stack, settings: None
 session_stack.leave_or_keep = lambda *_, **__: None
 session_stack.versions = SimpleNamespace(read_versions=lambda stack: {"haproxy": os.environ["HAPROXY"]})
 session_stack.describe_files = lambda stack: {}
-session_stack.describe_stack = lambda stack: {"image_tags": {"lb1": "mine:latest"}, "images": {"lb1": os.environ["IMAGE_ID"]}}
+session_stack.describe_stack = lambda *_: {"image_tags": {"lb1": "mine:latest"}, "images": {"lb1": os.environ["IMAGE_ID"]}}
 session_stack.make_stack = lambda settings, *_: SimpleNamespace(timeline=Timeline(), load_client=SimpleNamespace())
 """
 ON_A_STACK = ENDING.replace("test_a()", "test_a(rmq_stack)").replace("test_b()", "test_b(rmq_stack)")

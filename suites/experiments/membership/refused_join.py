@@ -25,7 +25,7 @@ TOO_OPEN, UNREADABLE = "accessible by owner only", "eacces"
 OWNER_ONLY, WORLD_READABLE = "400", "644"
 MISDIRECTED = """
 cp /etc/hosts /tmp/hosts.kept
-{ echo "$(getent hosts "$2" | cut -d' ' -f1) ${1#*@}"; cat /tmp/hosts.kept; } >/etc/hosts
+{ echo "$(getent hosts "$2" | cut -d' ' -f1) ${1#*@}"; grep -vwF "${1#*@}" /tmp/hosts.kept; } >/etc/hosts
 rabbitmqctl --node "$1" status
 code=$?
 cat /tmp/hosts.kept >/etc/hosts

@@ -67,7 +67,11 @@ class Simulation:
 
     def any_answering(self, excluded=()):
         listed = [{"messages": len(self.waiting)}, {"messages": self.dead_letters}]
-        return SimpleNamespace(api=SimpleNamespace(queue=lambda *name: self.queue, queues=lambda vhost: listed))
+        return SimpleNamespace(
+            api=SimpleNamespace(
+                queue=lambda *name: self.queue, queues=lambda vhost: listed, counts=lambda *name: (len(self.waiting), 0)
+            )
+        )
 
     def others(self, *excluded):
         return []

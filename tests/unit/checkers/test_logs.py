@@ -216,3 +216,10 @@ def test_a_defect_is_proved_by_its_own_lines(log: str, known: str) -> None:
 )
 def test_an_ordinary_election_is_no_such_trouble(lines: list[str]) -> None:
     assert find_known_bugs("".join(lines)) == ()
+
+
+def test_a_crash_dump_that_a_kill_cut_off_is_expected():
+    dump = "2026-01-01T10:00:03Z Crash dump is being written to: erl_crash.dump..."
+
+    assert find_unexpected_lines("broker", f"{dump}done")
+    assert not find_unexpected_lines("broker", f"{dump}2026-01-01T10:00:09Z Starting RabbitMQ")

@@ -32,7 +32,8 @@ def test_amqp_management_statistics_shells_and_the_way_out_are_told() -> None:
         project=SimpleNamespace(name="rmqha-r7"),
         topology=SimpleNamespace(members=[*brokers, *balancers]),
         composition=SimpleNamespace(hosts=SimpleNamespace(has_uplink=lambda: True)),
-        configuration=SimpleNamespace(deployment=None),
+        configuration=(configuration := SimpleNamespace(deployment=None)),
+        tested=SimpleNamespace(configuration=configuration),
     )
 
     told = format_access_instructions(cast(Any, stack))

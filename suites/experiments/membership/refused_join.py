@@ -25,7 +25,8 @@ TOO_OPEN, UNREADABLE = "accessible by owner only", "eacces"
 OWNER_ONLY, WORLD_READABLE = "400", "644"
 MISDIRECTED = """
 cp /etc/hosts /tmp/hosts.kept
-{ echo "$(getent hosts "$2" | cut -d' ' -f1) ${1#*@}"; grep -vwF "${1#*@}" /tmp/hosts.kept; } >/etc/hosts
+wrong=$(getent hosts "$2" | cut -d' ' -f1)
+{ echo "$wrong ${1#*@}"; grep -vwF "${1#*@}" /tmp/hosts.kept; } >/etc/hosts
 rabbitmqctl --node "$1" status
 code=$?
 cat /tmp/hosts.kept >/etc/hosts

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Sequence
 
+from experiments.probes.polling import matches_in_time
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.experiment import experiment
@@ -52,7 +53,7 @@ def the_leader_of_a_dead_lettering_queue_is_isolated(stage: Stage) -> History:
             cluster.await_leader(queue, other_than=victim, within=seconds(15))
         workload.await_progress(within=seconds(30))
     workload.await_progress(within=seconds(30))
-    if any(stream.lost.count() for stream in workload.collect().streams) and _may_retain_messages(cluster):
+    if any(stream.lost.count() for stream in workload.collect().streams) and not _empties(cluster):
         stage.timeline.add("note", SOURCE, "still holds messages, so those that are missing may not be lost")
         workload.mark_unread([TARGET])
     return workload.history
@@ -68,6 +69,12 @@ def _shorten_retry(stage: Stage, node: Node) -> None:
 
     stage.clean_up.callback(restore)
     node.evaluate(f"application:set_env(rabbit, {RETRY}, 5000).")
+
+
+def _empties(cluster: Cluster) -> bool:
+    """Wait for the source to be empty, because its statistics lag."""
+    what = f"{SOURCE} to be empty"
+    return matches_in_time(lambda: not _may_retain_messages(cluster), bool, what=what, within=seconds(15))
 
 
 def _may_retain_messages(cluster: Cluster) -> bool:

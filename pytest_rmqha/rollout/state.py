@@ -34,10 +34,12 @@ WITHHELD = ("value",)
 """The value of a parameter may hold credentials."""
 LOGIN = "the login with default_user and default_pass"
 CHECK_LOGIN = (
-    "element(1, rabbit_access_control:check_user_pass_login(rabbit_data_coercion:to_binary(application:get_env(rabbit, "
-    "default_user, guest)), rabbit_data_coercion:to_binary(application:get_env(rabbit, default_pass, guest))))."
+    "Context = (catch rabbit_prelaunch:get_context()), "
+    "Read = fun(Key) -> rabbit_data_coercion:to_binary(case Context of "
+    "#{var_origins := #{Key := environment}} -> maps:get(Key, Context); _ -> application:get_env(rabbit, Key, guest) end) end, "
+    "element(1, rabbit_access_control:check_user_pass_login(Read(default_user), Read(default_pass)))."
 )
-"""A broker applies ``default_user`` and ``default_pass`` on its first boot only."""
+"""A broker applies ``default_user`` and ``default_pass``, or the variables that override them, on its first boot only."""
 
 
 @dataclass(frozen=True)

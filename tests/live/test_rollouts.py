@@ -15,7 +15,13 @@ ROOT = Path(__file__).resolve().parents[2]
 SERIES = os.environ.get("RMQ_VERSION", "4.3")
 KEEPALIVED = "lb?/keepalived.conf"
 POLICY = {"vhost": "orders", "name": "bounded", "pattern": "^quorum", "definition": {"delivery-limit": 50}}
-QUEUE = {"vhost": "orders", "name": "refunds", "durable": True, "arguments": {"x-queue-type": "quorum"}}
+QUEUE = {
+    "vhost": "orders",
+    "name": "refunds",
+    "durable": True,
+    "auto_delete": False,
+    "arguments": {"x-queue-type": "quorum"},
+}
 
 
 def replace_text(pattern, old, new):

@@ -17,7 +17,7 @@ GAVE_UP = "by itself; giving up after"
 def all_nodes_joined(cluster: Cluster) -> bool:
     """Return whether every node has finished starting, and reports every node as running.
 
-    Raise InvariantNotUpheld if one has failed to boot and will not be restarted, because waiting would be in vain.
+    Raise InvariantNotUpheld if one has failed to boot and will not be restarted.
     """
     names = frozenset(n.name for n in cluster.nodes)
     try:

@@ -9,7 +9,7 @@ import pytest
 from conftest import Inner
 
 PLANTED = {
-    "test_a_deaf_kill": ("FaultNotInjected", r"killed \(SIGKILL\)” failed: .*rmq3 has not stopped"),
+    "test_a_deaf_kill": ("FaultNotInjected", r"rmq3 killed \(SIGKILL\)” to take effect"),
     "test_a_cut_whose_api_answers_500": ("FaultNotInjected", r"cut off from its peers.*500"),
     "test_a_cut_that_says_yes_and_does_nothing": ("FaultNotInjected", r"is not on proxy \S+ after it was added"),
     "test_a_cut_that_says_yes_and_closes_nothing": ("FaultNotInjected", r"still enabled after being closed"),
@@ -39,6 +39,8 @@ PLANTED = {
         r"consumer did not subscribe to queue orders again",
     ),
 }
+OWN_IDS = {"test_an_application_without_confirms": "A3"}
+"""The summary names a test by its scenario id alone if no other test has that id."""
 TWINS = tuple(f"test_the_ordinary_{name}" for name in ("load", "kill", "cut", "vip", "application"))
 
 
@@ -67,4 +69,5 @@ def test_the_run_as_a_whole_is_red(inner: Inner) -> None:
 def test_the_summary_names_every_error_and_the_test_it_is_from(inner: Inner) -> None:
     summary = inner.output.partition("RabbitMQ HA verdict")[2]
     for name, (error, _) in PLANTED.items():
-        assert f"::{name} ({error})\n" in summary, f"{error} of {name}: {summary[-6000:]}"
+        expected = f"\n{OWN_IDS[name]} failed: " if name in OWN_IDS else f"::{name} ({error})\n"
+        assert expected in summary, f"{error} of {name}: {summary[-6000:]}"

@@ -32,11 +32,7 @@ PLANTED = {
     "test_a_client_that_dies": ("ToolFailed", r"the load client is gone"),
     "test_an_application_without_confirms": (
         "InvariantNotUpheld",
-        # In some runs its consumer does not recover from the partition, which ends the test before the loss is counted.
-        (
-            r"\b[1-9]\d* of \d+ messages that the application logged as sent were lost"
-            r"|consumer did not acknowledge messages from queue orders again within 60 s"
-        ),
+        r"\b[1-9]\d* of \d+ messages that the application logged as sent were lost",
     ),
     "test_an_application_that_forgets_to_subscribe": (
         "InvariantNotUpheld",

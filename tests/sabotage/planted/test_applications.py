@@ -7,8 +7,10 @@ from experiments.application import application_loses_its_broker
 
 from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
 from pytest_rmqha.checkers.verdict import judge
+from pytest_rmqha.clock import now
 from pytest_rmqha.faults.network import isolated
 from pytest_rmqha.lease import Stage
+from pytest_rmqha.waiting import seconds
 from tests.support.applications import PIKA, PLANTED, build_pika_image, consumers_broker_killed
 
 
@@ -34,7 +36,8 @@ def test_an_application_without_confirms(rmq_stage: Stage) -> None:
     victim = application.broker
 
     with rmq_stage.chaos.inject(isolated(rmq_stage.cluster, rmq_stage.links, victim, silently=True)):
-        application.assert_recovers(within=60, avoiding=victim)
+        # This only waits: the consumer may stall until the heal, and the subject here is the loss.
+        application.check_recovery(now(), seconds(60), seconds(60), when="after the fault", avoiding=victim)
 
     application.assert_nothing_lost()
 

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import threading
 from urllib.parse import quote
 
 import pytest
 
+from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.faults import maintenance
+from pytest_rmqha.faults.resource import memory_alarm
 from pytest_rmqha.workload.workload import Workload
 
 
@@ -80,6 +83,56 @@ def skip_the_first_offsets(patch):
     patch.setattr(Workload, "consume", publish_and_consume)
 
 
+def cut_off_the_resumed_broker(patch):
+    from experiments.node_failure import long_freeze
+
+    time_rejoin = long_freeze._time_rejoin
+
+    def cut_and_time(stage, since, within):
+        stage.links.close_at_once(stage.links.around(stage.cluster.nodes[-1]))
+        threading.Timer(12, stage.links.restore).start()
+        return time_rejoin(stage, since, within)
+
+    patch.setattr(long_freeze, "_time_rejoin", cut_and_time)
+
+
+def cut_the_returning_proxy_off_from_the_brokers(patch):
+    from experiments.balancers import outage
+
+    start = Balancer.start
+
+    def start_and_cut(proxy):
+        start(proxy)
+        proxy.filter.drop([("output", "tcp dport 5672")])
+        threading.Timer(20, proxy.filter.lift).start()
+
+    def time_return(stage, workload, proxy, original=outage._time_return):
+        with patch.context() as once:
+            once.setattr(Balancer, "start", start_and_cut)
+            return original(stage, workload, proxy)
+
+    patch.setattr(outage, "_time_return", time_return)
+
+
+def skip_growing_the_replicas(patch):
+    patch.setattr("experiments.membership.replacement.grow_replicas", lambda _node, _through: None)
+
+
+def raise_an_alarm_during_the_rollback(patch):
+    from experiments.maintenance import rollout
+    from experiments.probes.polling import watch_for
+
+    apply = rollout._apply
+
+    def apply_and_block(stage, step, release):
+        apply(stage, step, release)
+        if release is stage.rollout.deployed:
+            with stage.chaos.inject(memory_alarm(stage.cluster, stage.cluster.nodes[0])):
+                watch_for(16, "the publishers to exceed their limit")
+
+    patch.setattr(rollout, "_apply", apply_and_block)
+
+
 DEFECTS = {
     "R1": purge_the_backlog,
     "R4": reopen_the_listeners,
@@ -88,6 +141,10 @@ DEFECTS = {
     "L2": clear_the_alarm_early,
     "K7": take_messages_before_they_expire,
     "N19": skip_the_first_offsets,
+    "N11": cut_off_the_resumed_broker,
+    "V17": cut_the_returning_proxy_off_from_the_brokers,
+    "C5": skip_growing_the_replicas,
+    "R7": raise_an_alarm_during_the_rollback,  # R7 runs the experiment that R11 shares; see test_rollouts.py
 }
 
 

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import json
-import subprocess
-import sys
 from pathlib import Path
 
 import docker
 import pytest
 from imitation import imitate, imitate_balancer, management, plain
+
+from tests.support.live_runs import run_suites
 
 ROOT = Path(__file__).resolve().parents[2]
 SERVED = "served_and_spread or has_its_replicas"
@@ -111,13 +110,9 @@ def write(folder, files):
 def verify(folder, files, *options):
     """Return scenario id -> its record in the manifest, after checking that the deployment was only read."""
     deployment = write(folder / "shop", files)
-    command = [sys.executable, "-m", "pytest", "suites", f"--rmq-deployment={deployment}", f"--rmq-reports={folder}"]
-    with (folder / "output.txt").open("w") as output:
-        subprocess.run([*command, "--tb=short", *options], cwd=ROOT, stdout=output, stderr=output, timeout=900)
-    manifests = list(folder.glob("*/manifest.json"))
-    assert manifests, (folder / "output.txt").read_text()
+    records = run_suites(folder, f"--rmq-deployment={deployment}", *options)
     assert {str(p.relative_to(deployment)): p.read_text() for p in deployment.rglob("*") if p.is_file()} == files
-    return {name: one for one in json.loads(manifests[0].read_text())["scenarios"] for name in one["ids"]}
+    return records
 
 
 def list_outcomes(records):

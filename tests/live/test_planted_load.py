@@ -5,14 +5,10 @@ The defects are in planted_load.py, and the agreement sets limits that no boot c
 
 from __future__ import annotations
 
-import json
-import subprocess
-import sys
-from pathlib import Path
-
 import pytest
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests.support.live_runs import list_failed_checks, run_suites
+
 LOSS = "nothing_confirmed_is_lost"
 AGREEMENT = """
 load: {rate: 500, message_size: 512, backlog: 900, connections: 50}
@@ -34,25 +30,13 @@ def records(tmp_path_factory):
     folder = tmp_path_factory.mktemp("planted")
     (folder / "agreement.yaml").write_text(AGREEMENT)
     select = " or ".join([*OTHERS, *(name for name, _ in CASES.values())])
-    command = [
-        sys.executable, "-m", "pytest", "suites", "-p", "tests.live.planted_load", "--rmq-version=4.3",
-        "--rmq-profile=weekly", f"--rmq-agreement={folder}/agreement.yaml", f"--rmq-reports={folder}", "--tb=short",
-        "-k", select,
-    ]  # fmt: skip
-    with (folder / "output.txt").open("w") as output:
-        subprocess.run(command, cwd=ROOT, stdout=output, stderr=subprocess.STDOUT, timeout=900)
-    manifests = list(folder.glob("*/manifest.json"))
-    assert manifests, (folder / "output.txt").read_text()
-    return {name: one for one in json.loads(manifests[0].read_text())["scenarios"] for name in one["ids"]}
+    options = ("-p", "tests.live.planted_load", "--rmq-version=4.3", "--rmq-profile=weekly")
+    return run_suites(folder, *options, f"--rmq-agreement={folder}/agreement.yaml", "-k", select)
 
 
 @pytest.mark.parametrize("scenario", CASES)
 def test_the_defect_fails_its_check(records, scenario):
-    record = records[scenario]
-
-    failed = {check["checker"] for check in record["checks"] if check["outcome"] == "failed"}
-    assert record["outcome"] == "failed", record["error"]
-    assert failed >= CASES[scenario][1], record["error"]
+    assert list_failed_checks(records[scenario]) >= CASES[scenario][1], records[scenario]["error"]
 
 
 def test_a_load_that_is_not_reached_is_undecided(records):

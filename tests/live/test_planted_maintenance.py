@@ -5,15 +5,12 @@ The defect of V10 is in haproxy.cfg, and the others are in planted_maintenance.p
 
 from __future__ import annotations
 
-import json
-import subprocess
-import sys
-from pathlib import Path
-
 import pytest
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests.support.live_runs import ROOT, list_failed_checks, run_suites
+
 LOSS = "nothing_confirmed_is_lost"
+AGREEMENT = "objectives: [{situation: broker_rejoins, measure: recovery, seconds: 10}]"  # shortens the wait of N11
 CASES = {  # id -> part of the test's name, and the checks that must fail
     "R1": ("a_rolling_restart_loses", {LOSS}),
     "R4": ("a_drained_broker_hands", {"a_drained_broker_refuses_clients", "a_drained_broker_closes_its_connections"}),
@@ -22,6 +19,9 @@ CASES = {  # id -> part of the test's name, and the checks that must fail
     "L2": ("a_disk_alarm_blocks", {"the_alarm_outlasts_a_restart"}),
     "K7": ("at_least_once_dead_lettering", {LOSS}),
     "N19": ("a_stream_survives", {LOSS}),
+    "N11": ("a_leader_frozen_beyond", {"a_frozen_broker_rejoins"}),
+    "V17": ("clients_return_when_one_proxy", {"clients_return_with_one_proxy"}),
+    "C5": ("a_blank_broker_replaces", {"the_replicas_are_complete_again"}),
 }
 
 
@@ -33,24 +33,15 @@ def records(tmp_path_factory):
     haproxy = (ROOT / "compose/lines/4.3/haproxy.cfg").read_text()
     (folder / "config/haproxy.cfg").write_text(haproxy.replace("global\n", "global\n    hard-stop-after 1s\n", 1))
     select = " or ".join(["a_rebalance_spreads", *(name for name, _ in CASES.values())])
-    command = [
-        sys.executable, "-m", "pytest", "suites", "-p", "tests.live.planted_maintenance", "--rmq-version=4.3",
-        "--rmq-profile=weekly", f"--rmq-config={folder}/config", f"--rmq-reports={folder}", "--tb=short", "-k", select,
-    ]  # fmt: skip
-    with (folder / "output.txt").open("w") as output:
-        subprocess.run(command, cwd=ROOT, stdout=output, stderr=subprocess.STDOUT, timeout=900)
-    manifests = list(folder.glob("*/manifest.json"))
-    assert manifests, (folder / "output.txt").read_text()
-    return {name: one for one in json.loads(manifests[0].read_text())["scenarios"] for name in one["ids"]}
+    (folder / "agreement.yaml").write_text(AGREEMENT)
+    options = ("-p", "tests.live.planted_maintenance", "--rmq-version=4.3", "--rmq-profile=weekly")
+    files = (f"--rmq-config={folder}/config", f"--rmq-agreement={folder}/agreement.yaml")
+    return run_suites(folder, *options, *files, "-k", select)
 
 
 @pytest.mark.parametrize("scenario", CASES)
 def test_the_defect_fails_its_check(records, scenario):
-    record = records[scenario]
-
-    failed = {check["checker"] for check in record["checks"] if check["outcome"] == "failed"}
-    assert record["outcome"] == "failed", record["error"]
-    assert failed >= CASES[scenario][1], record["error"]
+    assert list_failed_checks(records[scenario]) >= CASES[scenario][1], records[scenario]["error"]
 
 
 def test_a_rebalance_that_moves_nothing_does_not_pass(records):

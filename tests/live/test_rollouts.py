@@ -5,13 +5,11 @@ from __future__ import annotations
 import json
 import os
 import shutil
-import subprocess
-import sys
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests.support.live_runs import ROOT, list_failed_checks, run_suites
+
 SERIES = os.environ.get("RMQ_VERSION", "4.3")
 KEEPALIVED = "lb?/keepalived.conf"
 POLICY = {"vhost": "orders", "name": "bounded", "pattern": "^quorum", "definition": {"delivery-limit": 50}}
@@ -83,18 +81,10 @@ def write_files(folder, *changes):
     return folder
 
 
-def roll_out(folder, change):
-    """Return scenario id -> its record in the manifest."""
-    command = [
-        sys.executable, "-m", "pytest", "suites", f"--rmq-version={SERIES}", f"--rmq-reports={folder}", "--tb=short",
-        f"--rmq-config={write_files(folder / 'new', change)}", f"--rmq-config-base={write_files(folder / 'deployed')}",
-        "--rmq-rollout", "-k", "rollout",
-    ]  # fmt: skip
-    with (folder / "output.txt").open("w") as output:
-        subprocess.run(command, cwd=ROOT, stdout=output, stderr=subprocess.STDOUT, timeout=900)
-    manifests = list(folder.glob("*/manifest.json"))
-    assert manifests, (folder / "output.txt").read_text()
-    return {name: one for one in json.loads(manifests[0].read_text())["scenarios"] for name in one["ids"]}
+def roll_out(folder, change, *options):
+    new, deployed = write_files(folder / "new", change), write_files(folder / "deployed")
+    files = (f"--rmq-config={new}", f"--rmq-config-base={deployed}")
+    return run_suites(folder, f"--rmq-version={SERIES}", *files, "--rmq-rollout", "-k", "rollout", *options)
 
 
 @pytest.mark.parametrize("name", UNSAFE)
@@ -119,3 +109,20 @@ def test_a_harmless_change_passes_and_touches_nothing_else(tmp_path, name):
     )
     for steps in (records["R7"]["runbook"], records["R11"]["runbook"]):
         assert all(step["action"].startswith(action) for step, action in zip(steps, actions, strict=True))
+
+
+def test_an_outage_during_the_rollback_fails_the_rollback_alone(tmp_path):
+    records = roll_out(tmp_path, HARMLESS["new_queue"][0], "-p", "tests.live.planted_maintenance")
+
+    assert "publishing_stalls_for_at_most" in list_failed_checks(records["R11"])
+    assert records["R7"]["outcome"] == records["R10"]["outcome"] == "passed"
+
+
+def test_a_rollout_carries_the_stated_load(tmp_path):
+    (tmp_path / "agreement.yaml").write_text("load: {rate: 300, message_size: 512, backlog: 3000, connections: 50}")
+
+    records = roll_out(tmp_path, HARMLESS["client_timeout"][0], f"--rmq-agreement={tmp_path}/agreement.yaml")
+
+    assert [one["outcome"] for one in records.values()] == ["passed"] * 3, [one["error"] for one in records.values()]
+    achieved = {"rate": pytest.approx(300, rel=0.1), "message_size": 512, "backlog": 3000, "connections": 50}
+    assert records["R7"]["measured"]["load"] == achieved

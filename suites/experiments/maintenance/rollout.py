@@ -77,7 +77,7 @@ class RolloutAndRollback:
     notes: tuple[Note, ...]
 
 
-@experiment(seconds=150)
+@experiment(seconds=150, under_load=True)
 def the_change_is_rolled_out_and_back(stage: Stage) -> RolloutAndRollback:
     rollout = stage.rollout
     old, new = rollout.deployed, rollout.tested

@@ -55,10 +55,20 @@ def blamed(rmq_stack: Any) -> Blamed:
 
 
 def check(
-    name: str, holds: object, reason: str, diagnosis: Diagnosis | None = None, count: Count | None = None
+    name: str,
+    holds: object,
+    reason: str,
+    diagnosis: Diagnosis | None = None,
+    count: Count | None = None,
+    *,
+    timed: bool = False,
 ) -> Verdict:
-    """Return a verdict that passes if ``holds``. ``reason`` states what was observed and what is required, in either case."""
-    verdict = blame(observed(name, bool(holds), reason), diagnosis)
+    """Return a verdict that passes if ``holds``. ``reason`` states what was observed and what is required, in either case.
+
+    Set ``timed`` if slowness alone can fail the check, through a wait that ends or a timer that is missed. A starved machine
+    cannot judge such a check. Never set it for a safety check.
+    """
+    verdict = replace(blame(observed(name, bool(holds), reason), diagnosis), depends_on_timing=timed)
     if count is None:
         return verdict
     return replace(verdict, measured=count.value, budget=count.limit, unit=count.unit, is_minimum=count.is_minimum)
@@ -86,7 +96,7 @@ def check_vip_stays(holders: tuple[str, str], moves: int) -> tuple[Verdict, ...]
     """Check that the VIP did not move between its first and its last holder. Without a VIP there is no verdict."""
     first, last = holders
     reason = f"the VIP must not move; it was on {first}, then on {last}, with {format_count(moves, 'interruption')}"
-    return (check("the_vip_stays", first == last and not moves, reason),) if first else ()
+    return (check("the_vip_stays", first == last and not moves, reason, timed=True),) if first else ()
 
 
 def mark_time_limit(verdict: Verdict, limit: Budget) -> Verdict:

@@ -38,7 +38,8 @@ class QueueChecks:
             for queue in short
         ]
         text = format_list(found, SHOWN, "; ") or f"{format_count(len(queues), 'durable queue')} with enough replicas"
-        return check("each_queue_has_its_replicas", not short, text, self.diagnose_replication(short))
+        is_lagging = all(len(queue.replicas.members) >= queue.replicas_required(brokers) for queue in short)
+        return check("each_queue_has_its_replicas", not short, text, self.diagnose_replication(short), timed=is_lagging)
 
     def check_leaders(self, seen: Round) -> Verdict:
         limit = with_grace(LED_WITHIN)

@@ -91,16 +91,16 @@ def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(obse
     reason = f"{seen.served} of {CONNECTIONS} connections through the entry point were opened; all are required"
     diagnosis = None if is_served else blamed(Symptom.CONNECTIONS_SERVED, seen.holders)
     count = Count(seen.served, "connections", CONNECTIONS, is_minimum=True)
-    judge(check("connections_through_the_vip", is_served, reason, diagnosis, count))
+    judge(check("connections_through_the_vip", is_served, reason, diagnosis, count, timed=True))
     if seen.waiting:  # G5 checks that backups take over, by killing the active broker
         rule = f"backup brokers ({', '.join(seen.waiting)}) must be UP on every balancer"
         reason = f"{rule}: {'; '.join(seen.not_ready) or 'all are UP'}"
-        judge(check("the_others_stand_ready", not seen.not_ready, reason, blamed(Symptom.MARKED_DOWN)))
+        judge(check("the_others_stand_ready", not seen.not_ready, reason, blamed(Symptom.MARKED_DOWN), timed=True))
     imbalance = seen.describe_imbalance(BUSIEST_SHARE)
     shares = f"connections by broker: {format_names(seen.by_broker)}"
     reason = "; ".join((*(imbalance or ["every active broker received a share"]), shares))
     diagnosis = blamed(Symptom.CONNECTIONS_SPREAD, seen.holders) if imbalance else None
-    judge(check("connections_are_spread", not imbalance, reason, diagnosis))
+    judge(check("connections_are_spread", not imbalance, reason, diagnosis, timed=True))
 
 
 @pytest.mark.rmq_scenario("G9")
@@ -189,7 +189,7 @@ def test_each_balancer_carries_the_load_when_it_is_its_turn(observe, budget, bla
         outcome = f"{'served' if turn.served else 'not served'} within {with_grace(seconds(10))}"
         reason = f"clients were {outcome} of the failover to {turn.successor}"
         diagnosis = None if turn.served else blamed(Symptom.CONNECTIONS_SERVED, turn.successor)
-        judge(check("its_clients_are_served", turn.served, reason, diagnosis))
+        judge(check("its_clients_are_served", turn.served, reason, diagnosis, timed=True))
     verify(seen.history, *build_checkers(budget, BALANCER_FAILOVER, blamed))
 
 
@@ -203,7 +203,9 @@ def test_a_balancers_return_costs_no_outage_of_its_own(observe, blamed):
     cost = format_count(count, "interruption")
     reason = f"the return of {seen.turns[0].failed} caused {cost} in {seen.watched:g} s (limit 0)"
     diagnosis = blamed(Symptom.RETURN, seen.turns[0].failed) if count else None
-    judge(check("the_return_interrupts_nobody", not count, reason, diagnosis, Count(count, "interruptions")))
+    judge(
+        check("the_return_interrupts_nobody", not count, reason, diagnosis, Count(count, "interruptions"), timed=True)
+    )
 
 
 @pytest.mark.rmq_scenario("G13")
@@ -229,7 +231,8 @@ def check_proxy_kill(kill, *, is_alone):
         f"{kill.proxy} is a single point of failure: clients were not served in {kill.within} {down}. {remedy}. To accept "
         f"the risk, add a deviation to the agreement (scenario: G13, measure: failover, seconds: {kill.within.stated:g})"
     )
-    return replace(check(name, False, reason), measured=kill.within.seconds, budget=0, measure="failover", unit="s")
+    verdict = check(name, False, reason, timed=not is_alone)
+    return replace(verdict, measured=kill.within.seconds, budget=0, measure="failover", unit="s")
 
 
 @pytest.mark.rmq_scenario("G1")

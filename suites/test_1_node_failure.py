@@ -88,8 +88,8 @@ def test_clients_of_a_killed_node_reconnect_and_a_queue_led_elsewhere_is_untouch
     leader = f"a queue on another node was led by {before}, then by {after}; its leader must not change"
     count = Count(len(away), "clients")
     judge(
-        check("a_queue_led_elsewhere_is_untouched", before == after, leader),
-        check("clients_of_the_killed_node_reconnect", not away, reason, blamed(Symptom.SESSIONS), count),
+        check("a_queue_led_elsewhere_is_untouched", before == after, leader, timed=True),
+        check("clients_of_the_killed_node_reconnect", not away, reason, blamed(Symptom.SESSIONS), count, timed=True),
     )
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
@@ -117,9 +117,8 @@ def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(observe
         require(seen.victim in before.in_sync - {before.leader}, f"{seen.victim} was not a follower of {queue}")
         require(seen.victim not in seen.during[queue].in_sync, f"{queue} still listed {seen.victim} as synchronised")
         leaders = (before.leader, seen.during[queue].leader, seen.after[queue].leader)
-        assert set(leaders) == {before.leader}, (
-            f"the leader of {queue} must not change, but was {', then '.join(leader or 'unknown' for leader in leaders)}"
-        )
+        reason = f"the leader of {queue} must not change; it was {', then '.join(one or 'unknown' for one in leaders)}"
+        judge(check("the_leader_stays", set(leaders) == {before.leader}, reason, timed=True))
         assert seen.victim in seen.after[queue].in_sync, f"{seen.victim} did not resynchronise {queue}"
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
@@ -214,8 +213,10 @@ def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(ob
     was_replaced = after != seen.victim and not line.has_mirrors
     require(stalled > half / 2 or was_replaced, f"the frozen leader's publisher stalled for only {stalled:.1f} s")
     if line.has_mirrors:
-        assert after == seen.victim, f"the frozen {before} must still lead ha.load, but {after or 'no node'} does"
-    assert not any(seen.partitions.values()), f"the freeze caused a partition: {format_groups(seen.partitions)}"
+        reason = f"the frozen {before} must still lead ha.load; {after or 'no node'} does"
+        judge(check("the_leader_stays", after == seen.victim, reason, timed=True))
+    reason = f"the freeze must not cause a partition; partitions by node: {format_groups(seen.partitions)}"
+    judge(check("a_short_freeze_is_no_partition", not any(seen.partitions.values()), reason, timed=True))
     verify(seen.history, *build_checkers(budget, BROKER_FREEZE, blamed))
 
 
@@ -307,7 +308,7 @@ def test_a_consumer_that_asks_for_it_is_cancelled_on_fail_over_and_can_subscribe
     served = f"the consumer was {'' if seen.served_again else 'not '}served after it subscribed again"
     judge(
         observed("who_asks_is_told", seen.cancelled[ASKS] > 0 and not seen.cancelled[DOES_NOT], reason),
-        observed("it_subscribes_again", seen.served_again, served),
+        check("it_subscribes_again", seen.served_again, served, timed=True),
     )
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 

@@ -49,7 +49,7 @@ def judge_minority_pause(seen, limit, blamed):
     answered = f"{'every' if seen.others_answered else 'not every'} broker in the majority responded; all must"
     judge(
         check_time("an_isolated_broker_pauses", seen.paused_after, limit, "the isolated broker", "pause", diagnosis),
-        check("the_others_serve", seen.others_answered, answered, diagnosis),
+        check("the_others_serve", seen.others_answered, answered, diagnosis, timed=True),
     )
 
 
@@ -152,9 +152,9 @@ def judge_partial_partition(seen, budget, blamed, line):
     paused = f"the link between {' and '.join(seen.cut)} was cut; paused brokers: {format_names(seen.paused)}"
     reason = paused + describe_expectation(expected, line)
     judge(
-        check("a_cut_pair_goes_on", not seen.paused, reason, diagnosis)
+        check("a_cut_pair_goes_on", not seen.paused, reason, diagnosis, timed=True)
         if keeps_serving
-        else check("both_of_a_cut_pair_pause", seen.paused == {*seen.cut}, reason, diagnosis),
+        else check("both_of_a_cut_pair_pause", seen.paused == {*seen.cut}, reason, diagnosis, timed=True),
         check_recovery(seen, budget.of(CLEAN_PARTITION, "recovery"), diagnosis),
     )
     checkers = build_checkers(budget, CLEAN_PARTITION, blamed) if keeps_serving else build_safety_checkers(blamed)
@@ -176,9 +176,23 @@ def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(o
     leader = f"ha.load was led by {moved[0] or 'no node'}, then by {moved[1] or 'no node'}; its leader must not change"
     elections = f"{format_count(seen.elections, 'Raft election')} in {seen.held_for:.0f} s (limit 1)"
     judge(
-        check("latency_is_no_partition", not seen.missed, missed, diagnosis, Count(len(seen.missed), "reports")),
-        check("the_leader_stays", moved[0] == moved[1], leader, diagnosis),
-        check("no_election_storm", seen.elections <= 1, elections, diagnosis, Count(seen.elections, "elections", 1)),
+        check(
+            "latency_is_no_partition",
+            not seen.missed,
+            missed,
+            diagnosis,
+            Count(len(seen.missed), "reports"),
+            timed=True,
+        ),
+        check("the_leader_stays", moved[0] == moved[1], leader, diagnosis, timed=True),
+        check(
+            "no_election_storm",
+            seen.elections <= 1,
+            elections,
+            diagnosis,
+            Count(seen.elections, "elections", 1),
+            timed=True,
+        ),
     )
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
@@ -199,7 +213,7 @@ def test_when_one_broker_hears_another_no_more_the_third_stays_and_everybody_is_
         limit = budget.of(SILENT_PARTITION, "noticed")
         judge(check_time("a_one_way_cut_is_noticed", seen.noticed_after, limit, "brokers", "detect a cut", diagnosis))
     judge(
-        check("the_third_stays", seen.paused <= {seen.sender, seen.receiver}, reason, diagnosis),
+        check("the_third_stays", seen.paused <= {seen.sender, seen.receiver}, reason, diagnosis, timed=True),
         check_recovery(seen, budget.of(SILENT_PARTITION, "recovery"), diagnosis),
     )
     verify(seen.history, *build_safety_checkers(blamed))
@@ -220,8 +234,14 @@ def judge_isolated_broker(seen, budget, blamed):
     new = f"{served} of {NEWCOMERS} new clients were served (all are required) while {victim} was isolated; it {down}"
     others = f"healthy brokers must stay UP; marked DOWN: {format_names(seen.others)}"
     judge(
-        check("new_clients_are_served", not seen.waiting, f"{new}; {HANG_ADVICE}" if seen.waiting else new, diagnosis),
-        check("nobody_else_is_drained", not seen.others, others, diagnosis),
+        check(
+            "new_clients_are_served",
+            not seen.waiting,
+            f"{new}; {HANG_ADVICE}" if seen.waiting else new,
+            diagnosis,
+            timed=True,
+        ),
+        check("nobody_else_is_drained", not seen.others, others, diagnosis, timed=True),
     )
     verify(seen.through_the_vip, *build_checkers(budget, ISOLATED_BROKER, blamed))
 

@@ -61,7 +61,8 @@ def test_brokers_started_in_the_order_of_the_stop_serve_nobody_before_the_last_o
     waits = "; ".join(f"the {place} {wait}" for place, wait in zip(("first", "second"), seen.waits, strict=True))
     reason = f"two brokers must wait for the third: {waits}"
     waited = all(wait.waited for wait in seen.waits) and not seen.served_together
-    judge(check("each_waits_for_the_last_one", waited, reason, blamed(Symptom.FORMED)))
+    has_served = seen.served_together or any(wait.served for wait in seen.waits)
+    judge(check("each_waits_for_the_last_one", waited, reason, blamed(Symptom.FORMED), timed=not has_served))
     boot = budget.of(COLD_START, "boot")
     judge(check_time("whole_again", seen.healthy_after, boot, "the cluster", "become healthy", blamed(Symptom.FORMED)))
     left = f"messages after the restart: {format_remaining(seen.left)}; expected {format_names(seen.expected)}"
@@ -118,7 +119,9 @@ def test_survivors_that_forget_the_lost_broker_boot_without_it_and_a_blank_one_t
     only = f"{PLAIN} existed only on {seen.lost} and must be gone; messages: {format_remaining(seen.left_after)}"
     members = f"the survivors must forget {seen.lost}; members by node: {format_groups(without.members)}"
     judge(
-        observed("a_survivor_boots", without.alone.after is not None, describe_boot("a survivor", without.alone)),
+        check(
+            "a_survivor_boots", without.alone.after is not None, describe_boot("a survivor", without.alone), timed=True
+        ),
         observed("the_lost_one_is_forgotten", forgotten, members),
         observed("what_only_it_had_is_gone", seen.left_after[PLAIN] is None, only),
     )

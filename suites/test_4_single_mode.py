@@ -13,6 +13,7 @@ from experiments.restart.single_node import (
     the_only_broker_is_stopped,
     the_only_brokers_application_is_stopped,
 )
+from limits import check
 from oracle import build_checkers, require
 
 from pytest_rmqha.checkers.observed import format_names, observed
@@ -93,5 +94,5 @@ def check_durability(seen: SingleNodeRestart, durable: Objects = KEPT) -> tuple[
             delivered == expected,
             f"delivered: {format_names(delivered)}; expected {format_names(expected)}",
         ),
-        observed("every_queue_runs", not missing, states),
+        check("every_queue_runs", not missing, states, timed=not seen.states or missing <= set(seen.states)),
     )

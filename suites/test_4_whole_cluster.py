@@ -43,7 +43,9 @@ def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(obser
     seen = observe(the_last_stopped_starts_first)
 
     if (alone := seen.alone) is not None:
-        judge(check("the_last_stopped_starts_alone", alone.as_documented, str(alone), blamed(Symptom.FORMED)))
+        judge(
+            check("the_last_stopped_starts_alone", alone.as_documented, str(alone), blamed(Symptom.FORMED), timed=True)
+        )
     judge(check_healthy(seen, budget, blamed))
     judge(check_remaining_messages(seen, blamed))
     verify(seen.history, *build_checkers(budget, COLD_START, blamed))
@@ -55,7 +57,15 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(observe, bud
     seen = observe(the_first_stopped_starts_and_the_last_one_joins_in_time)
 
     reason = f"the broker that was stopped first must wait for its peers; it was {seen.peer_wait}"
-    judge(check("the_first_stopped_waits", seen.peer_wait.waited, reason, blamed(Symptom.FORMED)))
+    judge(
+        check(
+            "the_first_stopped_waits",
+            seen.peer_wait.waited,
+            reason,
+            blamed(Symptom.FORMED),
+            timed=not seen.peer_wait.served,
+        )
+    )
     judge(check_healthy(seen, budget, blamed))
     judge(check_remaining_messages(seen, blamed))
     stall = extend_by_watch_time(budget.of(COLD_START, "publishing"), seen.peer_wait)
@@ -86,9 +96,10 @@ def test_a_cluster_stopped_and_started_all_at_once_boots_with_every_queue_runnin
     states = {name: state or "unknown" for name, state in seen.states.items() if state != "running"}
     reason = f"every durable queue must be running; not running: {format_names(seen.durable - running)}"
     reason += f" (states: {format_names(states)})" if states else ""
+    all_exist = not seen.states or seen.durable <= set(seen.states)  # there are no states if no broker answered
     survived = f"{delivered} of {COLD_PERSISTENT} persistent messages survived the restart; all are required"
     judge(
-        check("every_durable_queue_runs", running >= seen.durable, reason, blamed(Symptom.FORMED)),
+        check("every_durable_queue_runs", running >= seen.durable, reason, blamed(Symptom.FORMED), timed=all_exist),
         check("persistent_messages_are_left", delivered == COLD_PERSISTENT, survived, blamed(Symptom.FORMED)),
     )
     verify(seen.history, *build_checkers(budget, COLD_START, blamed))

@@ -20,7 +20,7 @@ from experiments.membership.vhosts import the_vhost_next_door_is_struck
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from experiments.restart.whole_cluster import ClusterRestart, the_last_stopped_starts_first
 from formatting import format_groups, format_remaining
-from limits import check_time
+from limits import check, check_time
 from oracle import ALLOW_FAILED_BOOT, build_checkers, require, require_confirmed
 
 from pytest_rmqha.checkers.notes import format_count
@@ -66,11 +66,13 @@ def check_cluster_name(seen: ClusterRestart) -> Verdict:
     sources = seen.brokers + seen.management_at_the_vip
     expected = seen.configured_names or {set_to}
     rule = f"; each boot restores {format_names(expected)} from the configuration" if seen.configured_names else ""
-    return observed(
+    given = set(names) - {""}  # the entry point gives no name if no login succeeded in time
+    return check(
         "one_cluster_name",
         len(names) == sources and len(set(names)) == 1 and expected.issuperset(names),
         f"the cluster name was set to {set_to}{rule}; all nodes{' and the entry point' if seen.management_at_the_vip else ''} must "
         f"report it ({len(names)} of {sources} responded: {format_names({name or 'no name' for name in names})})",
+        timed="" in names and len(given) == 1 and given <= expected,
     )
 
 
@@ -198,5 +200,6 @@ def test_what_happens_in_one_vhost_does_not_reach_the_load_in_another(observe, b
     )
     assert seen.misrouted == 0, f"{seen.misrouted} of {seen.parked} messages reached the wrong vhost"
     assert seen.arrived == seen.parked, f"the other vhost delivered {seen.arrived} of {seen.parked} messages"
-    assert not seen.disturbed, f"changes in another vhost disconnected {format_names(seen.disturbed)}"
+    reason = f"changes in another vhost must disconnect no client; disconnected: {format_names(seen.disturbed)}"
+    judge(check("other_vhosts_stay_connected", not seen.disturbed, reason, timed=True))
     verify(seen.history, *build_checkers(budget, FAULT_ELSEWHERE, blamed))

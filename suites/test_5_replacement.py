@@ -26,4 +26,6 @@ def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(ob
 def check_replicas(seen):
     missing = {queue: seen.brokers - nodes for queue, nodes in seen.in_sync.items() if seen.brokers - nodes}
     reason = f"every queue must have a synchronised replica on every broker; missing: {format_names(missing)}"
-    return check("the_replicas_are_complete_again", not missing, reason, count=Count(len(missing), "queues"))
+    return check(
+        "the_replicas_are_complete_again", not missing, reason, count=Count(len(missing), "queues"), timed=True
+    )

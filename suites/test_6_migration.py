@@ -40,6 +40,7 @@ def check_migration(seen: Migration) -> tuple[Verdict, ...]:
     require(len(confirmed) == 3 and all(confirmed.values()), f"3 streams need confirms: {format_names(confirmed)}")
     lost = {name: count for name in confirmed if (count := count_lost(streams[name]))}
     copies = f"{NEW} has {format_count(len(seen.after.in_sync), 'synchronised member')}; required: {len(seen.before.members)}"
+    has_members = len(seen.after.members) >= len(seen.before.members)
     failed = [node for node, is_running in seen.switched_on.items() if not is_running]
     delivered = f"confirmed messages: {format_names(confirmed)}; lost: {format_names(lost)} (limit 0)"
     plugin = f"the shovel plugin must start without a broker restart; failed on: {format_names(failed)}"
@@ -49,7 +50,12 @@ def check_migration(seen: Migration) -> tuple[Verdict, ...]:
         *([switched] if seen.switched_on else []),
         check("the_old_queue_is_empty", seen.left == 0, f"{OLD} must be empty; its message count is {seen.left}"),
         check("everything_came_through", not lost, delivered, count=Count(sum(lost.values()), "messages")),
-        check("the_new_queue_is_replicated", len(seen.after.in_sync) >= len(seen.before.members), copies),
+        check(
+            "the_new_queue_is_replicated",
+            len(seen.after.in_sync) >= len(seen.before.members),
+            copies,
+            timed=has_members,
+        ),
         check("the_old_queue_is_gone", not seen.remains, remains),
         *check_vip_stays(seen.holders, seen.vip_moves),
     )

@@ -71,7 +71,9 @@ def check_applied(unapplied):
 def check_healthy(run, name):
     stop, steps = run.describe_stop(name), format_count(len(run.outcomes), "step")
     reason = stop or f"the stack was healthy after each step of the {name} ({steps})"
-    return check("every_step_leaves_the_stack_healthy", not stop, reason, Diagnosis(run.outcomes[-1].step.locations))
+    return check(
+        "every_step_leaves_the_stack_healthy", not stop, reason, Diagnosis(run.outcomes[-1].step.locations), timed=True
+    )
 
 
 def check_steps(seen, run, budget, name):

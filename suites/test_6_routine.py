@@ -44,8 +44,8 @@ def check_drain(seen):
     port = f"the AMQP port of the drained {seen.broker} must refuse connections; a connection attempt was {seen.port}"
     clients = f"the drained {seen.broker} must close every client connection; left: {format_names(seen.clients)}"
     return (
-        check("a_drained_broker_refuses_clients", seen.port == "refused", port),
-        check("a_drained_broker_closes_its_connections", not seen.clients, clients),
+        check("a_drained_broker_refuses_clients", seen.port == "refused", port, timed=seen.port == "silent"),
+        check("a_drained_broker_closes_its_connections", not seen.clients, clients, timed=True),
     )
 
 
@@ -60,4 +60,6 @@ def test_a_rebalance_spreads_the_leaders_and_loses_nothing(observe, budget, blam
 
 def check_spread(leaders):
     found = format_names({queue: leader or "no leader" for queue, leader in leaders.items()})
-    return check("the_leaders_are_spread", is_spread(leaders), f"each broker must lead one queue; leaders: {found}")
+    return check(
+        "the_leaders_are_spread", is_spread(leaders), f"each broker must lead one queue; leaders: {found}", timed=True
+    )

@@ -54,7 +54,7 @@ def judge_failover(seen, budget, blamed, moves_within=None):
     take_over = blamed(Symptom.TAKE_OVER, host=seen.slow_host if seen.moved_after >= limit.seconds else None)
     cause = blamed(Symptom.RETURN, host=find_fault_targets(seen)) if seen.interruptions > 1 else take_over
     judge(
-        check("the_vip_moves_once", seen.interruptions == 1, moves, cause),
+        check("the_vip_moves_once", seen.interruptions == 1, moves, cause, timed=True),
         check_time("the_vip_is_taken_over", seen.moved_after, limit, "the VIP", "fail over", take_over),
         blame(
             one_holder_outside_transitions(seen.events, TRANSITION, window=seen.window, unheld=unheld),
@@ -95,8 +95,14 @@ def judge_split_brain_recovery(seen, budget, blamed):
     took, limit = seen.served_again_after, budget.of(BALANCER_FAILOVER, "recovery")
     judge(
         blame(one, diagnosis),
-        check("one_holder_is_left", len(seen.after) == 1, f"VIP holders: {holders}; expected exactly 1", diagnosis),
-        check("clients_know_the_holder", seen.neighbour_is_holder, cache, stale),
+        check(
+            "one_holder_is_left",
+            len(seen.after) == 1,
+            f"VIP holders: {holders}; expected exactly 1",
+            diagnosis,
+            timed=True,
+        ),
+        check("clients_know_the_holder", seen.neighbour_is_holder, cache, stale, timed=True),
         check_time("clients_are_served_again", took, limit, "publishers", "resume after the split", diagnosis),
     )
     served = new_connections_are_served_within(budget.of(BROKER_KILL, "connecting"))
@@ -110,7 +116,7 @@ def test_balancers_deaf_to_each_other_both_hold_the_vip(observe, budget, blamed)
     seen = observe(the_balancers_no_longer_hear_each_other)
 
     holders = f"holders of the VIP while VRRP was dropped: {format_names(seen.during)}; expected 2"
-    judge(check("two_holders_are_seen", len(seen.during) == 2, holders))
+    judge(check("two_holders_are_seen", len(seen.during) == 2, holders, timed=True))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
@@ -132,12 +138,16 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(observe,
     others = f"{'no' if seen.others_stayed_up else 'a'} healthy broker was marked DOWN; all must stay UP"
     judge(
         check_time("a_killed_broker_is_marked_down", last, limit, "HAProxy", action, diagnosis, format_seconds(times)),
-        check("no_other_is_marked_down", seen.others_stayed_up, others, blamed(Symptom.MARKED_DOWN)),
+        check("no_other_is_marked_down", seen.others_stayed_up, others, blamed(Symptom.MARKED_DOWN), timed=True),
     )
     require(seen.clients_elsewhere, "every client was on the killed broker")
     cut = f"clients of other brokers must stay connected; disconnected: {format_names(seen.broken_elsewhere)}"
     count = Count(len(seen.broken_elsewhere), "clients")
-    judge(check("only_its_own_sessions_break", not seen.broken_elsewhere, cut, blamed(Symptom.SESSIONS), count))
+    judge(
+        check(
+            "only_its_own_sessions_break", not seen.broken_elsewhere, cut, blamed(Symptom.SESSIONS), count, timed=True
+        )
+    )
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
@@ -158,8 +168,15 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(observe, budget, bl
     drained = blamed(Symptom.MARKED_DOWN, host={server.partition("/")[0] for server in seen.drained})
     judge(
         check_time("a_frozen_broker_is_marked_down", last, limit, "HAProxy", action, late, detail),
-        check("its_clients_move", not stayed, clients, sessions, Count(len(stayed), "clients")),
-        check("no_other_is_marked_down", not seen.drained, others, drained, Count(len(seen.drained), "servers")),
+        check("its_clients_move", not stayed, clients, sessions, Count(len(stayed), "clients"), timed=True),
+        check(
+            "no_other_is_marked_down",
+            not seen.drained,
+            others,
+            drained,
+            Count(len(seen.drained), "servers"),
+            timed=True,
+        ),
     )
     served = new_connections_are_served_within(budget.of(BROKER_KILL, "connecting"))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed), served)
@@ -173,7 +190,7 @@ def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(observe, budget, bl
     seen = observe(keepalived_alone_is_killed)
 
     holders = f"holders of the VIP after keepalived was killed: {format_names(seen.during)}; expected {seen.before} and its peer"
-    judge(check("two_holders_are_seen", len(seen.during) == 2 and seen.before in seen.during, holders))
+    judge(check("two_holders_are_seen", len(seen.during) == 2 and seen.before in seen.during, holders, timed=True))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
@@ -214,9 +231,13 @@ def test_a_failed_master_that_returns_under_nopreempt_interrupts_nobody_a_second
     seen = observe(the_failed_master_returns_and_waits_its_turn)
 
     require(seen.settings == {"nopreempt"}, f"the master's preemption settings: {format_names(seen.settings)}")
-    assert seen.holder_at_the_end != seen.master, f"{seen.master} took the VIP back despite nopreempt"
-    assert seen.interruptions == 1, f"{format_count(seen.interruptions, 'interruption')}; expected only the failover"
-    assert seen.returned_after is None, f"{seen.master} held the VIP again despite nopreempt"
+    is_back = seen.holder_at_the_end == seen.master or seen.returned_after is not None
+    back = f"{seen.master} {'took' if is_back else 'did not take'} the VIP back; under nopreempt it must not"
+    moves = f"{format_count(seen.interruptions, 'interruption')}; expected only the failover"
+    judge(
+        check("the_master_waits_its_turn", not is_back, back, timed=True),
+        check("the_vip_moves_once", seen.interruptions == 1, moves, timed=True),
+    )
     judge_return(seen, budget, blamed)
 
 

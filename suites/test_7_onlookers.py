@@ -19,7 +19,7 @@ from oracle import build_checkers, require
 
 from pytest_rmqha import clock
 from pytest_rmqha.checkers.notes import format_count, format_list
-from pytest_rmqha.checkers.observed import format_names, observed
+from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL
@@ -47,7 +47,7 @@ def test_new_connections_spread_over_all_brokers_before_a_broker_dies_and_after_
     shares = f"{format_names(before)} before the fault; {format_names(back)} after it (existing: {format_names(seen.lasting)})"
     reason = f"{NEW_CONNECTIONS} new connections must be spread over all brokers: {shares}"
     reason += f"; {wrong}" if wrong else ""
-    judge(check("connections_spread", not wrong, reason, blamed(Symptom.CONNECTIONS_SPREAD)))
+    judge(check("connections_spread", not wrong, reason, blamed(Symptom.CONNECTIONS_SPREAD), timed=True))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
@@ -86,8 +86,22 @@ def check_management(logins, cluster_names, diagnosis):
     page = f"the VIP must serve the management UI at / in every phase; missing: {format_names(without)}"
     names = f"the VIP must lead to the cluster {format_names(cluster_names)}; other names: {format_names(others)}"
     return (
-        check("the_management_api_follows_the_vip", not refused, reason, diagnosis, Count(len(refused), "phases")),
-        check("the_management_page_follows_the_vip", not without, page, diagnosis, Count(len(without), "phases")),
+        check(
+            "the_management_api_follows_the_vip",
+            not refused,
+            reason,
+            diagnosis,
+            Count(len(refused), "phases"),
+            timed=True,
+        ),
+        check(
+            "the_management_page_follows_the_vip",
+            not without,
+            page,
+            diagnosis,
+            Count(len(without), "phases"),
+            timed=True,
+        ),
         check("the_vip_leads_to_this_cluster", not others, names),
     )
 
@@ -113,7 +127,7 @@ def test_each_statistics_page_says_of_each_broker_what_it_does(observe, budget, 
         if page != expected_page(snapshot.serving)
     }
     diagnosis = blamed(Symptom.MARKED_DOWN, host=hosts)
-    judge(check("pages_tell_the_truth", not wrong, reason, diagnosis, Count(len(wrong), "pages")))
+    judge(check("pages_tell_the_truth", not wrong, reason, diagnosis, Count(len(wrong), "pages"), timed=True))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
@@ -130,7 +144,7 @@ def test_the_notify_script_writes_each_transition_of_both_balancers_completely_a
     assert fault.at <= master.at <= backup.at, describe_notices("ascending times", (fault, master, backup))
     late = abs((master.at - clock.utc(seen.taken_at)).total_seconds())
     reason = f"MASTER was logged {late:.1f} s from the VIP's move (limit {WRITTEN_WITHIN})"
-    judge(observed("notify_writes_each_transition", late < WRITTEN_WITHIN.seconds, reason))
+    judge(check("notify_writes_each_transition", late < WRITTEN_WITHIN.seconds, reason, timed=True))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
@@ -144,9 +158,8 @@ def test_haproxys_log_has_each_transition_of_a_broker_and_each_session_of_a_clie
         down_and_up = [server for server, states in transitions.items() if states == ("DOWN", "UP")]
         shown = f"{balancer} showed {format_transitions(transitions)}"
         require(len(down_and_up) == 2, f"{shown}; expected both servers of {seen.victim} to go DOWN and UP")
-        assert all(server.endswith(f"/{seen.victim}") for server in transitions), (
-            f"{shown}; expected only {seen.victim}"
-        )
+        only_victim = all(server.endswith(f"/{seen.victim}") for server in transitions)
+        judge(check("no_other_is_marked_down", only_victim, f"{shown}; expected only {seen.victim}", timed=True))
         assert seen.transitions_logged[balancer] == transitions, (
             f"{shown}, but logged {format_transitions(seen.transitions_logged[balancer])}"
         )

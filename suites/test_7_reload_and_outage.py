@@ -34,7 +34,7 @@ def check_sessions(connects, reloaded_at):
         f"{len(again)} of {format_count(len(before), 'session')} ended in the {WATCH:g} s after the reload (limit 0)"
     )
     reason += f": {format_names(again)}; look for hard-stop-after in haproxy.cfg" if again else ""
-    return check("sessions_survive_a_reload", not again, reason, count=Count(len(again), "clients"))
+    return check("sessions_survive_a_reload", not again, reason, count=Count(len(again), "clients"), timed=True)
 
 
 @ALLOW_FAILED_BOOT

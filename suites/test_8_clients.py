@@ -66,7 +66,9 @@ def test_an_ordinary_publisher_is_served_again_after_its_queues_leader_was_kille
 
     limit = budget.of(BROKER_KILL, "publishing")
     diagnosis = blamed(Symptom.SESSIONS)
-    recovered = check("an_ordinary_publisher_is_served_in_the_end", ordinary.served_at_last, describe_outage(ordinary))
+    recovered = check(
+        "an_ordinary_publisher_is_served_in_the_end", ordinary.served_at_last, describe_outage(ordinary), timed=True
+    )
     judge(
         check_time("an_ordinary_publisher_goes_on", ordinary.outage, limit, PUBLISHER, "get a confirm", diagnosis),
         show_in_summary(recovered),
@@ -92,7 +94,7 @@ def test_a_consumer_whose_broker_died_is_subscribed_once_again_and_gets_deliveri
     reason = f"the broker counts {format_count(seen.consumers_after, 'consumer')}; expected {seen.wanted}"
     judge(
         check_time("deliveries_flow_again", seen.delivered_again_after, limit, seen.returned, "get a delivery again"),
-        check("subscribed_once_again", seen.consumers_after == seen.wanted, reason),
+        check("subscribed_once_again", seen.consumers_after == seen.wanted, reason, timed=True),
     )
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
@@ -107,7 +109,7 @@ def test_a_consumer_whose_vip_moved_away_is_subscribed_again_and_leaves_no_zombi
     require(seen.again, "no consumer had to subscribe again when the VIP moved")
     left = f"{format_count(seen.at_last, 'subscription')} {seen.gone_after:.1f} s after the fault"
     reason = f"{left} (at most {seen.most} meanwhile); expected {seen.before}, as before it"
-    judge(check("no_zombie_consumer", seen.at_last == seen.before, reason))
+    judge(check("no_zombie_consumer", seen.at_last == seen.before, reason, timed=True))
     verify(seen.history, *build_checkers(budget, BALANCER_FAILOVER, blamed))
 
 

@@ -48,7 +48,7 @@ def check_storm(seen, limit):
     in_time = check_time("all_clients_reconnect", seen.back_after, limit, subject, action, detail=detail)
     listed = f"the brokers listed a new connection for {seen.at_brokers} of {subject}; all are required"
     count = Count(seen.at_brokers, "connections", seen.clients, is_minimum=True)
-    counted = check("the_brokers_list_every_client", seen.at_brokers == seen.clients, listed, count=count)
+    counted = check("the_brokers_list_every_client", seen.at_brokers == seen.clients, listed, count=count, timed=True)
     if seen.connected_after < limit.seconds / 2:
         return in_time, counted
     slow = f"this machine needed {seen.connected_after:.1f} s to connect {subject} without a fault"

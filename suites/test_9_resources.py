@@ -58,6 +58,6 @@ def check_disk_alarm(seen):
     before = f"{rule}; not blocking: {format_names(seen.unblocked_before)}"
     after = f"{rule}, also after a restart of {seen.killed}; not blocking: {format_names(seen.unblocked_after)}"
     return (
-        check("a_disk_alarm_blocks_every_broker", not seen.unblocked_before, before),
-        check("the_alarm_outlasts_a_restart", not seen.unblocked_after, after),
+        check("a_disk_alarm_blocks_every_broker", not seen.unblocked_before, before, timed=True),
+        check("the_alarm_outlasts_a_restart", not seen.unblocked_after, after, timed=True),
     )

@@ -154,9 +154,8 @@ class Application:
         verdicts = []
         for service, before in sorted(self.profile.connections.items()):
             reason = f"{service} holds {format_count(found[service], 'connection')}, and held {before} before the fault"
-            verdicts.append(
-                self._quote(observed("application_leaks_no_connections", found[service] <= before, reason), service)
-            )
+            verdict = observed("application_leaks_no_connections", found[service] <= before, reason)
+            verdicts.append(self._quote(replace(verdict, depends_on_timing=True), service))
         return verdicts
 
     def check_messages(self, *, is_working: bool = True) -> list[Verdict]:

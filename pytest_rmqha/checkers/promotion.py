@@ -27,7 +27,8 @@ def promoted(before_leader: str | None, after_leader: str | None, was_synced: fr
         found = f"no leader replaced {before_leader}"
     else:
         found = f"unsynchronised mirror {after_leader} replaced {before_leader} as leader"
-    return Verdict(Outcome.BROKEN, PROMOTED, f"{found} (synchronised mirrors: {_format_names(mirrors)})")
+    reason = f"{found} (synchronised mirrors: {_format_names(mirrors)})"
+    return Verdict(Outcome.BROKEN, PROMOTED, reason, depends_on_timing=after_leader is None)
 
 
 def election(
@@ -46,7 +47,8 @@ def election(
         return undecided
     voters = _format_names(members - {before_leader})
     if after_leader is None:
-        return Verdict(Outcome.BROKEN, ELECTION, f"no leader replaced {before_leader} (other members: {voters})")
+        reason = f"no leader replaced {before_leader} (other members: {voters})"
+        return Verdict(Outcome.BROKEN, ELECTION, reason, depends_on_timing=True)
     if after_leader not in members:
         reason = f"the new leader {after_leader} is not a member (other members: {voters})"
         return Verdict(Outcome.BROKEN, ELECTION, reason)

@@ -37,7 +37,8 @@ class Verdict:
     and ``total`` is the population that ``measured`` was counted in. ``measure`` names the service level in ``budgets.BUDGETS``;
     it is empty for safety checks and where ``measured`` covers only part of it. ``cost`` states what a setting costs, whatever
     the outcome. Only ``judge`` sets ``is_accepted``. ``locations`` are the suspect lines, and ``findings`` what the misbehaving
-    hosts reported; neither is part of ``reason``.
+    hosts reported; neither is part of ``reason``. ``depends_on_timing`` marks a check that is not measured in seconds, but
+    that a sound stack can fail on a starved machine.
     """
 
     outcome: Outcome
@@ -54,6 +55,7 @@ class Verdict:
     total: int | None = None
     locations: tuple[Location, ...] = ()
     findings: tuple[str, ...] = ()
+    depends_on_timing: bool = False
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "evidence", truncate_lines(self.evidence))

@@ -156,7 +156,7 @@ def holder_moved(
         outcome, reason = Outcome.BROKEN, f"{reason} (expected {times})"
     else:
         outcome = Outcome.HELD
-    return Verdict(outcome, MOVED, reason, evidence, count, times, unit="interruptions")
+    return Verdict(outcome, MOVED, reason, evidence, count, times, unit="interruptions", depends_on_timing=True)
 
 
 def _is_unheld(stretch: Stretch) -> bool:

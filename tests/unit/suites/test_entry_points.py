@@ -149,3 +149,10 @@ def test_without_a_vip_there_is_no_verdict_that_it_stayed(suite: Any) -> None:
 
     assert check((probes.find_holder(stage),) * 2, probes.count_vip_moves(stage)) == ()
     assert [verdict.outcome for verdict in check(("lb1", "lb2"), 1)] == [Outcome.BROKEN]
+
+
+@pytest.mark.parametrize(("proxies", "is_timed"), [(1, False), (2, True)])
+def test_slowness_cannot_explain_the_outage_of_an_only_proxy(suite: Any, proxies: int, is_timed: bool) -> None:
+    verdict = judge_kill(suite, ProxiedLoad(proxies, ("p.",)))
+
+    assert (verdict.outcome, verdict.depends_on_timing) == (Outcome.BROKEN, is_timed)

@@ -10,10 +10,12 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.location import Diagnosis, Location
+from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.session.overload import excuse_time_limit
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.waiting import seconds
@@ -87,3 +89,62 @@ def test_a_named_host_is_diagnosed(limits: Any) -> None:
     stack = SimpleNamespace(config_files={}, imported=None, diagnose=lambda measures, hosts: f"{measures} {hosts}")
 
     assert limits.blamed.__wrapped__(stack)("take-over", host="lb2") == "['take-over'] ['lb2']"
+
+
+def test_a_timed_count_keeps_its_value_and_unit(limits: Any) -> None:
+    verdict = limits.check("a", False, "3 of 12", count=limits.Count(3, "clients", 12), timed=True)
+
+    assert (verdict.measured, verdict.budget, verdict.unit, verdict.depends_on_timing) == (3, 12, "clients", True)
+    assert not limits.check("a", False, "3 of 12").depends_on_timing
+
+
+def list_failures(limits: Any, module: str, name: str, *arguments: Any) -> list[tuple[str, bool]]:
+    """Run a function of the suite that must fail. Return each failed check and whether it depends on timing."""
+    with recording() as verdicts, pytest.raises(InvariantNotUpheld):
+        getattr(importlib.import_module(module), name)(*arguments, limits.skip_diagnosis)
+    return [(one.checker, one.depends_on_timing) for one in verdicts if one.outcome is Outcome.BROKEN]
+
+
+def test_unserved_connections_depend_on_timing_and_an_open_login_does_not(limits: Any) -> None:
+    seen = SimpleNamespace(
+        direct=True, served=9, holders=(), endpoints_answered=2, guest_by_amqp="in", open_endpoints=("guest logs in",)
+    )
+    served = "test_connections_through_the_vip_are_served_and_spread_over_the_brokers"
+    login = "test_no_default_login_and_no_open_page_through_the_vip"
+
+    assert list_failures(limits, "test_0_promises", served, lambda _: seen) == [("connections_through_the_vip", True)]
+    assert list_failures(limits, "test_0_promises", login, lambda _: seen) == [("no_open_doors", False)]
+
+
+def test_late_clients_and_a_healthy_broker_marked_down_depend_on_timing(limits: Any) -> None:
+    seen = SimpleNamespace(
+        victim="rmq3", led_the_metadata=False, held=("p",), waiting=("new.1",), drained_after=9.0, others=("lb1/rmq1",)
+    )
+
+    failures = list_failures(limits, "test_3_partitions", "judge_isolated_broker", seen, None)
+
+    assert failures == [("new_clients_are_served", True), ("nobody_else_is_drained", True)]
+
+
+@pytest.mark.usefixtures("limits")
+@pytest.mark.parametrize(("members", "is_timed"), [(["abc"], True), (["a"], False), (["abc", "a"], False)])
+def test_a_lagging_replica_depends_on_timing_and_an_undeclared_one_does_not(members: list[str], is_timed: bool) -> None:
+    entry = {"vhost": "/", "name": "orders", "type": "quorum", "online": ["a"]}
+    queues = [Queue.from_api({**entry, "members": list(nodes)}) for nodes in members]
+    stack = SimpleNamespace(suspects=lambda _: (), configuration=SimpleNamespace(definitions=()))
+
+    verdict = importlib.import_module("queue_checks").QueueChecks(stack).check_replicas(queues, 3)
+
+    assert (verdict.outcome, verdict.depends_on_timing) == (Outcome.BROKEN, is_timed)
+
+
+@pytest.mark.usefixtures("limits")
+@pytest.mark.parametrize(("names", "is_timed"), [(("new", "new", ""), True), (("new", "old", ""), False)])
+def test_a_missing_cluster_name_depends_on_timing_and_a_wrong_one_does_not(
+    names: tuple[str, ...], is_timed: bool
+) -> None:
+    seen = SimpleNamespace(names=("new", *names), brokers=2, management_at_the_vip=True, configured_names=frozenset())
+
+    verdict = importlib.import_module("test_5_membership").check_cluster_name(seen)
+
+    assert (verdict.outcome, verdict.depends_on_timing) == (Outcome.BROKEN, is_timed)

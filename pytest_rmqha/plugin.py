@@ -7,7 +7,6 @@ import secrets
 import time
 from collections.abc import Generator
 from datetime import UTC, datetime
-from typing import Any
 
 import pytest
 
@@ -21,6 +20,7 @@ from pytest_rmqha.runs.settings import OF_IMAGE, OPTIONS, Option, Settings, list
 from pytest_rmqha.session import allure_view, collecting, config_base, ending, hookspecs, live, recorder, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.session.markers import MARKERS
+from pytest_rmqha.session.parallel import controller, sizing, worker
 from pytest_rmqha.session.recorder import (
     build_record,
     is_scenario,
@@ -37,7 +37,6 @@ from pytest_rmqha.session.stash import (
     ENGINE,
     LEFT_OUT,
     NOT_CHOSEN,
-    PARALLEL,
     RECORDS,
     RUN,
     SETTINGS,
@@ -89,6 +88,19 @@ def read_settings(config: pytest.Config) -> Settings:
     return resolve(from_command_line, os.environ, from_ini, here=config.invocation_params.dir, beside_ini=beside_ini)
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_cmdline_main(config: pytest.Config) -> None:
+    worker.register(config)
+
+
+@pytest.hookimpl(optionalhook=True, tryfirst=True)
+def pytest_xdist_auto_num_workers(config: pytest.Config) -> int | None:
+    try:
+        return None if hasattr(config, "workerinput") else sizing.choose_workers(config, read_settings(config))
+    except UserInputError:  # pytest_configure reports it
+        return None
+
+
 def pytest_configure(config: pytest.Config) -> None:
     for function in MARKERS.values():
         config.addinivalue_line("markers", " ".join((function.__doc__ or "").split()))
@@ -112,6 +124,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.stash[LEFT_OUT] = []
     config.stash[NOT_CHOSEN] = {}
     if not hasattr(config, "workerinput"):
+        controller.register(config)
         config.stash[CLEAN_STOP] = CleanStop()
         config.stash[CLEAN_STOP].install()
         if settings.deadline is not None and not is_dry_run(config):
@@ -183,12 +196,15 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     config = session.config
     config.stash[CHOSEN] = chosen = [item for item in session.items if is_scenario(item)]
     if chosen and not is_dry_run(config) and not hasattr(config, "workerinput"):
-        live.begin(config, chosen, ending.estimates(config))
+        is_serial = not config.pluginmanager.hasplugin("dsession")
+        if is_serial:
+            live.begin(config, chosen, ending.estimates(config))
         config.stash[RUN].facts[NARROWED] = narrowed(config)
         if ACCEPTED in config.stash:
             if deployment := config.stash[CONFIGURATION].deployment:
                 config.stash[RUN].facts["deployment"] = describe_as_run(deployment, config.stash[SETTINGS])
-            recorder.write_progress(config, [item.nodeid for item in chosen])
+            if is_serial:
+                recorder.write_progress(config, [item.nodeid for item in chosen])
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)
@@ -234,13 +250,6 @@ def pytest_runtest_makereport(
         allure_view.finish(item, record)
         item.config.hook.pytest_rmqha_scenario_ended(config=item.config, record=record)
     return report
-
-
-@pytest.hookimpl(optionalhook=True)
-def pytest_testnodedown(node: Any) -> None:
-    """Note that a pytest-xdist worker collected scenarios; a worker cannot report a usage error itself."""
-    if getattr(node, "workeroutput", {}).get(collecting.DROPPED):
-        node.config.stash[PARALLEL] = True
 
 
 @pytest.hookimpl(trylast=True)

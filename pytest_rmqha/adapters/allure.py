@@ -98,6 +98,12 @@ def label(*, ids: Sequence[str], chapter: str, titles: Mapping[str, str], kind: 
     allure.dynamic.severity(severity)
 
 
+def distinguish(stack: str) -> None:
+    """Name the stack of a test that runs on several. Allure would take the results for retries, and show only the last."""
+    if _in_main_thread():
+        allure.dynamic.parameter("stack", stack)
+
+
 def categories() -> list[dict[str, Any]]:
     """Return the categories of unsuccessful tests. The first match applies.
 

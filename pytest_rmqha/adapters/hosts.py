@@ -84,8 +84,9 @@ class Hosts:
                     ipam=IPAMConfig(pool_configs=[pool]),
                     labels=dict(self._engine.helper_labels),
                 )
-            except docker.errors.APIError:
-                if not self._engine.clashing_networks(self._topology.subnet):
+            except docker.errors.APIError as error:
+                # A network that another run is creating at this moment has its subnet, but is not listed yet.
+                if "overlap" not in str(error) and not self._engine.clashing_networks(self._topology.subnet):
                     raise
                 return False
         return True

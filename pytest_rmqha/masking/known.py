@@ -28,6 +28,11 @@ def learn(values: Iterable[str]) -> None:
         _known = combined
 
 
+def list_known() -> list[str]:
+    """Return the secrets, for another process that prints or saves this one's output."""
+    return list(_known.known)
+
+
 def learn_environment(environment: Mapping[str, str], arguments: Sequence[str] = ()) -> None:
     """Learn the secrets in the environment and the command line, including variables such as PYTEST_ADDOPTS."""
     learn(find_secrets_in_data(dict(environment)))

@@ -37,6 +37,7 @@ REQUIREMENTS = (
     "packaging",
     "pika",
     "pytest",
+    "pytest-xdist",
     "PyYAML",
     "requests",
     "testcontainers",

@@ -9,9 +9,11 @@ is listed as deselected, as in a single run. A test that no run collected cannot
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict
 from itertools import combinations
+from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.checkers.notes import format_list
@@ -28,6 +30,7 @@ from pytest_rmqha.results.model import (
     ScenarioRecord,
 )
 from pytest_rmqha.runs import identity, shards
+from pytest_rmqha.runs.folder import MANIFEST
 from pytest_rmqha.runs.missing import MergedRuns, run_names, stack_key
 
 ASKED_BY = "rmqha report merge"
@@ -36,6 +39,13 @@ NORMAL_EXITS = (None, 0, 1, 2, 5)
 PER_RUN = ("unfinished", "shard", "uncollected")
 SHARED = ("code_sha256", "images_asked", *identity.STACK_FIELDS, "settled_on")
 """A merge keeps the entries of these fields on which the runs agree."""
+OF_CONTROLLER = frozenset(
+    {
+        *("format", "run", "started", "finished", "exit_status", "unfinished", "seed", "again", "settings", "versions"),
+        *("promises", "scenarios", "left_out", "not_reached", "shard", "code_sha256", "config_changes", "agreement"),
+    }
+)
+"""The fields that the controller of a parallel run does not take from its workers."""
 
 
 def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
@@ -77,13 +87,66 @@ def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
     )
 
 
+def merge_workers(manifests: Sequence[Manifest]) -> tuple[list[ScenarioRecord], dict[str, Any], list[str]]:
+    """Return the records and the further manifest fields of a parallel run, and the differences between its stacks.
+
+    A test that runs on every stack has not passed until it has passed on all. Of a further field, the entries of a list or
+    mapping are joined; any other value is that of the first worker that has one.
+    """
+    unreached = {nodeid for manifest in manifests for nodeid in manifest.not_reached}
+    records = _worst_per_test(record for manifest in manifests for record in manifest.scenarios)
+    facts: dict[str, Any] = {}
+    for manifest in manifests:
+        for key, value in manifest.model_dump(exclude_unset=True, exclude=set(OF_CONTROLLER)).items():
+            known = facts.setdefault(key, value)
+            if isinstance(known, dict) and isinstance(value, dict):
+                facts[key] = value | known
+            elif isinstance(known, list) and isinstance(value, list):
+                facts[key] = known + [entry for entry in value if entry not in known]
+    differences = [
+        f"{what} is {a} in {one.run} and {b} in {other.run}"
+        for one, other in combinations(manifests, 2)
+        for what, a, b in identity.compare_stacks(one, other)
+        if a != b
+    ]
+    records = [record for record in records if record.outcome not in SUCCESSFUL or record.nodeid not in unreached]
+    return records, facts | {"outages": _merge_outages(manifests)}, differences
+
+
+def compare_with_worker(own: Manifest, worker: Manifest) -> list[str]:
+    """Describe how a worker's input differs from the controller's. Digests stand for paths, which differ between machines."""
+    differences = [
+        f"{what} is {there} there and {here} here"
+        for what, here, there in identity.compare_runs(own, worker)
+        if here != there and what != "topology"
+    ]
+    edited = identity.changed_files(own.code_sha256 or {}, worker.code_sha256 or {})
+    return differences + [f"the code differs: {format_list(edited, 5)}"] * bool(edited)
+
+
+def move_evidence(workers: Sequence[Path], into: Path) -> None:
+    """Move the workers' files to where a serial run has them. Manifests, timelines and names that are taken stay."""
+    for folder in workers:
+        files = [
+            path for path in folder.glob("*") if path.is_file() and not path.name.startswith((MANIFEST, "timeline."))
+        ]
+        for path in [*files, *folder.glob("*/*")]:
+            target = into / path.relative_to(folder)
+            if not target.exists():
+                target.parent.mkdir(exist_ok=True)
+                path.rename(target)
+        for path in list(folder.glob("*/")):
+            with contextlib.suppress(OSError):
+                path.rmdir()
+
+
 def describe_unexplained_exit(manifest: Manifest) -> str:
     """Describe an exit status that the results do not explain, so that a merge cannot hide it. Otherwise return ""."""
     status, name = manifest.exit_status, manifest.run
     if status not in NORMAL_EXITS:
         return f"{name} ended with exit status {status}"
     explained = (
-        bool(manifest.gaps)
+        bool(manifest.gaps or (manifest.ended_by and manifest.not_reached))
         or any(record.outcome not in SUCCESSFUL for record in manifest.scenarios)
         or any(one.has_failed for one in manifest.left_out)
     )

@@ -10,8 +10,9 @@ from pytest_rmqha.adapters import allure, allure_page
 from pytest_rmqha.catalogue import CATALOGUE, CHAPTERS
 from pytest_rmqha.report.html.scenario_page import render_scenario
 from pytest_rmqha.results.model import ScenarioRecord
+from pytest_rmqha.runs.shards import ON_EVERY_STACK
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.stash import RUN
+from pytest_rmqha.session.stash import RUN, SETTINGS
 
 
 def begin(item: pytest.Item) -> None:
@@ -21,6 +22,8 @@ def begin(item: pytest.Item) -> None:
         number = marks.scenarios[0].chapter
         chapter = f"{number} {CHAPTERS[number] if marks.ids[0] in CATALOGUE else 'User-defined scenarios'}"
         allure.label(ids=marks.ids, chapter=chapter, titles=titles, kind=marks.kind)
+        if (shard := item.config.stash[SETTINGS].shard) and set(marks.ids) <= ON_EVERY_STACK:
+            allure.distinguish(str(shard))
 
 
 def finish(item: pytest.Item, record: ScenarioRecord) -> None:

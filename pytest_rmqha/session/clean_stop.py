@@ -10,6 +10,7 @@ from __future__ import annotations
 import signal
 import sys
 import threading
+from collections.abc import Callable
 from types import FrameType
 from typing import Any
 
@@ -25,7 +26,7 @@ class CleanStop:
     """The signal handler of a session. ``install`` and ``restore`` do nothing outside the main thread.
 
     The first signal or the deadline interrupts the session. A later SIGTERM lets the teardown finish; a second Ctrl-C
-    aborts it.
+    aborts it, and sets ``is_impatient``, as does the end of the grace period.
     """
 
     def __init__(self, grace: float = GRACE) -> None:
@@ -36,7 +37,9 @@ class CleanStop:
         self._pending: str | None = None
         self._is_forced = False
         self._deadline: threading.Timer | None = None
+        self._on_stop: Callable[[str], None] = lambda _: None
         self.ended_by = ""
+        self.is_impatient = False
 
     def install(self) -> None:
         if threading.current_thread() is not threading.main_thread():
@@ -58,7 +61,8 @@ class CleanStop:
     def end_after(self, minutes: float) -> None:
         """Interrupt the session after this time and set ``ended_by``. Call ``install`` first."""
         if signal.SIGTERM in self._before:
-            self._deadline = threading.Timer(minutes * 60, self._deadline_has_passed, (minutes,))
+            reason = f"the deadline of {minutes:g} minutes (--rmq-deadline) has passed"
+            self._deadline = threading.Timer(minutes * 60, self.request, (reason,))
             self._deadline.daemon = True
             self._deadline.start()
 
@@ -67,9 +71,14 @@ class CleanStop:
         if self._deadline is not None:
             self._deadline.cancel()
 
-    def _deadline_has_passed(self, minutes: float) -> None:
+    def delegate(self, on_stop: Callable[[str], None], grace: float) -> None:
+        """Pass the first interrupt to ``on_stop``, and defer it until ``check`` is called or ``grace`` seconds have passed."""
+        self.defers, self._on_stop, self._grace = True, on_stop, grace
+
+    def request(self, reason: str) -> None:
+        """Interrupt the session from any thread and set ``ended_by``, unless it has been interrupted already."""
         if self.seen == 0:
-            self.ended_by = f"the deadline of {minutes:g} minutes (--rmq-deadline) has passed"
+            self.ended_by = reason
             signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
 
     def check(self) -> None:
@@ -91,8 +100,9 @@ class CleanStop:
             timer = threading.Timer(self._grace, self._force)
             timer.daemon = True
             timer.start()
+            self._on_stop(name)
         elif self.seen == 1 or number == signal.SIGINT:
-            self._pending = None
+            self._pending, self.is_impatient = None, self.seen > 1
             raise KeyboardInterrupt(name)
         else:
             print(f"rmqha: {name} again: already cleaning up", file=sys.stderr)
@@ -100,7 +110,7 @@ class CleanStop:
     def _force(self) -> None:
         """Interrupt the main thread, because it has not reached a safe point within the grace period."""
         if self._pending is not None:
-            self._is_forced = True
+            self._is_forced = self.is_impatient = True
             signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
 
 

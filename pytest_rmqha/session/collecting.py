@@ -30,9 +30,6 @@ from pytest_rmqha.session.stash import (
 )
 from pytest_rmqha.stack import from_settings
 
-DROPPED = "rmqha_dropped_scenarios"
-"""The key with which a pytest-xdist worker reports scenarios; a worker cannot report a usage error itself."""
-
 
 def get_user_scenarios(config: pytest.Config) -> dict[str, Scenario]:
     return {scenario.id: scenario for found in config.hook.pytest_rmqha_scenarios(config=config) for scenario in found}
@@ -48,15 +45,12 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Reduce the scenarios in ``items`` to the selected ones, in running order. Other tests stay in place."""
     capabilities = get_user_capabilities(config)
     scenarios = selection.read_marks(items, get_user_scenarios(config), capabilities)
+    is_worker = hasattr(config, "workerinput")
     if not scenarios and not resumed_run.is_requested(config):
-        if _uses_stack(items) and not hasattr(config, "workerinput"):
+        if _uses_stack(items) and not is_worker:
             with _as_usage_error():
                 _load_input(config)
                 _check_machine(config, items)
-        return
-    if hasattr(config, "workerinput"):
-        selection.put_back(items, scenarios, [])
-        getattr(config, "workeroutput", {})[DROPPED] = True
         return
     selection.refuse_repeats(config)
     with _as_usage_error():
@@ -64,7 +58,7 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
             resumed_run.refuse_empty_selection(config)
         files = _load_input(config)
         settled = resumed_run.load_settled(config).settled
-        found = selection.select(scenarios, config.stash[SETTINGS], files, capabilities, settled)
+        found = selection.select(scenarios, config.stash[SETTINGS], files, capabilities, settled, may_idle=is_worker)
         selection.refuse_conflicting_markers(found.runs)
         resumed_run.refuse_partial_selection(config, found.runs)
         _check_machine(config, found.runs)

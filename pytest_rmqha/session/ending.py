@@ -18,7 +18,6 @@ from pytest_rmqha.session.stash import (
     ACCEPTED,
     CHOSEN,
     MANIFEST,
-    PARALLEL,
     RECORDS,
     RUN,
     SETTINGS,
@@ -37,8 +36,6 @@ def finish(session: pytest.Session) -> None:
     config = session.config
     if CLEAN_STOP in config.stash:
         config.stash[CLEAN_STOP].forget_deadline()
-    if config.stash.get(PARALLEL, False):
-        session.exitstatus = pytest.ExitCode.USAGE_ERROR
     records = config.stash.get(RECORDS, [])
     if resumed_run.has_failed(config) and not is_dry_run(config):
         session.exitstatus = session.exitstatus or pytest.ExitCode.TESTS_FAILED

@@ -16,11 +16,12 @@ from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs.estimates import Estimates
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.status import Status, Step
+from pytest_rmqha.session.status import Status, Step, WorkersStatus
 from pytest_rmqha.timeline import Timeline
 
 REDRAW_INTERVAL = 0.5
 HEARTBEAT = 30.0
+RELAY_INTERVAL = 1.0
 MAKE_ROOM = "\x1bD\x1b[A"  # scroll by one line if necessary, keeping the cursor position
 DRAW = MAKE_ROOM + "\x1b7\r\n{}\x1b[K\x1b8"  # write below the reporter's line, then restore the cursor
 WIPE = "\x1b[J"
@@ -37,14 +38,42 @@ def prepare(config: pytest.Config) -> None:
 
 def begin(config: pytest.Config, items: Sequence[pytest.Item], estimates: Estimates) -> None:
     """Start the display, unless there is no terminal reporter or -qq is given."""
-    silent = not config.pluginmanager.hasplugin("terminalreporter") or config.get_verbosity() < -1
-    if silent or OUTPUT not in config.stash or not items:
-        return
-    fd = config.stash[OUTPUT]
-    status = Status(_build_steps(items, estimates), estimates.bring_up().seconds)
-    config.stash[LIVE] = Display(status, fd, terminal=is_terminal(fd, config, os.environ))
-    config.pluginmanager.register(config.stash[LIVE], "rmqha-display")
-    config.stash[LIVE].start()
+    if _is_wanted(config) and items:
+        fd = config.stash[OUTPUT]
+        status = Status(_build_steps(items, estimates), estimates.bring_up().seconds)
+        _start(config, Display(status, fd, terminal=is_terminal(fd, config, os.environ)))
+
+
+def begin_for_workers(config: pytest.Config, read: Callable[[], Sequence[tuple[str, str, float]]]) -> None:
+    """Start the display of a parallel run. ``read`` is that of ``WorkersStatus``."""
+    if _is_wanted(config):
+        fd = config.stash[OUTPUT]
+        _start(config, WorkersDisplay(WorkersStatus(read), fd, terminal=is_terminal(fd, config, os.environ)))
+
+
+def relay(
+    config: pytest.Config, items: Sequence[pytest.Item], estimates: Estimates, send: Callable[[str, float], None]
+) -> None:
+    """Pass a worker's status line and its remaining seconds to ``send``, instead of displaying them."""
+    if items:
+        _start(config, Relay(Status(_build_steps(items, estimates), estimates.bring_up().seconds), send))
+
+
+def _is_wanted(config: pytest.Config) -> bool:
+    return (
+        config.pluginmanager.hasplugin("terminalreporter") and config.get_verbosity() >= -1 and OUTPUT in config.stash
+    )
+
+
+def _start(config: pytest.Config, display: Display) -> None:
+    config.stash[LIVE] = display
+    config.pluginmanager.register(display, "rmqha-display")
+    display.start()
+
+
+def hidden(config: pytest.Config) -> contextlib.AbstractContextManager[None]:
+    """Keep the status line off the terminal during the block."""
+    return config.stash[LIVE].hidden() if LIVE in config.stash else contextlib.nullcontext()
 
 
 def follow(config: pytest.Config, timeline: Timeline) -> None:
@@ -114,6 +143,7 @@ class Display:
         if self._thread.is_alive():
             self._thread.join(timeout=2)
         with self._lock:
+            self._wipe()
             self._fd = -1
 
     def _run(self) -> None:
@@ -164,6 +194,19 @@ class Display:
                 self._open -= 1
                 self._wipe()
 
+    @contextlib.contextmanager
+    def hidden(self) -> Iterator[None]:
+        """Erase the status line, and prevent drawing during the block."""
+        with self._lock:
+            self._open -= 1000
+            self._wipe()
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._open += 1000
+                self._at_line_start = False
+
     def _wipe(self) -> None:
         if self._drawn and self._fd >= 0:
             self._write(WIPE)
@@ -201,3 +244,30 @@ class Display:
     def pytest_leave_pdb(self) -> None:
         with self._lock:
             self._open += 1000
+
+
+class WorkersDisplay(Display):
+    """The display of a controller, which runs no test. It is shown except while a result is printed."""
+
+    def start(self) -> None:
+        self._open += 1
+        super().start()
+
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_runtest_logstart(self) -> Generator[None, None, None]:
+        with self.hidden():
+            return (yield)
+
+    pytest_runtest_logreport = pytest_runtest_logfinish = pytest_runtest_logstart
+
+
+class Relay(Display):
+    """Sends a worker's status to the controller."""
+
+    def __init__(self, status: Status, send: Callable[[str, float], None]) -> None:
+        super().__init__(status, -1, terminal=False, every=RELAY_INTERVAL)
+        self._send = send
+
+    def _show(self) -> bool:
+        self._send(clean(self.status.line(with_left=False)), self.status.left())
+        return True

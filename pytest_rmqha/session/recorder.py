@@ -195,10 +195,10 @@ def build_manifest(config: pytest.Config, selected: Sequence[str], exit_status: 
     return manifest.build(config.stash[RUN], config.stash[SETTINGS], records, left_out, selected, exit_status)
 
 
-def write_progress(config: pytest.Config, selected: Sequence[str]) -> None:
-    """Write the unfinished manifest. A write error is ignored here and reported at the end of the session."""
+def write_progress(config: pytest.Config, selected: Sequence[str], exit_status: int | None = None) -> None:
+    """Write the manifest so far. A write error is ignored here and reported at the end of the session."""
     with contextlib.suppress(OSError):
-        manifest.write_running(config.stash[RUN].folder, build_manifest(config, selected, None).as_dict())
+        manifest.write_running(config.stash[RUN].folder, build_manifest(config, selected, exit_status).as_dict())
 
 
 def classify(error: BaseException | None) -> str:

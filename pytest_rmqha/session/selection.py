@@ -26,9 +26,6 @@ from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS, Marks, read
 
 RERUN_OPTIONS = ("reruns", "retries", "force_flaky")
-PARALLEL = str(
-    UserInputError("-n", "workers", "-n0, because scenarios share one cluster; no scenario was run", "run without -n")
-)
 REFUSED_MARKS = {
     "flaky": "a verdict is never retried",
     "xfail": "an expected failure is written as a demonstration, which asserts the damage and passes",
@@ -158,28 +155,35 @@ def select(
     files: Configuration,
     more: Mapping[str, Lack],
     settled: Mapping[str, Reason] | None = None,
+    *,
+    may_idle: bool = False,
 ) -> Selection:
     """Select the tests that apply to the stack, belong to this shard and are not ``settled`` by an earlier run.
 
-    Sharding comes before resuming, so that a resumed shard keeps the same tests.
+    Sharding comes before resuming, so that a resumed shard keeps the same tests. With ``may_idle``, a shard can be empty.
     """
     selection = Selection(list(items))
     selection.leave_out(lambda item: explain_deselection(item.stash[MARKS], settings, files, more))
     selection.all_shards = tuple(item.nodeid for item in selection.runs)
     if settings.shard is not None and selection.runs:
-        selection.leave_out(_build_shard_filter(in_order(selection.runs), settings.shard))
+        selection.leave_out(_build_shard_filter(in_order(selection.runs), settings.shard, may_idle))
     selection.leave_out(lambda item: (settled or {}).get(item.nodeid, ""))
     return selection
 
 
-def _build_shard_filter(items: Sequence[pytest.Item], shard: Shard) -> Callable[[pytest.Item], Reason | str]:
+def _build_shard_filter(
+    items: Sequence[pytest.Item], shard: Shard, may_idle: bool
+) -> Callable[[pytest.Item], Reason | str]:
     """Return a function that gives the reason for deselecting a test of another shard.
 
-    Raise UserInputError if a shard would be empty. Tests of ``shards.ON_EVERY_STACK`` are not assigned to one shard.
+    Raise UserInputError if a shard would be empty, unless it ``may_idle``. Tests of ``shards.ON_EVERY_STACK`` are not assigned
+    to one shard.
     """
     assignable = [item for item in items if not set(item.stash[MARKS].ids) <= shards.ON_EVERY_STACK] or list(items)
     experiments = group_by_experiment(assignable)
-    if len(experiments) < shard.count:
+    if may_idle:
+        shard = Shard(shard.index, min(shard.count, len(experiments)))
+    elif len(experiments) < shard.count:
         expected = f"at most {format_count(len(experiments), 'shard')}, one per selected experiment"
         raise UserInputError("--rmq-shard", shard, expected, "use fewer shards")
     costs = {experiment.nodeids[0]: experiment.estimate.seconds for experiment in experiments}

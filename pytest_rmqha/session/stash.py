@@ -29,7 +29,6 @@ CHOSEN: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
 ACCEPTED: pytest.StashKey[bool] = pytest.StashKey()
 """Set once collection has ended without a usage error; only then does the session have a run."""
 NOT_CHOSEN: pytest.StashKey[dict[str, Marks]] = pytest.StashKey()
-PARALLEL: pytest.StashKey[bool] = pytest.StashKey()
 
 
 def is_dry_run(config: pytest.Config) -> bool:

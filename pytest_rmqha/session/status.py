@@ -136,7 +136,7 @@ class Status:
             bring_up = 0.0 if self._is_up else max(0.0, self._bring_up - (now_ - self._began))
             return ahead + here + bring_up
 
-    def line(self, width: int | None = None) -> str:
+    def line(self, width: int | None = None, *, with_left: bool = True) -> str:
         """Format the scenario, the phase, the current wait, the rates and the remaining time.
 
         To fit ``width``, the phase and the wait are shortened first, so that all numbers remain visible at 80 columns.
@@ -148,7 +148,8 @@ class Status:
             if step
             else format_count(len(self._steps), "test")
         )
-        wait, rates, left = self._awaits(), self._read_rates(), f"session: about {_format_duration(self.left())} left"
+        wait, rates = self._awaits(), self._read_rates()
+        left = f"session: about {_format_duration(self.left())} left" if with_left else ""
 
         def join(phase: str, what: str, rates: str, left: str) -> str:
             awaits = [f"awaiting {what}, {wait.left:.0f} s left"] if wait is not None else []
@@ -167,6 +168,23 @@ class Status:
             return self.rates()
         except Exception:  # the status line must never break the run
             return ""
+
+
+class WorkersStatus(Status):
+    """The status of a parallel run. ``read`` returns the name, status line and remaining seconds of each busy worker."""
+
+    def __init__(self, read: Callable[[], Sequence[tuple[str, str, float]]]) -> None:
+        super().__init__((), 0.0)
+        self._read = read
+
+    def line(self, width: int | None = None, *, with_left: bool = True) -> str:
+        workers = self._read()
+        left = [f"about {_format_duration(max(one[2] for one in workers))} left"] if workers and with_left else []
+        parts = [_printable(f"{name} {line}") for name, line, _ in workers]
+        if width is not None and parts:
+            share = (width - len("".join(left))) // len(parts) - len(" || ")
+            parts = [_cut(part, len(part) - share) for part in parts]
+        return " || ".join([*parts, *left]) or "waiting for the workers"
 
 
 def _printable(text: str) -> str:

@@ -14,26 +14,28 @@ from pytest_rmqha.report.terminal.summary import format_deselected, format_summa
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.overall import overall_result
 from pytest_rmqha.runs.manifest import DOCUMENT
-from pytest_rmqha.session import ending, plan, resumed_run, selection
+from pytest_rmqha.session import ending, plan, resumed_run
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.recorder import PHASES, to_error
-from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, LEFT_OUT, MANIFEST, PARALLEL, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, LEFT_OUT, MANIFEST, RUN, SETTINGS, is_dry_run
 
 COLOURS = {"safe": "green", "conditions": "green", "not_safe": "red", "undecided": "red", "incomplete": "yellow"}
-EXPLAINED: pytest.StashKey[set[tuple[str, str]]] = pytest.StashKey()
-"""The node id and phase of each report whose error the summary explains."""
+EXPLAINED = "rmqha_is_explained"
+"""An attribute of each report whose error the summary explains. It travels with the report of a pytest-xdist worker."""
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> None:
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Note a verdict that ends a scenario. The record has one line of a test's first error; any more needs the traceback."""
+    report = yield
     error = call.excinfo.value if call.excinfo and PHASES in item.stash else None
-    if not isinstance(error, InvariantNotUpheld | NoVerdict):
-        return
-    has_more = hasattr(error, "__notes__") or (not error.verdicts and "\n" in str(error).strip())
-    if not has_more and to_error(error) == item.stash[PHASES].error:
-        item.config.stash.setdefault(EXPLAINED, set()).add((item.nodeid, call.when))
+    if isinstance(error, InvariantNotUpheld | NoVerdict):
+        has_more = hasattr(error, "__notes__") or (not error.verdicts and "\n" in str(error).strip())
+        setattr(report, EXPLAINED, not has_more and to_error(error) == item.stash[PHASES].error)
+    return report
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -47,9 +49,9 @@ def pytest_terminal_summary(
     option, stats = config.option, terminalreporter.stats
     has_style = option.tbstyle != "auto" or any(str(word).startswith("--tb") for word in config.invocation_params.args)
     wants_details = has_style or option.fulltrace or option.showlocals or config.get_verbosity() > 0
-    hidden = config.stash.get(EXPLAINED, set()) if MANIFEST in config.stash and not wants_details else set()
-    reports = {key: found for key, found in stats.items() if hidden and key in ("failed", "error")}
-    stats |= {key: [r for r in found if (r.nodeid, r.when) not in hidden] for key, found in reports.items()}
+    hides = MANIFEST in config.stash and not wants_details
+    reports = {key: found for key, found in stats.items() if hides and key in ("failed", "error")}
+    stats |= {key: [r for r in found if not getattr(r, EXPLAINED, False)] for key, found in reports.items()}
     try:
         yield
     finally:
@@ -58,8 +60,6 @@ def pytest_terminal_summary(
 
 
 def _write(reporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    if config.stash.get(PARALLEL, False):
-        reporter.write_line(f"ERROR: {selection.PARALLEL}", red=True)
     chosen, left_out = config.stash.get(CHOSEN, []), config.stash[LEFT_OUT]
     is_refused = chosen and ACCEPTED not in config.stash  # pytest prints why
     if is_refused or not (chosen or left_out):

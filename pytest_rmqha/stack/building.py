@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
+import fcntl
 import hashlib
-from collections.abc import Mapping
+import os
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from pytest_rmqha.adapters.compose import ComposeProject
@@ -23,12 +26,24 @@ def build_images(builds: Mapping[str, Build], bases: Mapping[str, str], folder: 
     services = {name: {"image": tag, "build": escape(sections[name])} for tag, name in distinct.items()}
     if services:
         try:
-            ComposeProject("rmqha-build", folder, lambda: {"services": services}).build()
+            with _lock(min(build.context for build in builds.values())):
+                ComposeProject("rmqha-build", folder, lambda: {"services": services}).build()
         except StackNotUp as error:
             expected = "a Dockerfile that builds on this engine"
             remedy = "correct it, or build the image yourself and name it in the Compose file"
             raise UserInputError(f"build of {', '.join(services)}", str(error), expected, remedy) from None
     return tags
+
+
+@contextlib.contextmanager
+def _lock(context: Path) -> Iterator[None]:
+    """Let runs build one after another. Simultaneous builds would give one tag two images; a later one finds the cache."""
+    with contextlib.ExitStack() as held:
+        with contextlib.suppress(OSError):
+            descriptor = os.open(context, os.O_RDONLY)
+            held.callback(os.close, descriptor)
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
 
 
 def _render(build: Build, base: str) -> dict[str, object]:

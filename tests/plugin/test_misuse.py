@@ -70,15 +70,5 @@ def test_a_verdict_is_never_retried(session: Session, pytester: pytest.Pytester,
     result.stderr.fnmatch_lines(["ERROR: --reruns: got 2; *a verdict is never retried*"])
 
 
-def test_workers_of_xdist_run_no_scenario(session: Session) -> None:
-    result = session('@pytest.mark.rmq_scenario("N1")\ndef test_it(): holds()', "-n2")
-
-    assert result.ret == pytest.ExitCode.USAGE_ERROR
-    result.stdout.fnmatch_lines(
-        ["ERROR: -n: got workers; expected -n0, because scenarios share one cluster*To do: run without -n."]
-    )
-    result.stdout.no_fnmatch_line("*passed*")
-
-
 def test_no_workers_are_no_workers(session: Session) -> None:
     assert session('@pytest.mark.rmq_scenario("N1")\ndef test_it(): holds()', "-n0").ret == pytest.ExitCode.OK

@@ -1,0 +1,285 @@
+"""The plugin of the pytest-xdist controller.
+
+It collects the tests itself, as a serial session does, and ends like one with the records of its workers. If the command line does
+not show that this is a scenario run, it stays out of the way until a worker announces scenarios.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import threading
+from collections.abc import Generator, Sequence
+from dataclasses import replace
+from typing import Any, NoReturn
+
+import pytest
+
+from pytest_rmqha.clock import now
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.masking.known import clean
+from pytest_rmqha.results.model import Gap
+from pytest_rmqha.runs import merge, shards
+from pytest_rmqha.runs.parsers import Shard
+from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.session import live, recorder
+from pytest_rmqha.session.clean_stop import CLEAN_STOP
+from pytest_rmqha.session.parallel import remote
+from pytest_rmqha.session.parallel.peer import Peer
+from pytest_rmqha.session.parallel.scheduler import ShardScheduling
+from pytest_rmqha.session.parallel.sizing import CAPACITY, is_scenario_run
+from pytest_rmqha.session.parallel.worker import ORDERS
+from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, RECORDS, RUN, SETTINGS, is_dry_run
+
+STOP_TIMEOUT = 120.0
+"""The seconds that interrupted workers have to save their evidence and remove their stacks."""
+SAME_FILES = "install the same pytest-rmqha there, and copy your files to the folder of //chdir="
+
+
+def register(config: pytest.Config) -> None:
+    """Make this session the controller if it has workers. Call this before pytest-xdist is configured."""
+    if not config.getoption("tx", None):
+        return
+    settings = config.stash[SETTINGS]
+    if is_dry_run(config):
+        config.option.dist = "no"
+        return
+    if is_known := is_scenario_run(config, settings):
+        _refuse_options(config, settings)
+        config.option.dist = "load" if config.option.dist == "no" else config.option.dist  # --tx alone has no effect
+        config.pluginmanager.register(remote.Launcher(config), "rmqha-launcher")
+    if config.option.dist != "no":
+        config.pluginmanager.register(Controller(config, is_known=is_known), "rmqha-controller")
+
+
+def _refuse_options(config: pytest.Config, settings: Settings) -> None:
+    """Raise UsageError for a setting that requires a serial run."""
+    has_tx = any(str(word).partition("=")[0] == "--tx" for word in config.invocation_params.args)
+    conflicts = (
+        (settings.shard, "--rmq-shard", "the workers are shards already"),
+        (settings.resume, "--rmq-resume", "the remaining tests are run on one stack"),
+        (settings.reuse, "--rmq-reuse", "each worker starts its own stack"),
+        (settings.keep != "never", "--rmq-keep", "each worker removes its stack"),
+        (os.environ.get("RMQHA_RUNNER"), "rmqha run", "its container serves one stack"),
+        (has_tx and config.option.numprocesses, "--tx", "-n would replace it; write local workers as --tx 2*popen"),
+    )
+    for is_given, name, reason in conflicts:
+        if is_given:
+            option = "-n" if config.option.numprocesses else "--tx"
+            error = UserInputError(option, f"{name} as well", f"only one of them, because {reason}", f"omit {option}")
+            raise pytest.UsageError(str(error))
+
+
+class Controller:
+    def __init__(self, config: pytest.Config, *, is_known: bool) -> None:
+        self._config, self._is_known = config, is_known
+        self._peers: dict[Any, Peer] = {}
+        self._collections: dict[Any, Sequence[str]] = {}
+        self._workers = self._stacks = 0
+        self._has_collected = self._is_active = self._has_begun = self._is_stopping = False
+        self._interrupted: Peer | None = None
+
+    @property
+    def _xdist(self) -> Any:
+        return self._config.pluginmanager.getplugin("dsession")
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_sessionstart(self, session: pytest.Session) -> None:
+        self._session = session
+
+    def pytest_xdist_setupnodes(self, specs: Sequence[Any]) -> None:
+        self._workers = len(specs)
+        self._stacks = min(len(specs), self._config.stash.get(CAPACITY, len(specs)))
+
+    def pytest_configure_node(self, node: Any) -> None:
+        config, run = self._config, self._config.stash[RUN]
+        self._peers[node] = peer = Peer(node, len(self._peers) + 1, run, config.getoption("allure_report_dir", None))
+        node.workerinput[ORDERS] = {
+            "channel": peer.channel,
+            "shard": (peer.index, self._stacks),
+            "seed": config.stash[SETTINGS].seed,
+            "run": peer.run,
+            "started": run.started,
+            "folder": peer.own_folder,
+            "is_remote": peer.is_remote,
+        }
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_collection(self) -> Generator[None, object, object]:
+        if self._is_known:
+            self._collect()
+        return (yield)
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_xdist_make_scheduler(self) -> ShardScheduling | None:
+        return self._make_scheduler([]) if self._is_active else None
+
+    def pytest_xdist_node_collection_finished(self, node: Any, ids: Sequence[str]) -> None:
+        self._collections[node] = ids
+        if self._peers[node].announced and not self._has_collected:
+            self._collect()
+            if self._is_active:
+                self._xdist.sched = self._make_scheduler(self._xdist.sched.nodes)
+
+    def _make_scheduler(self, nodes: Sequence[Any]) -> ShardScheduling:
+        return ShardScheduling(self._config, nodes, self._workers, self._collections, self._begin)
+
+    def _collect(self) -> None:
+        """Collect and validate like a serial session, and take over if there are scenarios to run."""
+        config, session, self._has_collected = self._config, self._session, True
+        _refuse_options(config, config.stash[SETTINGS])
+        stops_at_errors = not config.getoption("continue_on_collection_errors")
+        if not (session.testsfailed and stops_at_errors):  # a worker has reported the errors already
+            # Tests may be parametrised by the number of shards.
+            config.stash[SETTINGS] = replace(config.stash[SETTINGS], shard=Shard(1, self._stacks))
+            session.perform_collect()
+        if session.testsfailed and stops_at_errors:
+            raise session.Interrupted("errors during collection")
+        if config.stash[CHOSEN]:
+            self._is_active = True
+            # pytest-xdist has no hooks for these. Its status line would count the tests of the first worker only.
+            self._xdist._max_worker_restart, self._xdist.terminal = 0, None
+            if reporter := config.pluginmanager.getplugin("terminaldistreporter"):
+                config.pluginmanager.unregister(reporter)
+
+    def pytest_collection_modifyitems(self) -> None:
+        self._config.stash[SETTINGS] = replace(self._config.stash[SETTINGS], shard=None)
+
+    def _begin(self) -> dict[Any, list[int]]:
+        """Check that every worker tests the same thing, and return what each runs. The first also runs the other tests."""
+        config, peers = self._config, self._peers.values()
+        chosen = [item.nodeid for item in config.stash[CHOSEN]]
+        own = recorder.build_manifest(config, chosen, None)
+        for peer in peers:
+            if peer.announced is None:
+                self._refuse(peer, self._await_refusal(peer))
+            differences = merge.compare_with_worker(own, peer.announced)
+            if not differences and getattr(peer.announced.shard, "of", "") != shards.digest(chosen):
+                differences = ["other scenarios"]
+            if differences:
+                expected = "the same package, files and settings as on this machine"
+                raise pytest.UsageError(str(UserInputError(peer.name, "; ".join(differences), expected, SAME_FILES)))
+        plan = {
+            node: [index for index, nodeid in enumerate(ids) if nodeid in chosen or self._peers[node].index == 1]
+            for node, ids in self._collections.items()
+        }
+        self._session.testscollected, self._has_begun = len(self._session.items), True
+        recorder.write_progress(config, chosen)
+        counts = (f"{peer.id} {len(plan[peer.node]) or 'idle'}" for peer in peers)
+        self._write(f"tests per worker: {', '.join(counts)}", is_detail=True)
+        config.stash[CLEAN_STOP].delegate(self._stop, STOP_TIMEOUT)
+        live.begin_for_workers(config, lambda: [(peer.id, peer.line, peer.left) for peer in peers if peer.line])
+        return plan
+
+    def _await_refusal(self, peer: Peer) -> str:
+        """Return why a worker has no scenarios. It reports its collection before its usage error."""
+        peer.node.shutdown()
+        with contextlib.suppress(Exception):
+            peer.node.channel.waitclose(STOP_TIMEOUT)
+        return "; ".join(getattr(peer.node, "workeroutput", {}).get("usage_error") or ["no scenarios"])
+
+    def _refuse(self, peer: Peer, problem: str) -> NoReturn:
+        raise pytest.UsageError(clean(f"{peer.name} could not start: {problem}"))
+
+    def _write(self, line: str, *, is_detail: bool = False) -> None:
+        reporter = self._config.pluginmanager.get_plugin("terminalreporter")
+        if reporter and not (is_detail and self._config.get_verbosity() < 0):
+            with live.hidden(self._config):
+                reporter.write_line(clean(line), red=not is_detail)
+
+    def _stop(self, reason: str) -> None:
+        """Interrupt all workers. A signal handler calls this, so it must not write to a channel itself."""
+        if not self._is_stopping:
+            self._is_stopping = True
+            for peer in self._peers.values():
+                threading.Thread(target=peer.stop, args=(reason,), daemon=True).start()
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        """Save a failure at once, so that it counts even if this process is killed."""
+        if self._has_begun and report.failed:
+            self._gather()
+            recorder.write_progress(self._config, [item.nodeid for item in self._config.stash[CHOSEN]])
+
+    def pytest_runtest_logfinish(self) -> None:
+        if self._has_begun and self._session.shouldfail:
+            self._stop(str(self._session.shouldfail))
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_testnodedown(self, node: Any, error: object) -> None:
+        peer = self._peers[node]
+        if self._is_active and not self._has_begun:
+            self._refuse(peer, remote.describe_error(error) if error else self._await_refusal(peer))
+        elif self._has_begun and peer.status is None:
+            self._write(f"rmqha: {peer.name} died; its remaining tests are not run")
+            peer.remove_stack()  # the other stacks need the cores; a failure is reported at the second attempt
+        elif self._has_begun and peer.reason and not self._is_stopping:
+            self._interrupted = peer
+            self._stop(peer.reason)
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtestloop(self, session: pytest.Session) -> Generator[None, object, object]:
+        """End as a serial session would, once the workers have ended."""
+        try:
+            result = yield
+        except KeyboardInterrupt:  # with which pytest-xdist also ends a session after -x
+            if not (self._has_begun and session.shouldfail):
+                raise
+        finally:
+            live.end(self._config)
+        if self._has_begun:
+            self._config.stash[CLEAN_STOP].check()
+            if self._interrupted:
+                pytest.exit(self._interrupted.reason, returncode=self._interrupted.status)
+            if session.shouldfail:
+                raise session.Failed(session.shouldfail)
+        return result
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        """Wait for the workers, clean up after the dead ones, and hand their results to ``ending.finish``."""
+        config, run = self._config, self._config.stash[RUN]
+        if not self._has_collected:
+            return
+        config.stash[CLEAN_STOP].forget_deadline()
+        self._await_workers()
+        if not self._has_begun:
+            if session.exitstatus == pytest.ExitCode.USAGE_ERROR and ACCEPTED in config.stash:
+                del config.stash[ACCEPTED]
+            return
+        peers = self._peers.values()
+        dead = [peer for peer in peers if peer.status is None]
+        # A second removal, because a command that the worker had started may have outlived it.
+        for warning in filter(None, [peer.remove_stack() for peer in dead]):
+            self._write(f"rmqha: {warning}")
+        gaps = [*self._gather(), *(problem for peer in peers for problem in peer.problems)]
+        try:
+            merge.move_evidence([peer.folder for peer in peers], run.folder)
+        except OSError as error:
+            gaps.append(f"the evidence of the workers could not be gathered: {error}")
+        if dead:
+            run.facts["ended_by"] = f"{' and '.join(peer.name for peer in dead)} died"
+        if gaps:
+            run.facts |= {"gaps": [Gap(text) for text in gaps], "lacking": gaps}
+        if any(peer.status == pytest.ExitCode.INTERNAL_ERROR for peer in peers):
+            session.exitstatus = pytest.ExitCode.INTERNAL_ERROR
+        elif dead or gaps or len(config.stash[RECORDS]) < len(config.stash[CHOSEN]):
+            session.exitstatus = session.exitstatus or pytest.ExitCode.TESTS_FAILED
+
+    def _await_workers(self) -> None:
+        """Stop the workers that still run, as after an error. A second Ctrl-C has asked not to wait for them."""
+        self._stop("the controller has ended")
+        deadline = now() + (0 if self._config.stash[CLEAN_STOP].is_impatient else STOP_TIMEOUT)
+        for node in self._peers:
+            node.shutdown()
+            with contextlib.suppress(Exception):
+                node.channel.waitclose(max(0.0, deadline - now()))
+
+    def _gather(self) -> list[str]:
+        """Adopt the workers' records and facts. Return the ways in which their stacks differ."""
+        stash = self._config.stash
+        manifests = [found for peer in self._peers.values() if (found := peer.read_manifest())]
+        chosen = [item.nodeid for item in stash[CHOSEN]]
+        records, facts, differences = merge.merge_workers(manifests)
+        stash[RECORDS][:] = sorted(records, key=lambda record: chosen.index(record.nodeid))
+        stash[RUN].facts |= facts
+        return differences

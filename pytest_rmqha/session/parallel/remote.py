@@ -1,0 +1,157 @@
+"""Starts workers on other machines, and cleans up there. Each machine has its own copy of this package and of the user's files."""
+
+from __future__ import annotations
+
+import copy
+import os
+import re
+import shlex
+import signal
+import threading
+from collections.abc import Callable, Generator, Sequence
+from concurrent.futures import Future
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import pytest_rmqha
+from pytest_rmqha.config.source import shipped
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.runs.identity import DISTRIBUTION, our_version
+from pytest_rmqha.runs.settings import OPTIONS
+from pytest_rmqha.session.clean_stop import SIGNALS
+
+TIMEOUT = 120.0
+INSPECT = """
+import os
+try:
+    import pytest_rmqha
+    from pytest_rmqha.config.source.shipped import suites_folder
+    from pytest_rmqha.runs.identity import our_version
+except ImportError as error:
+    channel.send((f"no usable installation ({error})", []))
+else:
+    channel.send((our_version(), [pytest_rmqha.__path__[0], str(suites_folder().parent), os.getcwd()]))
+    os.environ.update(channel.receive())
+    import sys
+    for name in [name for name in sys.modules if name.partition(".")[0] == "pytest_rmqha"]:
+        del sys.modules[name]  # pytest warns about a plugin that is imported already
+"""
+CLEAN_UP = """
+import shutil
+from pytest_rmqha.adapters import leftovers
+run, folder = channel.receive()
+shutil.rmtree(folder, ignore_errors=True)
+if run:
+    leftovers.take_down(run)
+"""
+
+
+def is_remote(spec: Any) -> bool:
+    """Return whether a worker may see other files than the controller."""
+    return bool(not spec.popen or spec.chdir or spec.via)
+
+
+def describe_error(error: object) -> str:
+    """Return the last line of a remote traceback, without the exception's name."""
+    return re.sub(r"^[\w.]+(Error|Failed): ", "", (str(error).strip() or "no answer").splitlines()[-1])
+
+
+class Launcher:
+    """A plugin that gives remote workers the controller's command line and settings, with the paths of their machine.
+
+    pytest-xdist would copy pytest into their folder with rsync, and reject every path that it has not copied.
+    """
+
+    def __init__(self, config: pytest.Config) -> None:
+        self._config, self._invocation = config, config.invocation_params
+        self._waiting: list[Any] = []
+
+    def pytest_xdist_setupnodes(self, specs: Sequence[Any]) -> None:
+        self._config.pluginmanager.getplugin("dsession").nodemanager.roots = []
+        self._waiting = list(specs)
+        self._shield_next()
+
+    def _shield_next(self) -> None:
+        """Let ssh inherit blocked signals. Ctrl-C reaches it too, and the evidence has yet to return through it."""
+        if self._waiting and self._waiting[0].ssh:
+            signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
+
+    def pytest_xdist_newgateway(self, gateway: Any) -> None:
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, SIGNALS)
+        self._waiting = self._waiting[1:]
+        if not is_remote(gateway.spec):
+            return
+        channel = gateway.remote_exec(INSPECT)
+        version, places = channel.receive(TIMEOUT)
+        if version != our_version():
+            remedy = "install that version there, and name its interpreter with //python=PATH"
+            what = f"{DISTRIBUTION} on worker {gateway.id}"
+            raise pytest.UsageError(str(UserInputError(what, version, f"{our_version()}, as here", remedy)))
+        here = (Path(pytest_rmqha.__file__).parent, shipped.suites_folder().parent, self._invocation.dir)
+        moved = dict(zip(reversed(here), reversed(places), strict=True))
+        words = [*shlex.split(os.environ.get("PYTEST_ADDOPTS", "")), *map(str, self._invocation.args)]
+        variables = {one.environment: translate(os.environ.get(one.environment, ""), moved) for one in OPTIONS}
+        channel.send(variables | {"PYTEST_ADDOPTS": shlex.join(translate(word, moved) for word in words)})
+        channel.waitclose(TIMEOUT)
+        self._config.invocation_params = replace(self._invocation, args=())
+
+    def pytest_configure_node(self) -> None:
+        self._config.invocation_params = self._invocation
+        self._shield_next()
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_sessionstart(self) -> Generator[None, None, None]:
+        import execnet
+
+        try:
+            return (yield)
+        except (execnet.HostNotFound, EOFError, OSError) as error:
+            if not self._waiting:
+                raise
+            spec = self._waiting[0]
+            remedy = "check that ssh logs in without a prompt, and that //python= and //chdir= are right"
+            got = f"no answer from {spec.ssh or spec}"
+            refusal = UserInputError(f"worker {spec.id}", got, "a Python interpreter", remedy)
+            raise pytest.UsageError(str(refusal)) from error
+        finally:
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, SIGNALS)
+
+
+def translate(word: str, moved: dict[Path, str]) -> str:
+    """Return an argument, or ``NAME=PATH``, with the innermost of the ``moved`` folders replaced."""
+    name, sign, value = ("", "", word) if word.startswith("/") or "=" not in word else word.partition("=")
+    for folder in sorted(moved, key=lambda folder: -len(folder.parts)):
+        if Path(value).is_relative_to(folder):
+            return f"{name}{sign}{Path(moved[folder]) / Path(value).relative_to(folder)}"
+    return word
+
+
+def clean_up(node: Any, run: str, folder: str) -> None:
+    """Remove a dead worker's folder, and the stack of ``run`` if one is named, through a new gateway to its machine."""
+
+    def connect_and_remove() -> None:
+        spec = copy.copy(node.gateway.spec)
+        spec.id = None
+        channel = node.nodemanager.group.makegateway(spec).remote_exec(CLEAN_UP)
+        channel.send((run, folder))
+        channel.waitclose()
+
+    _call_with_timeout(connect_and_remove)
+
+
+def _call_with_timeout(function: Callable[[], None]) -> None:
+    """Raise TimeoutError if the call takes too long, as it does if the machine has gone."""
+    result: Future[None] = Future()
+
+    def call() -> None:
+        try:
+            function()
+            result.set_result(None)
+        except Exception as error:
+            result.set_exception(error)
+
+    threading.Thread(target=call, daemon=True).start()
+    result.result(TIMEOUT)

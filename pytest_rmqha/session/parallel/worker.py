@@ -1,0 +1,119 @@
+"""The plugin of a pytest-xdist worker. It runs one shard, and reports to the controller on a channel of its own.
+
+A message is a tuple: the name of a method of ``peer.Peer`` without its prefix, then the arguments.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import shutil
+from collections.abc import Generator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.masking.known import clean, list_known, masked_data
+from pytest_rmqha.runs import mirror
+from pytest_rmqha.runs.parsers import Shard
+from pytest_rmqha.runs.records import Run
+from pytest_rmqha.session import ending, live, recorder
+from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
+from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, RUN, SETTINGS
+
+ORDERS = "rmqha"
+"""The key in ``workerinput`` of what the controller tells a worker."""
+RESULTS, ALLURE = "run", "allure"
+"""The subfolders of a remote worker's folder."""
+
+
+def register(config: pytest.Config) -> None:
+    """Make this session a worker if a controller started it. Call this before Allure is configured."""
+    if orders := getattr(config, "workerinput", {}).get(ORDERS):
+        config.pluginmanager.register(Worker(config, orders), "rmqha-worker")
+
+
+class Worker:
+    """A local worker writes into the controller's run folder. A remote one writes into its own, and sends the files."""
+
+    def __init__(self, config: pytest.Config, orders: dict[str, Any]) -> None:
+        self._config, self._orders = config, orders
+        self._folder = Path(orders["folder"]).absolute()
+        self._sender = mirror.Sender(self._folder) if orders["is_remote"] else None
+        self._is_active = self._is_ending = False
+        self._reason = ""
+        if self._sender and config.getoption("allure_report_dir", None):
+            config.option.allure_report_dir = str(self._folder / ALLURE)
+        config.option.clean_alluredir = False
+
+    def _send(self, *message: object) -> None:
+        with contextlib.suppress(OSError):  # without a controller, the stack must still be removed
+            self._orders["channel"].send(message)
+
+    def _send_evidence(self) -> None:
+        self._send("secrets", list_known())
+        for change in self._sender.list_changes() if self._sender else ():
+            self._send("file", *change)
+
+    def _stop(self, reason: str) -> None:
+        if not self._is_ending:
+            self._config.stash[CLEAN_STOP].request(reason)
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_sessionstart(self) -> None:
+        stash, orders = self._config.stash, self._orders
+        stash[SETTINGS] = replace(stash[SETTINGS], seed=orders["seed"], shard=Shard(*orders["shard"]))
+        folder = self._folder / RESULTS if self._sender else self._folder
+        stash[RUN] = Run(orders["run"], folder, orders["started"], "")
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_collection_finish(self, session: pytest.Session) -> Generator[None, None, None]:
+        """Announce the scenarios before pytest-xdist reports the collection."""
+        config, chosen = self._config, [item for item in session.items if recorder.is_scenario(item)]
+        if ACCEPTED in config.stash:
+            self._is_active = True
+            data = recorder.build_manifest(config, [item.nodeid for item in chosen], None).as_dict()
+            self._send("manifest", json.dumps(masked_data(data), default=str))
+        yield
+        if self._is_active:
+            config.stash[CLEAN_STOP] = CleanStop()
+            config.stash[CLEAN_STOP].install()
+            live.relay(config, chosen, ending.estimates(config), lambda *status: self._send("status", *status))
+            self._orders["channel"].setcallback(self._stop, endmarker="the controller has gone")
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_fixture_setup(self, fixturedef: pytest.FixtureDef[object]) -> None:
+        if fixturedef.argname == "rmq_stack":
+            self._send("stack")
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        """Send a failure at once, so that it counts even if this worker dies in the teardown."""
+        if self._is_active and report.failed:
+            self._send_evidence()
+
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_runtest_logfinish(self) -> Generator[None, None, None]:
+        yield
+        if self._is_active:
+            self._send_evidence()
+
+    def pytest_keyboard_interrupt(self, excinfo: pytest.ExceptionInfo[BaseException]) -> None:
+        self._reason = clean(str(excinfo.value)) or "interrupted"
+
+    @pytest.hookimpl(wrapper=True, trylast=True)
+    def pytest_sessionfinish(self, session: pytest.Session) -> Generator[None, None, None]:
+        """Report the end after the stack has been removed, and before pytest-xdist reports it."""
+        config, status, self._is_ending = self._config, int(session.exitstatus), True
+        yield
+        if self._is_active:
+            if config.stash[RUN].folder.exists():
+                recorder.write_progress(config, [item.nodeid for item in config.stash[CHOSEN]], status)
+            if self._reason:  # pytest-xdist would treat an interrupt as a crash
+                getattr(config, "workeroutput", {})["exitstatus"] = 0
+        self._send_evidence()
+        self._send("end", status, self._reason)
+        if self._sender and not self._orders["channel"].isclosed():
+            shutil.rmtree(self._folder, ignore_errors=True)

@@ -11,7 +11,7 @@ RESULTS := reports/allure-results
 PY := .venv/bin/python
 PYTEST := .venv/bin/pytest
 
-.PHONY: help verify nightly matrix test unit live sabotage lines gate bench soak options scenarios claims report images apps engine environment clean
+.PHONY: help verify nightly matrix test unit live sabotage lines gate bench soak options scenarios claims report images apps engine environment sshd clean
 
 help:  ## list the targets
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
@@ -21,6 +21,9 @@ engine:  ## install Docker Engine and Compose if they are missing (as root on De
 
 environment:  ## create .venv from requirements.lock
 	@scripts/bootstrap.sh
+
+sshd:  ## install the OpenSSH server for the tests of remote workers (as root on Debian; its service stays off)
+	@scripts/sshd.sh
 
 images: engine environment  ## pull or build the images of the default release series (RMQ_VERSION, RMQ_REGISTRY)
 	@.venv/bin/rmqha images build
@@ -42,7 +45,7 @@ nightly:  ## run `make verify` with the nightly profile
 matrix: engine environment  ## verify several release series in turn and compare them (LINES="3.10 4.0:khepri" PROFILE=gate)
 	@$(PY) -m scripts.matrix $(if $(findstring .,$(LINES))$(findstring command,$(origin LINES)),$(LINES)) --profile=$(PROFILE) --rmq-topology=$(TOPOLOGY) --rmq-deadline=$(DEADLINE)
 
-test: images  ## run ruff, mypy and the unit, plugin, contract and sabotage tests
+test: images sshd  ## run ruff, mypy and the unit, plugin, contract and sabotage tests
 	.venv/bin/ruff check .
 	.venv/bin/ruff format --check .
 	.venv/bin/mypy
@@ -56,7 +59,7 @@ unit: environment  ## run the tests that need no engine
 sabotage: images  ## check that planted defects are detected
 	$(PYTEST) tests/sabotage -v
 
-live: images  ## measure each fault at the affected peer (not part of `make test`)
+live: images sshd  ## measure each fault at the affected peer (not part of `make test`)
 	$(PYTEST) tests/live -v
 
 lines: engine environment  ## for each release series, form a cluster, send load through the VIP and kill the leader

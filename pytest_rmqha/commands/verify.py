@@ -30,7 +30,7 @@ Run the shipped scenarios. Missing images are pulled or built first. The results
 the run with verdict.html, and junit.xml and allure-results.
 
   {INSTALL}  install and start a Docker engine if none responds (as root on Debian)
-  PYTEST-OPTIONS    --rmq-deployment=DIR, --rmq-version=SERIES, --rmq-profile=nightly, --rmq-plan, -k, ... (see pytest --help)
+  PYTEST-OPTIONS    --rmq-deployment=DIR, --rmq-version=SERIES, --rmq-profile=nightly, --rmq-plan, -n auto, -k, ... (see pytest --help)
 
 exit codes: 0 SAFE, also with conditions; 1 NOT SAFE; 2 interrupted; 3 UNDECIDED or INCOMPLETE; 4 usage error; 5 nothing ran
 """

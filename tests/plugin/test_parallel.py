@@ -1,0 +1,251 @@
+"""Parallel runs on pytest-xdist: one run from several workers, however they end."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.results.evidence import read_evidence
+from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.runs.manifest import read_manifest
+from tests.plugin.conftest import ALL_THERE_IS, CONFTEST, HEAD, Session, in_session
+from tests.support import sshd
+
+VERIFY = ("-p", "pytest_rmqha.session.verification")
+WITHOUT_ENGINE = """
+from pathlib import Path
+import pytest
+from pytest_rmqha.adapters import leftovers
+from pytest_rmqha.session import collecting, stack_fixture
+
+collecting._check_machine = lambda *_: None
+leftovers.take_down = lambda run: Path(f"removed-{run}").touch()
+"""
+BODY = """
+import os, signal, time
+from pathlib import Path
+from pytest_rmqha.masking.known import learn
+from pytest_rmqha.session.stash import RUN, SETTINGS
+
+
+def save(config, name, text=""):
+    file = config.stash[RUN].folder / name
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(text)
+
+
+def wait_for(name):
+    while not Path(name).exists():
+        time.sleep(0.05)
+
+
+@pytest.mark.rmq_scenario("G10")
+def test_every_stack():
+    holds()
+
+
+@pytest.mark.rmq_scenario("N1")
+def test_first(pytestconfig):
+    save(pytestconfig, "scenarios/first.txt", str(pytestconfig.stash[SETTINGS].seed))
+    FIRST
+
+
+@pytest.mark.rmq_scenario("N2")
+def test_second(pytestconfig):
+    learn(["hunter-" + "2f9c41d7"])
+    save(pytestconfig, "evidence/second/rmq1-log.txt", "login with hunter-" + "2f9c41d7")
+    SECOND
+"""
+"""Worker gw0 runs the first experiment, and gw1 the second."""
+WITH_STACK = """
+
+@pytest.fixture(scope="session")
+def rmq_stack(worker_id):
+    yield
+    Path(f"down-{worker_id}").touch()
+
+
+pytestmark = pytest.mark.usefixtures("rmq_stack")
+"""
+KILL = "os.kill(os.getpid(), signal.SIGKILL)"
+BLOCK = "Path('blocked').touch(); time.sleep(600)"
+
+
+def write(first: str = "holds()", second: str = "holds()", more: str = "") -> str:
+    return BODY.replace("FIRST", first).replace("SECOND", second) + more
+
+
+@pytest.fixture(autouse=True)
+def _no_engine(session: Session, pytester: pytest.Pytester) -> None:
+    pytester.makeconftest(CONFTEST + WITHOUT_ENGINE + ALL_THERE_IS)
+
+
+def read_run() -> tuple[Path, Manifest]:
+    (folder,) = Path("reports").iterdir()
+    return folder, read_manifest(folder, asked_by="the test")
+
+
+def list_outcomes(manifest: Manifest) -> list[tuple[str, str]]:
+    return [(record.ids[0], record.outcome) for record in manifest.scenarios]
+
+
+def check_complete_run() -> None:
+    folder, manifest = read_run()
+    assert list_outcomes(manifest) == [("G10", "passed"), ("N1", "passed"), ("N2", "passed")]
+    assert (manifest.shard, manifest.merged, manifest.left_out, manifest.setting("shard")) == (None, [], [], None)
+    assert (folder / "scenarios/first.txt").read_text() == str(manifest.seed)
+    log = (folder / "evidence/second/rmq1-log.txt").read_text()
+    assert log.startswith("login with") and "2f9c41d7" not in log
+    assert (folder / "verdict.html").is_file()
+    assert read_evidence(folder).files >= 5 and not read_evidence(folder).altered
+    results = [json.loads(file.read_text()) for file in Path("allure").glob("*-result.json")]
+    assert len({one["historyId"] for one in results if "test_plain" not in one["fullName"]}) == 4
+
+
+def test_workers_make_one_run_and_a_spare_one_stays_idle(session: Session) -> None:
+    plain = "\n\ndef test_plain():\n    Path('plain').touch(exist_ok=False)\n"
+    result = session(write(more=plain), "-n3", "--alluredir=allure", "--clean-alluredir", "--junitxml=junit.xml")
+
+    assert result.ret == 0
+    result.assert_outcomes(passed=5)
+    result.stdout.fnmatch_lines(["tests per worker: gw0 3, gw1 2, gw2 idle", "SAFE: every promise passed*"])
+    assert Path("junit.xml").read_text().count("<testcase ") == 5
+    check_complete_run()
+
+
+def test_a_session_without_scenarios_is_left_to_xdist(session: Session) -> None:
+    result = session("def test_one(): pass\ndef test_two(): pass", "-n2", "-v")
+
+    result.assert_outcomes(passed=2)
+    result.stdout.fnmatch_lines(["scheduling tests via LoadScheduling"])
+    assert not Path("reports").exists()
+
+
+def test_a_dead_worker_makes_the_run_incomplete_and_loses_its_stack(session: Session) -> None:
+    result = session(write(second=KILL, more=WITH_STACK), "-n2", "--rmq-seed=1", *VERIFY)
+
+    assert result.ret == 3
+    result.stdout.fnmatch_lines(["not reached: N2", "INCOMPLETE: nothing failed, but *; worker gw1 died.*"])
+    folder, manifest = read_run()
+    assert list_outcomes(manifest) == [("G10", "passed"), ("N1", "passed")]
+    assert [*map(str, Path().glob("removed-*")), *map(str, Path().glob("down-*"))] == [
+        f"removed-{folder.name}-w2",
+        "down-gw0",
+    ]
+
+
+def test_a_failure_counts_although_its_worker_dies(session: Session) -> None:
+    dies = f"\n\n@pytest.fixture\ndef dies():\n    yield\n    {KILL}\n"
+    body = write(second="broken()", more=dies).replace("test_second(pytestconfig", "test_second(dies, pytestconfig")
+    result = session(body, "-n2", *VERIFY)
+
+    assert result.ret == 1
+    result.stdout.fnmatch_lines(["ENDED: worker gw1 died", "NOT SAFE: 1 promise failed (N2)*"])
+
+
+@pytest.mark.parametrize(
+    ("action", "option", "code", "line"),
+    [
+        ("os.kill(os.getppid(), signal.SIGTERM); time.sleep(600)", "-q", 2, "*KeyboardInterrupt: SIGTERM*"),
+        ("broken()", "-x", 1, "*stopping after 1 failures*"),
+        ("pytest.exit('unknown keyword', returncode=4)", "-q", 4, "*Exit: unknown keyword*"),
+    ],
+    ids=["SIGTERM", "exitfirst", "refused"],
+)
+def test_all_workers_stop_cleanly(session: Session, action: str, option: str, code: int, line: str) -> None:
+    result = session(write(f"wait_for('blocked'); {action}", BLOCK, WITH_STACK), "-n2", option, "--rmq-seed=1", *VERIFY)
+
+    assert result.ret == code
+    result.stdout.fnmatch_lines(["not reached: *N2", line])
+    result.stdout.no_fnmatch_line("*crashed*")
+    assert len(list(Path().glob("down-*"))) == 2
+    assert (read_run()[0] / "evidence/second/rmq1-log.txt").is_file()
+
+
+@pytest.mark.parametrize("option", ["--rmq-shard=1/2", "--rmq-keep=always", "--rmq-reuse=earlier", "--tx=popen"])
+def test_options_of_serial_runs_are_refused(session: Session, option: str) -> None:
+    result = session(write(), "-n2", "--rmq-seed=1", option)
+
+    assert result.ret == pytest.ExitCode.USAGE_ERROR
+    result.stderr.fnmatch_lines([f"ERROR: -n: got {option.partition('=')[0]} as well; expected only one of them*"])
+
+
+def test_a_usage_error_is_shown_once(session: Session) -> None:
+    Path("agreement.yaml").write_text("nonsense: 1\n")
+    result = session(write(), "-n2", "--rmq-agreement=agreement.yaml")
+
+    assert result.ret == pytest.ExitCode.USAGE_ERROR
+    assert [line for line in result.errlines if line] == [
+        line for line in in_session("--rmq-agreement=agreement.yaml").errlines if line
+    ]
+    assert not Path("reports").exists()
+
+
+@pytest.mark.parametrize("options", [("-n2", "--rmq-plan"), ("-p", "no:xdist")])
+def test_no_worker_is_started_for_a_plan_or_without_xdist(session: Session, options: tuple[str, ...]) -> None:
+    result = session(write(), *options)
+
+    assert result.ret == 0
+    result.stdout.fnmatch_lines(["*RabbitMQ HA*", "*N2*"])
+    result.stdout.no_fnmatch_line("*workers*")
+
+
+@pytest.fixture
+def ssh(tmp_path: Path) -> Iterator[str]:
+    with sshd.serve(tmp_path / "sshd") as spec:
+        yield f"{spec}//chdir={tmp_path / 'there'}"
+
+
+def run_with_remote(ssh: str, here: str, there: str, *options: str) -> pytest.RunResult:
+    folder = Path(ssh.rpartition("=")[2])
+    for place, body in ((Path(), here), (folder, there)):
+        (place / "own").mkdir(parents=True)
+        (place / "own/test_scenarios.py").write_text(HEAD + body)
+    shutil.copy("conftest.py", folder)
+    return in_session("own", f"--rootdir={Path.cwd()}", "--rmq-profile=gate", "--tx=popen", f"--tx={ssh}", *options)
+
+
+def test_the_evidence_of_a_remote_worker_returns(ssh: str, tmp_path: Path) -> None:
+    result = run_with_remote(ssh, write(), write(), "--alluredir=allure")
+
+    assert result.ret == 0
+    result.assert_outcomes(passed=4, warnings=0)
+    check_complete_run()
+    assert {path.name for path in (tmp_path / "there").iterdir()} <= {"own", "conftest.py", "__pycache__"}
+
+
+def test_a_dead_remote_worker_is_cleaned_up_after(ssh: str, tmp_path: Path) -> None:
+    result = run_with_remote(ssh, write(second=KILL), write(second=KILL), *VERIFY)
+
+    assert result.ret == 3
+    result.stdout.fnmatch_lines(["INCOMPLETE: *worker gw1 (other) died*"])
+    assert list_outcomes(read_run()[1]) == [("G10", "passed"), ("N1", "passed")]
+    assert not list((tmp_path / "there").glob(".rmqha-*"))
+
+
+@pytest.mark.parametrize(
+    ("there", "options", "message"),
+    [
+        (
+            write(second="pass"),
+            (),
+            "worker gw1 (other): got the code differs: own/test_scenarios.py; expected the same*",
+        ),
+        (write(), ("--rmq-config=config",), "worker gw1 (other) could not start: --rmq-config: got config; *"),
+    ],
+    ids=["other code", "missing folder"],
+)
+def test_a_remote_worker_with_other_files_is_refused(
+    ssh: str, there: str, options: tuple[str, ...], message: str
+) -> None:
+    Path("config").mkdir()
+    Path("config/rabbitmq.conf").write_text("heartbeat = 10\n")
+    result = run_with_remote(ssh, write(), there, *options)
+
+    assert result.ret == pytest.ExitCode.USAGE_ERROR
+    result.stderr.fnmatch_lines([f"ERROR: {message}"])
+    assert not Path("reports").exists()

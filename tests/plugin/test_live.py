@@ -78,10 +78,15 @@ def test_where_it_has_no_place(fast: Session, options: list[str]) -> None:
     assert "awaits" not in fast(SLOW, *options).stdout.str()
 
 
-def test_with_workers_nothing_is_shown(fast: Session) -> None:
-    result = fast(SLOW, "-n2")
-    assert result.ret == pytest.ExitCode.USAGE_ERROR
-    assert "awaits" not in result.stdout.str()
+def test_the_controller_shows_the_status_of_its_workers(fast: Session, pytester: pytest.Pytester) -> None:
+    conftest = pytester.path / "conftest.py"
+    conftest.write_text(conftest.read_text() + 'live.Display._write = lambda _, text: open("shown", "a").write(text)\n')
+    seen = 'os.path.exists("shown") and "awaiting a leader" in open("shown").read()'
+    result = fast("import os\n" + re.sub(r"seen = lambda: .*", f"seen = lambda: {seen}", SLOW), "-n2")
+
+    result.assert_outcomes(passed=3)
+    line = r"Z gw0 \[1/1 N1\] fault in effect: SIGKILL rmq3 \| awaiting a leader, .* \|\| about \d+ (s|min) left"
+    assert re.search(line, (pytester.path / "shown").read_text())
 
 
 def on_a_terminal(pytester: pytest.Pytester, *options: str) -> str:

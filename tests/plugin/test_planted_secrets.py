@@ -140,6 +140,19 @@ def test_a_run_leaves_no_secret(place: Place, ends: str, up: str, code: int, fil
     assert place.leaks() == []
 
 
+def test_a_parallel_run_leaves_no_secret(place: Place) -> None:
+    place.options.append("-n2")
+
+    said = place.run("raise AssertionError(everything)")
+
+    assert said.code == 1, said.text[-3000:]
+    (folder,) = (place.folder / "reports").iterdir()
+    assert (folder / "evidence/one/error.txt").is_file()
+    assert (folder / "configuration/lb1/haproxy.cfg").is_file()
+    assert (place.folder / "allure/environment.properties").is_file()
+    assert place.leaks() == []
+
+
 def test_what_is_made_of_runs_has_no_secret(place: Place) -> None:
     place.run("holds(everything)")
     first = {path.name for path in (place.folder / "reports").iterdir()}

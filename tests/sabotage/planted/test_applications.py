@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 from experiments.application import application_loses_its_broker
+from experiments.baseline.queue_leader_killed import TAKE_LEADERSHIP
 
 from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
 from pytest_rmqha.checkers.verdict import judge
-from pytest_rmqha.clock import now
 from pytest_rmqha.faults.network import isolated
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import seconds
@@ -31,13 +31,16 @@ def test_the_ordinary_application(rmq_stage: Stage) -> None:
 
 @pytest.mark.rmq_scenario("A3")
 def test_an_application_without_confirms(rmq_stage: Stage) -> None:
-    """Only the publisher's broker is isolated. The shipped experiment would go on to the consumer's, which takes as long."""
+    """Only the publisher's broker is isolated. The queue is led by another, so that no election can stall the consumer."""
     application = rmq_stage.start_application(PIKA / "defaults.yaml")
-    victim = application.broker
+    cluster, victim = rmq_stage.cluster, application.broker
+    names = (",".join(map(str, name.encode())) for name in (cluster.vhost, "orders"))
+    if cluster.leader_of("orders") == victim:
+        cluster.others(victim)[0].evaluate(TAKE_LEADERSHIP.format(*names))
+        cluster.await_leader("orders", other_than=victim, within=seconds(10))
 
-    with rmq_stage.chaos.inject(isolated(rmq_stage.cluster, rmq_stage.links, victim, silently=True)):
-        # This only waits: the consumer may stall until the heal, and the subject here is the loss.
-        application.check_recovery(now(), seconds(60), seconds(60), when="after the fault", avoiding=victim)
+    with rmq_stage.chaos.inject(isolated(cluster, rmq_stage.links, victim, silently=True)):
+        application.assert_recovers(within=60, avoiding=victim)
 
     application.assert_nothing_lost()
 

@@ -114,8 +114,11 @@ def cut_the_returning_proxy_off_from_the_brokers(patch):
     patch.setattr(outage, "_time_return", time_return)
 
 
-def skip_growing_the_replicas(patch):
-    patch.setattr("experiments.membership.replacement.grow_replicas", lambda _node, _through: None)
+def grow_the_replicas_late(patch):
+    from experiments.membership import replacement
+
+    grow = replacement.grow_replicas
+    patch.setattr(replacement, "grow_replicas", lambda *nodes: threading.Timer(32, grow, nodes).start())
 
 
 def raise_an_alarm_during_the_rollback(patch):
@@ -143,7 +146,7 @@ DEFECTS = {
     "N19": skip_the_first_offsets,
     "N11": cut_off_the_resumed_broker,
     "V17": cut_the_returning_proxy_off_from_the_brokers,
-    "C5": skip_growing_the_replicas,
+    "C5": grow_the_replicas_late,
     "R7": raise_an_alarm_during_the_rollback,  # R7 runs the experiment that R11 shares; see test_rollouts.py
 }
 

@@ -73,11 +73,12 @@ def a_broker_is_drained_and_revived(stage: Stage) -> Drain:
         workload.await_progress(within=seconds(10), streams=[DIRECT])
         with stage.chaos.inject(drained(node)):
             cluster.await_leader("quorum.load", other_than=node, within=seconds(15))
-            workload.await_progress(within=seconds(20))
             clients = poll_until(
                 list_clients, lambda names: not names, what=f"{node} to close its connections", within=seconds(10)
             )
             port = dialling.probe(node.address, node.services.amqp.port)
+            if port != "open":  # otherwise a consumer may have reconnected to it, and the checks name the cause
+                workload.await_progress(within=seconds(20))
         workload.await_progress(within=seconds(20), streams=[DIRECT])
         await_healthy(stage)
     return Drain(workload.history.without_waits_of(DIRECT), str(node), port, clients)

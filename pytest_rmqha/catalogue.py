@@ -423,9 +423,15 @@ SHIPPED = (
     Scenario("L6", 9, "1,000 clients reconnect in time after the VIP moves",
              profile="nightly", situation="VIP holder killed under 1,000 clients",
              title_zh="VIP 漂移后，1,000 个客户端及时重新连接"),
+    Scenario("L8", 9, "random combinations of faults lose no confirmed message, and the stack recovers from each",
+             situation="random combinations of faults",
+             title_zh="随机组合的故障不丢失已确认的消息，且系统每次都能恢复"),
     Scenario("L10", 9, "a backlog of 100,000 messages survives a leader kill and a cluster restart",
              profile="weekly", situation="leader kill and restart with a large backlog",
              title_zh="100,000 条积压消息在主副本被终止和集群重启后全部保留"),
+    Scenario("L11", 9, "a schedule of faults loses no confirmed message, and the stack recovers",
+             situation="replay of a schedule",
+             title_zh="按计划注入的故障不丢失已确认的消息，且系统能够恢复"),
 
     Scenario("A1", 10, "the application recovers when the broker that it is connected to is killed",
              runs_with=CLIENTS, profile="gate", situation="application's broker killed",
@@ -463,7 +469,7 @@ _RESERVED = (
     (7, PROMISE, "V9 V13 V14 V15 V16 V22 V24 V25 V26 V27"),
     (8, PROMISE, "K2 K3 K8 K10"),
     (8, DEMONSTRATION, "K5"),
-    (9, PROMISE, "L5 L8 L9"),
+    (9, PROMISE, "L5 L9"),
 )
 
 CATALOGUE: Mapping[str, Scenario] = {
@@ -487,7 +493,7 @@ def find(name: str, more: Mapping[str, Scenario] | None = None) -> Scenario:
     raise UserInputError(
         "marker rmq_scenario: id",
         repr(name),
-        "an id of the catalogue, G1 to L10",
+        "an id of the catalogue, G1 to L11",
         f"write {' or '.join(similar)}" if similar else "add your own ids with the hook pytest_rmqha_scenarios",
     )
 

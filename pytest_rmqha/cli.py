@@ -11,7 +11,7 @@ from importlib import import_module
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.masking.known import learn_environment
 
-COMMANDS = ("verify", "init", "doctor", "images", "config", "run", "up", "report", "clean")
+COMMANDS = ("verify", "shrink", "init", "doctor", "images", "config", "run", "up", "report", "clean")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

@@ -91,6 +91,7 @@ class Wait:
 
 
 _ACTIVE_WAITS: list[Wait] = []
+_TIMED_OUT = "rmqha_timed_out"
 
 
 def get_current_wait() -> Wait | None:
@@ -132,11 +133,18 @@ def await_match(
             except ignore as caught:
                 cause = caught
             if is_last:
-                raise error(f"timed out after {within} waiting for {what}{_format_last(result, cause)}") from cause
+                timeout = error(f"timed out after {within} waiting for {what}{_format_last(result, cause)}")
+                setattr(timeout, _TIMED_OUT, True)
+                raise timeout from cause
             if (remaining := wait.deadline - clock()) > 0:
                 sleep(min(every, remaining))
     finally:
         _ACTIVE_WAITS.remove(wait)
+
+
+def is_timeout(error: BaseException | None) -> bool:
+    """Return whether the error is the time-out of a wait, or was raised because of one."""
+    return error is not None and (hasattr(error, _TIMED_OUT) or is_timeout(error.__cause__ or error.__context__))
 
 
 def _format_last(result: object, error: Exception | None) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
@@ -73,6 +74,11 @@ class QueueChecks:
             verdict = Verdict(Outcome.UNDECIDED, verdict.checker, reason)
         return replace(verdict, checker="confirmed_messages_wait")
 
+    def check_all_messages(self, history: History, targets: Sequence[Target], when: str) -> Verdict:
+        """Check every stream of a history. Each is reported under the first target with its queue's name."""
+        by_name = {target.queue.name: Messages(target, None, None, False) for target in reversed(targets)}
+        return self._check_loss(history, [(by_name[stream.queue], stream) for stream in history.streams], when)
+
     def check_timers(self, targets: Sequence[Target], absence: float, situation: str) -> Verdict:
         """Compare the timers that are too long to wait for with the longest time that consumers may be away."""
         expiring = [target for target in targets if ABSENCE <= target.retention(absence) < absence]
@@ -111,17 +117,19 @@ class QueueChecks:
             reason = f"no message was confirmed by {format_list(silent)}"
             return Verdict(Outcome.UNDECIDED, verdict.checker, reason) if silent else verdict
         losing = [(one, stream) for one, stream in streams if stream.lost.count()]
-        where = [
-            f"{stream.lost.count()} in {one.target.queue}{', which the broker deleted' if one.was_deleted else ''}"
-            for one, stream in losing
-        ]
+        counts = Counter()
+        for one, stream in losing:
+            counts[f"{one.target.queue}{', which the broker deleted' if one.was_deleted else ''}"] += (
+                stream.lost.count()
+            )
+        where = [f"{count} in {queue}" for queue, count in counts.items()]
         confirmed = sum(stream.confirmed.count() for stream in history.streams)
         reason = f"{verdict.measured} of {confirmed} confirmed messages were lost {when}"
         reason += f": {format_list(where)}" if where else ""
         if locations := self._locate_limits([one.target for one, _ in losing], LONG_TIMER):
             return replace(verdict, reason=f"{reason}. {IF_INTENDED}", locations=locations)
         declarations = [line for one, _ in losing[:SHOWN] for line in self._locate(one.target.queue, ["name"])]
-        locations = (*self.stack.suspects([Symptom.LOSS, Symptom.DROPPED]), *declarations)
+        locations = (*self.stack.suspects([Symptom.LOSS, Symptom.DROPPED]), *dict.fromkeys(declarations))
         return replace(verdict, reason=reason, locations=locations)
 
     def _locate_limits(self, targets: Sequence[Target], absence: float) -> tuple[Location, ...]:

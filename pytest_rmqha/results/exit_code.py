@@ -7,13 +7,14 @@ from pytest_rmqha.results.overall import CONDITIONS, overall_result
 
 SAFE, UNSAFE, INTERRUPTED, NO_VERDICT, WRONG_USE, NOTHING_RAN = range(6)
 """From 2 on, the numbers are pytest's."""
-IN_ANOTHER_RUN = frozenset({"shard", "elsewhere"})
+IN_ANOTHER_RUN = frozenset({"shard", "elsewhere", "campaign"})
 
 
 def get_exit_code(manifest: Manifest) -> int:
     """Return the exit code. A failed promise counts however the run ended; a run of part of its profile has no verdict.
 
     A run whose remaining tests belong to other runs, such as a shard, returns 0, so that a pipeline continues to the merge.
+    So does a campaign or replay without a failure.
     """
     result = overall_result(manifest)
     if result.state == FAILED:

@@ -39,7 +39,14 @@ Kind = Annotated[
 ]
 Outcome = Annotated[str, Field(pattern=f"^({'|'.join(WORST_FIRST)})$"), WithJsonSchema({"enum": list(WORST_FIRST)})]
 ReasonCode = Literal[
-    "not_applicable", "profile", "demonstration", "not_selected", "shard", "passed_earlier", "failed_earlier"
+    "not_applicable",
+    "profile",
+    "demonstration",
+    "not_selected",
+    "shard",
+    "campaign",
+    "passed_earlier",
+    "failed_earlier",
 ]
 
 
@@ -141,6 +148,49 @@ class RunbookStep:
 
 
 @dataclass(frozen=True)
+class FaultPair:
+    """Two faults of which one began during the other or its recovery, and the number of episodes in which that happened."""
+
+    first: str
+    second: str
+    episodes: int
+
+
+@dataclass(frozen=True)
+class Reduction:
+    """A schedule was shrunk from ``before`` to ``after`` steps, which failed ``check`` in ``failures`` of ``replays`` replays.
+
+    ``is_minimal`` is false if the time ran out first. ``file`` is relative to the run's folder, and empty if the failure did
+    not reproduce at all.
+    """
+
+    check: str
+    before: int
+    after: int
+    failures: int
+    replays: int
+    is_minimal: bool = False
+    file: str = ""
+    steps: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class CampaignResult:
+    """The episodes of a campaign or replay. ``faults`` counts those that were confirmed and healed.
+
+    ``offered`` names the faults that the stack allows, and ``unsuccessful`` the saved schedules in the run's folder.
+    """
+
+    offered: tuple[str, ...]
+    episodes: int = 0
+    faults: int = 0
+    seconds: Number = 0.0
+    pairs: tuple[FaultPair, ...] = ()
+    unsuccessful: tuple[str, ...] = ()
+    reduction: Reduction | None = None
+
+
+@dataclass(frozen=True)
 class ScenarioRecord:
     """The result of one test.
 
@@ -162,6 +212,7 @@ class ScenarioRecord:
     checks: tuple[Check, ...] = ()
     exception: Error | None = None
     runbook: tuple[RunbookStep, ...] = ()
+    campaign: CampaignResult | None = None
 
     @property
     def problems(self) -> tuple[Check | Error, ...]:

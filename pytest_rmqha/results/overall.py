@@ -15,11 +15,11 @@ from pytest_rmqha.runs.merge import describe_unexplained_exit
 
 CONDITIONS, INCOMPLETE = "conditions", "incomplete"
 OPEN = (
-    *("nothing", "undecided", "blind", "not_chosen", "shard", "elsewhere", "not_reached", "not_collected"),
+    *("nothing", "undecided", "blind", "not_chosen", "shard", "elsewhere", "campaign", "not_reached", "not_collected"),
     *("uncollected", "narrowed", "lacking", "ended"),
 )
 """The reasons why a promise can be without a verdict. Each has a sentence in the locales."""
-OPEN_BY_REASON = {"not_selected": "not_chosen", "shard": "shard", "passed_earlier": "elsewhere"}
+OPEN_BY_REASON = {"not_selected": "not_chosen", "shard": "shard", "passed_earlier": "elsewhere", "campaign": "campaign"}
 """The deselection reasons that leave a promise open. With any other, the test does not apply."""
 
 

@@ -29,7 +29,7 @@ from pytest_rmqha.runs.folder import MANIFEST
 LIMIT, MAX_FILES = 64 * 2**20, 10_000  # bytes and files; a typical project is far smaller
 OUTPUTS = ("--junitxml", "--junit-xml", "--alluredir", "--report-log", "--log-file", "--html")
 """These options name pytest's output files. Any other output is discarded with the container."""
-INPUTS = ("deployment", "topology", "config", "config_base", "app", "agreement", "resume")
+INPUTS = ("deployment", "topology", "config", "config_base", "app", "agreement", "replay", "resume")
 GENERATED = ("__pycache__", "node_modules")
 DISPLAY = ("NO_COLOR", "FORCE_COLOR", "PY_COLORS", "TERM", "COLUMNS", "LINES", "TZ")
 FORWARDED = ("PYTEST_ADDOPTS", "CI", *DISPLAY, FILES, DISABLED, PROFILES)

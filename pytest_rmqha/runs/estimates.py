@@ -8,12 +8,13 @@ from dataclasses import dataclass
 from pytest_rmqha.results.model import PASSED, Manifest
 
 BRING_UP = 32.0
+REQUESTED = "requested"
 BY_PROFILE: Mapping[str, float] = {"gate": 40, "nightly": 75, "weekly": 100}
 
 
 @dataclass(frozen=True)
 class Estimate:
-    """A duration and its source: "measured in RUN", "declared" or "default"."""
+    """A duration and its source: "measured in RUN", "declared", "requested" or "default"."""
 
     seconds: float
     source: str
@@ -35,7 +36,7 @@ class Estimates:
 
         The experiment runs inside whichever of its tests comes first, so their durations are added up.
         """
-        for manifest in self._runs:
+        for manifest in self._runs if fallback.source != REQUESTED else ():
             records = manifest.scenarios
             matching = [record for record in records if record.nodeid in nodeids]
             if not matching or any(record.outcome != PASSED for record in matching):

@@ -31,7 +31,7 @@ DISTRIBUTION = "pytest-rmqha"
 INSTALLED = frozenset({"site-packages", "dist-packages"})
 SAME_SETTINGS = (
     *("topology", "version", "store", "image", "upgrade_to", "balancer_image", "client_image", "toxiproxy_image"),
-    *("profile", "budget_scale", "seed"),
+    *("profile", "budget_scale", "seed", "campaign", "shrink"),
 )
 STACK_FIELDS = tuple(StackIdentity.model_fields)
 PROGRAMS = ("rabbitmq", "erlang", "haproxy", "keepalived", "toxiproxy")
@@ -178,7 +178,7 @@ def _summarise_application(file: Path, reports: Path) -> str:
 
 
 def config_digest(settings: Settings, files: Configuration) -> str:
-    """Return one SHA-256 over the Compose file, the members' files, the variants, the agreement and the application."""
+    """Return one SHA-256 over the Compose file, the members' files, the variants, the agreement, the schedule and the application."""
     source = _summarise(files.deployment).encode() if files.deployment else settings.topology_file.read_bytes()
     digest = hashlib.sha256(source)
     for member, its_files in files.members.items():
@@ -186,7 +186,7 @@ def config_digest(settings: Settings, files: Configuration) -> str:
             digest.update(f"{member} {file.target} {file.mode} {file.sha256}\n".encode())
     paths = [folder / "topology.json" for folder in files.folders]
     paths += [path for name in shipped.variants() for path in sorted(shipped.variant_folder(name).rglob("*"))]
-    paths += [settings.agreement] if settings.agreement else []
+    paths += [path for path in (settings.agreement, settings.replay) if path]
     if settings.app:
         digest.update(_summarise_application(settings.app, settings.reports).encode())
     for path in paths:

@@ -92,9 +92,7 @@ def minutes(text: str, _base: Path) -> float | None:
     except ValueError:
         value = 0.0
     if not 0 < value <= 10080:
-        raise BadValue(
-            "a number of minutes above 0, up to 10080 (a week)", "write e.g. 90, or omit the option for no deadline"
-        )
+        raise BadValue("a number of minutes above 0, up to 10080 (a week)", "write e.g. 90, or omit the option")
     return value if text else None
 
 
@@ -208,15 +206,24 @@ def deployment(text: str, base: Path) -> Path | None:
     return path
 
 
-def application(text: str, base: Path) -> Path | None:
-    if not text:
-        return None
-    file = _resolve(text, base)
-    if not file.is_file():
-        raise BadValue(
-            "a Compose file", f"{file} {'is a folder' if file.is_dir() else 'does not exist'}: correct the path"
-        )
-    return file
+def _existing_file(expected: str) -> Reader:
+    """Return a reader that checks only the path. The file is parsed later, once the topology and scenario ids are known."""
+
+    def read(text: str, base: Path) -> Path | None:
+        if not text:
+            return None
+        file = _resolve(text, base)
+        if not file.is_file():
+            problem = "is a folder" if file.is_dir() else "does not exist"
+            raise BadValue(expected, f"{file} {problem}: correct the path, or omit the option")
+        return file
+
+    return read
+
+
+application = _existing_file("a Compose file")
+agreement = _existing_file("the path of an agreement (YAML)")
+schedule = _existing_file("the path of a schedule (YAML)")
 
 
 def deployed(text: str, base: Path) -> Path | None:
@@ -227,17 +234,6 @@ def deployed(text: str, base: Path) -> Path | None:
     if not directory.is_dir():
         raise BadValue("the folder with the currently deployed configuration", _describe_missing_folder(directory))
     return directory
-
-
-def agreement(text: str, base: Path) -> Path | None:
-    """Return an existing file. It is parsed later, once the scenario ids are known."""
-    if not text:
-        return None
-    file = _resolve(text, base)
-    if not file.is_file():
-        problem = "is a folder" if file.is_dir() else "does not exist"
-        raise BadValue("the path of an agreement (YAML)", f"{file} {problem}: correct the path, or omit the option")
-    return file
 
 
 def read_run(text: str, base: Path) -> str | None:

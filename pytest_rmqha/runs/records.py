@@ -10,6 +10,7 @@ from pytest_rmqha.results.model import Deselected, Measured, Reason, ScenarioRec
 __all__ = ["NOT_CHOSEN", "Deselected", "Measured", "Run", "ScenarioRecord", "requires_profile"]
 
 NOT_CHOSEN = Reason("not chosen on the command line (-k, -m or --deselect)", "not_selected")
+ONLY_SCHEDULES = Reason("a campaign or replay runs instead of the profile", "campaign")
 
 
 @dataclass

@@ -5,6 +5,7 @@ Precedence: option ``--rmq-x``, environment variable ``RMQ_X``, ini key ``rmq_x`
 
 from __future__ import annotations
 
+import math
 import os
 import random
 import shlex
@@ -67,6 +68,9 @@ class Settings:
     deployment: Path | None = None
     app: Path | None = None
     rollout: bool = False
+    campaign: float | None = None
+    replay: Path | None = None
+    shrink: float | None = None
 
     @property
     def line(self) -> Line:
@@ -205,7 +209,23 @@ def resolve(
     if found["rollout"] and found["reuse"]:
         expected = "a stack of its own, because a rollout replaces the stack"
         raise UserInputError("--rmq-rollout", "--rmq-reuse as well", expected, "omit one of the two")
+    _check_schedule_options(found)
     return Settings(**found, sources=sources)
+
+
+def _check_schedule_options(values: Mapping[str, Any]) -> None:
+    if values["shrink"] and not values["replay"]:
+        raise UserInputError("--rmq-shrink", "no --rmq-replay", "a schedule to reduce", "use rmqha shrink FILE")
+    given = [name for name in ("campaign", "replay", "rollout", "upgrade_to") if values[name]]
+    if len(given) > 1 and given[0] in ("campaign", "replay"):
+        got, expected = (
+            f"--rmq-{given[1].replace('_', '-')} as well",
+            "it alone, because no other scenario runs beside it",
+        )
+        raise UserInputError(f"--rmq-{given[0]}", got, expected, "use a separate run for each")
+    if any((values[name] or 0) >= (values["deadline"] or math.inf) for name in ("campaign", "shrink")):
+        expected = "more minutes than --rmq-campaign or --rmq-shrink, with time for the start and the last episode"
+        raise UserInputError("--rmq-deadline", f"{values['deadline']:g}", expected, "raise it, or omit it")
 
 
 def _refuse_beside_deployment(values: Mapping[str, object], sources: Mapping[str, str]) -> None:

@@ -127,6 +127,8 @@ CAPABILITIES: Mapping[str, Lack] = {
     "reference": lambda _topology, _series: "",
     "upgrade": lambda _topology, _series: "",
     "rollout": lambda _topology, _series: "",
+    "campaign": lambda _topology, _series: "",
+    "replay": lambda _topology, _series: "",
     "app": lambda _topology, _series: "",
     "vip_amqp": _require_vip,
     "vip_management": _require_vip,

@@ -8,6 +8,8 @@ from collections.abc import Iterator, Sequence
 import pytest
 
 from pytest_rmqha.adapters import endpoint
+from pytest_rmqha.campaign.reader import read_schedule
+from pytest_rmqha.campaign.schedule import Repertoire
 from pytest_rmqha.catalogue import CATALOGUE, Scenario
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import HarnessError, UserInputError
@@ -94,7 +96,7 @@ def _uses_stack(items: Sequence[pytest.Item]) -> bool:
 
 
 def _load_input(config: pytest.Config) -> Configuration:
-    """Read and check the agreement, the topology, the configuration and the application."""
+    """Read and check the agreement, the topology, the configuration, the application and the schedule."""
     agreement.load_session_agreement(config, {**CATALOGUE, **get_user_scenarios(config)})
     config.stash[TOPOLOGY] = topology = config.hook.pytest_rmqha_topology(config=config)
     agreement.record_agreement(config)
@@ -103,6 +105,8 @@ def _load_input(config: pytest.Config) -> Configuration:
     from_settings.validate_files(files)
     if settings.app is not None:
         from_settings.validate_application(settings.app, files)
+    if settings.replay is not None:
+        read_schedule(settings.replay, Repertoire.of(topology))
     config.stash[CONFIGURATION] = files
     return files
 

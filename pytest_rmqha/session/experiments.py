@@ -17,8 +17,9 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.experiment import get_declaration
-from pytest_rmqha.runs.estimates import Estimate, estimate_without_history
+from pytest_rmqha.runs.estimates import REQUESTED, Estimate, estimate_without_history
 from pytest_rmqha.session.markers import MARKS
+from pytest_rmqha.session.stash import SETTINGS
 
 PACKAGE = "pytest_rmqha"
 GroupKey = tuple[FunctionType | str, str | None]
@@ -80,6 +81,11 @@ def _build_group(items: list[pytest.Item], keys: tuple[GroupKey, ...]) -> Experi
     marks = items[0].stash[MARKS]
     declared = get_declaration(sources[0]).get_seconds(marks.variant) if sources else None
     estimate = estimate_without_history(declared, marks.profile)
+    if option := next((name for name in ("campaign", "replay") if name in marks.requires), None):
+        settings = items[0].config.stash[SETTINGS]
+        if minutes := settings.campaign or settings.shrink:
+            estimate = Estimate(60 * minutes, REQUESTED)
+        faults = {(f"--rmq-{option}", "The faults of its schedules."): None}
     symptoms = frozenset(symptom for source in sources for symptom in get_declaration(source).symptoms)
     return ExperimentGroup(name, tuple(items), estimate, tuple(faults), symptoms)
 

@@ -11,11 +11,12 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.queues.queue import describe
-from pytest_rmqha.results.model import RunbookStep
+from pytest_rmqha.results.model import CampaignResult, RunbookStep
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
 
 _NOTES: pytest.StashKey[list[Note]] = pytest.StashKey()
 RUNBOOK: pytest.StashKey[tuple[RunbookStep, ...]] = pytest.StashKey()
+CAMPAIGN: pytest.StashKey[CampaignResult] = pytest.StashKey()
 MIRRORED_RACE = (
     "mirrored queues can lose confirmed messages in a partial partition, through a race in RabbitMQ 3.x (observed on "
     "3.10.8). The gate runs P7 on quorum queues only; the nightly profile runs this race. Quorum queues are not affected"

@@ -120,25 +120,28 @@ class Observations:
         variant: str | None = None,
     ) -> Observed:
         if (experiment, variant) not in self._seen:
-            self._seen[experiment, variant] = self._run(experiment, open_lease)
+            self._seen[experiment, variant] = run_experiment(experiment.__name__, experiment, open_lease)
         return self._seen[experiment, variant]
 
-    @staticmethod
-    def _run(experiment: Callable[[Stage], Any], open_lease: Callable[[], AbstractContextManager[Stage]]) -> Observed:
-        stage: Stage | None = None
-        result: Any = None
-        is_over = False
-        try:
-            with open_lease() as stage:
-                result = experiment(stage)
-                is_over = True
-        except (KeyboardInterrupt, SystemExit):
-            raise
-        except BaseException as error:  # pytest.fail and pytest.skip do not derive from Exception
-            if stage is None:
-                return Observed(experiment.__name__, None, error, None, (), (), clock.now(), clock.now())
-            return Observed.of(stage, None, error, is_over=is_over)
-        return Observed.of(stage, result, None)
+
+def run_experiment(
+    name: str, experiment: Callable[[Stage], Any], open_lease: Callable[[], AbstractContextManager[Stage]]
+) -> Observed:
+    """Run an experiment under a lease. Any error but an interrupt becomes part of the observation."""
+    stage: Stage | None = None
+    result: Any = None
+    is_over = False
+    try:
+        with open_lease() as stage:
+            result = experiment(stage)
+            is_over = True
+    except (KeyboardInterrupt, SystemExit):
+        raise
+    except BaseException as error:  # pytest.fail and pytest.skip do not derive from Exception
+        if stage is None:
+            return Observed(name, None, error, None, (), (), clock.now(), clock.now())
+        return Observed.of(stage, None, error, is_over=is_over)
+    return Observed.of(stage, result, None)
 
 
 def present(seen: Observed, folder: Path) -> Measured:

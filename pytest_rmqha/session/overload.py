@@ -1,14 +1,15 @@
-"""Distinguishes a machine that is too slow for large definitions from a configuration that is too slow.
+"""Distinguishes a machine that is too slow from a configuration that is too slow.
 
-All brokers share this machine's cores. With many queues or a stated load, a time limit that is missed while the CPUs are saturated says nothing
-about the user's servers, so it is undecided. A lost message fails regardless.
+All members share this machine's cores. A time limit that is missed while they are starved of CPU says nothing about the
+user's servers, so it is undecided. A lost message fails regardless.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Iterator
+import time
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,58 +17,88 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.queues.size import MANY_QUEUES
+from pytest_rmqha.waiting import is_timeout
+from pytest_rmqha.workload.history import History
 
-SATURATED = 0.85
+STARVED = 0.85
+"""The share of time in which tasks waited for a core, or the hypervisor withheld it. Usual values: docs/performance.md."""
+SATURATED, EXHAUSTED = 0.85, 0.97
+"""The share of busy time that counts with many queues or a stated load, and on a kernel that does not report pressure."""
 
 
 class CpuMonitor:
-    """Measures the machine's CPU use from its creation on."""
+    """Measures the machine's CPU use and pressure from its creation on."""
 
     def __init__(self, queues: int, is_loaded: bool = False) -> None:
         self._queues, self._is_loaded = queues, is_loaded
-        self._start = read_cpu_times()
+        self._start, self._pressure = read_cpu_times(), read_pressure()
 
     def describe_overload(self) -> str:
         """Return why time limits cannot be judged, or an empty string."""
-        busy, total = (now - then for now, then in zip(read_cpu_times(), self._start, strict=True))
-        if (self._queues <= MANY_QUEUES and not self._is_loaded) or not total or busy / total < SATURATED:
+        busy, stolen, total = (now - then for now, then in zip(read_cpu_times(), self._start, strict=True))
+        if not total:
             return ""
-        burden = "the stated load" if self._is_loaded else f"{self._queues} queues"
-        return (
-            f"this machine is too slow for {burden} (its {os.cpu_count()} cores were {busy / total:.0%} busy); "
-            "use more cores, or allow more time, as with --rmq-budget-scale=2"
-        )
+        cores = f"its {os.cpu_count()} cores"
+        if (self._queues > MANY_QUEUES or self._is_loaded) and busy / total >= SATURATED:
+            burden = "the stated load" if self._is_loaded else f"{self._queues} queues"
+            return (
+                f"this machine is too slow for {burden} ({cores} were {busy / total:.0%} busy); "
+                "use more cores, or allow more time, as with --rmq-budget-scale=2"
+            )
+        if self._pressure and (pressure := read_pressure()):
+            waited, elapsed = (now - then for now, then in zip(pressure, self._pressure, strict=True))
+            share = 1 - max(0.0, 1 - waited / elapsed) * (1 - stolen / total)
+            found = f"tasks waited for one of {cores} {share:.0%} of the time" if share >= STARVED else ""
+        else:
+            found = f"{cores} were {busy / total:.0%} busy" if busy / total >= EXHAUSTED else ""
+        return found and f"this machine was starved of CPU ({found}); stop other jobs, or use fewer workers (-n)"
 
 
-def read_cpu_times() -> tuple[int, int]:
-    """Return busy and total clock ticks since boot; zeros without /proc."""
+def read_cpu_times() -> tuple[int, int, int]:
+    """Return the busy, stolen and total clock ticks since boot; zeros without /proc. Busy includes stolen."""
     try:
         ticks = [int(word) for word in Path("/proc/stat").read_text().split()[1:9]]
     except (OSError, ValueError):
-        return 0, 0
-    return sum(ticks) - ticks[3] - ticks[4], sum(ticks)
+        return 0, 0, 0
+    return sum(ticks) - ticks[3] - ticks[4], ticks[7], sum(ticks)
+
+
+def read_pressure() -> tuple[float, float] | None:
+    """Return the seconds in which some task has waited for a core, and the current time. Return None without PSI."""
+    try:
+        microseconds = Path("/proc/pressure/cpu").read_text().splitlines()[0].partition("total=")[2]
+        return int(microseconds) / 1e6, time.monotonic()
+    except (OSError, ValueError, IndexError):
+        return None
 
 
 @contextlib.contextmanager
 def watch_for_overload(
     lease: contextlib.AbstractContextManager[Stage], queues: int, *, is_loaded: bool = False
 ) -> Iterator[Stage]:
-    """Record an overload on the stage. An experiment that then aborted is undecided, unless it had lost messages."""
+    """Record an overload on the stage. An experiment that then timed out is undecided, unless it had lost messages."""
     monitor, stage = CpuMonitor(queues, is_loaded), None
     try:
         with lease as stage:
             yield stage
     except InvariantNotUpheld as error:
-        has_lost = stage is not None and any(s.lost.count() for history in stage.histories for s in history.streams)
-        if not has_lost and (overload := monitor.describe_overload()):
+        is_excusable = is_timeout(error) and not error.verdicts and not (stage and has_lost(stage.histories))
+        if is_excusable and (overload := monitor.describe_overload()):
             raise NoVerdict(explain_overload(overload, error.args[0])) from error
         raise
-    stage.overload = monitor.describe_overload()
+    finally:
+        if stage is not None:
+            stage.overload = monitor.describe_overload()
+
+
+def has_lost(histories: Iterable[History]) -> bool:
+    return any(stream.lost.count() for history in histories for stream in history.streams)
 
 
 def excuse_time_limit(verdict: Verdict, overload: str) -> Verdict:
-    """Make a missed time limit undecided. A check of anything but seconds fails regardless."""
-    if not overload or verdict.outcome is not Outcome.BROKEN or verdict.unit != "s" or not verdict.budget:
+    """Make a missed time limit undecided. A check that does not depend on timing fails regardless."""
+    is_timed = verdict.depends_on_timing or (verdict.unit == "s" and verdict.budget)
+    if not overload or verdict.outcome is not Outcome.BROKEN or not is_timed:
         return verdict
     reason = explain_overload(overload, verdict.reason)
     return replace(verdict, outcome=Outcome.UNDECIDED, reason=reason, measured=None, locations=())

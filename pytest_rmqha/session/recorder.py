@@ -32,7 +32,7 @@ from pytest_rmqha.results.model import (
 from pytest_rmqha.runs import manifest
 from pytest_rmqha.session.agreement import accept_deviations
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.notes import RUNBOOK, collect_notes
+from pytest_rmqha.session.notes import CAMPAIGN, RUNBOOK, collect_notes
 from pytest_rmqha.session.stash import LEFT_OUT, MEASURED, RECORDS, RUN, SETTINGS
 
 MAX_MESSAGE = 2000
@@ -175,6 +175,7 @@ def build_record(item: pytest.Item) -> ScenarioRecord:
         exception=phases.error,
         notes=collect_notes(item),
         runbook=item.stash.get(RUNBOOK, ()),
+        campaign=item.stash.get(CAMPAIGN, None),
     )
 
 

@@ -18,7 +18,7 @@ from pytest_rmqha.expectations.line import REFERENCE
 from pytest_rmqha.results.model import Reason
 from pytest_rmqha.runs import shards
 from pytest_rmqha.runs.parsers import Shard
-from pytest_rmqha.runs.records import NOT_CHOSEN, Deselected, requires_profile
+from pytest_rmqha.runs.records import NOT_CHOSEN, ONLY_SCHEDULES, Deselected, requires_profile
 from pytest_rmqha.runs.settings import PROFILES, Settings
 from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, explain_missing
 from pytest_rmqha.session.config_base import has_nothing_to_roll_out
@@ -80,6 +80,18 @@ def explain_deselection(
     marks: Marks, settings: Settings, files: Configuration, more: Mapping[str, Lack]
 ) -> Reason | str:
     """Return why the test is deselected, or "" if it runs."""
+    for name, option in (("campaign", settings.campaign), ("replay", settings.replay)):
+        if name in marks.requires and option is None:
+            return f"requires --rmq-{name}"
+    if reason := _explain_inapplicable(marks, settings, files, more):
+        return reason
+    is_schedule = {"campaign", "replay"} & set(marks.requires)
+    return ONLY_SCHEDULES if (settings.campaign or settings.replay) and not is_schedule else ""
+
+
+def _explain_inapplicable(
+    marks: Marks, settings: Settings, files: Configuration, more: Mapping[str, Lack]
+) -> Reason | str:
     if "upgrade" in marks.requires and settings.upgrade_to is None:
         return "requires --rmq-upgrade-to"
     if "rollout" in marks.requires and not settings.rollout:

@@ -37,6 +37,8 @@ from pytest_rmqha.topology import BY_SCRIPT, HAPROXY, Topology
 MAX_LINT_FINDINGS = 2
 STACK: pytest.StashKey[Stack] = pytest.StashKey()
 """Set once the stack has reached steady state."""
+CPU: pytest.StashKey[CpuMonitor] = pytest.StashKey()
+"""Measures from that moment on."""
 
 
 @pytest.fixture(scope="session")
@@ -67,7 +69,7 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         run.facts |= {**describe_stack(stack, rmq_settings.app), "stack": (programs := versions.read_versions(stack))}
         resumed_run.refuse_another_stack(request.config)
         allure.write_environment(allure_folder, programs)
-        request.config.stash[STACK] = stack
+        request.config.stash[STACK], request.config.stash[CPU] = stack, CpuMonitor(files.queue_count)
         yield stack
     except UserInputError as error:
         lines = [f"{one.position}: error: {one.text}" for one in error.locations]

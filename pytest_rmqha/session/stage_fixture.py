@@ -21,21 +21,24 @@ from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.config_base import read_deployed
 from pytest_rmqha.session.leasing import ENDS_THE_SESSION, blame_version, lease
 from pytest_rmqha.session.markers import MARKS, Marks
+from pytest_rmqha.session.notes import CAMPAIGN
 from pytest_rmqha.session.observation import Observations, Observed, show
-from pytest_rmqha.session.overload import excuse_time_limit, watch_for_overload
+from pytest_rmqha.session.overload import CpuMonitor, excuse_time_limit, has_lost, watch_for_overload
 from pytest_rmqha.session.sampling import reduce_queues
-from pytest_rmqha.session.stack_fixture import STACK
+from pytest_rmqha.session.stack_fixture import CPU, STACK
 from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN, SETTINGS
 from pytest_rmqha.session.stated_load import carry_load, judge_load
 from pytest_rmqha.stack import variants
 from pytest_rmqha.stack.rollout import Rollout, start_deployed
 from pytest_rmqha.stack.stack import Stack
+from pytest_rmqha.workload.load import Load
 
 MAX_REBUILDS = 2
 
 STAGE: pytest.StashKey[Stage] = pytest.StashKey()
 LEFT: pytest.StashKey[bool] = pytest.StashKey()
 OBSERVED: pytest.StashKey[Observed] = pytest.StashKey()
+_CPU: pytest.StashKey[CpuMonitor] = pytest.StashKey()
 _LEASE: pytest.StashKey[Any] = pytest.StashKey()
 
 
@@ -54,6 +57,8 @@ def rmq_stage(request: pytest.FixtureRequest, rmq_stack: Stack) -> Stage:
     make_ready(rmq_stack, marks)
     reduce_queues(request.node, rmq_stack)
     leased = lease(rmq_stack, request.node.name, lambda: _create_chaos(rmq_stack), marks.allowed_logs)
+    leased = watch_for_overload(leased, rmq_stack.steady.queue_count)
+    request.node.stash[_CPU] = CpuMonitor(rmq_stack.steady.queue_count)
     stage = leased.__enter__()
     _configure(stage, request.config)
     request.node.stash[STAGE] = stage
@@ -80,7 +85,8 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, o
     leased, run = pyfuncitem.stash.get(_LEASE, None), pyfuncitem.config.stash[RUN]
     if leased is None:
         try:
-            return (yield)
+            with _excuse_time_limits(pyfuncitem):
+                return (yield)
         except ENDS_THE_SESSION:
             raise
         except BaseException as error:  # pytest.fail does not derive from Exception
@@ -95,7 +101,8 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, o
             raise
     pyfuncitem.stash[LEFT] = True
     try:
-        result = yield
+        with _excuse_time_limits(pyfuncitem):
+            result = yield
     except BaseException as error:
         _present_stage(pyfuncitem)
         with failure_evidence.attach_on_failure(run.folder, pyfuncitem.stash[STAGE].name):
@@ -129,36 +136,57 @@ def rmq_observe(
     """
 
     def observe(play: Callable[[Stage], Any]) -> Any:
-        marks = request.node.stash[MARKS]
         load = request.config.stash[AGREEMENT].load if get_declaration(play).under_load else None
-
-        @contextlib.contextmanager
-        def open_lease() -> Iterator[Stage]:
-            rollout = _start_rollout(request.config, rmq_stack) if "rollout" in marks.requires else None
-            if rollout is None:
-                make_ready(rmq_stack, marks)
-                reduce_queues(request.node, rmq_stack)
-            leased = lease(rmq_stack, play.__name__, lambda: _create_chaos(rmq_stack), marks.allowed_logs)
-            with watch_for_overload(leased, rmq_stack.steady.queue_count, is_loaded=load is not None) as stage:
-                _configure(stage, request.config)
-                stage.rollout, stage.is_used_up = rollout, rollout is not None
-                stage.demonstrates = request.config.stash[SETTINGS].is_reference
-                stage.lossy_queues = request.config.stash[AGREEMENT].lossy_queues
-                with carry_load(stage, load):
-                    yield stage
-
-        seen = _rmq_observations.of(play, open_lease, variant=marks.variant)
+        variant = request.node.stash[MARKS].variant
+        seen = _rmq_observations.of(play, lambda: open_lease(request.node, rmq_stack, play.__name__, load), variant)
         request.node.stash[OBSERVED] = seen
         show(request.node, seen)
         if seen.load:
             judge_load(seen.load, (*seen.earlier, *filter(None, [seen.history])))
-        # After a loss, nothing is excused: an undecided time limit would end the test before it reports the loss.
-        if seen.overload and not request.node.stash.get(MEASURED, Measured()).lost:
-            revising.append(lambda verdict: excuse_time_limit(verdict, seen.overload))
-            request.addfinalizer(revising.pop)
         return seen.outcome()
 
     return observe
+
+
+@contextlib.contextmanager
+def open_lease(item: pytest.Item, stack: Stack, name: str, load: Load | None) -> Iterator[Stage]:
+    """Lease the stack for an experiment of this test, with ``load`` running beside it."""
+    config, marks = item.config, item.stash[MARKS]
+    rollout = _start_rollout(config, stack) if "rollout" in marks.requires else None
+    if rollout is None:
+        make_ready(stack, marks)
+        reduce_queues(item, stack)
+    leased = lease(stack, name, lambda: _create_chaos(stack), marks.allowed_logs)
+    with watch_for_overload(leased, stack.steady.queue_count, is_loaded=load is not None) as stage:
+        _configure(stage, config)
+        stage.rollout, stage.is_used_up = rollout, rollout is not None
+        stage.demonstrates = config.stash[SETTINGS].is_reference
+        stage.lossy_queues = config.stash[AGREEMENT].lossy_queues
+        with carry_load(stage, load):
+            yield stage
+
+
+@contextlib.contextmanager
+def _excuse_time_limits(item: pytest.Item) -> Iterator[None]:
+    """Make the test's missed time limits undecided if the machine was overloaded while they were measured.
+
+    After a loss, nothing is excused: an undecided time limit would end the test before it reports the loss.
+    """
+
+    def describe_overload() -> str:
+        if seen := item.stash.get(OBSERVED, None):
+            return "" if item.stash.get(MEASURED, Measured()).lost else seen.overload
+        if stage := item.stash.get(STAGE, None):
+            return "" if has_lost(stage.histories) else item.stash[_CPU].describe_overload()
+        # A test without a lease watches the whole run, as G1 does. Episodes are excused one by one.
+        is_watched = CPU in item.config.stash and CAMPAIGN not in item.stash
+        return item.config.stash[CPU].describe_overload() if is_watched else ""
+
+    revising.append(lambda verdict: excuse_time_limit(verdict, describe_overload()))
+    try:
+        yield
+    finally:
+        revising.pop()
 
 
 def _start_rollout(config: pytest.Config, stack: Stack) -> Rollout:

@@ -13,7 +13,7 @@ from typing import Any
 
 from pytest_rmqha import clock
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
-from pytest_rmqha.checkers.verdict import Outcome, judge
+from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
 from pytest_rmqha.errors import BudgetSpent, HarnessError, NoVerdict, ToolFailed
 from pytest_rmqha.lease import LOAD_USER, Stage
 from pytest_rmqha.outside import ClientWire
@@ -79,6 +79,12 @@ def judge_load(run: LoadRun, others: Sequence[History]) -> None:
         judge(*losses)
     if problem:
         raise NoVerdict(problem)
+
+
+def check_load(run: LoadRun) -> list[Verdict]:
+    """Return the verdict on the load's messages, and an undecided one if the load was not applied in full."""
+    shortfall = [Verdict(Outcome.UNDECIDED, "the_stated_load_ran", run.problem)] if run.problem else []
+    return [*([nothing_confirmed_is_lost(run.history)] if run.history else []), *shortfall]
 
 
 def describe_shortfall(asked: Load, achieved: Load, error: str = "") -> str:

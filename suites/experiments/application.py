@@ -163,6 +163,13 @@ def application_starts_before_the_brokers(stage: Stage) -> Result:
     )
 
 
+def check_after_recovery(stage: Stage, application: Application, since: float) -> Result:
+    """Check an application that has been through a schedule of faults, from which the stack recovered at ``since``."""
+    return _finish(
+        stage, application, _check(stage, application, BROKER_KILL, "after the stack had recovered", since=since)
+    )
+
+
 def _locate_connections(activity: Activity) -> dict[str, str]:
     """Locate each service's publishing and consuming. Publishing comes first, because that is where messages are lost."""
     found: dict[str, str] = {}

@@ -36,7 +36,7 @@ def observe(request, monkeypatch):
         return contextlib.nullcontext(Stage(name, stack, Mock(), SimpleNamespace(landed=()), 0.0))
 
     monkeypatch.setattr(stated_load, "LoadGenerator", generate)
-    monkeypatch.setattr(overload, "read_cpu_times", lambda: (0, 0))
+    monkeypatch.setattr(overload, "read_cpu_times", lambda: (0, 0, 0))
     for name, fake in (("lease", lease), ("make_ready", Mock()), ("reduce_queues", Mock())):
         monkeypatch.setattr(stage_fixture, name, fake)
     monkeypatch.setattr(stage_fixture.failure_evidence, "save_for_experiment", lambda *_: ())

@@ -26,7 +26,15 @@ from pytest_rmqha.runs.identity import PROGRAMS
 
 PROGRAM_NAMES = {"rabbitmq": "RabbitMQ", "erlang": "Erlang", "haproxy": "HAProxy"}
 VERSION = re.compile(r"v?(\d+\.\d[\w.+~-]*)")
-TRANSLATED_REASONS = ("profile", "not_selected", "shard", "demonstration", "passed_earlier", "failed_earlier")
+TRANSLATED_REASONS = (
+    "profile",
+    "not_selected",
+    "shard",
+    "campaign",
+    "demonstration",
+    "passed_earlier",
+    "failed_earlier",
+)
 """The reason codes that have a sentence in the locales. Other reasons are shown as the run recorded them."""
 
 

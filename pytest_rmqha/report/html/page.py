@@ -8,6 +8,7 @@ from pathlib import Path
 from pytest_rmqha.report.charts.outage_chart import build_outage_chart
 from pytest_rmqha.report.html import content
 from pytest_rmqha.report.html.rendering import quote_path, render
+from pytest_rmqha.results.campaign import sum_coverage
 from pytest_rmqha.results.document import Deviation, Document, build_document
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.runs.manifest import DOCUMENT
@@ -24,6 +25,7 @@ def write(
     """Write the document of the run in ``folder``, by default into that folder and in the language of the run."""
     doc = build_document(manifest, folder, lang, deviations)
     chart = build_outage_chart(doc)
-    html = render("verdict.html", doc=doc, words=doc.words, chart=chart, content=content, quote_path=quote_path)
+    data = {"doc": doc, "chart": chart, "coverage": sum_coverage(manifest)}
+    html = render("verdict.html", words=doc.words, content=content, quote_path=quote_path, **data)
     (into or folder / DOCUMENT).write_text(html, encoding="utf-8")
     return doc

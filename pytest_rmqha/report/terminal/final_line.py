@@ -65,6 +65,7 @@ def _describe_gap(item: OpenItem) -> str:
     return {
         "not_chosen": _count_promises(item.ids, "deselected on the command line"),
         "shard": _count_promises(item.ids, "left to other shards"),
+        "campaign": "a campaign or replay does not test the promises of the profile",
         "not_reached": _count_promises(item.ids, "not reached") if item.ids else unreached,
         "not_collected": _count_promises(item.ids, "not collected"),
         "elsewhere": _count_promises(item.ids, f"tested in {item.detail}") + ", see rmqha report merge",

@@ -16,6 +16,7 @@ from pytest_rmqha.masking.words import sanitise
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.layout import format_table, wrap
+from pytest_rmqha.results.campaign import sum_coverage
 from pytest_rmqha.results.document import describe_counts, name_outcome
 from pytest_rmqha.results.experiments import Experiment, chapter, group_experiments, is_demonstration, list_ids, place
 from pytest_rmqha.results.load import list_load_rows
@@ -27,6 +28,7 @@ DESELECTED = {
     "profile": "by profile",
     "not_selected": "by -k, -m or --deselect",
     "shard": "by shard",
+    "campaign": "by --rmq-campaign or --rmq-replay",
     "passed_earlier": "passed earlier",
     "failed_earlier": "failed earlier",
 }
@@ -47,6 +49,7 @@ def format_summary(manifest: Manifest, document: Path | None, width: int = 100, 
     blocks = [
         _format_faults(experiments, width),
         *(_format_runbook(record) for record in records if record.runbook),
+        _format_campaign(manifest, width),
         *_format_failures(manifest, width, verbose),
         *(_format_details(records, experiments, width) if verbose and records else ()),
         [*(line for note in notes for line in wrap(note, width)), *(kept if manifest.kept else ()), *repeat],
@@ -79,6 +82,13 @@ def _format_runbook(record: ScenarioRecord) -> list[str]:
         for number, step in enumerate(record.runbook, 1)
     ]
     return format_table([(f"steps of {' '.join(record.ids)}", "outage", "dropped", ""), *rows], right=(1, 2))
+
+
+def _format_campaign(manifest: Manifest, width: int) -> list[str]:
+    if (coverage := sum_coverage(manifest)) is None:
+        return []
+    lines = [line for text in coverage.describe(LANGUAGES["en"]) for line in wrap(text, width)]
+    return [*lines, *(sanitise(f"  - {step}") for step in (coverage.reduction.steps if coverage.reduction else ()))]
 
 
 def _format_lost(experiment: Experiment) -> str:

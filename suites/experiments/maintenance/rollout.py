@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from experiments.maintenance.rolling_upgrade import await_quorum_without
 from experiments.probes.entry_point import find_holder
 from experiments.probes.polling import watch_for
-from experiments.workloads.queue_load import QueueLoad
-from experiments.workloads.user_queues import load_access, read_inventory, user_queues, with_policies
+from experiments.workloads.queue_load import QueueLoad, choose_lasting, keeps_all, list_coverage, to_target
+from experiments.workloads.user_queues import load_access, user_queues, with_policies
 from pytest_rmqha import clock
-from pytest_rmqha.checkers.notes import NOT_TESTED, TESTED, Note
+from pytest_rmqha.checkers.notes import NOT_TESTED, Note
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.combine import together
@@ -24,7 +24,7 @@ from pytest_rmqha.faults.maintenance import drained_and_stopped, proxy_stopped
 from pytest_rmqha.faults.vip import haproxy_reloaded, keepalived_reloaded
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.objectives import LATEST
-from pytest_rmqha.queues.plan import Inventory, Target, make_plan
+from pytest_rmqha.queues.plan import Target
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.rollout.state import Difference, find_unapplied
 from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, PROXIES, Step, plan_steps
@@ -36,9 +36,7 @@ from pytest_rmqha.workload.history import History
 
 MIN_HOLD, MAX_HOLD = 3.0, 120.0
 HEALTHY_WITHIN = {DEFINITIONS: seconds(30), PROXIES: seconds(10), BROKERS: seconds(60)}
-MAX_KINDS = 10
 IMPORTED_FIRST = "Definitions are imported first, so a plugin that they need must be enabled by an earlier change"
-LIMITS = ("message-ttl", "expires", "max-length", "max-length-bytes")
 
 
 @dataclass(frozen=True)
@@ -111,42 +109,23 @@ def _load(stage: Stage) -> Iterator[tuple[QueueLoad, list[Note]]]:
     standard = [stage.quorum("quorum.load"), *([stage.mirrored("ha.load")] if stage.line.has_mirrors else [])]
     api = stage.cluster.any_answering().api
     names = (stage.replicated("ha.backlog"), *standard)
-    backlog, *others = (_to_target(api.queue(stage.cluster.vhost, name)) for name in names)
+    backlog, *others = (to_target(api.queue(stage.cluster.vhost, name)) for name in names)
     with user_queues(stage) as found:
-        kinds = make_plan(read_inventory(stage, found.queues), stage.lossy_queues).kinds
-        own = [kind[0] for kind in kinds if len(kind[0].queue.replicas.members) > 1 and _keeps_all(kind[0].queue)]
-        filled = [backlog, *own[:MAX_KINDS]]
+        filled = [backlog, *choose_lasting(stage, found.queues)]
         with load_access(stage, {queue for target in filled for queue in target.affected_queues}):
             load = QueueLoad(stage, [*filled, *others], standard)
             with load.workload.running():
                 load.fill(filled)
-                yield load, _list_coverage(found.queues, [target.queue for target in filled])
+                yield load, list_coverage(found.queues, filled, "the rollout")
                 load.read_back([target.queue for target in filled])
             load.mark_unread()
-
-
-def _list_coverage(queues: Sequence[Queue], filled: Sequence[Queue]) -> list[Note]:
-    names = {held: tuple(str(queue) for queue in queues if (queue in filled) == held) for held in (True, False)}
-    notes = (
-        Note(TESTED, "held a backlog during the rollout", names[True]),
-        Note(NOT_TESTED, "held no messages during the rollout", names[False]),
-    )
-    return [note for note in notes if note.names]
-
-
-def _to_target(entry: dict) -> Target:
-    return make_plan(Inventory([Queue.from_api(entry)])).targets[0]
-
-
-def _keeps_all(queue: Queue) -> bool:
-    return not queue.auto_delete and all(queue.limit(key) == float("inf") for key in LIMITS)
 
 
 def _find_limited(stage: Stage, targets: Sequence[Target]) -> list[Target]:
     """Return the filled queues that may drop waiting messages under their new policies."""
     keys = {(target.queue.vhost, target.queue.name) for target in targets}
     queues = map(Queue.from_api, with_policies(stage.cluster, lambda one: (one["vhost"], one["name"]) in keys))
-    limited = [queue for queue in queues if not _keeps_all(queue)]
+    limited = [queue for queue in queues if not keeps_all(queue)]
     return [target for target in targets if target.queue in limited]
 
 

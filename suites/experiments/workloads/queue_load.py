@@ -7,18 +7,23 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from experiments.probes.polling import matches_in_time
+from experiments.workloads.user_queues import read_inventory
+from pytest_rmqha.checkers.notes import NOT_TESTED, TESTED, Note
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.queues.plan import MESSAGE_BYTES, Target
+from pytest_rmqha.queues.plan import MESSAGE_BYTES, Inventory, Target, make_plan
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.waiting import Budget, await_match, seconds
 from pytest_rmqha.workload.history import History, Stream
-from pytest_rmqha.workload.workload import HOLDS
+from pytest_rmqha.workload.workload import HOLDS, Counters
 
 RATE, TOTAL_RATE = 60, 240
 FILLING, TRICKLE = 1000, 10
 READY_WITHIN = seconds(20)
+MAX_FILLED = 10
+LIMITS = ("message-ttl", "expires", "max-length", "max-length-bytes")
 
 
 @dataclass(frozen=True)
@@ -29,6 +34,30 @@ class Messages:
     live: Stream | None
     backlog: Stream | None
     was_deleted: bool
+
+
+def choose_lasting(stage: Stage, queues: Sequence[Queue]) -> list[Target]:
+    """Return one of each kind of the user's replicated queues that keep a backlog indefinitely."""
+    firsts = (kind[0] for kind in make_plan(read_inventory(stage, queues), stage.lossy_queues).kinds)
+    return [one for one in firsts if len(one.queue.replicas.members) > 1 and keeps_all(one.queue)][:MAX_FILLED]
+
+
+def keeps_all(queue: Queue) -> bool:
+    return not queue.auto_delete and all(queue.limit(key) == float("inf") for key in LIMITS)
+
+
+def to_target(entry: dict) -> Target:
+    return make_plan(Inventory([Queue.from_api(entry)])).targets[0]
+
+
+def list_coverage(queues: Sequence[Queue], targets: Sequence[Target], during: str) -> list[Note]:
+    filled = [target.queue for target in targets]
+    names = {held: tuple(str(queue) for queue in queues if (queue in filled) == held) for held in (True, False)}
+    notes = (
+        Note(TESTED, f"held a backlog during {during}", names[True]),
+        Note(NOT_TESTED, f"held no messages during {during}", names[False]),
+    )
+    return [note for note in notes if note.names]
 
 
 class QueueLoad:
@@ -97,12 +126,25 @@ class QueueLoad:
             for target in self.targets
         )
 
-    def fill(self, targets: Sequence[Target]) -> None:
-        """Publish a backlog to each queue and keep adding to it slowly, without a consumer."""
+    def fill(self, targets: Sequence[Target], through: Sequence[Node] = ()) -> None:
+        """Publish a backlog to each queue and keep adding to it slowly, also directly ``through`` these brokers."""
         for target in targets:
             self._publish(target, "backlog", limit=FILLING, window=100)
             self._publish(target, "live", rate=TRICKLE)
+            for number, node in enumerate(through):
+                self._publish(target, f"live.{number}", rate=TRICKLE, host=node.address)
         self._await_backlog(targets)
+
+    def is_publishing(self, within: Budget) -> bool:
+        """Return whether every continuous publisher gets a new confirm, and the standard consumers a new delivery."""
+        before = self.workload.progress()
+        standard = [self.workload.stream_of(queue) for queue in self.workload.queues]
+
+        def has_advanced(now: Counters) -> bool:
+            confirms = (now[name][0] > before[name][0] for name in now if not name.startswith("backlog."))
+            return all(confirms) and all(now[name][1] > before[name][1] for name in standard)
+
+        return matches_in_time(self.workload.progress, has_advanced, what="every publisher to be served", within=within)
 
     def read_back(self, queues: Sequence[Queue]) -> set[tuple[str, str]]:
         """Start a reader on each of the queues that still exists. Return the vhosts and names of all existing queues."""

@@ -19,6 +19,12 @@ sys.path.append(str(shipped.suites_folder()))  # for the shipped experiments
 Struck = Callable[[], bool]
 
 
+@pytest.fixture(autouse=True)
+def _never_starved(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a starved machine a planted delay would be undecided, and the test would prove nothing about its check."""
+    monkeypatch.setattr("pytest_rmqha.session.overload.CpuMonitor.describe_overload", lambda _monitor: "")
+
+
 @pytest.fixture
 def in_the_client(rmq_stack: Any) -> Iterator[Callable[[str], Struck]]:
     """``in_the_client("lose-one")`` plants one of client/sabotage.py's defects until the test has ended; what it returns tells

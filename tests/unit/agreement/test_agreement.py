@@ -71,7 +71,7 @@ def test_a_file_as_people_save_it_reads_like_a_clean_one(read: Read, saved: byte
 @pytest.mark.parametrize(
     ("old", "new", "said"),
     [
-        ("P2", "P22", r":6: scenario: got 'P22'; expected a scenario id from G1 to L10. To do: write P2\."),
+        ("P2", "P22", r":6: scenario: got 'P22'; expected a scenario id from G1 to L11. To do: write P2\."),
         ("silent_partition", "silent_partitoin", r":2: situation: got 'silent_partitoin'; .*write silent_partition\."),
         (
             "measure: publishing\n    seconds: 80",

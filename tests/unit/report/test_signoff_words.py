@@ -65,13 +65,15 @@ def test_what_is_looked_up_by_a_made_up_key_is_there(words: Words) -> None:
 
 def test_reasons_of_ours_are_said_in_the_language_of_the_document() -> None:
     """As the code that leaves a test out words them."""
-    gate, own = SimpleNamespace(profile="gate"), SimpleNamespace(profile="gate", is_reference=False)
+    gate = SimpleNamespace(profile="gate", campaign=None, replay=None)
+    own = SimpleNamespace(**vars(gate), is_reference=False)
     nightly, shown = Marks(profile="nightly"), Marks(kind=catalogue.DEMONSTRATION)
     reasons = [
         explain_deselection(nightly, gate, None, {}),  # type: ignore[arg-type]
         explain_deselection(shown, own, None, {}),  # type: ignore[arg-type]
         shards.why_elsewhere(2, 3),
         records.NOT_CHOSEN,
+        records.ONLY_SCHEDULES,
         Reason("passed", "passed_earlier", run="run-1"),
         Reason("failed", "failed_earlier", run="run-1"),
     ]

@@ -123,7 +123,7 @@ def test_a_run_and_the_one_that_resumed_it_pass_together() -> None:
 def test_the_catalogue_knows_which_promises_the_suites_answer() -> None:
     """Read from the markers of the suites, for a run of some of them has to know what it lacks."""
     found: dict[str, set[str]] = {profile: set() for profile in PROFILES}
-    for file in sorted(SUITES.glob("test_*.py")):
+    for file in sorted({*SUITES.glob("test_*.py")} - {SUITES / "test_9_campaign.py"}):  # which is in no profile
         for node in ast.parse(file.read_text(encoding="utf-8")).body:
             marks = _marks(node) if isinstance(node, ast.FunctionDef) else {}
             if "rmq_scenario" in marks:

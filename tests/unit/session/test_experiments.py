@@ -81,7 +81,7 @@ class Given:
 
     def __init__(self, function: Callable[..., object], name: str = "", variant: str | None = None) -> None:
         self.function, self.nodeid = function, name or function.__name__
-        marks = types.SimpleNamespace(ids=("N1",), variant=variant, profile="gate")
+        marks = types.SimpleNamespace(ids=("N1",), variant=variant, profile="gate", requires=())
         self.stash = {MARKS: marks}
 
 

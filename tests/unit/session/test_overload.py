@@ -1,8 +1,9 @@
-"""A saturated machine leaves time limits on large definitions undecided, and never excuses a loss."""
+"""A starved machine leaves time limits undecided, and never excuses a loss."""
 
 from __future__ import annotations
 
 from contextlib import nullcontext
+from itertools import chain, repeat
 from types import SimpleNamespace
 
 import pytest
@@ -12,28 +13,68 @@ from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.location import Location
 from pytest_rmqha.session import overload
+from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History, Stream
 
 
+def measure(monkeypatch, busy, waiting, stolen=0):
+    """Let the next monitor find these percentages. ``waiting`` is None on a kernel without pressure information."""
+    monkeypatch.setattr(overload, "read_cpu_times", chain([(0, 0, 0)], repeat((busy, stolen, 100))).__next__)
+    pressure = repeat(None) if waiting is None else chain([(7, 0)], repeat((7 + waiting, 100)))
+    monkeypatch.setattr(overload, "read_pressure", pressure.__next__)
+
+
 @pytest.mark.parametrize(
-    ("queues", "busy", "lost", "error"),
+    ("queues", "busy", "waiting", "stolen", "expected"),
     [
-        (1000, 97, 0, NoVerdict),
-        (1000, 50, 0, InvariantNotUpheld),
-        (2, 97, 0, InvariantNotUpheld),
-        (1000, 97, 1, InvariantNotUpheld),
+        (1000, 90, 60, 0, "too slow for 1000 queues"),
+        (1000, 50, 30, 0, ""),
+        (2, 99, 70, 10, ""),
+        (2, 99, 90, 0, "cores 90% of the time"),
+        (2, 99, 60, 75, "cores 90% of the time"),
+        (2, 99, None, 0, "99% busy"),
+        (2, 90, None, 0, ""),
     ],
 )
-def test_a_timeout_is_blamed_on_the_machine_only_if_many_queues_saturated_it(monkeypatch, queues, busy, lost, error):
-    monkeypatch.setattr(overload, "read_cpu_times", iter([(0, 0), (busy, 100)]).__next__)
+def test_a_busy_machine_is_not_yet_a_starved_one(monkeypatch, queues, busy, waiting, stolen, expected):
+    measure(monkeypatch, busy, waiting, stolen)
+
+    found = overload.CpuMonitor(queues).describe_overload()
+
+    assert expected in found if expected else not found
+
+
+@pytest.mark.parametrize(
+    ("waiting", "timed_out", "lost", "error"),
+    [
+        (97, True, 0, NoVerdict),
+        (50, True, 0, InvariantNotUpheld),
+        (97, False, 0, InvariantNotUpheld),
+        (97, True, 1, InvariantNotUpheld),
+    ],
+)
+def test_only_a_timeout_without_loss_is_blamed_on_the_machine(monkeypatch, waiting, timed_out, lost, error):
+    measure(monkeypatch, 99, waiting)
     stage = SimpleNamespace(histories=[History((Stream("p", "q", lost, confirmed=Bitmap.first(lost)),))])
-    failure = InvariantNotUpheld("not healthy within 60 s")
+    failure = InvariantNotUpheld("not healthy")
     failure.locations = (Location("rabbitmq.conf", 3, "x"),)
 
-    with pytest.raises(error) as raised, overload.watch_for_overload(nullcontext(stage), queues):
-        raise failure
+    def fail():
+        try:
+            await_match(lambda: not timed_out, bool, what="health", within=seconds(0))
+        finally:
+            raise failure
 
-    assert ("too slow" in str(raised.value)) == ("rabbitmq.conf" not in str(raised.value)) == (error is NoVerdict)
+    with pytest.raises(error) as raised, overload.watch_for_overload(nullcontext(stage), 2):
+        fail()
+
+    assert ("starved" in str(raised.value)) == ("rabbitmq.conf" not in str(raised.value)) == (error is NoVerdict)
+
+
+def test_a_count_that_depends_on_timing_is_excused():
+    verdict = Verdict(Outcome.BROKEN, "check", "2 clients were not served", depends_on_timing=True)
+
+    assert overload.excuse_time_limit(verdict, "starved").outcome is Outcome.UNDECIDED
 
 
 @pytest.mark.parametrize(

@@ -117,6 +117,6 @@ def test_each_figure_can_fall_short(field, value, text):
 
 
 def test_a_machine_that_the_load_saturates_cannot_judge_time_limits(monkeypatch):
-    monkeypatch.setattr(overload, "read_cpu_times", iter([(0, 0), (97, 100)]).__next__)
+    monkeypatch.setattr(overload, "read_cpu_times", iter([(0, 0, 0), (97, 0, 100)]).__next__)
 
     assert "too slow for the stated load" in overload.CpuMonitor(2, is_loaded=True).describe_overload()

@@ -1,0 +1,1 @@
+"""Campaigns: schedules of faults that are drawn at random, read from a file, judged and shrunk."""

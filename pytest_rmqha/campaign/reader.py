@@ -1,0 +1,98 @@
+"""Reads a schedule file, and reports each mistake as a UserInputError with file and line."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from pathlib import Path
+
+import yaml
+
+from pytest_rmqha.campaign.schedule import FAULTS, PAIR, Repertoire, Schedule, Step
+from pytest_rmqha.config.source.yaml_reader import YamlReader, describe_node, get_line, is_null
+from pytest_rmqha.errors import UserInputError
+
+MAX_BYTES, MAX_STEPS, MAX_REPEAT = 64_000, 100, 50
+MAX_SECONDS = 600
+"""The load client stops publishing after 15 minutes, and recovery needs the rest."""
+REQUIRED = ("at", "fault", "target", "for")
+EXAMPLE = "- {at: 0, fault: kill, target: leader, for: 5}"
+
+
+def read_schedule(file: Path, repertoire: Repertoire) -> Schedule:
+    """Read a schedule, and check that the stack has its faults and roles."""
+    try:
+        with file.open("rb") as stream:
+            raw = stream.read(MAX_BYTES + 1)
+    except OSError as error:
+        raise UserInputError("schedule", file, "a readable file", f"make it readable ({error.strerror})") from None
+    if len(raw) > MAX_BYTES:
+        raise UserInputError(f"schedule {file.name}", "a larger file", f"at most {MAX_BYTES} bytes", "check the path")
+    return _Reader(f"schedule {file.name}", repertoire).read(raw)
+
+
+@dataclass(frozen=True)
+class _Reader(YamlReader):
+    repertoire: Repertoire
+
+    def read(self, raw: bytes) -> Schedule:
+        root = self._parse_yaml(self._decode(raw))
+        keys = {} if root is None else self._read_mapping(root, ("steps", "check"), "the file")
+        entries = keys.get("steps")
+        if not isinstance(entries, yaml.SequenceNode) or not entries.value:
+            line, got = (get_line(entries), describe_node(entries)) if entries else (1, "nothing")
+            raise self._make_error(line, "steps", got, "a list of at least one step", f"write 'steps:', then {EXAMPLE}")
+        if len(entries.value) > MAX_STEPS:
+            line, got = get_line(entries.value[MAX_STEPS]), f"{len(entries.value)} steps"
+            raise self._make_error(line, "steps", got, f"at most {MAX_STEPS}", "split the schedule")
+        steps: list[tuple[int, Step]] = []
+        for entry in entries.value:
+            step = self._read_step(entry)
+            if earlier := next((line for line, other in steps if step.conflicts_with(other)), 0):
+                got = f"{step.fault} of {step.targets[0]} during the step on line {earlier}"
+                remedy = "begin one step after the other has ended"
+                raise self._make_error(get_line(entry), "step", got, "one such fault per member at a time", remedy)
+            steps.append((get_line(entry), step))
+        check = "" if "check" not in keys or is_null(keys["check"]) else self._read_text(keys["check"], "check")
+        return Schedule((), check.casefold()).with_steps([step for _, step in steps])
+
+    def _read_step(self, node: yaml.Node) -> Step:
+        entry = self._read_mapping(node, (*REQUIRED, "repeat"), "step")
+        if missing := [key for key in REQUIRED if key not in entry]:
+            raise self._make_error(get_line(node), "step", f"no {', no '.join(missing)}", ", ".join(REQUIRED), "add it")
+        fault = self._read_choice(entry["fault"], FAULTS, "fault")
+        if fault not in self.repertoire.faults:
+            expected = f"a fault that this stack offers: {', '.join(self.repertoire.faults)}"
+            raise self._make_error(get_line(entry["fault"]), "fault", fault, expected, "use one of these")
+        at, seconds = self._read_seconds(entry["at"], "at", 0), self._read_seconds(entry["for"], "for", 0.1)
+        repeat = self._read_repeat(entry["repeat"]) if "repeat" in entry else 1
+        step = Step(at, fault, self._read_targets(entry["target"], fault), seconds, repeat)
+        if step.end > MAX_SECONDS:
+            got, expected = f"an end at {step.end:g} s", f"at most {MAX_SECONDS} s"
+            raise self._make_error(get_line(node), "step", got, expected, "lower at, for or repeat")
+        return step
+
+    def _read_targets(self, node: yaml.Node, fault: str) -> tuple[str, ...]:
+        roles, count = self.repertoire.list_roles(fault), 2 if FAULTS[fault].hits == PAIR else 1
+        nodes = node.value if isinstance(node, yaml.SequenceNode) else [node]
+        targets = tuple(self._read_choice(one, roles, f"target of {fault}") for one in nodes)
+        if not len(targets) == len(set(targets)) == count:
+            expected = "two different brokers" if count == 2 else "one role"
+            remedy = f"write, for example, [{', '.join(roles[:count])}]"
+            raise self._make_error(get_line(node), f"target of {fault}", ", ".join(targets) or "none", expected, remedy)
+        return targets
+
+    def _read_seconds(self, node: yaml.Node, key: str, least: float) -> float:
+        text = self._read_text(node, key)
+        number = re.fullmatch(r"([0-9]{1,6}(?:\.[0-9]{1,3})?) ?s?", text, re.IGNORECASE)
+        if number is None or float(number[1]) < least:
+            expected = f"a number of seconds, {least:g} or more"
+            raise self._make_error(get_line(node), key, f"'{text}'", expected, "write, for example, 2.5")
+        return float(number[1])
+
+    def _read_repeat(self, node: yaml.Node) -> int:
+        text = self._read_text(node, "repeat")
+        if not re.fullmatch(r"[0-9]{1,6}", text) or not 1 <= int(text) <= MAX_REPEAT:
+            expected = f"a whole number from 1 to {MAX_REPEAT}"
+            raise self._make_error(get_line(node), "repeat", f"'{text}'", expected, "correct it, or omit repeat")
+        return int(text)

@@ -1,0 +1,37 @@
+"""``rmqha shrink`` reduces a failing schedule. It is ``rmqha verify`` with ``--rmq-replay`` and ``--rmq-shrink``."""
+
+from __future__ import annotations
+
+import argparse
+
+from pytest_rmqha.commands import verify
+
+MINUTES = "15"
+HELP = """\
+Replay a failing schedule, remove steps while the same check still fails, and report how often the result reproduces.
+The result is saved as schedules/shrunk.yaml in the run's folder.
+
+exit codes: 1 the schedule failed; 3 the failure did not reproduce; otherwise as for rmqha verify
+"""
+
+
+def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = subparsers.add_parser(
+        "shrink",
+        help="reduce a failing schedule to the steps that matter",
+        description=HELP,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument("file", metavar="FILE", help="a schedule, as a campaign saves it")
+    parser.add_argument(
+        "words",
+        nargs=argparse.REMAINDER,
+        metavar="PYTEST-OPTIONS",
+        help=f"the options that select the stack, as in the campaign, and --rmq-shrink=MINUTES (default: {MINUTES})",
+    )
+    parser.set_defaults(run=run, show_help=parser.print_help)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    arguments.words = [f"--rmq-replay={arguments.file}", f"--rmq-shrink={MINUTES}", *arguments.words]
+    return verify.run(arguments)

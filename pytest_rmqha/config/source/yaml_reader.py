@@ -1,0 +1,111 @@
+"""The base of readers for hand-written YAML files, which report each mistake with its file and line.
+
+It tolerates a byte order mark, UTF-16, CRLF, Unicode spaces and any letter case. It uses the text of a value rather than
+its YAML type, so a date may be quoted and ``010`` is ten.
+"""
+
+from __future__ import annotations
+
+import codecs
+import difflib
+import re
+from collections.abc import Collection
+from dataclasses import dataclass
+
+import yaml
+
+from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
+from pytest_rmqha.errors import UserInputError
+
+UNICODE_SPACES = {**dict.fromkeys((0xA0, 0x2007, 0x202F, 0x3000), " "), **dict.fromkeys((0x200B, 0xFEFF))}
+TABBED = re.compile(r" *\t\s*[^\s#]")
+SEPARATED = re.compile(r"[\s_-]+")
+MAX_SHOWN = 60
+
+
+@dataclass(frozen=True)
+class YamlReader:
+    """``name`` begins each error message, as in "agreement limits.yaml"."""
+
+    name: str
+
+    def _make_error(self, line: int, what: str, got: str, allowed: str, remedy: str) -> UserInputError:
+        shown = got if len(got) <= MAX_SHOWN else f"{got[:MAX_SHOWN]} (first {MAX_SHOWN} of {len(got)} characters)"
+        return UserInputError(f"{self.name}:{line}: {what}", shown, allowed, remedy)
+
+    def _decode(self, raw: bytes) -> str:
+        is_utf16 = raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+        try:
+            return raw.decode("utf-16" if is_utf16 else "utf-8-sig").translate(UNICODE_SPACES)
+        except UnicodeDecodeError as error:
+            line = raw[: error.start].count(b"\n") + 1
+            got = f"the byte 0x{raw[error.start]:02X}"
+            raise self._make_error(line, "text", got, "UTF-8", "save the file as UTF-8") from None
+
+    def _parse_yaml(self, text: str) -> yaml.Node | None:
+        try:
+            found: yaml.Node | None = yaml.compose(text, Loader=TabTolerantLoader)
+        except yaml.reader.ReaderError as error:
+            line = text[: error.position].count("\n") + 1
+            got = f"the character U+{ord(text[error.position]):04X}"
+            raise self._make_error(line, "text", got, "printable text", "delete it") from None
+        except RecursionError:
+            raise self._make_error(1, "YAML", "very deep nesting", "a few levels", "check the brackets") from None
+        except yaml.MarkedYAMLError as error:
+            mark = error.problem_mark or error.context_mark
+            line = mark.line + 1 if mark else 1
+            lines = text.splitlines()
+            if tabbed := next((n for n, source_line in enumerate(lines[:line], 1) if TABBED.match(source_line)), 0):
+                raise self._make_error(
+                    tabbed, "indentation", "a tab", "spaces", "replace the tab with spaces"
+                ) from None
+            shown = f"'{lines[line - 1].strip()}'" if line <= len(lines) else "the end of the file"
+            remedy = f"correct the syntax ({error.problem or error.context})"
+            raise self._make_error(line, "YAML", shown, "valid YAML", remedy) from None
+        return None if found is None or is_null(found) else found
+
+    def _read_mapping(self, node: yaml.Node, known: Collection[str], what: str) -> dict[str, yaml.Node]:
+        """Return a mapping's values by canonical key, rejecting unknown and duplicate keys."""
+        if not isinstance(node, yaml.MappingNode):
+            remedy = f"write a key such as '{next(iter(known))}:', followed by a space and its value"
+            raise self._make_error(get_line(node), what, describe_node(node), ", ".join(known), remedy)
+        found: dict[str, yaml.Node] = {}
+        for key, value in node.value:
+            name = self._read_choice(key, known, "key")
+            if name in found:
+                raise self._make_error(get_line(key), "key", f"{name} twice", "no duplicates", "merge the two")
+            found[name] = value
+        return found
+
+    def _read_text(self, node: yaml.Node, what: str) -> str:
+        if not isinstance(node, yaml.ScalarNode) or not node.value.strip():
+            remedy = "write a single value, in quotes if it contains a colon"
+            raise self._make_error(get_line(node), what, describe_node(node), "text", remedy)
+        return " ".join(node.value.split())
+
+    def _read_choice(self, node: yaml.Node, known: Collection[str], what: str, allowed: str = "") -> str:
+        text = self._read_text(node, what)
+        by_key = {_normalise_key(name): name for name in known}
+        if _normalise_key(text) in by_key:
+            return by_key[_normalise_key(text)]
+        close = difflib.get_close_matches(_normalise_key(text), by_key, n=1, cutoff=0.5)
+        remedy = f"write {by_key[close[0]]}" if close else "use one of these"
+        raise self._make_error(get_line(node), what, f"'{text}'", allowed or ", ".join(known), remedy)
+
+
+def _normalise_key(text: str) -> str:
+    return SEPARATED.sub("_", text.strip().casefold())
+
+
+def get_line(node: yaml.Node) -> int:
+    return int(node.start_mark.line) + 1
+
+
+def is_null(node: yaml.Node) -> bool:
+    return isinstance(node, yaml.ScalarNode) and node.tag == "tag:yaml.org,2002:null"
+
+
+def describe_node(node: yaml.Node) -> str:
+    if isinstance(node, yaml.ScalarNode):
+        return f"'{node.value}'" if node.value else "nothing"
+    return "a list" if isinstance(node, yaml.SequenceNode) else "a mapping"

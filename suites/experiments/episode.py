@@ -1,0 +1,144 @@
+"""Runs one schedule of faults under load: an episode of a campaign, or a replay."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+from collections.abc import Iterator
+from dataclasses import replace
+
+from limits import blame, check
+from oracle import UNIVERSAL
+from queue_checks import QueueChecks
+
+from experiments import application as application_checks
+from experiments.probes.polling import matches_in_time, watch_for
+from experiments.probes.stored_state import await_written
+from experiments.workloads.queue_load import QueueLoad, choose_lasting, list_coverage, to_target
+from experiments.workloads.short_heartbeats import shorten_heartbeats
+from experiments.workloads.user_queues import load_access, user_queues
+from pytest_rmqha import clock
+from pytest_rmqha.budgets import Budgets
+from pytest_rmqha.campaign.analysis import Injection, check_availability, leaves_service, list_periods
+from pytest_rmqha.campaign.faults import StepFaults
+from pytest_rmqha.campaign.schedule import Repertoire, Schedule
+from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.checkers.vip import one_holder_outside_transitions
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
+from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.faults.node import all_nodes_joined
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.location import Diagnosis
+from pytest_rmqha.objectives import COLD_START, REJOIN
+from pytest_rmqha.session.episodes import RECOVERS, Episode
+from pytest_rmqha.waiting import Budget, seconds
+
+TRANSITION = seconds(5)
+
+
+def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
+    """Run the episode's schedule, and add the observations to it as they are made, so that an abort keeps them."""
+    budgets = Budgets(objectives=stage.objectives)
+    application = stage.start_application() if stage.application_file else None
+    with _load(stage, episode) as (load, leader):
+        faults = StepFaults.resolve(stage, repertoire, leader)
+        episode.roles = faults.describe_roles()
+        began = clock.now()
+        _inject(stage, faults, episode.schedule, episode.injections)
+        kept_service = leaves_service(episode.schedule.steps, repertoire)
+        limit = budgets.of(REJOIN, "recovery") if kept_service else budgets.of(COLD_START, "boot")
+        recovery = _await_recovery(stage, load, limit)
+        ended = clock.now()
+        episode.verdicts.append(recovery)
+        if recovery.outcome is not Outcome.HELD:
+            stage.chaos.stayed_down = True  # the lease need not wait for it again
+        episode.verdicts += _check_messages(stage, load)
+
+    standard = load.workload.history.only(lambda name: name == load.workload.stream_of(load.workload.queue))
+    episode.verdicts += [checker(standard) for checker in UNIVERSAL[1:]]
+    periods = list(list_periods(episode.injections, ended, repertoire))
+    if served := check_availability(standard, periods, budgets):
+        episode.verdicts.append(blame(served, Diagnosis(tuple(stage.stack.suspects([Symptom.STALL])))))
+    if stage.stack.vip:  # with both balancers down, having no holder is correct
+        events, unheld = stage.timeline.events, seconds(math.ceil(ended - began))
+        episode.verdicts.append(
+            one_holder_outside_transitions(events, TRANSITION, window=(began, ended), unheld=unheld)
+        )
+    if recovery.outcome is not Outcome.HELD:
+        raise InvariantNotUpheld(recovery.reason)
+    if application:
+        result = application_checks.check_after_recovery(stage, application, ended)
+        episode.verdicts += result.verdicts
+        episode.notes += result.notes
+
+
+@contextlib.contextmanager
+def _load(stage: Stage, episode: Episode) -> Iterator[tuple[QueueLoad, Node]]:
+    """Load a test queue through the entry point, and fill the user's queues, which are read only after recovery.
+
+    The backlog exposes replicas that do not catch up. Publishers on every broker expose a side that confirms on its own.
+    """
+    cluster = stage.cluster
+    with user_queues(stage) as found:
+        own = choose_lasting(stage, found.queues)
+        episode.notes += [*found.notes, *list_coverage(found.queues, own, "the schedules")]
+        leader = cluster.node(own[0].queue.replicas.leader) if own else cluster.nodes[-1]
+        live, backlog = (stage.quorum(name, home=leader) for name in ("quorum.load", "quorum.backlog"))
+        await_written(cluster, backlog)
+        standard, test_queue = (to_target(leader.api.queue(cluster.vhost, name)) for name in (live, backlog))
+        filled = [*own, test_queue]
+        with load_access(stage, {queue for target in own for queue in target.affected_queues}):
+            load = QueueLoad(stage, [*filled, standard], [live])
+            workload = shorten_heartbeats(load.workload)
+            workload.open()
+            workload.consume(live)
+            workload.publish(live, rate=workload.rate)
+            load.fill(filled, through=cluster.nodes)
+            if not load.is_publishing(seconds(20)):
+                raise NoVerdict("no fault was injected, because not every publisher was served beforehand")
+            yield load, leader
+
+
+def _inject(stage: Stage, faults: StepFaults, schedule: Schedule, injections: list[Injection]) -> None:
+    """The schedule's clock stands still while a fault is being confirmed, so a slow machine cannot reorder the steps."""
+    active, at = {}, 0.0
+    with contextlib.ExitStack() as heals:
+        for action in schedule.list_actions():
+            watch_for(action.at - at, "the next step of the schedule")
+            at, step = action.at, schedule.steps[action.number]
+            if action.is_injection:
+                began = clock.now()
+                active[action.number] = began, heals.enter_context(stage.chaos.inject(faults.build(step)))
+            else:
+                began, fault = active.pop(action.number)
+                stage.chaos.heal(fault)
+                injections.append(Injection(step, began, clock.now()))
+
+
+def _await_recovery(stage: Stage, load: QueueLoad, limit: Budget) -> Verdict:
+    """Wait for the brokers to rejoin and for every publisher to be served. The lease checks the rest of steady state."""
+    began, what = clock.now(), "the stack to recover from the schedule"
+
+    def has_recovered() -> bool:
+        is_whole = all_nodes_joined(stage.cluster) and stage.cluster.is_without_partitions_and_alarms()
+        return is_whole and load.is_publishing(seconds(2))
+
+    with stage.timeline.waiting(what):
+        recovered = matches_in_time(has_recovered, bool, what=what, within=limit, every=0.5, ignore=(HarnessError,))
+    took = clock.now() - began
+    if recovered:
+        verdict = check(RECOVERS, True, f"the stack took {took:.1f} s to recover after the last heal (limit {limit})")
+        return replace(verdict, measured=round(took, 3), budget=limit.seconds, unit="s")
+    problems = stage.stack.steady.problems()
+    found = "; ".join(problems[:3]) or "the brokers are healthy, but not every publisher receives confirms"
+    diagnosis = stage.stack.diagnose({problem.measure for problem in problems if problem.measure}, (), stage.started)
+    reason = f"the stack did not recover within {limit} after the last heal: {found}"
+    return check(RECOVERS, False, reason, diagnosis, timed=True)
+
+
+def _check_messages(stage: Stage, load: QueueLoad) -> list[Verdict]:
+    load.read_back([queue for queue in load.readable if queue.name not in load.workload.queues])
+    load.workload.collect()
+    load.mark_unread()
+    return [QueueChecks(stage.stack).check_all_messages(load.workload.history, load.targets, "in this schedule")]

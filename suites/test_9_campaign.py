@@ -1,0 +1,88 @@
+"""Chapter 9, combined faults: a random campaign (``--rmq-campaign``), and the replay of a schedule (``--rmq-replay``)."""
+
+import itertools
+import time
+from dataclasses import replace
+
+import pytest
+from experiments.episode import run_episode
+from oracle import ALLOW_FAILED_BOOT, require
+
+from pytest_rmqha.campaign.draw import draw_schedules
+from pytest_rmqha.campaign.reader import read_schedule
+from pytest_rmqha.campaign.shrink import shrink
+from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.results.model import Reduction
+from pytest_rmqha.session.episodes import FOLDER, Episodes
+from pytest_rmqha.session.stash import SETTINGS
+
+ATTEMPTS = 3
+
+
+def pytest_generate_tests(metafunc):
+    """Give each shard or worker a campaign of its own. The test's name is part of its seed."""
+    settings = metafunc.config.stash[SETTINGS]
+    if "stream" in metafunc.fixturenames and settings.campaign and settings.shard:
+        metafunc.parametrize(
+            "stream", [f"{number}." for number in range(1, settings.shard.count + 1)], ids=lambda s: s[:-1]
+        )
+
+
+@pytest.fixture
+def stream():
+    return ""
+
+
+@pytest.fixture
+def episodes(request, rmq_stack):
+    return Episodes(request.node, rmq_stack, run_episode)
+
+
+@ALLOW_FAILED_BOOT
+@pytest.mark.rmq_scenario("L8")
+@pytest.mark.rmq_requires("campaign")
+def test_random_combinations_of_faults_lose_nothing(episodes, stream, rmq_settings, rmq_random, pytestconfig):
+    until = time.monotonic() + 60 * rmq_settings.campaign
+
+    with episodes.judging():
+        for number, schedule in enumerate(draw_schedules(rmq_random, episodes.repertoire), 1):
+            episodes.run(f"episode-{stream}{number}", schedule)
+            if time.monotonic() >= until or (episodes.has_failed and pytestconfig.option.maxfail):
+                break
+
+
+@ALLOW_FAILED_BOOT
+@pytest.mark.rmq_scenario("L11")
+@pytest.mark.rmq_requires("replay")
+def test_the_replay_of_a_schedule_loses_nothing(episodes, rmq_settings):
+    schedule = read_schedule(rmq_settings.replay, episodes.repertoire)
+
+    with episodes.judging():
+        if rmq_settings.shrink:
+            shrink_failure(episodes, schedule, time.monotonic() + 60 * rmq_settings.shrink)
+        else:
+            episodes.run("replay", schedule)
+
+
+def shrink_failure(episodes, schedule, until):
+    """Reproduce the failure, then save the shortest schedule that was seen to fail the same check."""
+    for attempt in range(1, ATTEMPTS + 1):
+        failed = episodes.run(f"replay-{attempt}", schedule).failed_checks
+        if (check := schedule.check or next(iter(failed), "")) in failed or time.monotonic() >= until:
+            break
+    if check not in failed:
+        require(
+            episodes.has_failed, f"there is nothing to shrink: no check failed in {format_count(attempt, 'replay')}"
+        )
+        episodes.add_result(reduction=Reduction(check, len(schedule.steps), len(schedule.steps), 0, attempt))
+        return
+    trials = itertools.count(1)
+
+    def fails(candidate):
+        return check in episodes.run(f"trial-{next(trials)}", candidate, is_trial=True).failed_checks
+
+    found = shrink(replace(schedule, check=check), fails, until - time.monotonic(), time.monotonic)
+    file = episodes.save("shrunk", found.schedule, f"Reproduces in {found.failures} of {found.replays} replays.")
+    sizes, rate = (len(schedule.steps), len(found.schedule.steps)), (found.failures, found.replays)
+    steps = tuple(map(str, found.schedule.steps))
+    episodes.add_result(reduction=Reduction(check, *sizes, *rate, found.is_minimal, f"{FOLDER}/{file.name}", steps))

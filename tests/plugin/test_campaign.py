@@ -1,0 +1,160 @@
+"""The shipped campaign and replay tests in a session. The stack and the episodes are fakes."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_rmqha.config.source import shipped
+from pytest_rmqha.results.exit_code import get_exit_code
+from tests.plugin.conftest import ALL_THERE_IS
+from tests.plugin.test_accepted import manifest_of
+from tests.support.manifests import parse
+
+SCENARIOS = """
+import contextlib
+import sys
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+sys.path.insert(0, {suites!r})
+import test_9_campaign as shipped
+from test_9_campaign import pytest_generate_tests, stream, test_random_combinations_of_faults_lose_nothing
+from test_9_campaign import test_the_replay_of_a_schedule_loses_nothing
+
+from pytest_rmqha.campaign.analysis import Injection
+from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.session import episodes as module
+from pytest_rmqha.session.stash import TOPOLOGY
+from pytest_rmqha.timeline import Timeline
+
+LOSS = Verdict(Outcome.BROKEN, "nothing_confirmed_is_lost", "3 confirmed messages were lost")
+LATE = Verdict(Outcome.BROKEN, "the_stack_recovers", "not within 60 s", depends_on_timing=True)
+minutes = []
+
+
+def run_episode(stage, episode, _repertoire):
+    minutes.append(episode.name)
+    faults = {{step.fault for step in episode.schedule.steps}}
+    episode.injections += [Injection(step, step.at, step.end) for step in episode.schedule.steps]
+    episode.verdicts.append(Verdict(Outcome.HELD, "order_is_kept", "in order"))
+    {behaviour}
+
+
+@pytest.fixture
+def episodes(request, monkeypatch):
+    stack = Mock(timeline=Timeline(), topology=request.config.stash[TOPOLOGY], diagnoses=lambda *_: ())
+
+    def open_lease(_item, _stack, name, _load):
+        return contextlib.nullcontext(Stage(name, stack, Mock(), SimpleNamespace(landed=()), 0.0))
+
+    monkeypatch.setattr(module, "open_lease", open_lease)
+    monkeypatch.setattr(shipped, "time", SimpleNamespace(monotonic=lambda: 60.0 * len(minutes)))
+    return module.Episodes(request.node, stack, run_episode)
+
+
+@pytest.mark.rmq_scenario("G3")
+def test_of_the_gate():
+    holds()
+"""
+SCHEDULE = """\
+steps:
+  - {at: 0, fault: slow, target: leader, for: 5}
+  - {at: 1, fault: isolate, target: leader, for: 5}
+  - {at: 2, fault: kill-haproxy, target: standby, for: 5}
+"""
+
+
+@pytest.fixture
+def run(session, pytester):
+    (pytester.path / "s.yaml").write_text(SCHEDULE)
+
+    def run(behaviour, *options):
+        body = SCENARIOS.format(suites=str(shipped.suites_folder()), behaviour=behaviour)
+        result = session(body + ALL_THERE_IS, *options)
+        manifest = parse(manifest_of(pytester))
+        saved = {file.name: file.read_text() for file in pytester.path.glob("reports/*/schedules/*")}
+        return result, manifest, saved
+
+    return run
+
+
+def test_a_clean_campaign_succeeds_but_does_not_sign_off_the_stack(run, pytester):
+    result, manifest, saved = run("pass", "--rmq-campaign=3")
+
+    (record,) = manifest.scenarios
+    assert (record.ids, record.outcome, record.campaign.episodes, saved) == (("L8",), "passed", 3, {})
+    assert get_exit_code(manifest) == result.ret == 0
+    result.stdout.fnmatch_lines(["Episodes: 3. * Pairs of faults covered: * of 91.", "INCOMPLETE: nothing failed, *"])
+    assert 'class="covered"' in next(pytester.path.glob("reports/*/verdict.html")).read_text()
+
+
+@pytest.mark.parametrize(
+    ("behaviour", "options", "outcome", "episodes", "check"),
+    [
+        ("episode.verdicts += [LATE, LOSS]", (), "failed", 4, "check: nothing_confirmed_is_lost"),
+        ("episode.verdicts.append(LOSS)", ("-x",), "failed", 2, "check: nothing_confirmed_is_lost"),
+        ("raise InvariantNotUpheld('not healthy')", (), "failed", 4, "check: the_stack_recovers"),
+        ("raise FaultNotInjected('no effect')", (), "undecided", 4, "# no effect"),
+        ("stage.overload = 'starved'; episode.verdicts.append(LATE)", (), "undecided", 4, "# starved"),
+        ("stage.overload = 'starved'; episode.verdicts.append(LOSS)", (), "failed", 4, "check: nothing_conf"),
+    ],
+)
+def test_one_bad_episode_decides_the_campaign_and_is_saved(run, behaviour, options, outcome, episodes, check):
+    _, manifest, saved = run(f"if len(minutes) == 2: {behaviour}", "--rmq-campaign=4", *options)
+
+    (record,) = manifest.scenarios
+    assert (record.outcome, record.campaign.episodes, list(saved)) == (outcome, episodes, ["episode-2.yaml"])
+    assert check in saved["episode-2.yaml"]
+
+
+def test_a_failure_counts_although_the_campaign_is_interrupted_later(run):
+    behaviour = "episode.verdicts.append(LOSS)\n    if len(minutes) == 2: raise KeyboardInterrupt"
+
+    _, manifest, _ = run(behaviour, "--rmq-campaign=9")
+
+    assert (get_exit_code(manifest), manifest.scenarios[0].campaign.episodes) == (1, 1)
+
+
+def test_each_worker_runs_a_campaign_of_its_own(run):
+    result, _, saved = run("episode.verdicts.append(LOSS)", "--rmq-campaign=1", "-n", "2")
+
+    assert sorted(saved) == ["episode-1.1.yaml", "episode-2.1.yaml"]
+    assert len({text.partition("steps:")[2] for text in saved.values()}) == 2
+    result.stdout.fnmatch_lines(["Episodes: 2. *"])
+
+
+def test_shrinking_keeps_the_check_that_failed_and_reports_the_rate(run):
+    behaviour = "episode.verdicts.append(LOSS if 'isolate' in faults and len(minutes) != 5 else LATE)"
+
+    result, manifest, saved = run(behaviour, "--rmq-replay=s.yaml", "--rmq-shrink=30")
+
+    assert saved["shrunk.yaml"].endswith("steps:\n  - {at: 0, fault: isolate, target: leader, for: 5}\n")
+    result.stdout.fnmatch_lines(["Shrunk from 3 to 1 steps, which failed nothing_confirmed_is_lost in 4 of 5 replays*"])
+    assert (get_exit_code(manifest), sorted(saved)) == (1, ["replay-1.yaml", "shrunk.yaml"])
+
+
+def test_a_failure_that_does_not_reproduce_is_not_a_pass(run):
+    result, manifest, saved = run("pass", "--rmq-replay=s.yaml", "--rmq-shrink=30")
+
+    assert (get_exit_code(manifest), saved) == (3, {})
+    result.stdout.fnmatch_lines(["*there is nothing to shrink: * 3 replays*"])
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        (["--rmq-replay=bad.yaml"], "*schedule bad.yaml:3: fault: got 'isolat'*write isolate*"),
+        (["--rmq-replay=s.yaml", "--rmq-campaign=1"], "*--rmq-campaign: got --rmq-replay as well*"),
+        (["--rmq-shrink=1"], "*use rmqha shrink FILE*"),
+        (["--rmq-campaign=10", "--rmq-deadline=5"], "*--rmq-deadline: got 5*"),
+    ],
+)
+def test_bad_input_is_refused_before_anything_starts(session, pytester, options, message):
+    (pytester.path / "s.yaml").write_text(SCHEDULE)
+    (pytester.path / "bad.yaml").write_text(SCHEDULE.replace("isolate", "isolat"))
+
+    result = session(SCENARIOS.format(suites=str(shipped.suites_folder()), behaviour="pass"), *options)
+
+    assert result.ret == pytest.ExitCode.USAGE_ERROR
+    result.stderr.fnmatch_lines([message])

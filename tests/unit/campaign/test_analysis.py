@@ -1,0 +1,63 @@
+"""Which pairs an episode covered, and when its clients had to be served."""
+
+import math
+
+import pytest
+
+from pytest_rmqha.budgets import Budgets
+from pytest_rmqha.campaign.analysis import Injection, check_availability, leaves_service, list_pairs, list_periods
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.workload.history import Gap, History
+from tests.support.schedules import THREE, step
+
+KILL, BALANCER = step("kill"), step("kill-haproxy", "vip-holder")
+
+
+def test_a_pair_is_covered_only_during_a_fault_or_its_recovery():
+    injections = [Injection(BALANCER, 0, 5), Injection(KILL, 14, 20), Injection(step("slow"), 31, 32)]
+
+    assert list_pairs(injections) == {("kill", "kill-haproxy")}
+
+
+@pytest.mark.parametrize(
+    ("steps", "is_served"),
+    [
+        ([KILL, step("isolate"), step("slow", "follower-1"), BALANCER], True),
+        ([KILL, step("freeze", "follower-1")], False),
+        ([step("cut", "leader", "follower-1")], False),
+        ([BALANCER, step("stop-keepalived", "standby")], False),
+    ],
+)
+def test_service_needs_a_majority_and_an_entry_point(steps, is_served):
+    assert leaves_service(steps, THREE) is is_served
+
+
+@pytest.mark.parametrize(
+    ("injections", "gap", "outcome"),
+    [
+        ([Injection(KILL, 0, 30)], Gap("p", "publish", 0, 14), Outcome.HELD),
+        ([Injection(KILL, 0, 30)], Gap("p", "publish", 1, 17), Outcome.BROKEN),
+        ([Injection(KILL, 0, 30)], Gap("c", "deliver", 1, 17), Outcome.HELD),
+        ([Injection(KILL, 0, 30)], Gap("c", "deliver", 1, math.inf), Outcome.BROKEN),
+        ([Injection(KILL, 0, 2)], Gap("p", "publish", 0, 18), Outcome.BROKEN),
+        ([Injection(KILL, 0, 35), Injection(BALANCER, 5, 35)], Gap("p", "publish", 0, 29), Outcome.HELD),
+        ([Injection(KILL, 0, 30), Injection(step("kill", "follower-1"), 1, 30)], Gap("p", "publish", 0, 35), None),
+        ([Injection(step("freeze"), 0, 30)], Gap("p", "publish", 0, 35), None),
+    ],
+    ids=[
+        "in time",
+        "late",
+        "delivery",
+        "never",
+        "after the heal",
+        "two layers",
+        "no majority",
+        "shorter than the limit",
+    ],
+)
+def test_availability_is_judged_only_where_it_is_owed_and_could_fail(injections, gap, outcome):
+    periods = list(list_periods(injections, 36, THREE))
+
+    verdict = check_availability(History((), gaps=(gap,)), periods, Budgets())
+
+    assert (verdict and verdict.outcome) == outcome

@@ -1,0 +1,73 @@
+"""What a campaign draws, on each kind of stack."""
+
+import itertools
+import random
+from dataclasses import replace
+
+import pytest
+
+from pytest_rmqha.campaign.analysis import Injection, list_pairs
+from pytest_rmqha.campaign.draw import draw_schedules
+from pytest_rmqha.campaign.schedule import FAULTS, Repertoire
+from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
+from tests.support.schedules import THREE, schedule, step
+
+BROKERS = tuple(BrokerSpec(f"rmq{n}", f"rmq{n}", f"198.18.40.{n}") for n in (1, 2, 3))
+BALANCERS = tuple(BalancerSpec(f"lb{n}", f"lb{n}", f"198.18.40.1{n}") for n in (1, 2))
+FULL = Topology("t", BROKERS, BALANCERS, "198.18.40.46", "198.18.40.0/24", "198.18.40.254", "stack")
+PROGRAMS = {"kill-haproxy", "freeze-haproxy", "stop-keepalived"}
+LINKS = {"isolate", "isolate-silently", "slow", "cut", "cut-silently"}
+
+
+def draw(seed, count, repertoire=THREE):
+    return list(itertools.islice(draw_schedules(random.Random(seed), repertoire), count))
+
+
+def test_the_seed_decides_the_schedules():
+    assert draw(1, 10) == draw(1, 10) != draw(2, 10)
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_five_episodes_include_flapping_a_round_of_all_brokers_and_a_long_fault(seed):
+    steps = [one.steps for one in draw(seed, 5)]
+
+    assert any(step.repeat > 1 for one in steps for step in one)
+    assert any(step.seconds > 25 for one in steps for step in one)
+    assert any({s.targets for s in one if s.fault == name} >= {*zip(THREE.brokers)} for one in steps for name in FAULTS)
+
+
+def test_a_long_campaign_combines_every_pair_of_faults():
+    episodes = ([Injection(step, step.at, step.end) for step in one.steps] for one in draw(1, 500))
+
+    assert len(set().union(*map(list_pairs, episodes))) == 91
+
+
+@pytest.mark.parametrize(
+    ("topology", "missing", "balancers"),
+    [
+        (FULL, set(), ("vip-holder", "standby")),
+        (replace(FULL, vip=None), PROGRAMS, ("proxy-1", "proxy-2")),
+        (replace(FULL, vip=None, balancers=(), brokers=BROKERS[:1]), {*PROGRAMS, *LINKS, "kill-balancer"}, ()),
+        (
+            replace(FULL, balancers=(replace(BALANCERS[0], address=BROKERS[0].address),)),
+            {"kill-host", "kill-balancer"},
+            ("vip-holder",),
+        ),
+    ],
+)
+def test_only_faults_and_roles_of_the_stack_are_drawn(topology, missing, balancers):
+    repertoire = Repertoire.of(topology)
+
+    schedules = draw(3, 200, repertoire)
+
+    assert repertoire.balancers == balancers
+    assert {step.fault for one in schedules for step in one.steps} == FAULTS.keys() - missing
+    assert not any(a.conflicts_with(b) for one in schedules for a, b in itertools.combinations(one.steps, 2))
+
+
+def test_a_repeated_step_alternates_and_a_heal_precedes_an_injection_at_the_same_time():
+    actions = schedule(step("kill", seconds=1.5, repeat=2), step("freeze", at=4.5, seconds=1)).list_actions()
+
+    assert [(one.at, one.is_injection, one.number) for one in actions] == [
+        (0, True, 0), (1.5, False, 0), (3, True, 0), (4.5, False, 0), (4.5, True, 1), (5.5, False, 1),
+    ]  # fmt: skip

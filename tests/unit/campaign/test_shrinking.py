@@ -1,0 +1,48 @@
+"""Shrinking, with replays that take a minute of a fake clock."""
+
+import itertools
+
+from pytest_rmqha.campaign.shrink import shrink
+from tests.support.schedules import schedule, step
+
+CULPRITS = (step("kill", at=2), step("isolate", "follower-1", at=4, repeat=3))
+NOISE = (step("slow"), step("kill-haproxy", "standby", at=3), step("freeze", "follower-2", at=9))
+LONG = schedule(*CULPRITS, *NOISE)
+
+
+def run(fails, minutes):
+    replays = []
+
+    def replay(candidate):
+        replays.append(candidate)
+        return fails(candidate)
+
+    return shrink(LONG, replay, 60 * minutes, lambda: 60 * len(replays)), replays
+
+
+def has_both(candidate):
+    return {"kill", "isolate"} <= {one.fault for one in candidate.steps}
+
+
+def test_only_the_steps_and_repetitions_that_matter_remain():
+    found, replays = run(has_both, 60)
+
+    assert found.schedule == schedule(step("kill"), step("isolate", "follower-1", at=2))
+    assert (found.failures, found.replays, found.is_minimal) == (5, 5, True)
+    assert len(set(replays[:-5])) == len(replays) - 5
+
+
+def test_the_time_limit_ends_the_search_and_leaves_time_for_replays():
+    found, replays = run(has_both, 5)
+
+    assert (len(replays), found.replays, found.is_minimal) == (5, 2, False)
+    assert has_both(found.schedule)
+
+
+def test_the_rate_counts_only_the_final_replays():
+    results = itertools.chain([True], itertools.repeat(False))
+
+    found, _ = run(lambda _: next(results), 60)
+
+    assert len(found.schedule.steps) < len(LONG.steps)
+    assert (found.failures, found.replays) == (0, 5)

@@ -23,6 +23,7 @@ class DiagnosedError(Exception):
     verdicts: tuple[Any, ...] = ()
     known_defects: tuple[str, ...] = ()
     stack_not_up = False
+    check = ""  # the name of an audit that failed without a verdict
 
     def __str__(self) -> str:
         first, newline, rest = super().__str__().partition("\n")

@@ -10,16 +10,21 @@ import contextlib
 import itertools
 import json
 import os
+import shutil
+import tempfile
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import MappingProxyType
+from typing import IO
 
 from pytest_rmqha import clock
 from pytest_rmqha.masking.known import masked_data
 
 JOURNAL = "timeline.partial.jsonl"
+STATES = ("vip", "backend")
+"""The kinds of event that watchers record only when a state changes."""
 
 
 @dataclass(frozen=True)
@@ -56,6 +61,8 @@ class Timeline:
         self._lock = threading.Lock()
         self._waits = itertools.count(1)
         self._listeners: list[Callable[[Event], object]] = []
+        self._archive: IO[str] | None = None
+        self._states: list[Event] = []
 
     def subscribe(self, listener: Callable[[Event], object]) -> Callable[[], None]:
         """Call ``listener`` with each new event, in the thread that adds it. Return a function that unsubscribes it.
@@ -87,7 +94,7 @@ class Timeline:
     @property
     def events(self) -> tuple[Event, ...]:
         with self._lock:
-            return tuple(sorted(self._events, key=lambda event: event.at))
+            return tuple(sorted((*self._states, *self._events), key=lambda event: event.at))
 
     def between(self, start: float, end: float) -> tuple[Event, ...]:
         """Return the events in this inclusive range. Watchers record only changes, so a state may predate ``start``."""
@@ -106,8 +113,22 @@ class Timeline:
         finally:
             self.add("wait.end", label, wait=number)
 
+    def archive(self) -> None:
+        """Move the events so far out of memory, except the current states. Only ``to_jsonl`` still has the others."""
+        with self._lock:
+            events = sorted(self._events, key=lambda event: event.at)
+            self._archive = self._archive or tempfile.TemporaryFile("w+", encoding="utf-8")  # noqa: SIM115
+            self._archive.writelines(event.as_json() + "\n" for event in events)
+            states = (event for event in (*self._states, *events) if event.kind in STATES)
+            self._states = list({(one.kind, one.subject, one.data.get("member")): one for one in states}.values())
+            self._events = []
+
     def to_jsonl(self, path: Path | str) -> None:
-        Path(path).write_text("".join(event.as_json() + "\n" for event in self.events), encoding="utf-8")
+        with self._lock, Path(path).open("w", encoding="utf-8") as file:
+            if self._archive:
+                self._archive.seek(0)
+                shutil.copyfileobj(self._archive, file)
+            file.writelines(event.as_json() + "\n" for event in sorted(self._events, key=lambda event: event.at))
 
 
 class Journal:

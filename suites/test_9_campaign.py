@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 from experiments.episode import run_episode
-from oracle import ALLOW_FAILED_BOOT, require
+from oracle import ALLOW_FAILED_BOOT
 
 from pytest_rmqha.campaign.draw import draw_schedules
 from pytest_rmqha.campaign.reader import read_schedule
@@ -47,7 +47,7 @@ def test_random_combinations_of_faults_lose_nothing(episodes, stream, rmq_settin
     with episodes.judging():
         for number, schedule in enumerate(draw_schedules(rmq_random, episodes.repertoire), 1):
             episodes.run(f"episode-{stream}{number}", schedule)
-            if time.monotonic() >= until or (episodes.has_failed and pytestconfig.option.maxfail):
+            if time.monotonic() >= until or episodes.is_full or (episodes.has_failed and pytestconfig.option.maxfail):
                 break
 
 
@@ -61,25 +61,26 @@ def test_the_replay_of_a_schedule_loses_nothing(episodes, rmq_settings):
         if rmq_settings.shrink:
             shrink_failure(episodes, schedule, time.monotonic() + 60 * rmq_settings.shrink)
         else:
-            episodes.run("replay", schedule)
+            episodes.require_check(episodes.run("replay", schedule))
 
 
 def shrink_failure(episodes, schedule, until):
     """Reproduce the failure, then save the shortest schedule that was seen to fail the same check."""
     for attempt in range(1, ATTEMPTS + 1):
-        failed = episodes.run(f"replay-{attempt}", schedule).failed_checks
-        if (check := schedule.check or next(iter(failed), "")) in failed or time.monotonic() >= until:
+        episode = episodes.run(f"replay-{attempt}", schedule)
+        check = schedule.check or next(iter(episode.failed_checks), "")
+        if episode.fails(check) or not episodes.require_check(episode) or time.monotonic() >= until:
             break
-    if check not in failed:
-        require(
-            episodes.has_failed, f"there is nothing to shrink: no check failed in {format_count(attempt, 'replay')}"
-        )
+    if not episode.fails(check):
         episodes.add_result(reduction=Reduction(check, len(schedule.steps), len(schedule.steps), 0, attempt))
+        episodes.leave_undecided(
+            f"there is nothing to shrink: no failure recurred in {format_count(attempt, 'replay')}"
+        )
         return
     trials = itertools.count(1)
 
     def fails(candidate):
-        return check in episodes.run(f"trial-{next(trials)}", candidate, is_trial=True).failed_checks
+        return episodes.run(f"trial-{next(trials)}", candidate, is_trial=True).fails(check)
 
     found = shrink(replace(schedule, check=check), fails, until - time.monotonic(), time.monotonic)
     file = episodes.save("shrunk", found.schedule, f"Reproduces in {found.failures} of {found.replays} replays.")

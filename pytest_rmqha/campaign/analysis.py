@@ -14,17 +14,23 @@ from pytest_rmqha.waiting import Budget
 from pytest_rmqha.workload.history import History
 
 SERVED = "clients_are_served_by_a_majority"
+METRICS = {"publishing": ("publish", "confirm"), "delivery": ("deliver", "delivery")}
+"""The metrics of availability, each with its kind of gap and with what a client waits for."""
 RECOVERY = 10.0
 """Seconds after a heal in which a further fault counts as combined with it. A killed broker takes about that to rejoin."""
 
 
 @dataclass(frozen=True)
 class Injection:
-    """A confirmed fault, from the start of its injection to the end of its heal, in monotonic seconds."""
+    """A confirmed fault, from the start of its injection to the end of its heal, in monotonic seconds.
+
+    It ``is_masked`` if other faults had impaired all its links already. It then counts as neither a fault nor part of a pair.
+    """
 
     step: Step
     began: float
     healed: float
+    is_masked: bool = False
 
 
 @dataclass(frozen=True)
@@ -38,7 +44,7 @@ class Period:
 
 def list_pairs(injections: Sequence[Injection]) -> set[tuple[str, str]]:
     """Return the pairs of faults of which one began during the other or its recovery, each in the order of ``FAULTS``."""
-    ordered = sorted(injections, key=lambda one: one.began)
+    ordered = sorted((one for one in injections if not one.is_masked), key=lambda one: one.began)
     pairs = ((a.step.fault, b.step.fault) for a, b in combinations(ordered, 2) if b.began < a.healed + RECOVERY)
     order = list(FAULTS).index
     return {(min(pair, key=order), max(pair, key=order)) for pair in pairs}
@@ -74,25 +80,22 @@ def get_limit(steps: Sequence[Step], budgets: Budgets, metric: str) -> Budget:
     return Budget(sum(by_layer), metric)
 
 
-def check_availability(history: History, periods: Sequence[Period], budgets: Budgets) -> Verdict | None:
-    """Check that no publisher or consumer waits longer than its limit within one of the periods.
+def check_availability(history: History, periods: Sequence[Period], budgets: Budgets, metric: str) -> Verdict | None:
+    """Check that no client waits longer than the limit of ``metric`` within one of the periods.
 
     Return None if no period lasted as long as its limit, because the check could then not have failed.
     """
+    kind, noun = METRICS[metric]
+    gaps = gaps_under_load(history, kind)
     waits = [
-        (max((min(gap.end, one.end) - max(gap.start, one.start) for gap in gaps), default=0.0), limit, noun, one)
-        for kind, metric, noun in (("publish", "publishing", "confirm"), ("deliver", "delivery", "delivery"))
-        for gaps in [gaps_under_load(history, kind)]
+        (max([0.0, *(min(gap.end, one.end) - max(gap.start, one.start) for gap in gaps)]), limit, one)
         for one in periods
         if one.end - one.start > (limit := get_limit(one.steps, budgets, metric)).seconds
     ]
     if not waits:
         return None
-    wait, limit, noun, period = max(waits, key=lambda one: (one[0] > one[1].seconds, one[0]))
-    wait = max(wait, 0.0)
+    wait, limit, period = max(waits, key=lambda one: (one[0] > one[1].seconds, one[0]))
     faults = ", ".join(dict.fromkeys(f"{step.fault} of {' and '.join(step.targets)}" for step in period.steps))
-    reason = (
-        f"a client waited {wait:.1f} s for a {noun} (limit {limit}) with a majority and an entry point, after {faults}"
-    )
+    reason = f"the longest wait for a {noun} with a majority and an entry point was {wait:.1f} s (limit {limit}), after {faults}"
     outcome = Outcome.BROKEN if wait > limit.seconds else Outcome.HELD
-    return Verdict(outcome, SERVED, reason, (), round(wait, 3), limit.seconds, limit.measure, unit="s")
+    return Verdict(outcome, f"{SERVED}({metric})", reason, (), round(wait, 3), limit.seconds, metric, unit="s")

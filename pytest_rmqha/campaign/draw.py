@@ -9,8 +9,8 @@ from dataclasses import dataclass, replace
 from pytest_rmqha.campaign.schedule import BALANCER, BROKER, FAULTS, LINKS, PAIR, Repertoire, Schedule, Step
 
 EXTRA_STEPS = 2
-LASTING = 28.0
-"""Seconds that exceed the reference's limits for clients, so that availability is put to the test during a fault."""
+LASTING = {BROKER: 32.0, BALANCER: 22.0}
+"""Seconds that exceed the reference's limits for publishers and consumers, so that availability is tested during a fault."""
 
 
 def draw_schedules(generator: random.Random, repertoire: Repertoire) -> Iterator[Schedule]:
@@ -56,11 +56,13 @@ class _Draw:
         return self._add_extras(steps)
 
     def last(self) -> list[Step]:
-        """One broker fails for a long time. A fault of a balancer comes at the start, so that the rest is undisturbed."""
-        steps = [replace(self._draw_step(0, BROKER, LINKS), seconds=LASTING)]
-        if self.repertoire.balancers:
-            steps.append(replace(self._draw_step(self._draw_time(0, 2), BALANCER), seconds=LASTING))
-        return [steps[0], *(step for step in steps[1:] if step.type.hits == BALANCER)]
+        """One member flaps, then fails for a long time. No other is hit, so its clients must be served throughout."""
+        lasting = self._draw_step(0, BROKER, LINKS, BALANCER)
+        is_balancer = lasting.type.hits == BALANCER
+        has_links = len(self.repertoire.brokers) > 1
+        flapping = self._draw_step(0, BALANCER if is_balancer else LINKS if has_links else BROKER)
+        flapping = replace(flapping, targets=lasting.targets, seconds=1, repeat=self.generator.randint(2, 4))
+        return [flapping, replace(lasting, at=flapping.end + 1, seconds=LASTING[BALANCER if is_balancer else BROKER])]
 
     def _add_extras(self, steps: list[Step]) -> list[Step]:
         end = max(step.end for step in steps)

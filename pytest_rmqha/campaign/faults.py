@@ -58,8 +58,17 @@ class StepFaults:
         nodes = [self.brokers[role] for role in step.targets]
         if step.type.hits == BROKER:
             return self._build_for_broker(step.fault, nodes[0])
-        links = self.stage.links.between(*nodes) if step.type.hits == PAIR else self.stage.links.around(nodes[0])
-        return self._build_for_links(*LINK_FAULTS[step.fault], nodes, links)
+        return self._build_for_links(*LINK_FAULTS[step.fault], nodes, self._list_links(step))
+
+    def is_masked(self, step: Step) -> bool:
+        """Return whether the step would change nothing now, because its links are at least as impaired already."""
+        if step.fault not in LINK_FAULTS:
+            return False
+        return all(self._get_demand(link) >= LINK_FAULTS[step.fault][0] for link in self._list_links(step))
+
+    def _list_links(self, step: Step) -> tuple[Link, ...]:
+        nodes = [self.brokers[role] for role in step.targets]
+        return self.stage.links.between(*nodes) if step.type.hits == PAIR else self.stage.links.around(nodes[0])
 
     def _build_for_broker(self, name: str, node: Node) -> Fault:
         def has_exited(host: str) -> Callable[[], bool]:

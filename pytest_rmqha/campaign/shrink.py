@@ -23,10 +23,13 @@ class Shrunk:
     is_minimal: bool
 
 
-def shrink(schedule: Schedule, fails: Callable[[Schedule], bool], seconds: float, clock: Callable[[], float]) -> Shrunk:
+def shrink(
+    schedule: Schedule, fails: Callable[[Schedule], bool | None], seconds: float, clock: Callable[[], float]
+) -> Shrunk:
     """Shrink the schedule within ``seconds``. A replay that has begun is finished, and there is at least one final replay.
 
-    The replay that selected the result is not counted, because it would inflate the rate.
+    ``fails`` returns None for an undecided replay, which the rate omits. It also omits the replay that selected the result,
+    which would inflate it.
     """
     began, tried = clock(), {schedule}
     while clock() - began < SEARCH_SHARE * seconds:
@@ -38,7 +41,8 @@ def shrink(schedule: Schedule, fails: Callable[[Schedule], bool], seconds: float
     results = [fails(schedule)]
     while len(results) < REPLAYS and clock() - began < seconds:
         results.append(fails(schedule))
-    return Shrunk(schedule, sum(results), len(results), tried.issuperset(list_reductions(schedule)))
+    decided = [result for result in results if result is not None]
+    return Shrunk(schedule, sum(decided), len(decided), tried.issuperset(list_reductions(schedule)))
 
 
 def list_reductions(schedule: Schedule) -> Iterator[Schedule]:

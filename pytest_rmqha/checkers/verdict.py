@@ -132,6 +132,11 @@ def judge(*verdicts: Verdict) -> tuple[Verdict, ...]:
     raise error
 
 
+def is_accepted(verdict: Verdict) -> bool:
+    """Return whether ``judge`` would accept this verdict as an agreed deviation."""
+    return _apply_agreement(verdict).is_accepted
+
+
 def _apply_agreement(verdict: Verdict) -> Verdict:
     """Ask the ``accepting`` hooks. A test cannot accept its own verdict, and only a finite service level can be accepted."""
     verdict = replace(verdict, is_accepted=False)

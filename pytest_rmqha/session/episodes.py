@@ -1,6 +1,6 @@
 """Runs schedules on the session's stack, each under a lease of its own, and saves those that do not pass.
 
-Only counts and the worst verdict of each check are kept, so that memory does not grow with the length of a campaign.
+Only counts, failures and the worst passing verdict of each check stay in memory.
 """
 
 from __future__ import annotations
@@ -15,26 +15,29 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.adapters import allure
-from pytest_rmqha.campaign.analysis import SERVED, Injection, list_pairs
+from pytest_rmqha.campaign.analysis import METRICS, SERVED, Injection, list_pairs
 from pytest_rmqha.campaign.schedule import Repertoire, Schedule
-from pytest_rmqha.checkers.logs import blamed_on_the_version
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note, merge_notes
-from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
+from pytest_rmqha.checkers.verdict import Outcome, Verdict, is_accepted, judge
 from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.model import CampaignResult, FaultPair, Measured
-from pytest_rmqha.session import failure_evidence
+from pytest_rmqha.session.failure_evidence import save_for_experiment
+from pytest_rmqha.session.leasing import LOGS
 from pytest_rmqha.session.notes import CAMPAIGN, add_notes
 from pytest_rmqha.session.observation import Observed, present, run_experiment
-from pytest_rmqha.session.overload import excuse_time_limit, has_lost
+from pytest_rmqha.session.overload import excuse_time_limit, has_lost, is_timed
 from pytest_rmqha.session.stage_fixture import open_lease
 from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN
 from pytest_rmqha.session.stated_load import check_load
 from pytest_rmqha.stack.stack import Stack
+from pytest_rmqha.waiting import format_error
 
 RECOVERS, RAN = "the_stack_recovers", "the_schedule_ran"
 FOLDER = "schedules"
+MAX_UNSUCCESSFUL = 20
+"""A campaign ends after this many failed or undecided episodes, each of which saves all logs."""
 
 
 @dataclass
@@ -49,11 +52,21 @@ class Episode:
     notes: list[Note] = field(default_factory=list)
 
     @property
+    def problems(self) -> list[Verdict]:
+        """The failures that are not accepted, or else the undecided checks, which would only be their consequence.
+
+        Failures that do not depend on timing come first, as they reproduce best.
+        """
+        found = [one for one in self.verdicts if one.outcome is not Outcome.HELD and not is_accepted(one)]
+        return sorted([one for one in found if one.outcome is Outcome.BROKEN] or found, key=is_timed)
+
+    @property
     def failed_checks(self) -> list[str]:
-        """The names of the failed checks. Those that do not depend on timing come first, as they reproduce best."""
-        failed = [verdict for verdict in self.verdicts if verdict.outcome is Outcome.BROKEN]
-        failed.sort(key=lambda verdict: verdict.depends_on_timing or verdict.unit == "s")
-        return [verdict.checker.partition("(")[0] for verdict in failed]
+        return [_name_check(verdict) for verdict in self.problems if verdict.outcome is Outcome.BROKEN]
+
+    def fails(self, check: str) -> bool | None:
+        """Return whether the check failed, or None if the episode is undecided."""
+        return check in self.failed_checks if self.failed_checks or not self.problems else None
 
 
 class Episodes:
@@ -74,8 +87,12 @@ class Episodes:
     def has_failed(self) -> bool:
         return any(verdict.outcome is Outcome.BROKEN for verdict in self.problems)
 
+    @property
+    def is_full(self) -> bool:
+        return len(self._result.unsuccessful) >= MAX_UNSUCCESSFUL
+
     def run(self, name: str, schedule: Schedule, *, is_trial: bool = False) -> Episode:
-        """Run a schedule. A trial, such as a step of shrinking, leaves no verdict and no files."""
+        """Run a schedule. A trial of shrinking leaves no verdict and no files, unless it fails a further safety check."""
         episode, load = Episode(name, schedule), self.item.config.stash[AGREEMENT].load
         policy = self.stack.dump_policy
         self.stack.dump_policy = "never" if is_trial else policy
@@ -85,15 +102,30 @@ class Episodes:
                 lambda stage: self.experiment(stage, episode, self.repertoire),
                 lambda: open_lease(self.item, self.stack, name, load),
             )
+        except KeyboardInterrupt:
+            if self._is_news(episode):
+                self._report(episode)
+            raise
         finally:
             self.stack.dump_policy = policy
         if isinstance(seen.error, pytest.exit.Exception):
             raise seen.error
         self._conclude(episode, seen)
         self._count(episode)
-        if not is_trial:
+        if not is_trial or self._is_news(episode):
             self._record(episode, seen)
+        self.stack.timeline.archive()
         return episode
+
+    def require_check(self, episode: Episode) -> bool:
+        """Make the test undecided and return False if the episode passed without the check that its schedule names."""
+        names, check = sorted({*map(_name_check, episode.verdicts), RECOVERS, LOGS}), episode.schedule.check
+        if is_missing := bool(check) and check not in names and not episode.problems:
+            self.leave_undecided(f"the schedule names the check {check}, but only these were made: {', '.join(names)}")
+        return not is_missing
+
+    def leave_undecided(self, reason: str) -> None:
+        self.problems.append(Verdict(Outcome.UNDECIDED, RAN, reason))
 
     def save(self, name: str, schedule: Schedule, *comments: str) -> Path:
         """Write a schedule to the run's folder, and return its path."""
@@ -112,22 +144,24 @@ class Episodes:
 
     @contextlib.contextmanager
     def judging(self) -> Iterator[None]:
-        """Judge all episodes of the block. If the session is interrupted, a failure that was already found still counts."""
+        """Judge all episodes of the block. A failure that was already found counts, however the block ends."""
         try:
             yield
-        except (KeyboardInterrupt, pytest.exit.Exception) as stop:
+        except (KeyboardInterrupt, Exception) as error:
             if not self.has_failed:
                 raise
-            self.item.session.shouldstop = str(stop) or "interrupted"
+            if isinstance(error, KeyboardInterrupt | pytest.exit.Exception):
+                self.item.session.shouldstop = str(error) or "interrupted"
+            else:
+                self.leave_undecided(f"no further episode ran: {format_error(error)}")
         pairs = tuple(FaultPair(*pair, count) for pair, count in sorted(self._pairs.items()))
         seconds = round(time.monotonic() - self._began, 1)
         self.item.stash[CAMPAIGN] = replace(self._result, pairs=pairs, seconds=seconds)
         self.item.stash[MEASURED] = self._measured
-        if SERVED not in {*self._passed, *(verdict.checker for verdict in self.problems)}:
-            text = (
-                "availability during faults: none left a majority and an entry point for longer than clients may wait"
-            )
-            self._notes.append(Note(NOT_TESTED, text))
+        judged = {*self._passed, *(verdict.checker for verdict in self.problems)}
+        if unjudged := tuple(metric for metric in METRICS if f"{SERVED}({metric})" not in judged):
+            text = "availability during faults, as none left a majority and an entry point for longer than clients may wait"
+            self._notes.append(Note(NOT_TESTED, text, unjudged))
         add_notes(self.item, *self._notes)
         judge(*self.problems, *self._passed.values())
 
@@ -144,46 +178,56 @@ class Episodes:
     def _count(self, episode: Episode) -> None:
         self._pairs.update(list_pairs(episode.injections))
         self._notes = merge_notes([*self._notes, *episode.notes])
-        self.add_result(episodes=self._result.episodes + 1, faults=self._result.faults + len(episode.injections))
+        faults = sum(not injection.is_masked for injection in episode.injections)
+        self.add_result(episodes=self._result.episodes + 1, faults=self._result.faults + faults)
+
+    def _is_news(self, episode: Episode) -> bool:
+        """Return whether the episode failed a safety check that no earlier one has."""
+        known = {verdict.checker for verdict in self.problems if verdict.outcome is Outcome.BROKEN}
+        failed = (verdict for verdict in episode.problems if verdict.outcome is Outcome.BROKEN)
+        return any(not is_timed(verdict) and verdict.checker not in known for verdict in failed)
 
     def _record(self, episode: Episode, seen: Observed) -> None:
-        problems = [verdict for verdict in episode.verdicts if verdict.outcome is not Outcome.HELD]
         for verdict in episode.verdicts:
             known = self._passed.get(verdict.checker)
-            if verdict.outcome is Outcome.HELD and (known is None or (verdict.measured or 0) > (known.measured or 0)):
+            is_worse = known is None or (verdict.measured or 0) > (known.measured or 0)
+            if is_worse and (verdict.outcome is Outcome.HELD or is_accepted(verdict)):
                 self._passed[verdict.checker] = replace(verdict, reason=f"{episode.name}: {verdict.reason}")
-        # The report has room for one chart: that of the greatest loss, or else of a failure, or else of the longest outage.
-        is_first_problem = problems and not self.problems
+        is_first = not self.problems
+        if episode.problems:
+            error, window = InvariantNotUpheld("\n".join(map(str, episode.problems))), (seen.began, seen.ended)
+            self._report(episode, save_for_experiment(self.stack, self._folder, episode.name, error, *window))
+        # The report has room for one chart: that of the greatest loss, or else of a problem, or else of the longest outage.
         outage = max((gap.seconds for gap in seen.history.gaps), default=0.0) if seen.history else 0.0
-        if problems or (not self.problems and outage >= (self._measured.outage or 0)):
+        if episode.problems or (is_first and outage >= (self._measured.outage or 0)):
             measured = present(seen, self._folder)
-            is_worse = not self.problems or measured.lost > self._measured.lost
-            self._measured = measured if is_first_problem or is_worse else self._measured
-        if problems:
-            self._report(episode, seen, problems)
+            self._measured = measured if is_first or measured.lost > self._measured.lost else self._measured
 
-    def _report(self, episode: Episode, seen: Observed, problems: list[Verdict]) -> None:
-        failed = episode.failed_checks
-        if failed:  # an undecided check is then a consequence
-            problems = [verdict for verdict in problems if verdict.outcome is Outcome.BROKEN]
-        error = InvariantNotUpheld("\n".join(map(str, problems)))
-        bugs = failure_evidence.save_for_experiment(
-            self.stack, self._folder, episode.name, error, seen.began, seen.ended
-        )
-        comments = (*(verdict.reason for verdict in problems), f"Roles: {episode.roles or 'not resolved'}")
+    def _report(self, episode: Episode, bugs: tuple[str, ...] = ()) -> None:
+        """Keep the episode's problems, and save its schedule. ``bugs`` are those of RabbitMQ that its logs show."""
+        failed, name = episode.failed_checks, f"{FOLDER}/{episode.name}.yaml"
+        # With several faults, a known bug in a log does not prove that the configuration is sound.
+        known = [f"known RabbitMQ behaviour in the log of {bug}" for bug in bugs]
+        for verdict in episode.problems:
+            findings = (*verdict.findings, *known, f"schedule: {name} in the run's folder")
+            self.problems.append(replace(verdict, reason=f"{episode.name}: {verdict.reason}", findings=findings))
+        self.add_result(unsuccessful=(*self._result.unsuccessful, name))
+        comments = (*(verdict.reason for verdict in episode.problems), f"Roles: {episode.roles or 'not resolved'}")
         file = self.save(episode.name, replace(episode.schedule, check=next(iter(failed), "")), *comments)
-        more = (f"schedule: {FOLDER}/{file.name} in the run's folder",)
-        for verdict in problems:
-            reason = blamed_on_the_version(bugs, verdict.reason) if bugs and failed else verdict.reason
-            self.problems.append(replace(verdict, reason=f"{episode.name}: {reason}", findings=verdict.findings + more))
-        self.add_result(unsuccessful=(*self._result.unsuccessful, f"{FOLDER}/{file.name}"))
         if reporter := self.item.config.pluginmanager.get_plugin("terminalreporter"):
             reporter.write_line(clean(f"\nrmqha: {episode.name} {'failed' if failed else 'is undecided'}: {file}"))
 
 
+def _name_check(verdict: Verdict) -> str:
+    return verdict.checker.partition("(")[0]
+
+
 def _to_verdict(error: BaseException) -> Verdict:
     """Return the verdict on an episode that was aborted, or after which the stack was not healthy."""
-    message = (str(error.args[0]).splitlines() or [""])[0] if error.args else ""
+    if not isinstance(error, DiagnosedError):
+        return Verdict(Outcome.UNDECIDED, RAN, f"{type(error).__name__}: {format_error(error)}")
+    message = str(error.args[0] if error.args else "").partition("\n")[0]
     if not isinstance(error, InvariantNotUpheld):
-        return Verdict(Outcome.UNDECIDED, RAN, message if isinstance(error, DiagnosedError) else repr(error))
-    return Verdict(Outcome.BROKEN, RECOVERS, message, locations=error.locations, findings=error.findings)
+        return Verdict(Outcome.UNDECIDED, RAN, message)
+    name = error.check or RECOVERS
+    return Verdict(Outcome.BROKEN, name, message, locations=error.locations, findings=error.findings)

@@ -20,6 +20,7 @@ from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.waiting import seconds
 
 STEADY_AFTER = seconds(60)
+LOGS = "the_logs_are_clean"
 ENDS_THE_SESSION = (KeyboardInterrupt, SystemExit)
 
 
@@ -171,6 +172,7 @@ def _audit_logs(stack: LeasedStack, stage: Stage) -> None:
         error = InvariantNotUpheld(
             f"unexpected log messages (if the scenario causes them, allow them with the rmq_allows_log marker): {'; '.join(bad)}"
         )
+        error.check = LOGS
         error.locations = tuple(stack.suspects([Symptom.FORMED])) if any(map(ENDED.search, bad)) else ()
         raise error
 

@@ -95,10 +95,13 @@ def has_lost(histories: Iterable[History]) -> bool:
     return any(stream.lost.count() for history in histories for stream in history.streams)
 
 
+def is_timed(verdict: Verdict) -> bool:
+    return verdict.depends_on_timing or (verdict.unit == "s" and bool(verdict.budget))
+
+
 def excuse_time_limit(verdict: Verdict, overload: str) -> Verdict:
     """Make a missed time limit undecided. A check that does not depend on timing fails regardless."""
-    is_timed = verdict.depends_on_timing or (verdict.unit == "s" and verdict.budget)
-    if not overload or verdict.outcome is not Outcome.BROKEN or not is_timed:
+    if not overload or verdict.outcome is not Outcome.BROKEN or not is_timed(verdict):
         return verdict
     reason = explain_overload(overload, verdict.reason)
     return replace(verdict, outcome=Outcome.UNDECIDED, reason=reason, measured=None, locations=())

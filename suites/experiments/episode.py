@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -19,9 +20,10 @@ from experiments.workloads.short_heartbeats import shorten_heartbeats
 from experiments.workloads.user_queues import load_access, user_queues
 from pytest_rmqha import clock
 from pytest_rmqha.budgets import Budgets
-from pytest_rmqha.campaign.analysis import Injection, check_availability, leaves_service, list_periods
+from pytest_rmqha.campaign.analysis import METRICS, Injection, check_availability, leaves_service, list_periods
 from pytest_rmqha.campaign.faults import StepFaults
 from pytest_rmqha.campaign.schedule import Repertoire, Schedule
+from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.checkers.vip import one_holder_outside_transitions
 from pytest_rmqha.cluster import Node
@@ -31,24 +33,38 @@ from pytest_rmqha.faults.node import all_nodes_joined
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.objectives import COLD_START, REJOIN
-from pytest_rmqha.session.episodes import RECOVERS, Episode
+from pytest_rmqha.queues.size import extend_for_queues, slow_down_for_queues
+from pytest_rmqha.session.episodes import RAN, RECOVERS, Episode
 from pytest_rmqha.waiting import Budget, seconds
+from pytest_rmqha.workload.workload import NoProgress
 
 TRANSITION = seconds(5)
+START_SCRIPT = 60
+"""Further seconds for recovery if a script stops each broker to join it, and boots it again."""
+RAM_NODE_WAITS = AllowedLog(
+    re.compile(r"the broker ended with 1 by itself|Crash dump is being written"),
+    "a RAM node cannot boot without a peer; the service manager restarts it",
+)
 
 
 def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
     """Run the episode's schedule, and add the observations to it as they are made, so that an abort keeps them."""
     budgets = Budgets(objectives=stage.objectives)
+    if any(broker.node_type == "ram" for broker in stage.stack.topology.brokers):
+        stage.allowed_logs += (RAM_NODE_WAITS,)
     application = stage.start_application() if stage.application_file else None
     with _load(stage, episode) as (load, leader):
         faults = StepFaults.resolve(stage, repertoire, leader)
         episode.roles = faults.describe_roles()
         began = clock.now()
-        _inject(stage, faults, episode.schedule, episode.injections)
-        kept_service = leaves_service(episode.schedule.steps, repertoire)
-        limit = budgets.of(REJOIN, "recovery") if kept_service else budgets.of(COLD_START, "boot")
-        recovery = _await_recovery(stage, load, limit)
+        try:
+            _inject(stage, faults, episode.schedule, episode.injections)
+        except HarnessError:  # the steps before it may have lost messages
+            _await_recovery(stage, load, _get_recovery_limit(stage, budgets, has_served=False))
+            episode.verdicts += _check_messages(stage, load)
+            raise
+        has_served = leaves_service(episode.schedule.steps, repertoire)
+        recovery = _await_recovery(stage, load, _get_recovery_limit(stage, budgets, has_served=has_served))
         ended = clock.now()
         episode.verdicts.append(recovery)
         if recovery.outcome is not Outcome.HELD:
@@ -58,7 +74,7 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
     standard = load.workload.history.only(lambda name: name == load.workload.stream_of(load.workload.queue))
     episode.verdicts += [checker(standard) for checker in UNIVERSAL[1:]]
     periods = list(list_periods(episode.injections, ended, repertoire))
-    if served := check_availability(standard, periods, budgets):
+    for served in filter(None, (check_availability(standard, periods, budgets, metric) for metric in METRICS)):
         episode.verdicts.append(blame(served, Diagnosis(tuple(stage.stack.suspects([Symptom.STALL])))))
     if stage.stack.vip:  # with both balancers down, having no holder is correct
         events, unheld = stage.timeline.events, seconds(math.ceil(ended - began))
@@ -108,12 +124,19 @@ def _inject(stage: Stage, faults: StepFaults, schedule: Schedule, injections: li
             watch_for(action.at - at, "the next step of the schedule")
             at, step = action.at, schedule.steps[action.number]
             if action.is_injection:
-                began = clock.now()
-                active[action.number] = began, heals.enter_context(stage.chaos.inject(faults.build(step)))
+                began, is_masked = clock.now(), faults.is_masked(step)
+                fault = heals.enter_context(stage.chaos.inject(faults.build(step)))
+                active[action.number] = fault, Injection(step, began, math.inf, is_masked)
             else:
-                began, fault = active.pop(action.number)
+                fault, injection = active.pop(action.number)
                 stage.chaos.heal(fault)
-                injections.append(Injection(step, began, clock.now()))
+                injections.append(replace(injection, healed=clock.now()))
+
+
+def _get_recovery_limit(stage: Stage, budgets: Budgets, *, has_served: bool) -> Budget:
+    limit = budgets.of(REJOIN, "recovery") if has_served else budgets.of(COLD_START, "boot")
+    script = START_SCRIPT if any(node.has_start_script for node in stage.cluster.nodes) else 0
+    return extend_for_queues(seconds(limit.stated + script), stage.stack.steady.queue_count)
 
 
 def _await_recovery(stage: Stage, load: QueueLoad, limit: Budget) -> Verdict:
@@ -124,8 +147,9 @@ def _await_recovery(stage: Stage, load: QueueLoad, limit: Budget) -> Verdict:
         is_whole = all_nodes_joined(stage.cluster) and stage.cluster.is_without_partitions_and_alarms()
         return is_whole and load.is_publishing(seconds(2))
 
+    every = slow_down_for_queues(0.5, stage.stack.steady.queue_count)
     with stage.timeline.waiting(what):
-        recovered = matches_in_time(has_recovered, bool, what=what, within=limit, every=0.5, ignore=(HarnessError,))
+        recovered = matches_in_time(has_recovered, bool, what=what, within=limit, every=every, ignore=(HarnessError,))
     took = clock.now() - began
     if recovered:
         verdict = check(RECOVERS, True, f"the stack took {took:.1f} s to recover after the last heal (limit {limit})")
@@ -138,7 +162,13 @@ def _await_recovery(stage: Stage, load: QueueLoad, limit: Budget) -> Verdict:
 
 
 def _check_messages(stage: Stage, load: QueueLoad) -> list[Verdict]:
+    verdicts = []
     load.read_back([queue for queue in load.readable if queue.name not in load.workload.queues])
-    load.workload.collect()
+    try:
+        load.workload.collect()
+    except NoProgress as error:  # a publisher had stopped, but what it had published still counts
+        verdicts.append(Verdict(Outcome.UNDECIDED, RAN, str(error)))
     load.mark_unread()
-    return [QueueChecks(stage.stack).check_all_messages(load.workload.history, load.targets, "in this schedule")]
+    loss = QueueChecks(stage.stack).check_all_messages(load.workload.history, load.targets, "in this schedule")
+    unsynchronised = stage.stack.suspects([Symptom.SYNCHRONISED]) if loss.outcome is Outcome.BROKEN else ()
+    return [replace(loss, locations=tuple(dict.fromkeys((*loss.locations, *unsynchronised)))), *verdicts]

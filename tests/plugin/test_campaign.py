@@ -108,12 +108,38 @@ def test_one_bad_episode_decides_the_campaign_and_is_saved(run, behaviour, optio
     assert check in saved["episode-2.yaml"]
 
 
-def test_a_failure_counts_although_the_campaign_is_interrupted_later(run):
-    behaviour = "episode.verdicts.append(LOSS)\n    if len(minutes) == 2: raise KeyboardInterrupt"
+@pytest.mark.parametrize(
+    "behaviour",
+    [
+        "episode.verdicts.append(LOSS)\n    if len(minutes) == 2: raise KeyboardInterrupt",
+        "episode.verdicts.append(LOSS); raise KeyboardInterrupt",
+        "episode.verdicts.append(LOSS); stage.stack.timeline.archive = Mock(side_effect=OSError('disk full'))",
+    ],
+    ids=["interrupted later", "interrupted in the episode", "harness error"],
+)
+def test_a_loss_counts_however_the_campaign_ends(run, behaviour):
+    _, manifest, saved = run(behaviour, "--rmq-campaign=9")
 
-    _, manifest, _ = run(behaviour, "--rmq-campaign=9")
+    assert (get_exit_code(manifest), list(saved)) == (1, ["episode-1.yaml"])
 
-    assert (get_exit_code(manifest), manifest.scenarios[0].campaign.episodes) == (1, 1)
+
+def test_a_replay_without_the_check_that_it_names_is_undecided(run, pytester):
+    (pytester.path / "s.yaml").write_text(f"check: application_loses_nothing\n{SCHEDULE}")
+
+    result, manifest, _ = run("pass", "--rmq-replay=s.yaml")
+
+    assert get_exit_code(manifest) == 3
+    result.stdout.fnmatch_lines(
+        ["*names the check application_loses_nothing, but only these were made: order_is_kept*"]
+    )
+
+
+def test_a_loss_in_a_trial_is_reported_while_another_failure_is_shrunk(run):
+    behaviour = "episode.verdicts += [LATE, LOSS] if len(minutes) == 2 else [LATE]"
+
+    _, _, saved = run(behaviour, "--rmq-replay=s.yaml", "--rmq-shrink=30")
+
+    assert "check: nothing_confirmed_is_lost" in saved["trial-1.yaml"]
 
 
 def test_each_worker_runs_a_campaign_of_its_own(run):
@@ -121,6 +147,7 @@ def test_each_worker_runs_a_campaign_of_its_own(run):
 
     assert sorted(saved) == ["episode-1.1.yaml", "episode-2.1.yaml"]
     assert len({text.partition("steps:")[2] for text in saved.values()}) == 2
+    assert "--rmq-campaign=1" in saved["episode-1.1.yaml"]
     result.stdout.fnmatch_lines(["Episodes: 2. *"])
 
 
@@ -130,7 +157,7 @@ def test_shrinking_keeps_the_check_that_failed_and_reports_the_rate(run):
     result, manifest, saved = run(behaviour, "--rmq-replay=s.yaml", "--rmq-shrink=30")
 
     assert saved["shrunk.yaml"].endswith("steps:\n  - {at: 0, fault: isolate, target: leader, for: 5}\n")
-    result.stdout.fnmatch_lines(["Shrunk from 3 to 1 steps, which failed nothing_confirmed_is_lost in 4 of 5 replays*"])
+    result.stdout.fnmatch_lines(["Steps before shrinking: 3; after: 1. * nothing_confirmed_is_lost in 4 of 5 replays*"])
     assert (get_exit_code(manifest), sorted(saved)) == (1, ["replay-1.yaml", "shrunk.yaml"])
 
 

@@ -149,7 +149,7 @@ TEXTS: Mapping[str, str] = {
     "campaign_counts": "Episodes: {episodes}. Confirmed faults: {faults} ({rate} per minute and stack). Pairs of faults covered: {pairs} of {possible}.",
     "campaign_lead": "Each cell counts the episodes in which one of the two faults began during the other, or within 10 s of its heal.",
     "campaign_saved": "Schedules that did not pass: {files}",
-    "shrunk": "Shrunk from {before} to {after} steps, which failed {check} in {failures} of {replays} replays: {file}",
+    "shrunk": "Steps before shrinking: {before}; after: {after}. The result failed {check} in {failures} of {replays} replays: {file}",
     "shrunk_partly": "The time ran out before every step had been tried.",
     "not_shrunk": "Nothing was shrunk: the failure reproduced in 0 of {replays} replays.",
     "runbook": "Rollout and rollback, step by step",

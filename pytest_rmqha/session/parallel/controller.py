@@ -100,6 +100,7 @@ class Controller:
             "seed": config.stash[SETTINGS].seed,
             "run": peer.run,
             "started": run.started,
+            "rerun": run.rerun,
             "folder": peer.own_folder,
             "is_remote": peer.is_remote,
         }

@@ -66,7 +66,7 @@ class Worker:
         stash, orders = self._config.stash, self._orders
         stash[SETTINGS] = replace(stash[SETTINGS], seed=orders["seed"], shard=Shard(*orders["shard"]))
         folder = self._folder / RESULTS if self._sender else self._folder
-        stash[RUN] = Run(orders["run"], folder, orders["started"], "")
+        stash[RUN] = Run(orders["run"], folder, orders["started"], orders["rerun"])
 
     @pytest.hookimpl(wrapper=True)
     def pytest_collection_finish(self, session: pytest.Session) -> Generator[None, None, None]:

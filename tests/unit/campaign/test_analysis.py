@@ -17,6 +17,7 @@ def test_a_pair_is_covered_only_during_a_fault_or_its_recovery():
     injections = [Injection(BALANCER, 0, 5), Injection(KILL, 14, 20), Injection(step("slow"), 31, 32)]
 
     assert list_pairs(injections) == {("kill", "kill-haproxy")}
+    assert not list_pairs([Injection(step("isolate"), 0, 5), Injection(step("slow"), 1, 2, is_masked=True)])
 
 
 @pytest.mark.parametrize(
@@ -58,6 +59,7 @@ def test_service_needs_a_majority_and_an_entry_point(steps, is_served):
 def test_availability_is_judged_only_where_it_is_owed_and_could_fail(injections, gap, outcome):
     periods = list(list_periods(injections, 36, THREE))
 
-    verdict = check_availability(History((), gaps=(gap,)), periods, Budgets())
+    metric = "publishing" if gap.kind == "publish" else "delivery"
+    verdict = check_availability(History((), gaps=(gap,)), periods, Budgets(), metric)
 
     assert (verdict and verdict.outcome) == outcome

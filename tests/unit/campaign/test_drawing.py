@@ -6,9 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.campaign.analysis import Injection, list_pairs
+from pytest_rmqha.budgets import Budgets
+from pytest_rmqha.campaign.analysis import METRICS, Injection, get_limit, leaves_service, list_pairs
 from pytest_rmqha.campaign.draw import draw_schedules
 from pytest_rmqha.campaign.schedule import FAULTS, Repertoire
+from pytest_rmqha.objectives import Objectives
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
 from tests.support.schedules import THREE, schedule, step
 
@@ -32,8 +34,18 @@ def test_five_episodes_include_flapping_a_round_of_all_brokers_and_a_long_fault(
     steps = [one.steps for one in draw(seed, 5)]
 
     assert any(step.repeat > 1 for one in steps for step in one)
-    assert any(step.seconds > 25 for one in steps for step in one)
+    assert any(step.seconds > 20 for one in steps for step in one)
     assert any({s.targets for s in one if s.fault == name} >= {*zip(THREE.brokers)} for one in steps for name in FAULTS)
+
+
+@pytest.mark.parametrize("metric", METRICS)
+def test_the_long_fault_outlasts_the_limits_of_the_reference(metric):
+    budgets = Budgets(objectives=Objectives(is_reference=True))
+    lasting = [one.steps for one in draw(1, 300) if one.steps[-1].seconds > 20]
+
+    assert len(lasting) == 60
+    assert all(leaves_service(steps, THREE) for steps in lasting)
+    assert all(steps[-1].seconds > get_limit(steps, budgets, metric).seconds for steps in lasting)
 
 
 def test_a_long_campaign_combines_every_pair_of_faults():

@@ -46,3 +46,12 @@ def test_the_rate_counts_only_the_final_replays():
 
     assert len(found.schedule.steps) < len(LONG.steps)
     assert (found.failures, found.replays) == (0, 5)
+
+
+def test_an_undecided_replay_neither_shrinks_nor_counts():
+    results = itertools.cycle([None, None, False])
+
+    found, _ = run(lambda _: next(results), 60)
+
+    assert found.schedule == LONG
+    assert found.replays in (1, 2)

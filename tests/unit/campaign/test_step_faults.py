@@ -44,6 +44,13 @@ def test_healing_one_fault_leaves_a_shared_link_to_the_other(world, steps):
     assert not list_impaired(world)
 
 
+def test_a_step_on_links_that_are_cut_already_is_masked(steps):
+    steps.build(step("isolate")).inject()
+
+    assert steps.is_masked(step("cut-silently", "leader", "follower-1"))
+    assert not steps.is_masked(step("slow", "follower-1"))
+
+
 def test_a_dead_peer_does_not_confirm_a_cut_that_failed(world, steps, monkeypatch):
     monkeypatch.setattr(faults, "epmd_answers", lambda *_: False)
     monkeypatch.setattr(world.proxies, "add_toxic", lambda *_: None)

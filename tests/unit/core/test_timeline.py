@@ -94,3 +94,18 @@ def test_utc_follows_the_monotonic_clock() -> None:
     assert (clock.utc(10.5) - clock.utc(10.0)).total_seconds() == pytest.approx(0.5)
     began, at, ended = datetime.now(UTC), clock.utc(clock.now()), datetime.now(UTC)
     assert began - SET < at < ended + SET
+
+
+def test_archived_events_leave_memory_but_not_the_file(tmp_path):
+    timeline = Timeline()
+    for at, member, state in ((1, "lb1", "held"), (2, "lb2", "free"), (3, "lb1", "free")):
+        timeline.add("vip", "198.18.0.1", state, at, member=member)
+        timeline.add("note", "old", at=at + 0.5)
+        timeline.archive()
+    timeline.add("note", "new", at=4)
+
+    timeline.to_jsonl(tmp_path / "t.jsonl")
+
+    assert [event.at for event in timeline.events] == [2, 3, 4]
+    written = [json.loads(line)["at"] for line in (tmp_path / "t.jsonl").read_text().splitlines()]
+    assert written == [1, 1.5, 2, 2.5, 3, 3.5, 4]

@@ -26,13 +26,14 @@ from pytest_rmqha.results.model import CampaignResult, FaultPair, Measured
 from pytest_rmqha.session.failure_evidence import save_for_experiment
 from pytest_rmqha.session.leasing import LOGS
 from pytest_rmqha.session.notes import CAMPAIGN, add_notes
-from pytest_rmqha.session.observation import Observed, present, run_experiment
+from pytest_rmqha.session.observation import Observed, present, run_experiment, show
 from pytest_rmqha.session.overload import excuse_time_limit, has_lost, is_timed
 from pytest_rmqha.session.stage_fixture import open_lease
 from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN
 from pytest_rmqha.session.stated_load import check_load
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.waiting import format_error
+from pytest_rmqha.workload.history import History
 
 RECOVERS, RAN = "the_stack_recovers", "the_schedule_ran"
 FOLDER = "schedules"
@@ -81,7 +82,8 @@ class Episodes:
         self._notes: list[Note] = []
         self._pairs: Counter[tuple[str, str]] = Counter()
         self._result = CampaignResult(offered=self.repertoire.faults)
-        self._measured = Measured()
+        self._shown: tuple[tuple[int, bool, float], Observed] | None = None
+        self._lost = 0
 
     @property
     def has_failed(self) -> bool:
@@ -157,7 +159,9 @@ class Episodes:
         pairs = tuple(FaultPair(*pair, count) for pair, count in sorted(self._pairs.items()))
         seconds = round(time.monotonic() - self._began, 1)
         self.item.stash[CAMPAIGN] = replace(self._result, pairs=pairs, seconds=seconds)
-        self.item.stash[MEASURED] = self._measured
+        if self._shown:
+            show(self.item, self._shown[1])
+            self.item.stash[MEASURED] = replace(self.item.stash.get(MEASURED, Measured()), lost=self._lost)
         judged = {*self._passed, *(verdict.checker for verdict in self.problems)}
         if unjudged := tuple(metric for metric in METRICS if f"{SERVED}({metric})" not in judged):
             text = "availability during faults, as none left a majority and an entry point for longer than clients may wait"
@@ -193,15 +197,17 @@ class Episodes:
             is_worse = known is None or (verdict.measured or 0) > (known.measured or 0)
             if is_worse and (verdict.outcome is Outcome.HELD or is_accepted(verdict)):
                 self._passed[verdict.checker] = replace(verdict, reason=f"{episode.name}: {verdict.reason}")
-        is_first = not self.problems
         if episode.problems:
             error, window = InvariantNotUpheld("\n".join(map(str, episode.problems))), (seen.began, seen.ended)
             self._report(episode, save_for_experiment(self.stack, self._folder, episode.name, error, *window))
-        # The report has room for one chart: that of the greatest loss, or else of a problem, or else of the longest outage.
-        outage = max((gap.seconds for gap in seen.history.gaps), default=0.0) if seen.history else 0.0
-        if episode.problems or (is_first and outage >= (self._measured.outage or 0)):
-            measured = present(seen, self._folder)
-            self._measured = measured if is_first or measured.lost > self._measured.lost else self._measured
+            present(seen, self._folder)
+        # The report has room for one episode: that of the greatest loss, or else of a problem, or else of the longest outage.
+        history = seen.history or History(())
+        lost, outage = sum(one.lost.count() for one in history.streams), max([0.0, *(g.seconds for g in history.gaps)])
+        self._lost += lost
+        rank = lost, bool(episode.problems), outage
+        if self._shown is None or rank > self._shown[0]:
+            self._shown = rank, seen
 
     def _report(self, episode: Episode, bugs: tuple[str, ...] = ()) -> None:
         """Keep the episode's problems, and save its schedule. ``bugs`` are those of RabbitMQ that its logs show."""
@@ -209,8 +215,8 @@ class Episodes:
         # With several faults, a known bug in a log does not prove that the configuration is sound.
         known = [f"known RabbitMQ behaviour in the log of {bug}" for bug in bugs]
         for verdict in episode.problems:
-            findings = (*verdict.findings, *known, f"schedule: {name} in the run's folder")
-            self.problems.append(replace(verdict, reason=f"{episode.name}: {verdict.reason}", findings=findings))
+            findings = (*verdict.findings, *known)
+            self.problems.append(replace(verdict, reason=f"{name}: {verdict.reason}", findings=findings))
         self.add_result(unsuccessful=(*self._result.unsuccessful, name))
         comments = (*(verdict.reason for verdict in episode.problems), f"Roles: {episode.roles or 'not resolved'}")
         file = self.save(episode.name, replace(episode.schedule, check=next(iter(failed), "")), *comments)

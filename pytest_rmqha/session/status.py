@@ -82,6 +82,7 @@ class Status:
         self._lock = Lock()
         self._began = self._current_began = clock()
         self._current: Step | None = None
+        self._has_leased = False
         self._finished: set[str] = set()
         self._is_up = False
         self._phase = "bring-up"
@@ -92,6 +93,7 @@ class Status:
             return
         with self._lock:
             self._current, self._current_began = self._steps[nodeid][1], self._clock()
+            self._has_leased = False
             if self._is_up:
                 self._phase = "steady state"
 
@@ -109,8 +111,8 @@ class Status:
             return
         with self._lock:
             self._phase = phase
-            if event.kind == "scenario.begin":
-                self._is_up, self._current_began = True, event.at
+            if event.kind == "scenario.begin" and not self._has_leased:  # a campaign has many leases
+                self._is_up, self._has_leased, self._current_began = True, True, event.at
 
     def _phase_of(self, event: Event) -> str | None:
         if event.kind in FAULT_PHASES:

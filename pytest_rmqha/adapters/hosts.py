@@ -154,6 +154,8 @@ class Hosts:
         self._run(
             host.holder, [f"ip link set {shlex.quote(host.spec.interface)} down", "ip -4 addr flush scope global"]
         )
+        # Toxiproxy cannot close a proxy while it dials this host. Without a neighbour entry, a dial fails within 3 s.
+        self._run(SWITCH, [f"ip neigh flush to {host.spec.address}"])
 
     def power_on(self, service: str) -> None:
         """Bring the host back if it is off, and start the services that died beside the one that was killed."""

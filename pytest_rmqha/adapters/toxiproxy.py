@@ -26,8 +26,9 @@ class Proxies:
     def __init__(self, host: str, port: int = 8474, timeout: float = 3) -> None:
         self.host, self.port, self.timeout = host, port, timeout
 
-    def _request(self, method: str, path: str, body: Any = None) -> Any:
-        options = {"timeout": self.timeout, "proxies": NO_WEB_PROXY} | ({} if body is None else {"json": body})
+    def _request(self, method: str, path: str, body: Any = None, *, patience: int = 1) -> Any:
+        options: dict[str, Any] = {"timeout": patience * self.timeout, "proxies": NO_WEB_PROXY}
+        options |= {} if body is None else {"json": body}
         try:
             host, port = http.locate(self.host, self.port, self.timeout)
             consumer = type("Consumer", (APIConsumer,), {"host": host, "port": port})
@@ -97,7 +98,7 @@ class Proxies:
             }
             for name in names
         ]
-        self._request("POST", "/populate", closed)
+        self._request("POST", "/populate", closed, patience=5)  # a proxy that is dialling a dead host takes 3 s to stop
         current = self._request("GET", "/proxies")
         if still := [name for name in names if current[name]["enabled"]]:
             raise ToolFailed(f"toxiproxy: still enabled after being closed: {', '.join(still)}")

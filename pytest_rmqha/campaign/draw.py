@@ -56,13 +56,12 @@ class _Draw:
         return self._add_extras(steps)
 
     def last(self) -> list[Step]:
-        """One member flaps, then fails for a long time. No other is hit, so its clients must be served throughout."""
+        """One member fails for a long time, then flaps. No other is hit, so clients must be served throughout."""
         lasting = self._draw_step(0, BROKER, LINKS, BALANCER)
-        is_balancer = lasting.type.hits == BALANCER
-        has_links = len(self.repertoire.brokers) > 1
-        flapping = self._draw_step(0, BALANCER if is_balancer else LINKS if has_links else BROKER)
-        flapping = replace(flapping, targets=lasting.targets, seconds=1, repeat=self.generator.randint(2, 4))
-        return [flapping, replace(lasting, at=flapping.end + 1, seconds=LASTING[BALANCER if is_balancer else BROKER])]
+        is_balancer, has_links = lasting.type.hits == BALANCER, len(self.repertoire.brokers) > 1
+        lasting = replace(lasting, seconds=LASTING[BALANCER if is_balancer else BROKER])
+        flapping = self._draw_step(lasting.end + 2, BALANCER if is_balancer else LINKS if has_links else BROKER)
+        return [lasting, replace(flapping, targets=lasting.targets, seconds=1, repeat=self.generator.randint(2, 4))]
 
     def _add_extras(self, steps: list[Step]) -> list[Step]:
         end = max(step.end for step in steps)

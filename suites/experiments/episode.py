@@ -60,6 +60,7 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
         try:
             _inject(stage, faults, episode.schedule, episode.injections)
         except HarnessError:  # the steps before it may have lost messages
+            stage.chaos.heal_all()
             _await_recovery(stage, load, _get_recovery_limit(stage, budgets, has_served=False))
             episode.verdicts += _check_messages(stage, load)
             raise

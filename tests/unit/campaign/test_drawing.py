@@ -41,11 +41,11 @@ def test_five_episodes_include_flapping_a_round_of_all_brokers_and_a_long_fault(
 @pytest.mark.parametrize("metric", METRICS)
 def test_the_long_fault_outlasts_the_limits_of_the_reference(metric):
     budgets = Budgets(objectives=Objectives(is_reference=True))
-    lasting = [one.steps for one in draw(1, 300) if one.steps[-1].seconds > 20]
+    lasting = [one.steps for one in draw(1, 300) if one.steps[0].seconds > 20]
 
     assert len(lasting) == 60
     assert all(leaves_service(steps, THREE) for steps in lasting)
-    assert all(steps[-1].seconds > get_limit(steps, budgets, metric).seconds for steps in lasting)
+    assert all(steps[0].seconds > get_limit(steps[:1], budgets, metric).seconds for steps in lasting)
 
 
 def test_a_long_campaign_combines_every_pair_of_faults():

@@ -57,22 +57,22 @@ class IsolatedBackend:
         return self.history.without_waits_of("pinned", "c.pinned")
 
 
-@experiment(under_load=True)
+@experiment(seconds=13, under_load=True)
 def the_metadata_leader_is_silently_cut_off(stage: Stage) -> IsolatedBackend:
     return _cut_off(stage, lambda leader, _follower: leader, silently=True)
 
 
-@experiment(under_load=True)
+@experiment(seconds=13, under_load=True)
 def a_metadata_follower_is_cleanly_cut_off(stage: Stage) -> IsolatedBackend:
     return _cut_off(stage, lambda _leader, follower: follower, silently=False)
 
 
-@experiment(under_load=True)
+@experiment(seconds=13, under_load=True)
 def the_metadata_leader_is_cleanly_cut_off(stage: Stage) -> IsolatedBackend:
     return _cut_off(stage, lambda leader, _follower: leader, silently=False)
 
 
-@experiment(under_load=True)
+@experiment(seconds=13, under_load=True)
 def a_metadata_follower_is_silently_cut_off(stage: Stage) -> IsolatedBackend:
     return _cut_off(stage, lambda _leader, follower: follower, silently=True)
 

@@ -107,8 +107,8 @@ def test_a_cut_whose_api_answers_500(rmq_stage: Stage) -> None:
 
 
 def test_a_cut_that_says_yes_and_does_nothing(rmq_stage: Stage) -> None:
-    def deaf(self: Proxies, method: str, path: str, body: Any = None) -> Any:
-        return real(self, method, path, body) if method == "GET" else {}
+    def deaf(self: Proxies, method: str, path: str, body: Any = None, **options: Any) -> Any:
+        return real(self, method, path, body, **options) if method == "GET" else {}
 
     real = Proxies._request
     with replaced(Proxies, "_request", deaf):
@@ -118,8 +118,8 @@ def test_a_cut_that_says_yes_and_does_nothing(rmq_stage: Stage) -> None:
 def test_a_cut_that_says_yes_and_closes_nothing(rmq_stage: Stage) -> None:
     """Nothing is swallowed before: lifting that closes connections for an instant, which a cluster may not outlive."""
 
-    def deaf(self: Proxies, method: str, path: str, body: Any = None) -> Any:
-        return {} if path == "/populate" else real(self, method, path, body)
+    def deaf(self: Proxies, method: str, path: str, body: Any = None, **options: Any) -> Any:
+        return {} if path == "/populate" else real(self, method, path, body, **options)
 
     real = Proxies._request
     with replaced(Proxies, "_request", deaf), replaced(Link, "swallow", lambda self: None):

@@ -25,15 +25,15 @@ def test_cores_and_memory_limit_the_stacks(series: str, cores: int, gibibytes: i
 @pytest.mark.parametrize(
     ("word", "translated"),
     [
-        ("/work/.venv/data/suites", "/opt/data/suites"),
-        ("--rmq-deployment=/work/config", "--rmq-deployment=/home/ci/config"),
+        ("/srv/shop/.venv/data/suites", "/opt/data/suites"),
+        ("--rmq-deployment=/srv/shop/config", "--rmq-deployment=/opt/ci/config"),
         ("--rmq-deployment=config", "--rmq-deployment=config"),
-        ("/workshop", "/workshop"),
+        ("/srv/shopshop", "/srv/shopshop"),
         ("", ""),
     ],
 )
 def test_paths_are_those_of_the_other_machine(word: str, translated: str) -> None:
-    assert translate(word, {Path("/work"): "/home/ci", Path("/work/.venv/data"): "/opt/data"}) == translated
+    assert translate(word, {Path("/srv/shop"): "/opt/ci", Path("/srv/shop/.venv/data"): "/opt/data"}) == translated
 
 
 def test_the_status_line_shows_every_worker_and_the_longest_wait() -> None:

@@ -19,8 +19,15 @@ class Vip:
 
     def held_by(self, balancer: Balancer) -> bool:
         """Return whether the balancer is running and has the address on one of its interfaces."""
-        if balancer.state() != "running":
-            return False
+        # The watchers poll this, and inspecting the container would cost more than the command.
+        try:
+            return self._is_on_interface(balancer)
+        except ToolFailed:
+            if balancer.state() != "running":
+                return False
+            raise
+
+    def _is_on_interface(self, balancer: Balancer) -> bool:
         # The engine occasionally loses output. Listing all addresses reveals that: the loopback address is always there.
         result = balancer.containers.exec_often(balancer.service, "ip", "-4", "-o", "addr", "show")
         if result.code != 0 or " inet " not in f" {result.out}":

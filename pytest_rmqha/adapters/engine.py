@@ -61,6 +61,11 @@ class Engine:
 
     def container(self, service: str) -> Container:
         """Return the container of a Compose service, even if it has exited."""
+        known = self._find_id(service)
+        with as_tool_failure(f"could not inspect the container of service {service}"):
+            return self.client.containers.get(known)
+
+    def _find_id(self, service: str) -> str:
         if (known := self._by_service.get(service)) is None:
             found = self.client.containers.list(
                 all=True, ignore_removed=True, filters={"label": [f"{RUN_LABEL}={self.run}", f"{SERVICE}={service}"]}
@@ -68,8 +73,7 @@ class Engine:
             if len(found) != 1:
                 raise ToolFailed(f"expected one container of service {service} in run {self.run}, found {len(found)}")
             known = self._by_service[service] = str(found[0].id)
-        with as_tool_failure(f"could not inspect the container of service {service}"):
-            return self.client.containers.get(known)
+        return known
 
     def forget(self) -> None:
         """Clear the caches after containers have been removed."""
@@ -141,7 +145,7 @@ class Engine:
 
     def exec_often(self, service: str, *command: str) -> ExecResult:
         """Run a short command that is polled many times a second, at a much lower cost than ``exec``."""
-        container = str(self.container(service).id)
+        container = self._find_id(service)
         shell = self._shells.setdefault((container, *command), PersistentShell(self.client.api, container, command))
         try:
             return shell.ask()

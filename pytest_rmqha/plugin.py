@@ -243,9 +243,7 @@ def pytest_runtest_makereport(
     record = record_phase(item, call) if is_scenario(item) else None
     report = yield
     if record is not None or (is_scenario(item) and is_unsuccessful(item)):
-        records = item.config.stash[RECORDS]
-        records[:] = [known for known in records if known.nodeid != item.nodeid] + [record or build_record(item)]
-        recorder.write_progress(item.config, [chosen.nodeid for chosen in item.config.stash[CHOSEN]])
+        recorder.save_record(item, record or build_record(item))
     if record is not None:
         allure_view.finish(item, record)
         item.config.hook.pytest_rmqha_scenario_ended(config=item.config, record=record)

@@ -28,6 +28,8 @@ from pytest_rmqha.session.leasing import LOGS
 from pytest_rmqha.session.notes import CAMPAIGN, add_notes
 from pytest_rmqha.session.observation import Observed, present, run_experiment, show
 from pytest_rmqha.session.overload import excuse_time_limit, has_lost, is_timed
+from pytest_rmqha.session.parallel.worker import send_evidence
+from pytest_rmqha.session.recorder import save_failures
 from pytest_rmqha.session.stage_fixture import open_lease
 from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN
 from pytest_rmqha.session.stated_load import check_load
@@ -220,6 +222,8 @@ class Episodes:
         self.add_result(unsuccessful=(*self._result.unsuccessful, name))
         comments = (*(verdict.reason for verdict in episode.problems), f"Roles: {episode.roles or 'not resolved'}")
         file = self.save(episode.name, replace(episode.schedule, check=next(iter(failed), "")), *comments)
+        save_failures(self.item, self.problems)
+        send_evidence(self.item.config)
         if reporter := self.item.config.pluginmanager.get_plugin("terminalreporter"):
             reporter.write_line(clean(f"\nrmqha: {episode.name} {'failed' if failed else 'is undecided'}: {file}"))
 

@@ -11,7 +11,7 @@ from typing import Literal, SupportsFloat
 import pytest
 
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
-from pytest_rmqha.errors import DiagnosedError, HarnessError, NoVerdict
+from pytest_rmqha.errors import DiagnosedError, HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.location import format_locations
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.model import (
@@ -33,7 +33,7 @@ from pytest_rmqha.runs import manifest
 from pytest_rmqha.session.agreement import accept_deviations
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.notes import CAMPAIGN, RUNBOOK, collect_notes
-from pytest_rmqha.session.stash import LEFT_OUT, MEASURED, RECORDS, RUN, SETTINGS
+from pytest_rmqha.session.stash import CHOSEN, LEFT_OUT, MEASURED, RECORDS, RUN, SETTINGS
 
 MAX_MESSAGE = 2000
 """Characters of an error message that are stored. The first line of an arbitrary exception can be of any length."""
@@ -156,9 +156,23 @@ def record_phase(item: pytest.Item, call: pytest.CallInfo[None]) -> ScenarioReco
     return None
 
 
-def build_record(item: pytest.Item) -> ScenarioRecord:
+def save_record(item: pytest.Item, record: ScenarioRecord) -> None:
+    """Replace the test's record, and write the manifest so far."""
+    records = item.config.stash[RECORDS]
+    records[:] = [known for known in records if known.nodeid != item.nodeid] + [record]
+    write_progress(item.config, [chosen.nodeid for chosen in item.config.stash[CHOSEN]])
+
+
+def save_failures(item: pytest.Item, verdicts: Sequence[Verdict]) -> None:
+    """Record the failures of a test that is still running, so that they count if the process is killed."""
+    if failures := tuple(verdict for verdict in verdicts if verdict.outcome is Outcome.BROKEN):
+        error = to_error(InvariantNotUpheld(str(failures[0])))
+        save_record(item, build_record(item, Phases([FAILED], error=error, verdicts=failures)))
+
+
+def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRecord:
     """Return the record so far. A failure is recorded at once, because the session can end before teardown does."""
-    phases = item.stash[PHASES]
+    phases = phases or item.stash[PHASES]
     marks = item.stash[MARKS]
     return ScenarioRecord(
         ids=marks.ids,

@@ -151,6 +151,16 @@ def test_each_worker_runs_a_campaign_of_its_own(run):
     result.stdout.fnmatch_lines(["Episodes: 2. *"])
 
 
+@pytest.mark.parametrize("worker", ["popen", "popen//chdir=."], ids=["local", "remote"])
+def test_a_loss_counts_although_the_worker_is_killed_in_a_later_episode(run, worker):
+    behaviour = "episode.verdicts.append(LOSS)\n    if len(minutes) == 2: import os; os.kill(os.getpid(), 9)"
+
+    result, manifest, saved = run(behaviour, "--rmq-campaign=9", f"--tx={worker}")
+
+    assert (get_exit_code(manifest), list(saved)) == (1, ["episode-1.1.yaml"])
+    result.stdout.fnmatch_lines(["*3 confirmed messages were lost*", "NOT SAFE: *"])
+
+
 def test_shrinking_keeps_the_check_that_failed_and_reports_the_rate(run):
     behaviour = "episode.verdicts.append(LOSS if 'isolate' in faults and len(minutes) != 5 else LATE)"
 

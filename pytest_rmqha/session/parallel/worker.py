@@ -23,6 +23,7 @@ from pytest_rmqha.session import ending, live, recorder
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, RUN, SETTINGS
 
+PLUGIN = "rmqha-worker"
 ORDERS = "rmqha"
 """The key in ``workerinput`` of what the controller tells a worker."""
 RESULTS, ALLURE = "run", "allure"
@@ -32,7 +33,13 @@ RESULTS, ALLURE = "run", "allure"
 def register(config: pytest.Config) -> None:
     """Make this session a worker if a controller started it. Call this before Allure is configured."""
     if orders := getattr(config, "workerinput", {}).get(ORDERS):
-        config.pluginmanager.register(Worker(config, orders), "rmqha-worker")
+        config.pluginmanager.register(Worker(config, orders), PLUGIN)
+
+
+def send_evidence(config: pytest.Config) -> None:
+    """Send the files that a test has written so far to the controller, if this session is a worker."""
+    if worker := config.pluginmanager.get_plugin(PLUGIN):
+        worker.send_evidence()
 
 
 class Worker:
@@ -52,7 +59,7 @@ class Worker:
         with contextlib.suppress(OSError):  # without a controller, the stack must still be removed
             self._orders["channel"].send(message)
 
-    def _send_evidence(self) -> None:
+    def send_evidence(self) -> None:
         self._send("secrets", list_known())
         for change in self._sender.list_changes() if self._sender else ():
             self._send("file", *change)
@@ -92,7 +99,7 @@ class Worker:
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Send a failure at once, so that it counts even if this worker dies in the teardown."""
         if self._is_active and report.failed:
-            self._send_evidence()
+            self.send_evidence()
         elif self._is_active:
             self._send("secrets", list_known())
 
@@ -100,7 +107,7 @@ class Worker:
     def pytest_runtest_logfinish(self) -> Generator[None, None, None]:
         yield
         if self._is_active:
-            self._send_evidence()
+            self.send_evidence()
 
     def pytest_keyboard_interrupt(self, excinfo: pytest.ExceptionInfo[BaseException]) -> None:
         self._reason = clean(str(excinfo.value)) or "interrupted"
@@ -115,7 +122,7 @@ class Worker:
                 recorder.write_progress(config, [item.nodeid for item in config.stash[CHOSEN]], status)
             if self._reason:  # pytest-xdist would treat an interrupt as a crash
                 getattr(config, "workeroutput", {})["exitstatus"] = 0
-        self._send_evidence()
+        self.send_evidence()
         self._send("end", status, self._reason)
         if self._sender and not self._orders["channel"].isclosed():
             shutil.rmtree(self._folder, ignore_errors=True)

@@ -7,23 +7,25 @@ selected experiments and their declared durations, never on local measurements.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from pytest_rmqha.results.model import Reason
 
 ON_EVERY_STACK = frozenset({"G10", "G11"})
 """Ids that run in every shard, because they check the shard's own stack before and after its faults."""
+IDLE_CLIENTS, IDLE_SECONDS = frozenset({"G1", "G2"}), 90.0
+"""Ids whose clients must stay connected in the background, and for how long."""
 
 
-def assign_shards(costs: Mapping[str, float], count: int) -> dict[str, int]:
+def assign_shards(costs: Mapping[str, float], count: int, in_first: Collection[str] = ()) -> dict[str, int]:
     """Map each name to a shard (from 1), assigning the longest first to the least loaded shard.
 
-    The result does not depend on the order of ``costs``. The longest shard is at most a third longer than the optimum
-    (Graham's bound).
+    The names ``in_first`` are in the first shard. Without any, the longest shard is at most a third longer than the optimum
+    (Graham's bound). The result does not depend on the order of ``costs``.
     """
-    loads = [0.0] * count
-    parts: dict[str, int] = {}
-    for name in sorted(costs, key=lambda name: (-costs[name], name)):
+    loads = [sum(costs[name] for name in sorted(in_first)), *[0.0] * (count - 1)]
+    parts = dict.fromkeys(in_first, 1)
+    for name in sorted(costs.keys() - parts, key=lambda name: (-costs[name], name)):
         part = min(range(count), key=lambda n: (loads[n], n))
         loads[part] += costs[name]
         parts[name] = part + 1

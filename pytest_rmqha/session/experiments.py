@@ -46,6 +46,11 @@ class ExperimentGroup:
     def nodeids(self) -> tuple[str, ...]:
         return tuple(item.nodeid for item in self.items)
 
+    @property
+    def turn(self) -> int:
+        """The earliest chapter with which one of its scenarios runs."""
+        return min(scenario.turn for item in self.items for scenario in item.stash[MARKS].scenarios)
+
 
 def group_by_experiment(items: Sequence[pytest.Item]) -> list[ExperimentGroup]:
     """Group the items by experiment and variant, in the order of each group's first item.

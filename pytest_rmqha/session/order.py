@@ -27,17 +27,21 @@ def of_session(config: pytest.Config, items: Sequence[pytest.Item]) -> list[pyte
     """Return the items in running order. Raise UsageError if ``--rmq-config-base`` is unusable."""
     by_chapter = in_order(items)
     changes = record_changes(config)
-    if config.stash[SETTINGS].own_files is None:
-        return by_chapter
-    return short_ones_first(by_chapter, Relevance(changes, config.stash[CONFIGURATION]))
+    settings = config.stash[SETTINGS]
+    rank: Rank = Relevance(changes, config.stash[CONFIGURATION]) if settings.own_files else lambda _: 0
+    if hasattr(config, "workerinput") and settings.shard and settings.shard.count > 1:
+        # Booting brokers takes the CPU, while balancer faults mostly wait. Neighbouring workers do these at different times.
+        return short_ones_first(by_chapter, rank, direction=1 if settings.shard.index % 2 else -1)
+    return short_ones_first(by_chapter, rank) if settings.own_files else by_chapter
 
 
-def short_ones_first(items: Sequence[pytest.Item], rank: Rank) -> list[pytest.Item]:
+def short_ones_first(items: Sequence[pytest.Item], rank: Rank, direction: int = 0) -> list[pytest.Item]:
     """Reorder the result of ``selection.in_order``: G10 first, then by ``rank``, with short experiments first in each rank.
 
     Variants, fresh clusters and the promises about the entire run stay at the end. Short balancer experiments come
     first because they disconnect every client. The idle clients of G1 can then complete their 90 s during the broker
-    faults, instead of delaying the end of the run.
+    faults, instead of delaying the end of the run. With a ``direction`` of 1 or -1, the faults of each rank run in
+    ascending or descending chapter order instead.
     """
     position = {item: number for number, item in enumerate(items)}
 
@@ -48,10 +52,12 @@ def short_ones_first(items: Sequence[pytest.Item], rank: Rank) -> list[pytest.It
             return BEGIN, first
         if marks.variant or marks.fresh_cluster or all(one.runs_with == AT_THE_END for one in scenarios):
             return END, first
+        if direction:
+            return BETWEEN, rank(experiment), bool(experiment.faults), direction * experiment.turn, first
         seconds = experiment.estimate.seconds
         if seconds > SHORT:
             return BETWEEN, rank(experiment), True, first
-        is_balancer_test = min(one.turn for one in scenarios) == BALANCERS
+        is_balancer_test = experiment.turn == BALANCERS
         return BETWEEN, rank(experiment), False, bool(experiment.faults), not is_balancer_test, seconds, first
 
     return [item for experiment in sorted(group_by_experiment(items), key=key) for item in experiment.items]

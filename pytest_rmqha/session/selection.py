@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha import catalogue
-from pytest_rmqha.catalogue import Scenario
+from pytest_rmqha.catalogue import PARTITIONS, Scenario
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
@@ -22,7 +22,7 @@ from pytest_rmqha.runs.records import NOT_CHOSEN, ONLY_SCHEDULES, Deselected, re
 from pytest_rmqha.runs.settings import PROFILES, Settings
 from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, explain_missing
 from pytest_rmqha.session.config_base import has_nothing_to_roll_out
-from pytest_rmqha.session.experiments import group_by_experiment
+from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
 from pytest_rmqha.session.markers import MARKS, Marks, read
 
 RERUN_OPTIONS = ("reruns", "retries", "force_flaky")
@@ -199,7 +199,7 @@ def _build_shard_filter(
         expected = f"at most {format_count(len(experiments), 'shard')}, one per selected experiment"
         raise UserInputError("--rmq-shard", shard, expected, "use fewer shards")
     costs = {experiment.nodeids[0]: experiment.estimate.seconds for experiment in experiments}
-    parts = shards.assign_shards(costs, shard.count)
+    parts = shards.assign_shards(costs, shard.count, _fill_idle_wait(experiments, shard.count))
     shard_of = {nodeid: parts[experiment.nodeids[0]] for experiment in experiments for nodeid in experiment.nodeids}
     position = {item.nodeid: number for number, item in enumerate(items)}
     with_faults = {
@@ -217,6 +217,22 @@ def _build_shard_filter(
         return "" if shard.index in own_shards else shards.why_elsewhere(min(own_shards), shard.count)
 
     return why
+
+
+def _fill_idle_wait(experiments: Sequence[ExperimentGroup], count: int) -> list[str]:
+    """Return the first tests of the experiments that share a shard with the idle clients, and leave some of them connected.
+
+    After a restart of the cluster or a balancer fault, the wait of these clients would begin again and delay the shard.
+    """
+    chosen = [one for one in experiments if shards.IDLE_CLIENTS.issuperset(one.ids)]
+    share = max(shards.IDLE_SECONDS, sum(one.estimate.seconds for one in experiments) / count)
+    for one in sorted(experiments, key=lambda one: (-one.estimate.seconds, one.nodeids)) if chosen else ():
+        marks = one.items[0].stash[MARKS]
+        keeps_clients = one.turn <= PARTITIONS and not (marks.variant or marks.fresh_cluster)
+        if keeps_clients and sum(other.estimate.seconds for other in (one, *chosen)) <= share:
+            chosen.append(one)
+    leaves_a_shard_empty = len(experiments) - len(chosen) < count - 1
+    return [] if leaves_a_shard_empty else [one.nodeids[0] for one in chosen]
 
 
 def in_order(items: Sequence[pytest.Item]) -> list[pytest.Item]:

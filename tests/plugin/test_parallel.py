@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -115,6 +116,16 @@ def test_workers_make_one_run_and_a_spare_one_stays_idle(session: Session) -> No
     result.stdout.fnmatch_lines(["tests per worker: gw0 3, gw1 2, gw2 idle", "SAFE: every promise passed*"])
     assert Path("junit.xml").read_text().count("<testcase ") == 5
     check_complete_run()
+
+
+def test_one_worker_boots_brokers_while_its_neighbour_tests_balancers(session: Session) -> None:
+    body = "from pytest_rmqha.faults.node import killed\n" + "".join(
+        f"@pytest.mark.rmq_scenario('{name}')\ndef test_{name}(): killed; holds()\n" for name in ("N1", "N2", "V1", "V2")
+    )
+    result = session(body, "-n2", "-v")
+
+    ran = re.findall(r"\[(gw\d)\].* PASSED .*::test_([NV]\d)", result.stdout.str())
+    assert sorted(ran, key=lambda found: found[0]) == [("gw0", "N1"), ("gw0", "V1"), ("gw1", "V2"), ("gw1", "N2")]
 
 
 def test_a_session_without_scenarios_is_left_to_xdist(session: Session) -> None:

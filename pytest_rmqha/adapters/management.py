@@ -26,6 +26,10 @@ class Refused(NoAnswer, PortRefused):
     """The node's API port refuses connections."""
 
 
+class Unauthorised(ToolFailed):
+    """The node's API has rejected the user."""
+
+
 def _quote(text: str) -> str:
     return quote(text, safe="")
 
@@ -68,7 +72,8 @@ class Management:
             missing.add_note(response.text[:300])  # an unreachable queue is also a 404; the body says which
             raise missing
         if response.status_code >= 400:
-            raise ToolFailed(f"{method} {self.base}/{path}: {response.status_code} {response.text[:300]}")
+            failure = Unauthorised if response.status_code == 401 else ToolFailed
+            raise failure(f"{method} {self.base}/{path}: {response.status_code} {response.text[:300]}")
         try:
             return response.json() if response.content else None
         except ValueError as error:

@@ -16,6 +16,7 @@ from pytest_rmqha import dialling
 from pytest_rmqha.adapters.archives import FileToPut
 from pytest_rmqha.adapters.haproxy import STATS_FILE, render_stats_config
 from pytest_rmqha.adapters.hosts import SWITCH
+from pytest_rmqha.adapters.management import Unauthorised
 from pytest_rmqha.adapters.open_files import granted_limits
 from pytest_rmqha.checkers.logs import ENDED
 from pytest_rmqha.config.loading.origin import CONF, is_user_supplied
@@ -239,15 +240,40 @@ def _await(probe: Callable[[], T], matches: Callable[[T], bool], what: str, with
 
 def await_statistics(stack: Parts) -> None:
     """Wait for every broker's management API. Raise UserInputError if its statistics are disabled."""
-    overviews = await_match(
-        lambda: {str(node): node.api.get("overview") for node in stack.nodes},
-        bool,
-        what="the management API of every broker",
-        within=seconds(60),
-        error=StackNotUp,
-        ignore=(ToolFailed, KeyError),
-    )
+    try:
+        overviews = await_match(
+            lambda: {str(node): node.api.get("overview") for node in stack.nodes},
+            bool,
+            what="the management API of every broker",
+            within=seconds(60),
+            error=StackNotUp,
+            ignore=(ToolFailed, KeyError),
+        )
+    except StackNotUp:
+        _require_one_cluster(stack.nodes)
+        raise
     require_statistics(overviews, stack.images["broker"])
+
+
+def _require_one_cluster(nodes: Sequence[Node]) -> None:
+    """Raise StackNotUp if brokers do not know the administrator, whom the first one has added to its cluster."""
+    outside = [node.service for node in nodes if _rejects_admin(node)]
+    if not outside or not nodes[0].answers():
+        return
+    inside = [node.service for node in nodes if node.service not in outside]
+    with blaming([Measure.FORMED], min(outside, inside, key=len)):
+        raise StackNotUp(
+            f"timed out waiting for all brokers to join the cluster: a user that was added on {inside[0]} is "
+            f"unknown on {', '.join(outside)}"
+        )
+
+
+def _rejects_admin(node: Node) -> bool:
+    try:
+        node.api.get("whoami")
+    except (ToolFailed, KeyError) as error:
+        return isinstance(error, Unauthorised)
+    return False
 
 
 def require_statistics(overviews: Mapping[str, Mapping[str, Any]], image: str) -> None:

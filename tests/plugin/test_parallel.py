@@ -120,7 +120,8 @@ def test_workers_make_one_run_and_a_spare_one_stays_idle(session: Session) -> No
 
 def test_one_worker_boots_brokers_while_its_neighbour_tests_balancers(session: Session) -> None:
     body = "from pytest_rmqha.faults.node import killed\n" + "".join(
-        f"@pytest.mark.rmq_scenario('{name}')\ndef test_{name}(): killed; holds()\n" for name in ("N1", "N2", "V1", "V2")
+        f"@pytest.mark.rmq_scenario('{name}')\ndef test_{name}(): killed; holds()\n"
+        for name in ("N1", "N2", "V1", "V2")
     )
     result = session(body, "-n2", "-v")
 

@@ -7,9 +7,11 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from pytest_rmqha.adapters.management import Unauthorised
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.source.findings import WARNING, Finding
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
@@ -199,6 +201,25 @@ def test_brokers_that_do_not_find_each_other_are_governed_by_their_lists(monkeyp
         bring_up.import_topology(stack)
     assert raised.value.hosts == ("a", "b")
     assert raised.value.measures == (Measure.FORMED,)
+
+
+@pytest.mark.parametrize(
+    ("rejecting", "message", "hosts"),
+    [
+        ("c", "join the cluster: a user that was added on a is unknown on c", ("c",)),
+        ("bc", "join the cluster: a user that was added on a is unknown on b, c", ("a",)),
+        ("abc", "the management API of every broker", ()),
+    ],
+)
+def test_a_broker_that_alone_rejects_the_administrator_is_in_another_cluster(rejecting, message, hosts, monkeypatch):
+    Hands(stride=30).hold(monkeypatch, "stack.bring_up")
+    nodes = [Mock(service=name, answers=lambda name=name: name not in rejecting) for name in "abc"]
+    for node in nodes:
+        node.api.get.side_effect = None if node.answers() else Unauthorised("401")
+
+    with pytest.raises(StackNotUp, match=message) as raised:
+        bring_up.await_statistics(SimpleNamespace(nodes=nodes))
+    assert raised.value.hosts == hosts
 
 
 @pytest.mark.parametrize("line", LINES)

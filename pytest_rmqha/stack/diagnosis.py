@@ -63,6 +63,9 @@ class _Case:
         if not hosts and (named or self.symptoms):
             return []
         broken = [host for host, state in self.balancers.items() if state.check_never_passed or self._closed_port(host)]
+        if len(hosts) == 1 and Symptom.RETURN in self.symptoms:  # it takes the VIP if its partner advertises elsewhere
+            misdirected = [host for host in self.balancers if self._has_unknown_address(host)]
+            return misdirected if len(misdirected) == 1 else hosts
         if len(hosts) == 1:
             failing = [host for host in broken if self.balancers[host].check_never_passed]
             return failing if len(failing) == 1 and Symptom.TAKE_OVER in self.symptoms else hosts

@@ -7,6 +7,8 @@ from tests.mutation.mutant import BRING_UP, Mutant
 
 ONE, TWO = "lb1/keepalived.conf", "lb2/keepalived.conf"
 HOLDERS = r"both hold the VIP"
+UNHEARD = rf"{HOLDERS}|return_interrupts_nobody"
+"""A balancer that its peer does not hear: both hold the VIP if it starts first, or else the peer takes the VIP when it returns."""
 NOT_TAKEN = r"vip_is_taken_over|lb\d alone to hold the VIP"
 TRACKED = "    track_script {\n        chk_haproxy\n    }\n"
 FALL = "    fall 2\n    rise 2\n"
@@ -122,9 +124,18 @@ ALL: tuple[Mutant, ...] = (
         "wrong `unicast_peer` on one side",
         "S",
         (Replaced(ONE, "        198.18.40.44\n", "        198.18.40.45\n"),),
-        BRING_UP,
-        HOLDERS,
+        (*BRING_UP, "G7", "G8"),
+        UNHEARD,
         blamed=(ONE, "unicast_peer {"),
+    ),
+    Mutant(
+        "K20a",
+        "wrong `unicast_peer` on the standby",
+        "LBKILL + return",
+        (Replaced(TWO, "        198.18.40.43\n", "        198.18.40.45\n"),),
+        (*BRING_UP, "G7", "G8"),
+        UNHEARD,
+        blamed=(TWO, "unicast_peer {"),
     ),
     Mutant(
         "K25",

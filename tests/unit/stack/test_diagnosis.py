@@ -162,6 +162,13 @@ def test_two_holders(world, explain, old, new, hosts):
     assert {place.partition("/")[0] for place in places} == hosts
 
 
+def test_a_balancer_that_takes_the_vip_on_its_return_is_not_blamed_for_its_partners_wrong_peer(explain):
+    _, places = explain([Replaced(KEEPALIVED, "40.43", "40.53")], ["return"], ["lb1"])
+
+    assert places[0].startswith("lb2/keepalived.conf:") and "unicast_peer" in places[0]
+    assert all(place.startswith("lb2/") for place in places)
+
+
 def test_haproxy_that_exited_is_quoted_with_secrets_masked(world, explain):
     world.pages["lb2"].servers = None
     world.holders.clear()

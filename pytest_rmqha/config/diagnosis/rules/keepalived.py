@@ -235,7 +235,7 @@ def has_no_backup(line: str, context: Context) -> bool:
 @rule(
     id="keepalived.peer-mismatch",
     pattern=r"\s*(virtual_router_id|auth_type|auth_pass|unicast_src_ip|unicast_peer|virtual_ipaddress)\b",
-    symptoms=[Symptom.ONE_HOLDER, Symptom.HELD_ONCE],
+    symptoms=[Symptom.ONE_HOLDER, Symptom.HELD_ONCE, Symptom.RETURN],
     message="is inconsistent with the other balancer",
     fix="Use the same router id, authentication and VIP on both, each with the other as its peer.",
 )

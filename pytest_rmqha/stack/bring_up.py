@@ -261,7 +261,7 @@ def _require_one_cluster(nodes: Sequence[Node]) -> None:
     if not outside or not nodes[0].answers():
         return
     inside = [node.service for node in nodes if node.service not in outside]
-    with blaming([Measure.FORMED], min(outside, inside, key=len)):
+    with blaming([Measure.FORMED], outside if len(outside) <= len(inside) else inside):
         raise StackNotUp(
             f"timed out waiting for all brokers to join the cluster: a user that was added on {inside[0]} is "
             f"unknown on {', '.join(outside)}"

@@ -97,7 +97,7 @@ def _classify_suspect(change: Change, result: Result | None) -> str:
 
 
 def _format_gaps() -> Iterator[str]:
-    yield "The gate is expected to miss these mutants:\n"
+    yield "The gate can miss these mutants:\n"
     yield from (f"- {mutant.id}: {mutant.missed}." for mutant in MUTANTS if mutant.missed)
     yield "\nThese mistakes have no mutant:\n"
     yield from (f"- {reason}." for reason in NOT_FILES.values())

@@ -27,8 +27,8 @@ def _over(line: str) -> Path | None:
 class Mutant:
     """``scenarios``: ids that bite it. ``because``: a pattern of the line that a red run must have, naming the measure.
 
-    ``missed``: why no scenario of the gate sees it; empty if one does. A mutant that is expected to be missed is run all the
-    same: the day it turns red the text is wrong. ``line``: the RabbitMQ line whose reference is changed.
+    ``missed``: why the gate misses it, always or by chance; empty if it must be caught. Such a mutant is still run, and may have
+    either outcome. ``line``: the RabbitMQ line whose reference is changed.
 
     ``blamed``: (file, text) of the line that is to blame beside the changed ones: the heading of a list that has lost an entry,
     the line that runs a file whose mode is wrong. It decides nothing of a run, so no result expires with it.

@@ -8,14 +8,18 @@ from __future__ import annotations
 
 import itertools
 import os
+from collections.abc import Collection
 from pathlib import Path
+from typing import Any
 
+from .ledger import Bitmap, Ledger, StreamLedger
 from .wire import event
 
 KNOWN = (
     "never-publish",
     "stall-consumer",
     "lose-one",
+    "lose-one-per-stream",
     "invent-one",
     "duplicate-unflagged",
     "reorder-one",
@@ -86,3 +90,28 @@ def _reordered(body: bytes, redelivered: bool, seen: int) -> list[tuple[bytes, b
 def after_confirms(count: int) -> None:
     if count >= AT and is_triggered("die-mid-scenario"):
         os._exit(3)
+
+
+def create_ledger(load: str, earlier: Collection[str]) -> Ledger:
+    return (_LosingLedger if "lose-one-per-stream" in ON else Ledger)(load, earlier)
+
+
+class _LosingLedger(Ledger):
+    def stream(self, name: str, queue: str) -> StreamLedger:
+        return self.streams.setdefault(name, _LosingStream(name, queue, self.load))
+
+
+class _LosingStream(StreamLedger):
+    """Loses the first confirmed message, wherever it arrives. The counters include it, so that no wait for them times out."""
+
+    def _find_victim(self) -> Bitmap:
+        return Bitmap.of(*itertools.islice(self.confirmed.ones(), 1))
+
+    def missing(self) -> Bitmap:
+        return super().missing() | self._find_victim()
+
+    def dump(self) -> dict[str, Any]:
+        victim = self._find_victim()
+        if not victim.count() or not is_triggered("lose-one-per-stream"):
+            return super().dump()
+        return super().dump() | {name: (getattr(self, name) - victim).to_text() for name in ("delivered", "late")}

@@ -15,7 +15,6 @@ from .connection import Target, close_quietly, open_blocking
 from .consumer import Consumer
 from .crowd import Crowd
 from .idle import Idle
-from .ledger import Ledger
 from .meter import Meter
 from .prober import Prober
 from .publisher import Publisher
@@ -54,7 +53,7 @@ class Session:
     def _begin(self) -> None:
         sabotage.begin()
         load = secrets.token_hex(4)
-        self.ledger, self.meter, self.lock = Ledger(load, self._loads), Meter(), threading.Lock()
+        self.ledger, self.meter, self.lock = sabotage.create_ledger(load, self._loads), Meter(), threading.Lock()
         self._loads.append(load)
         self.publishers: dict[str, Publisher] = {}
         self.roles: dict[str, Role] = {}

@@ -42,6 +42,18 @@ class Access:
     direct: ServiceEndpoint | None = None
 
 
+@dataclass(frozen=True)
+class Batch:
+    """What a workload published between two resets of its ledger. ``history`` is None if it was never collected.
+
+    ``vhosts`` has the virtual host of each stream that asked for confirms, and ``swept`` the queues that were seen empty.
+    """
+
+    history: History | None
+    vhosts: Mapping[str, str]
+    swept: frozenset[str]
+
+
 @dataclass
 class Workload:
     """One publisher and one consumer for each of the declared ``queues``, at ``rate`` messages per second and queue.
@@ -71,6 +83,9 @@ class Workload:
     _holds: bool = False
     _continuous: set[str] = field(default_factory=set)
     _prepared_at: float = field(default_factory=now)
+    _vhosts: dict[str, str] = field(default_factory=dict)
+    _swept: frozenset[str] = frozenset()
+    _earlier: list[Batch] = field(default_factory=list)
 
     @property
     def queue(self) -> str:
@@ -81,6 +96,12 @@ class Workload:
         if self._history is None:
             raise NoVerdict("there is no history yet: the workload is still running or was never started")
         return self._history
+
+    @property
+    def batches(self) -> tuple[Batch, ...]:
+        """Return everything that the workload has published, for the safety checks of the lease."""
+        current = Batch(self._history, dict(self._vhosts), self._swept)
+        return (*self._earlier, current) if current.history or current.vhosts else tuple(self._earlier)
 
     @staticmethod
     def stream_of(queue: str) -> str:
@@ -121,7 +142,7 @@ class Workload:
 
     def prepare(self) -> None:
         """Reset the ledger and set the endpoint. ``running`` does this itself; call it only to publish before ``running``."""
-        self._history = None
+        self._earlier, self._history, self._vhosts, self._swept = [*self.batches], None, {}, frozenset()
         self._prepared, self._was_served = True, False
         self._prepared_at = now()
         self._continuous.clear()
@@ -154,6 +175,8 @@ class Workload:
         """
         name = stream or self.stream_of(queue)
         self.wire.ask("publish", stream=name, queue=queue, **options)
+        if options.get("confirms", True):
+            self._vhosts[name] = options.get("vhost", self.access.vhost)
         if options.get("limit") or not options.get("reconnect", True):
             self._continuous.discard(name)
         else:
@@ -312,6 +335,7 @@ class Workload:
         incomplete = await_outstanding(self.wire, self.timeline, self.holds, settle) if drain else ()
         self.wire.ask("stop", role="*", within=30)
         undrained = sweep(self.wire, incomplete, self.broker) if incomplete and self.broker is not None else ()
+        self._swept = frozenset(incomplete if self.broker else ()).difference(undrained)
         history = History.from_dump(self.wire.ask("dump", within=60)["dump"]).with_more_in(undrained)
         return dataclasses.replace(history, faults=_faults_since(self._prepared_at, self.timeline.events))
 

@@ -11,7 +11,7 @@ RESULTS := reports/allure-results
 PY := .venv/bin/python
 PYTEST := .venv/bin/pytest
 
-.PHONY: help verify nightly matrix test unit live sabotage lines gate bench soak options scenarios claims report images apps engine environment sshd clean
+.PHONY: help verify nightly matrix test unit live sabotage audit lines gate bench soak options scenarios claims report images apps engine environment sshd clean
 
 help:  ## list the targets
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
@@ -45,19 +45,25 @@ nightly:  ## run `make verify` with the nightly profile
 matrix: engine environment  ## verify several release series in turn and compare them (LINES="3.10 4.0:khepri" PROFILE=gate)
 	@$(PY) -m scripts.matrix $(if $(findstring .,$(LINES))$(findstring command,$(origin LINES)),$(LINES)) --profile=$(PROFILE) --rmq-topology=$(TOPOLOGY) --rmq-deadline=$(DEADLINE)
 
-test: images sshd  ## run ruff, mypy and the unit, plugin, contract and sabotage tests
+test: images sshd  ## run ruff, mypy and the unit, plugin, contract and sabotage tests, and a sample of the audit
 	.venv/bin/ruff check .
 	.venv/bin/ruff format --check .
 	.venv/bin/mypy
 	$(PYTEST) tests/unit tests/plugin -q -n auto --dist loadgroup
 	$(PYTEST) tests/contract -q
 	$(PYTEST) tests/sabotage -q
+	$(PY) -m scripts.audit quick --folder reports/audit-quick
 
 unit: environment  ## run the tests that need no engine
 	$(PYTEST) tests/unit tests/plugin -q -n auto --dist loadgroup
 
 sabotage: images  ## check that planted defects are detected
 	$(PYTEST) tests/sabotage -v
+
+audit: images  ## prove that every promise notices a lost message and a skipped fault (STAGES="3.10 4.3" selects)
+	@.venv/bin/rmqha images build --version=4.3
+	@$(PY) -m scripts.apps pika
+	@$(PY) -m scripts.audit $(STAGES)
 
 live: images sshd  ## measure each fault at the affected peer (not part of `make test`)
 	$(PYTEST) tests/live -v

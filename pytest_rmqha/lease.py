@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -13,10 +13,12 @@ from pytest_rmqha import clock
 from pytest_rmqha.applications.application import Application, ApplicationContainers
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.logs import AllowedLog
+from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError, NoVerdict
 from pytest_rmqha.expectations.line import QUORUM_MEMBERS, Line
 from pytest_rmqha.faults.chaos import Chaos
+from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.links import Detour, Links
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.objectives import Objectives
@@ -106,6 +108,22 @@ class Stage:
     """These callbacks run when the lease ends, after the faults have been healed."""
     load: LoadRun | None = None
     """The agreement's load, if it runs beside this experiment."""
+    may_mirror: bool = True
+    """If false, the stack's policies mirror nothing, and ``line.has_mirrors`` is false for every release series."""
+    expected_losses: list[str] = field(default_factory=list)
+    expected_splits: list[str] = field(default_factory=list)
+    safety: tuple[Verdict, ...] = ()
+    """After the scenario, these are the lease's safety checks that did not pass."""
+
+    def expect_loss(self, *streams: str, reason: str) -> None:
+        """Declare that the scenario loses confirmed messages of these streams on purpose. Names may contain ``*``."""
+        self.expected_losses += streams
+        self.timeline.add("note", self.name, f"loss is expected in {', '.join(streams)}: {reason}")
+
+    def expect_two_holders(self, during: Fault) -> Fault:
+        """Declare that this fault puts the VIP on two hosts, from its injection until it is healed. Return the fault."""
+        self.expected_splits.append(during.title)
+        return during
 
     @property
     def balancers(self) -> tuple[Balancer, ...]:
@@ -146,7 +164,7 @@ class Stage:
     @property
     def line(self) -> Line:
         """Return the RabbitMQ release series under test."""
-        return self.stack.line
+        return self.stack.line if self.may_mirror else replace(self.stack.line, may_mirror=False)
 
     @property
     def timeline(self) -> Timeline:
@@ -244,7 +262,7 @@ class Stage:
         return name
 
     def replicated(self, name: str, *, home: Node | None = None) -> str:
-        """Declare a queue with a replica on every node: mirrored if the release series supports it, else quorum."""
+        """Declare a queue with a replica on every node: mirrored if the stack mirrors queues, else quorum."""
         return self.mirrored(name, home=home) if self.line.has_mirrors else self.quorum(name, home=home)
 
     def quorum(self, name: str, *, home: Node | None = None) -> str:

@@ -1,15 +1,25 @@
-"""Short names for the plugin's fixtures: ``rmq_x`` is available to the scenarios as ``x``."""
+"""Turns on the lease's safety checks, and makes each of the plugin's fixtures ``rmq_x`` available as ``x``."""
 
 import functools
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import limits
 import pytest
 
+from pytest_rmqha.catalogue import SHIPPED
+from pytest_rmqha.session.mirroring import may_mirror
 from pytest_rmqha.session.notes import add_notes
 
 blamed = limits.blamed
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Mark every shipped scenario, so that none can forget a safety check. Users' own scenarios opt in."""
+    ids = [name for mark in item.iter_markers("rmq_scenario") for name in mark.args]
+    if any(scenario.id in ids for scenario in SHIPPED):
+        item.add_marker(pytest.mark.rmq_safety_checks)
 
 
 @pytest.fixture
@@ -23,9 +33,9 @@ def stage(rmq_stage: Any) -> Any:
 
 
 @pytest.fixture
-def line(rmq_stack: Any) -> Any:
-    """Provide the capabilities of the RabbitMQ release series under test."""
-    return rmq_stack.line
+def line(request: pytest.FixtureRequest, rmq_stack: Any) -> Any:
+    """Provide the capabilities of the RabbitMQ release series under test, as ``stage.line`` does."""
+    return replace(rmq_stack.line, may_mirror=may_mirror(request.config, rmq_stack))
 
 
 @pytest.fixture

@@ -26,14 +26,13 @@ from pytest_rmqha.checkers.availability import new_connections_are_served_within
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.observed import format_names, observed
 from pytest_rmqha.checkers.verdict import judge, verify
-from pytest_rmqha.checkers.vip import one_holder_outside_transitions
+from pytest_rmqha.checkers.vip import TRANSITION, one_holder_outside_transitions
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BALANCER_HANDOVER, BROKER_FREEZE, BROKER_KILL
-from pytest_rmqha.waiting import seconds, with_grace
+from pytest_rmqha.waiting import with_grace
 
 pytestmark = pytest.mark.rmq_requires("quorum")
 REQUIRES_KEEPALIVED = pytest.mark.rmq_requires("vip", "two_balancers")
-TRANSITION = seconds(5)
 PREEMPT_DELAY = 10.0  # compose/variants/preempt-delay
 
 

@@ -38,7 +38,8 @@ class Verdict:
     it is empty for safety checks and where ``measured`` covers only part of it. ``cost`` states what a setting costs, whatever
     the outcome. Only ``judge`` sets ``is_accepted``. ``locations`` are the suspect lines, and ``findings`` what the misbehaving
     hosts reported; neither is part of ``reason``. ``depends_on_timing`` marks a check that is not measured in seconds, but
-    that a sound stack can fail on a starved machine.
+    that a sound stack can fail on a starved machine. ``is_safety`` marks a failure that no starvation excuses, although it
+    is measured in seconds.
     """
 
     outcome: Outcome
@@ -56,6 +57,7 @@ class Verdict:
     locations: tuple[Location, ...] = ()
     findings: tuple[str, ...] = ()
     depends_on_timing: bool = False
+    is_safety: bool = False
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "evidence", truncate_lines(self.evidence))

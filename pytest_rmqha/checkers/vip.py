@@ -9,16 +9,18 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.waiting import Budget
+from pytest_rmqha.waiting import Budget, seconds
 
 ONE_HOLDER = "one_holder_outside_transitions"
 MOVED = "holder_moved"
 UNANSWERED = "unanswered"
+TRANSITION = seconds(5)
+"""How long two balancers may hold the VIP while it changes hands."""
 Window = tuple[float, float]
 
 
@@ -124,7 +126,34 @@ def one_holder_outside_transitions(
     excluded = f", excluding up to {unheld} for failover" if unheld else ""
     shown = f"{states}; " if round(longest, 1) else ""
     reason = f"the longest time without exactly one VIP holder was {longest:.1f} s ({shown}limit {allowed}{excluded}); {format_count(count, 'interruption')}"
-    return Verdict(outcome, ONE_HOLDER, reason, tuple(evidence), round(longest, 3), allowed.seconds, unit="s")
+    verdict = Verdict(outcome, ONE_HOLDER, reason, tuple(evidence), round(longest, 3), allowed.seconds, unit="s")
+    if (split := vip_is_not_held_twice(known, allowed, window)).outcome is Outcome.BROKEN:
+        return replace(verdict, is_safety=True) if outcome is Outcome.BROKEN else split
+    return verdict
+
+
+def vip_is_not_held_twice(
+    events: Iterable[Event], allowed: Budget, window: Window | None = None, expected: Sequence[Window] = ()
+) -> Verdict:
+    """Check that no VIP has several holders for longer than ``allowed`` in one transition, outside ``expected`` periods."""
+    known = tuple(events)
+    longest, found = 0.0, "no VIP had two holders"
+    for address in _addresses(known):
+        for transition in _transitions(stretches(known, address, window)):
+            shared = [part for part in transition if len(part.holders) > 1]
+            if (length := sum(_count_seconds_outside(part, expected) for part in shared)) > longest:
+                longest, found = length, f"the VIP {address} was {shared[0].state} for {length:.1f} s"
+    outcome = Outcome.BROKEN if longest > allowed.seconds else Outcome.HELD
+    reason = f"{found} (limit {allowed})"
+    return Verdict(outcome, ONE_HOLDER, reason, (), round(longest, 3), allowed.seconds, unit="s", is_safety=True)
+
+
+def _count_seconds_outside(stretch: Stretch, periods: Sequence[Window]) -> float:
+    outside, position = 0.0, stretch.start
+    for start, end in sorted(periods):
+        outside += max(0.0, min(start, stretch.end) - position)
+        position = max(position, end)
+    return outside + max(0.0, stretch.end - position)
 
 
 def holder_moved(

@@ -6,7 +6,7 @@ The facts follow from the version and the metadata store. An unknown series is r
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 
 from pytest_rmqha.errors import UserInputError
@@ -113,6 +113,8 @@ class Line:
 
     version: str
     store: str = ""
+    may_mirror: bool = field(default=True, compare=False, repr=False)
+    """False on a stack whose policies mirror nothing, so that scenarios treat it like a series without mirrors."""
 
     has_mirrors = _Flag()
     """Whether classic queues can be mirrored with the ``ha-*`` policy keys."""
@@ -183,7 +185,7 @@ class Line:
         khepri = self.store == KHEPRI
         return {
             "store": Fact(self.store, NOTES_4_3 if number >= (4, 3) else ENABLE_KHEPRI),
-            "has_mirrors": Fact(number < (4, 0), NOTES_4_0 if number >= (4, 0) else MIRRORING),
+            "has_mirrors": Fact(number < (4, 0) and self.may_mirror, NOTES_4_0 if number >= (4, 0) else MIRRORING),
             "has_ram_nodes": Fact(number < (4, 3) and not khepri, NOTES_4_3 if number >= (4, 3) else CLUSTERING),
             "has_partition_strategies": Fact(not khepri, NOTES_4_3 if number >= (4, 3) else PARTITIONS),
             "withholds_confirms_in_minority": Fact(khepri and number < (4, 3), INFERRED),

@@ -16,11 +16,14 @@ from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict, Sta
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import LOAD_USER, LeasedStack, Stage
+from pytest_rmqha.session.safety import check_safety
 from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.waiting import seconds
 
 STEADY_AFTER = seconds(60)
 LOGS = "the_logs_are_clean"
+LEAD_TO_BUGS = (Symptom.HEALED, Symptom.PARTITION, Symptom.FORMED, Symptom.SYNCHRONISED, Symptom.LOSS)
+"""The symptoms of the settings that can bring a cluster into the states in which the known bugs occur."""
 ENDS_THE_SESSION = (KeyboardInterrupt, SystemExit)
 
 
@@ -29,6 +32,8 @@ def lease(
     stack: LeasedStack, name: str, chaos: Callable[[], Chaos], allowed_logs: Sequence[AllowedLog] = ()
 ) -> Iterator[Stage]:
     """Lease the stack to one scenario. Raise InvariantNotUpheld if it is not healthy within 60 s afterwards.
+
+    However the scenario ends, the result of the safety checks is left in ``stage.safety``.
 
     On an interrupt, evidence is saved, faults are healed and the vhost is deleted, as the stack may be kept. Recovery is not
     awaited, so the stack is marked as dirty. A second interrupt aborts this clean-up.
@@ -86,6 +91,18 @@ def blame_version(error: InvariantNotUpheld, defects: tuple[str, ...]) -> Invari
     return failure
 
 
+def explain_by_known_bugs(
+    stack: LeasedStack, error: InvariantNotUpheld, defects: tuple[str, ...]
+) -> InvariantNotUpheld:
+    """Attribute a failure to the RabbitMQ bugs that the logs show, unless a setting is suspect: it may have led there."""
+    suspects = error.locations or tuple(one for verdict in error.verdicts for one in verdict.locations)
+    if not (suspects := suspects or tuple(stack.suspects(LEAD_TO_BUGS))):
+        return blame_version(error, defects)
+    error.locations = suspects
+    error.findings += tuple(f"known RabbitMQ behaviour in the log of {defect}" for defect in defects)
+    return error
+
+
 def add_diagnosis(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld, stage: Stage | None = None) -> None:
     """Add a diagnosis to the error, unless it already has suspect lines."""
     if error.locations:
@@ -117,9 +134,10 @@ def _release(stack: LeasedStack, stage: Stage, vhost: str) -> None:
     """Heal and audit the stack, and always delete the vhost, so that one failed scenario does not fail the next."""
     stack.worn = True
     try:
-        with stage.clean_up:
-            stage.chaos.heal_all()
-        _audit(stack, stage)
+        with _checking_safety(stage):
+            with stage.clean_up:
+                stage.chaos.heal_all()
+            _audit(stack, stage)
     except BaseException:
         try:
             _delete(stack, vhost)
@@ -132,6 +150,14 @@ def _release(stack: LeasedStack, stage: Stage, vhost: str) -> None:
         stack.worn = True
         raise
     stack.timeline.add("scenario.end", stage.name)
+
+
+@contextlib.contextmanager
+def _checking_safety(stage: Stage) -> Iterator[None]:
+    try:
+        yield
+    finally:
+        stage.safety = check_safety(stage)
 
 
 def _audit(stack: LeasedStack, stage: Stage) -> None:
@@ -215,9 +241,9 @@ def _await_steady(stack: LeasedStack, stage: Stage) -> None:
         known: tuple[str, ...] = ()
         with contextlib.suppress(HarnessError):  # an unreadable log does not change the verdict
             known = stack.diagnoses(stage.started)
-        if known:
-            raise blame_version(error, known) from error
         add_diagnosis(stack, error, stage)
+        if known and (explained := explain_by_known_bugs(stack, error, known)) is not error:
+            raise explained from error
         raise
     if not stage.judges_classic_queues:
         try:
@@ -228,10 +254,10 @@ def _await_steady(stack: LeasedStack, stage: Stage) -> None:
 
 
 def _abandon(stack: LeasedStack, stage: Stage, vhost: str) -> None:
-    """Heal and delete the vhost without an audit, as no verdict or scenario follows."""
+    """Heal and delete the vhost without waiting for steady state, as no scenario follows."""
     stack.worn = True
     try:
-        with stage.clean_up:
+        with _checking_safety(stage), stage.clean_up:
             stage.chaos.heal_all()
     finally:
         with contextlib.suppress(Exception):

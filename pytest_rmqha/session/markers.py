@@ -95,9 +95,23 @@ def rmq_profile(name: str) -> str:
     return name
 
 
+def rmq_safety_checks() -> bool:
+    """rmq_safety_checks(): fail this test on any lost or phantom message, or two VIP holders, whatever it asserts."""
+    return True
+
+
 MARKERS: Mapping[str, Callable[..., Any]] = {
     function.__name__: function
-    for function in (rmq_scenario, rmq_fresh_cluster, rmq_requires, rmq_slo, rmq_allows_log, rmq_variant, rmq_profile)
+    for function in (
+        rmq_scenario,
+        rmq_fresh_cluster,
+        rmq_requires,
+        rmq_slo,
+        rmq_allows_log,
+        rmq_variant,
+        rmq_profile,
+        rmq_safety_checks,
+    )
 }
 
 
@@ -113,6 +127,7 @@ class Marks:
     allowed_logs: tuple[AllowedLog, ...] = ()
     variant: str | None = None
     profile: str = PROFILES[0]
+    safety_checks: bool = False
 
     @property
     def ids(self) -> tuple[str, ...]:
@@ -181,6 +196,7 @@ def _combine(values: Mapping[str, list[Any]], more: Mapping[str, Scenario], capa
         allowed_logs=tuple(values["rmq_allows_log"]),
         variant=next(iter(values["rmq_variant"]), None),
         profile=next(iter(values["rmq_profile"]), PROFILES[0]),
+        safety_checks=bool(values["rmq_safety_checks"]),
     )
 
 

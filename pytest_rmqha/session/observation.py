@@ -13,6 +13,7 @@ import pytest
 
 from pytest_rmqha import clock
 from pytest_rmqha.adapters import allure
+from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.masking.known import mask_file
@@ -51,6 +52,7 @@ class Observed:
     earlier: tuple[History, ...] = ()
     overload: str = ""
     load: LoadRun | None = None
+    safety: tuple[Verdict, ...] = ()
 
     @staticmethod
     def of(stage: Stage, result: Any, error: BaseException | None, *, is_over: bool = True) -> Observed:
@@ -60,6 +62,7 @@ class Observed:
             stage.stack.note_changes(stage.started, stage.cluster.vhost)
         ended = clock.now()
         so_far = tuple(stage.timeline.between(0, ended))
+        is_over = is_over or any(verdict.outcome is Outcome.BROKEN for verdict in stage.safety)
         loads = tuple(history if is_over else history.broken_off() for history in stage.histories)
         last = loads[-1] if loads else None
         return Observed(
@@ -74,6 +77,7 @@ class Observed:
             earlier=loads[:-1],
             overload=stage.overload,
             load=stage.load,
+            safety=stage.safety,
         )
 
     def outcome(self) -> Any:

@@ -1,7 +1,7 @@
 """Distinguishes a machine that is too slow from a configuration that is too slow.
 
 All members share this machine's cores. A time limit that is missed while they are starved of CPU says nothing about the
-user's servers, so it is undecided. A lost message fails regardless.
+user's servers, so it is undecided. A lost message or a split brain fails regardless.
 """
 
 from __future__ import annotations
@@ -96,7 +96,7 @@ def has_lost(histories: Iterable[History]) -> bool:
 
 
 def is_timed(verdict: Verdict) -> bool:
-    return verdict.depends_on_timing or (verdict.unit == "s" and bool(verdict.budget))
+    return not verdict.is_safety and (verdict.depends_on_timing or (verdict.unit == "s" and bool(verdict.budget)))
 
 
 def excuse_time_limit(verdict: Verdict, overload: str) -> Verdict:

@@ -124,6 +124,13 @@ def require_verdict(item: pytest.Item) -> Iterator[None]:
         )
 
 
+def add_verdicts(item: pytest.Item, verdicts: Sequence[Verdict]) -> None:
+    """Record verdicts that were reached outside the test function."""
+    phases = item.stash.setdefault(PHASES, Phases())
+    phases.verdicts += tuple(verdicts)
+    phases.outcomes += [OUTCOMES[verdict.outcome] for verdict in verdicts]
+
+
 def to_no_verdict(left: BaseException) -> NoVerdict:
     """Return the error for a scenario that ended with a skip or an xfail."""
     return NoVerdict(

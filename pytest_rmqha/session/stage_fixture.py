@@ -3,27 +3,31 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterator, Sequence
 from typing import Any
 
 import pytest
 
 from pytest_rmqha.adapters import allure
-from pytest_rmqha.checkers.verdict import revising
-from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, UserInputError
+from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge, revising
+from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld, NoVerdict, UserInputError
 from pytest_rmqha.experiment import get_declaration
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import Stage
+from pytest_rmqha.results.model import FAILED
 from pytest_rmqha.runs.records import Measured
 from pytest_rmqha.session import allure_view, failure_evidence
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.config_base import read_deployed
-from pytest_rmqha.session.leasing import ENDS_THE_SESSION, blame_version, lease
+from pytest_rmqha.session.leasing import ENDS_THE_SESSION, explain_by_known_bugs, lease
 from pytest_rmqha.session.markers import MARKS, Marks
+from pytest_rmqha.session.mirroring import may_mirror
 from pytest_rmqha.session.notes import CAMPAIGN
 from pytest_rmqha.session.observation import Observations, Observed, show
 from pytest_rmqha.session.overload import CpuMonitor, excuse_time_limit, has_lost, watch_for_overload
+from pytest_rmqha.session.recorder import PHASES, Phases, add_verdicts, classify, save_failures
+from pytest_rmqha.session.safety import find_unreported
 from pytest_rmqha.session.sampling import reduce_queues
 from pytest_rmqha.session.stack_fixture import CPU, STACK
 from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN, SETTINGS
@@ -40,14 +44,19 @@ LEFT: pytest.StashKey[bool] = pytest.StashKey()
 OBSERVED: pytest.StashKey[Observed] = pytest.StashKey()
 _CPU: pytest.StashKey[CpuMonitor] = pytest.StashKey()
 _LEASE: pytest.StashKey[Any] = pytest.StashKey()
+_LATEST: pytest.StashKey[Stage] = pytest.StashKey()
+_SAFETY: pytest.StashKey[list[Verdict]] = pytest.StashKey()
 
 
 def _create_chaos(stack: Stack) -> Chaos:
     return Chaos(stack.timeline, on_step=allure.step, queue_count=stack.steady.queue_count)
 
 
-def _configure(stage: Stage, config: pytest.Config) -> None:
+def _configure(stage: Stage, item: pytest.Item, stack: Stack) -> None:
+    config = item.config
     stage.objectives, stage.application_file = get_objectives(config), config.stash[SETTINGS].app
+    stage.lossy_queues = config.stash[AGREEMENT].lossy_queues
+    stage.may_mirror = "mirrors" in item.stash[MARKS].requires or may_mirror(config, stack)
 
 
 @pytest.fixture
@@ -60,10 +69,10 @@ def rmq_stage(request: pytest.FixtureRequest, rmq_stack: Stack) -> Stage:
     leased = watch_for_overload(leased, rmq_stack.steady.queue_count)
     request.node.stash[_CPU] = CpuMonitor(rmq_stack.steady.queue_count)
     stage = leased.__enter__()
-    _configure(stage, request.config)
     request.node.stash[STAGE] = stage
     request.node.stash[_LEASE] = leased
     request.addfinalizer(lambda: _leave_uncalled(request, leased))
+    _configure(stage, request.node, rmq_stack)
     return stage
 
 
@@ -82,6 +91,59 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, o
     """End the lease within the call phase, so that a stack that does not recover fails the scenario itself."""
     if MARKS in pyfuncitem.stash and pyfuncitem.stash[MARKS].ids:
         allure_view.begin(pyfuncitem)
+    with _judging_safety(pyfuncitem):
+        return (yield from _call(pyfuncitem))
+
+
+@contextlib.contextmanager
+def _judging_safety(item: pytest.Item) -> Iterator[None]:
+    """Add the lease's safety checks to the test's result. A failure replaces any outcome but another failure.
+
+    The test runs first, because its own checks can name a more exact cause.
+    """
+    if MARKS not in item.stash or not item.stash[MARKS].safety_checks:
+        yield
+        return
+    try:
+        yield
+    except (*ENDS_THE_SESSION, pytest.exit.Exception):
+        latest = item.stash.get(_LATEST, None)
+        save_failures(item, [*_list_safety(item), *(latest.safety if latest else ())])
+        raise
+    except BaseException as error:  # pytest.fail does not derive from Exception
+        broken = [one for one in _find_unreported(item) if one.outcome is Outcome.BROKEN]
+        if classify(error) != FAILED:
+            _raise_safety(item, broken, error)
+        add_verdicts(item, broken)
+        for verdict in broken:
+            error.add_note(f"Also: {verdict}")
+        raise
+    _raise_safety(item, _find_unreported(item))
+
+
+def _list_safety(item: pytest.Item) -> list[Verdict]:
+    own = item.stash[STAGE].safety if STAGE in item.stash else ()
+    return [*own, *item.stash.get(_SAFETY, ())]
+
+
+def _find_unreported(item: pytest.Item) -> list[Verdict]:
+    return find_unreported(_list_safety(item), item.stash.get(PHASES, Phases()).verdicts)
+
+
+def _raise_safety(item: pytest.Item, verdicts: Sequence[Verdict], cause: BaseException | None = None) -> None:
+    if not verdicts:
+        return
+    add_verdicts(item, verdicts)
+    try:
+        judge(*verdicts)
+    except DiagnosedError as error:
+        if seen := item.stash.get(OBSERVED, None):
+            folder = item.config.stash[RUN].folder
+            failure_evidence.save_for_experiment(item.config.stash[STACK], folder, seen.name, error, seen.began)
+        raise error from cause
+
+
+def _call(pyfuncitem: pytest.Function) -> Generator[None, object, object]:
     leased, run = pyfuncitem.stash.get(_LEASE, None), pyfuncitem.config.stash[RUN]
     if leased is None:
         try:
@@ -97,7 +159,9 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, o
                     stack, run.folder, seen.name, error, seen.began, seen.ended
                 )
                 if known and isinstance(error, InvariantNotUpheld):
-                    raise blame_version(error, known) from error
+                    explained = explain_by_known_bugs(stack, error, known)
+                    if explained is not error:
+                        raise explained from error
             raise
     pyfuncitem.stash[LEFT] = True
     try:
@@ -140,6 +204,7 @@ def rmq_observe(
         variant = request.node.stash[MARKS].variant
         seen = _rmq_observations.of(play, lambda: open_lease(request.node, rmq_stack, play.__name__, load), variant)
         request.node.stash[OBSERVED] = seen
+        request.node.stash.setdefault(_SAFETY, []).extend(seen.safety)
         show(request.node, seen)
         if seen.load:
             judge_load(seen.load, (*seen.earlier, *filter(None, [seen.history])))
@@ -158,10 +223,10 @@ def open_lease(item: pytest.Item, stack: Stack, name: str, load: Load | None) ->
         reduce_queues(item, stack)
     leased = lease(stack, name, lambda: _create_chaos(stack), marks.allowed_logs)
     with watch_for_overload(leased, stack.steady.queue_count, is_loaded=load is not None) as stage:
-        _configure(stage, config)
+        item.stash[_LATEST] = stage
+        _configure(stage, item, stack)
         stage.rollout, stage.is_used_up = rollout, rollout is not None
         stage.demonstrates = config.stash[SETTINGS].is_reference
-        stage.lossy_queues = config.stash[AGREEMENT].lossy_queues
         with carry_load(stage, load):
             yield stage
 

@@ -178,7 +178,7 @@ class History:
 
     def with_more_in(self, queues: Collection[str]) -> History:
         """Mark the missing messages of these queues as ``unseen``, because the queues were not drained."""
-        found = (dataclasses.replace(s, unseen=s.lost) if s.queue in queues else s for s in self.streams)
+        found = (dataclasses.replace(s, unseen=s.unseen | s.lost) if s.queue in queues else s for s in self.streams)
         return dataclasses.replace(self, streams=tuple(found))
 
     def broken_off(self) -> History:

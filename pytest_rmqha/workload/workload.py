@@ -86,6 +86,8 @@ class Workload:
     _vhosts: dict[str, str] = field(default_factory=dict)
     _swept: frozenset[str] = frozenset()
     _earlier: list[Batch] = field(default_factory=list)
+    check_loss: Callable[[History], Any] | None = None
+    """The lease uses this checker instead of ``nothing_confirmed_is_lost``, for one that can name the cause."""
 
     @property
     def queue(self) -> str:

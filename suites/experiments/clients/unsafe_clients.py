@@ -81,6 +81,7 @@ def unsafe_clients_share_a_broker_that_dies(stage: Stage) -> UnsafeClients:
     keeper, victim, *_ = stage.cluster.nodes
     unroutable = publish_and_get(stage.cluster)
     workload = _prepare(stage, keeper, victim)
+    stage.expect_loss(AUTO_ACKED, TRANSIENT, reason="their clients are unsafe")
     _start_clients(workload, victim)
     workload.consume(AUTO_ACKED, host=victim.address, ack=False)
     _await(workload, AUTO_ACKED, "delivered", 1)

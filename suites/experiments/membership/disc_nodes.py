@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from experiments.membership.ram_nodes import DISC, RAM, nodes_of_type, read_node_types
 from experiments.node_failure.leader_killed import declare_everything, exported_names
-from experiments.probes.stored_state import await_written, flush_metadata, remaining_messages
+from experiments.probes.stored_state import await_written, flush_metadata, read_back, remaining_messages
 from experiments.restart.wrong_order import FailedBoot, start_stopped_nodes, watch_failing_boot
 from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
@@ -83,6 +83,8 @@ def everybody_goes_down_after_a_disc_node(stage: Stage) -> RestartAfterDiscLoss:
     (first_disc, *discs), rams = nodes_of_type(cluster, DISC), nodes_of_type(cluster, RAM)
     home = rams[0]
     workload = stage.workload(cluster.declare(EARLY, home=home), quiet_clients=False)
+    if not discs:
+        stage.expect_loss(LATE, reason="only RAM nodes know the queue")
     workload.prepare()
     workload.publish_some(EARLY, MESSAGES, stream=EARLY)
     cluster.await_messages(EARLY, MESSAGES)
@@ -110,6 +112,7 @@ def everybody_goes_down_after_a_disc_node(stage: Stage) -> RestartAfterDiscLoss:
         with stage.chaos.inject(dataclasses.replace(others, title=title, heal=start_a_ram_node_first)):
             pass
     left = {queue: remaining_messages(cluster, queue, home) for queue in (EARLY, LATE)}
+    read_back(workload, left)
     return RestartAfterDiscLoss(node_types, seen[0], confirmed, left)
 
 

@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass
 
 from experiments.probes.logs import lines_since
-from experiments.probes.stored_state import fill_queues, remaining_messages
+from experiments.probes.stored_state import fill_queues, read_back, remaining_messages
 from experiments.restart.start_alone import MIN_REPORTED_WAIT, client_ports, listening_ports, reports_waiting
 from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
@@ -232,6 +232,7 @@ def a_broker_is_reset(stage: Stage) -> Reset:
     queues = cluster.declare(ALONE, home=leaver), stage.replicated(REPLICATED, home=leaver)
     workload = stage.workload(*queues, quiet_clients=False)
     workload.prepare()
+    stage.expect_loss(ALONE, reason="their only replica is reset")
     confirmed = fill_queues(cluster, workload, queues, MESSAGES)
 
     before = _count_queues_on(leaver)
@@ -239,6 +240,7 @@ def a_broker_is_reset(stage: Stage) -> Reset:
         after = _count_queues_on(leaver) if stage.line.forms_alone_in_time else None
         left = {queue: remaining_messages(cluster, queue, keeper) for queue in queues}
     left_after = {queue: remaining_messages(cluster, queue, leaver) for queue in queues}
+    read_back(workload, left_after)
     return Reset(str(leaver), confirmed, (before, after), left, left_after)
 
 

@@ -51,6 +51,7 @@ def two_restarts_with_and_without_a_sync_between(stage: Stage) -> ManualSyncRest
     for queue in queues:
         stage.mirrored(queue, home=first, copies=2, ha_params=[first.name, second.name], **UNSAFE)
     workload = stage.workload(*queues)
+    stage.expect_loss(workload.stream_of("unsynced"), reason="an unsynchronised mirror is promoted")
     workload.prepare()
     for queue in workload.queues:
         workload.publish_some(queue, FILLED)

@@ -79,6 +79,7 @@ def _fail_leader(
     for queue in policies:
         cluster.declare(queue, home=victim)
     workload = stage.workload(*policies)
+    stage.expect_loss(*map(workload.stream_of, (ANY_LEADS, ANY_LEADS_THEN)), reason="an empty mirror is promoted")
     workload.prepare()
     for queue, policy in policies.items():
         workload.publish_some(queue, MANY if is_synchronising else FILLED, body=BODY)

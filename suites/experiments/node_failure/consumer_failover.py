@@ -34,6 +34,7 @@ def the_leader_is_killed_under_automatic_acknowledgement(stage: Stage) -> AutoAc
     cluster = stage.cluster
     _, victim, *_ = cluster.nodes
     workload = stage.workload(stage.mirrored(QUEUE, home=victim), quiet_clients=False)
+    stage.expect_loss(QUEUE, reason="they are acknowledged automatically")
     workload.prepare()
     workload.publish_some(QUEUE, BACKLOG, stream=QUEUE, body=BODY, within=seconds(60))
     workload.consume(QUEUE, role=FIRST, host=victim.address, ack=False, reconnect=False)

@@ -44,6 +44,7 @@ def new_channels_are_opened_on_a_leader_that_is_cut_off_and_does_not_know(stage:
         FRESH: stage.mirrored("ha.fresh", home=victim),
         FRESH_QUORUM: stage.quorum("quorum.fresh", home=victim),
     }
+    stage.expect_loss(FRESH, reason="the isolated leader confirms them on its own")
     tick_time = stage.cluster.tick_time()
     workload = stage.workload(stage.mirrored("ha.load", home=keeper), patience=confirm_timeout(tick_time))
 

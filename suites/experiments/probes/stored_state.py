@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.waiting import await_match, seconds
@@ -17,6 +17,14 @@ def fill_queues(cluster: Cluster, workload: Workload, queues: Sequence[str], cou
         workload.publish_some(queue, count, stream=queue)
         cluster.await_messages(queue, count)
     return {queue: workload.progress()[queue][0] for queue in queues}
+
+
+def read_back(workload: Workload, remaining: Mapping[str, int | None]) -> None:
+    """Consume the queues that still exist and end the workload, so that the lease can account for each message."""
+    for queue, count in remaining.items():
+        if count is not None:
+            workload.consume(queue)
+    workload.collect()
 
 
 def remaining_messages(cluster: Cluster, queue: str, via: Node) -> int | None:

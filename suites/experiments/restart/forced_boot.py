@@ -10,7 +10,7 @@ from __future__ import annotations
 import dataclasses
 from dataclasses import dataclass, field
 
-from experiments.probes.stored_state import fill_queues, flush_metadata, remaining_messages
+from experiments.probes.stored_state import fill_queues, flush_metadata, read_back, remaining_messages
 from experiments.restart.start_alone import SoloStart, watch_solo_start
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
@@ -44,6 +44,7 @@ def the_first_stopped_is_forced_to_boot(stage: Stage) -> ForcedBoot:
     a, b, c = stage.cluster.nodes
     cluster = stage.cluster
     workload = stage.workload(cluster.declare(EARLY, home=a), quiet_clients=False)
+    stage.expect_loss(LATE, reason="the broker that is forced to boot does not know the queue")
     workload.prepare()
     workload.publish_some(EARLY, MESSAGES, stream=EARLY)
     cluster.await_messages(EARLY, MESSAGES)
@@ -70,6 +71,7 @@ def the_first_stopped_is_forced_to_boot(stage: Stage) -> ForcedBoot:
         with stage.chaos.inject(dataclasses.replace(others, title=title, heal=force_the_first)):
             pass
     left = {queue: remaining_messages(cluster, queue, a) for queue in (EARLY, LATE)}
+    read_back(workload, left)
     return ForcedBoot(seen[0], confirmed, knew, left)
 
 
@@ -102,6 +104,7 @@ def the_last_broker_that_was_up_is_lost_for_good(stage: Stage) -> LostDisk:
     queues = stage.mirrored(MIRRORED, home=lost), cluster.declare(PLAIN, home=lost)
     workload = stage.workload(*queues, quiet_clients=False)
     workload.prepare()
+    stage.expect_loss(PLAIN, reason="their only replica was on the lost disk")
     confirmed = fill_queues(cluster, workload, queues, MESSAGES)
     led_before, without = cluster.replicas(MIRRORED).leader, SurvivorState()
 
@@ -110,6 +113,7 @@ def the_last_broker_that_was_up_is_lost_for_good(stage: Stage) -> LostDisk:
         pass
     cluster.await_synced(MIRRORED, copies=3)
     left = {queue: remaining_messages(cluster, queue, a) for queue in queues}
+    read_back(workload, left)
     return LostDisk(lost.name, frozenset({a.name, b.name}), confirmed, led_before, without, left)
 
 

@@ -1,0 +1,36 @@
+"""Decides whether the scenarios may mirror their queues. A stack that mirrors nothing is not judged by mirrored queues."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy
+from pytest_rmqha.session.stash import SETTINGS
+from pytest_rmqha.stack.stack import Stack
+from pytest_rmqha.steady import VHOST_PREFIX
+
+_MIRRORS: pytest.StashKey[bool] = pytest.StashKey()
+
+
+def may_mirror(config: pytest.Config, stack: Stack) -> bool:
+    """Return False if the user's running brokers have no mirroring policy. They are asked once, before the first fault."""
+    if config.stash[SETTINGS].is_reference or not stack.line.has_mirrors:
+        return True
+    if _MIRRORS not in config.stash:
+        api = stack.cluster.any_answering().api
+        policies = [*api.get("policies"), *api.get("operator-policies")]
+        config.stash[_MIRRORS] = any(
+            is_mirroring_policy(p) for p in policies if not p["vhost"].startswith(VHOST_PREFIX)
+        )
+    return config.stash[_MIRRORS]
+
+
+def declares_mirroring(files: Configuration) -> bool:
+    """Return whether the definitions, a script or a command set a mirroring policy. The selection has no broker to ask."""
+    if any(is_mirroring_policy(policy) for file in files.definitions for _, _, policy in iter_policies(file)):
+        return True
+    scripts = (file.text for own in files.brokers.values() for file in own if file.is_script)
+    commands = (str(service.settings) for service in files.deployment.services.values()) if files.deployment else ()
+    return any("ha-mode" in text for text in (*scripts, *commands))

@@ -1,0 +1,119 @@
+"""The safety checks of a lease: no confirmed message is lost, none is invented, and the VIP is not held twice.
+
+They are made for every scenario, whatever it asserts or raises. Only what a scenario has declared is exempt.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from fnmatch import fnmatchcase
+
+from pytest_rmqha import clock
+from pytest_rmqha.checkers.delivery import LOSS, nothing_comes_from_nowhere, nothing_confirmed_is_lost
+from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.checkers.vip import TRANSITION, Window, vip_is_not_held_twice
+from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.waiting import format_error
+from pytest_rmqha.workload.history import History
+from pytest_rmqha.workload.workload import Batch, Workload
+
+
+def check_safety(stage: Stage) -> tuple[Verdict, ...]:
+    """Return the safety checks that did not pass. Call it before the scenario's queues are deleted."""
+    found: list[Verdict] = []
+    for check in (_check_workloads, _check_stated_load, _check_applications, _check_vip):
+        try:
+            found.extend(verdict for verdict in check(stage) if verdict.outcome is not Outcome.HELD)
+        except Exception as error:
+            found.append(Verdict(Outcome.UNDECIDED, LOSS, f"a safety check crashed: {format_error(error)}"))
+    return tuple(found)
+
+
+def find_unreported(safety: Iterable[Verdict], reported: Iterable[Verdict]) -> list[Verdict]:
+    """Return the verdicts of the lease that the scenario's own checks have not reached already."""
+    known = {(verdict.checker, verdict.outcome) for verdict in reported}
+    return [verdict for verdict in safety if (verdict.checker, verdict.outcome) not in known]
+
+
+def _check_workloads(stage: Stage) -> Iterator[Verdict]:
+    for workload in stage.workloads:
+        for batch in workload.batches:
+            if batch.history is not None:
+                yield from _check_batch(stage, workload, batch, batch.history)
+            elif streams := [name for name in batch.vhosts if not _is_expected(stage, name)]:
+                reason = (
+                    f"the messages of {format_list(streams)} were never accounted for; end the workload with collect()"
+                )
+                yield Verdict(Outcome.UNDECIDED, LOSS, reason)
+
+
+def _check_batch(stage: Stage, workload: Workload, batch: Batch, history: History) -> Iterator[Verdict]:
+    yield from _check_phantoms(history)
+    own = stage.cluster.vhost
+    # The harness's own queues are never lossy, or a broad pattern would switch this check off.
+    lossy = {
+        stream.name
+        for stream in history.streams
+        if (vhost := batch.vhosts.get(stream.name, own)) != own
+        and any(one.matches(vhost, stream.queue) for one in stage.lossy_queues)
+    }
+    history = history.only(lambda name: name not in lossy and not _is_expected(stage, name))
+    if not any(stream.name in batch.vhosts or stream.confirmed.count() for stream in history.streams):
+        return
+    unswept = {stream.queue for stream in history.streams if stream.lost.count()} - batch.swept
+    history = history.with_more_in([queue for queue in unswept if _may_hold(workload, queue)])
+    verdict = (workload.check_loss or nothing_confirmed_is_lost)(history)
+    yield verdict if workload.check_loss else _diagnose(stage, verdict, Symptom.LOSS)
+
+
+def _is_expected(stage: Stage, stream: str) -> bool:
+    return any(fnmatchcase(stream, pattern) for pattern in stage.expected_losses)
+
+
+def _may_hold(workload: Workload, queue: str) -> bool:
+    try:
+        return workload.holds([queue])
+    except KeyError:  # the queue is gone, and its messages with it
+        return False
+
+
+def _check_phantoms(history: History) -> Iterator[Verdict]:
+    """A history without deliveries has no phantoms, so only a failure counts here."""
+    if (verdict := nothing_comes_from_nowhere(history)).outcome is Outcome.BROKEN:
+        yield verdict
+
+
+def _check_stated_load(stage: Stage) -> Iterator[Verdict]:
+    if stage.load and stage.load.history:
+        yield from _check_phantoms(stage.load.history)
+        yield _diagnose(stage, nothing_confirmed_is_lost(stage.load.history), Symptom.LOSS)
+
+
+def _check_applications(stage: Stage) -> Iterator[Verdict]:
+    yield from (one.loss for one in stage.applications if one.loss and one.loss.outcome is Outcome.BROKEN)
+
+
+def _check_vip(stage: Stage) -> Iterator[Verdict]:
+    expected = [*_list_expected_splits(stage)]
+    verdict = vip_is_not_held_twice(stage.timeline.events, TRANSITION, (stage.started, clock.now()), expected)
+    yield _diagnose(stage, verdict, Symptom.ONE_HOLDER)
+
+
+def _list_expected_splits(stage: Stage) -> Iterator[Window]:
+    """Yield the time from each declared fault's injection to the end of its heal."""
+    events = [event for event in stage.events if event.subject in stage.expected_splits]
+    for injected in (event for event in events if event.kind == "fault.injected"):
+        heals = (e for e in events if e.kind == "fault.healed" and e.subject == injected.subject and e.at > injected.at)
+        yield injected.at, min((e.at + float(str(e.data.get("took", 0))) for e in heals), default=math.inf)
+
+
+def _diagnose(stage: Stage, verdict: Verdict, symptom: Symptom) -> Verdict:
+    if verdict.outcome is Outcome.BROKEN:
+        with contextlib.suppress(Exception):  # the verdict stands without suspect lines
+            return replace(verdict, locations=tuple(stage.stack.suspects([symptom])))
+    return verdict

@@ -37,9 +37,10 @@ def pytest_configure(config: pytest.Config) -> None:
 class Audit:
     def __init__(self, config: pytest.Config) -> None:
         self.drops, self.file = config.getoption("audit_pass") == DROP, config.getoption("audit_result")
-        self.result = PassResult.read(self.file)
+        earlier = PassResult.read(self.file).findings
+        self.result = PassResult({nodeid: one for nodeid, one in earlier.items() if one.state == PROVEN})
         self.settled = {nodeid for file in config.getoption("audit_after") for nodeid in PassResult.read(file).findings}
-        self.settled |= {nodeid for nodeid, finding in self.result.findings.items() if finding.state == PROVEN}
+        self.settled |= self.result.findings.keys()
         self.stages: dict[str, list[Stage]] = {}
         self.faults: dict[Chaos, list[str]] = {}
 

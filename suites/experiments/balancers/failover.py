@@ -82,7 +82,7 @@ def haproxy_is_killed_on_the_holder(stage: Stage) -> Failover:
 
 @experiment(seconds=19)
 def the_balancers_no_longer_hear_each_other(stage: Stage) -> TwoHolders:
-    return two_balancers_hold_the_vip(stage, short_heartbeat_load(stage), vip_faults.vrrp_dropped)
+    return _run_split_brain(stage, vip_faults.vrrp_dropped)
 
 
 @experiment(seconds=10, symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS])
@@ -219,6 +219,11 @@ def _run_failover(stage: Stage, make_fault: Callable[[Balancer, Vip], Fault], wo
     return _summarise(stage, workload, holder, other)
 
 
+def _run_split_brain(stage: Stage, make_fault: Callable[[Balancer, Vip], Fault]) -> TwoHolders:
+    workload = short_heartbeat_load(stage)
+    return two_balancers_hold_the_vip(stage, workload, lambda *at: stage.expect_two_holders(make_fault(*at)))
+
+
 def _summarise(stage: Stage, workload: Workload, holder: Balancer, other: Balancer) -> Failover:
     window = (stage.started, clock.now())
     injected_at = next(e.at for e in stage.events if e.kind == "fault.injected")
@@ -242,7 +247,7 @@ class BlackHole:
 
 @experiment(seconds=15)
 def keepalived_alone_is_killed(stage: Stage) -> TwoHolders:
-    return two_balancers_hold_the_vip(stage, short_heartbeat_load(stage), keepalived_killed)
+    return _run_split_brain(stage, keepalived_killed)
 
 
 @experiment(seconds=18)

@@ -48,7 +48,7 @@ def two_balancers_hold_the_vip(
     holder = stage.vip.holder()
 
     with workload.running():
-        with stage.chaos.inject(stage.expect_two_holders(make_fault(holder, stage.vip))):
+        with stage.chaos.inject(make_fault(holder, stage.vip)):
             during = _await_holders(stage, 2, SPLIT_WITHIN)
             _await_progress(workload, seconds(15))
         after = _await_holders(stage, 1, ONE_AGAIN_WITHIN)

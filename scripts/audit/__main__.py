@@ -45,7 +45,7 @@ def build_command(stage: str, name: str, folder: Path, arguments: Sequence[str])
     return [
         *(sys.executable, "-m", "pytest", "-p", "scripts.audit.plugin", "-p", "no:cacheprovider", "--tb=line"),
         *(argument.format(**folders) for argument in STAGES[stage]),
-        *(f"--audit-pass={name}", f"--audit-result={folder / f'{stage}-{name}.json'}"),
+        *(f"--audit-defect={name}", f"--audit-result={folder / f'{stage}-{name}.json'}"),
         *(f"--audit-after={folder / f'{one}-{name}.json'}" for one in earlier),
         *(f"--rmq-reports={folder / 'runs'}", *arguments),
     ]

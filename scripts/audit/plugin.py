@@ -25,7 +25,7 @@ from scripts.audit.findings import DROP, PASSES, PROVEN, UNPROVEN, Finding, Pass
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--audit-pass", choices=PASSES, required=True)
+    parser.addoption("--audit-defect", choices=PASSES, required=True)
     parser.addoption("--audit-result", type=Path, required=True, help="tests that this file proves are not repeated")
     parser.addoption("--audit-after", type=Path, action="append", default=[], help="the result of an earlier stage")
 
@@ -36,7 +36,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 class Audit:
     def __init__(self, config: pytest.Config) -> None:
-        self.drops, self.file = config.getoption("audit_pass") == DROP, config.getoption("audit_result")
+        self.drops, self.file = config.getoption("audit_defect") == DROP, config.getoption("audit_result")
         earlier = PassResult.read(self.file).findings
         self.result = PassResult({nodeid: one for nodeid, one in earlier.items() if one.state == PROVEN})
         self.settled = {nodeid for file in config.getoption("audit_after") for nodeid in PassResult.read(file).findings}

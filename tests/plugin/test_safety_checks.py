@@ -1,0 +1,103 @@
+"""What the lease's safety checks make of a test, a session and its resumption. The stack is a fake."""
+
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.results.overall import overall_result
+from pytest_rmqha.runs.manifest import read_manifest
+from pytest_rmqha.runs.merge import merge
+from tests.plugin.conftest import ALL_THERE_IS, CONFTEST, in_session
+
+BODY = """
+import os
+from unittest.mock import Mock
+
+from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.session import stage_fixture
+from pytest_rmqha.session.stack_fixture import STACK
+from tests.support.fakes import FakeClient, FakeStack, World
+from tests.unit.session.test_safety import publish
+
+CASE = os.environ["CASE"]
+
+
+@pytest.fixture
+def observe(request, monkeypatch):
+    stack = request.config.stash[STACK] = FakeStack(World(), FakeClient())
+    for name in ("make_ready", "reduce_queues"):
+        monkeypatch.setattr(stage_fixture, name, Mock())
+    yield stage_fixture.rmq_observe.__wrapped__(request, stack, stage_fixture.Observations())
+    del request.config.stash[STACK]
+
+
+def experiment(stage):
+    publish(stage, lost=0 if "sound" in CASE else 10, holds=lambda _: "undrained" in CASE)
+    if "aborts" in CASE:
+        raise NoVerdict("the experiment was aborted")
+    if "interrupted" in CASE:
+        raise KeyboardInterrupt
+
+
+@pytest.mark.rmq_scenario("N13", kind="promise")
+{marker}
+def test_it(observe):
+    observe(experiment)
+    if "requires" in CASE:
+        raise NoVerdict("precondition not met")
+    assert "asserts" not in CASE
+    if "silent" not in CASE:
+        judge(Verdict(Outcome.HELD, "recovers", "it recovered"))
+"""
+LOSS = "10 of 20 confirmed messages were lost"
+
+
+@pytest.fixture
+def run(session, pytester, monkeypatch):
+    pytester.makeconftest(CONFTEST + ALL_THERE_IS)
+
+    def run(case, *options, marker="@pytest.mark.rmq_safety_checks"):
+        monkeypatch.setenv("CASE", case)
+        before = {*Path("reports").glob("*")}
+        session(BODY.format(marker=marker), "--rmq-seed=1", *options)
+        [folder] = {*Path("reports").glob("*")} - before
+        return read_manifest(folder, asked_by="the test")
+
+    return run
+
+
+@pytest.mark.parametrize("case", ["passes", "requires", "aborts", "asserts", "silent", "interrupted"])
+def test_a_loss_fails_the_test_whatever_it_does(run, case):
+    manifest = run(case)
+
+    [record] = manifest.scenarios
+    assert (record.outcome, overall_result(manifest).verdict) == ("failed", "not_safe")
+    assert [check.message[: len(LOSS)] for check in record.checks if check.outcome == "failed"] == [LOSS]
+
+
+@pytest.mark.parametrize(
+    ("case", "outcome"), [("sound", "passed"), ("undrained", "undecided"), ("sound silent", "undecided")]
+)
+def test_only_evidence_passes(run, case, outcome):
+    assert [record.outcome for record in run(case).scenarios] == [outcome]
+
+
+@pytest.mark.parametrize(("case", "outcome"), [("passes", "passed"), ("requires", "undecided")])
+def test_a_scenario_without_the_marker_keeps_its_result(run, case, outcome):
+    assert [record.outcome for record in run(case, marker="").scenarios] == [outcome]
+
+
+def test_a_loss_behind_a_precondition_survives_resume_and_merge(run, monkeypatch):
+    first = run("requires")
+    monkeypatch.setenv("CASE", "sound")
+    resumed = in_session("--rmq-seed=1", f"--rmq-resume={first.run}")
+
+    assert resumed.ret != 0 and " passed" not in resumed.outlines[-1]
+    assert overall_result(merge([first, run("sound")], "both")).verdict == "not_safe"
+
+
+def test_every_shipped_scenario_has_the_marker(request, monkeypatch):
+    monkeypatch.chdir(request.config.rootpath)
+    result = in_session("suites", "--collect-only", "-q", "--rmq-profile=weekly", "-m", "not rmq_safety_checks")
+
+    assert result.ret == pytest.ExitCode.NO_TESTS_COLLECTED, result.outlines

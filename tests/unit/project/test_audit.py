@@ -1,0 +1,80 @@
+"""The audit accepts only the planted defect as a reason, and lists what it did not cover."""
+
+import pytest
+
+from pytest_rmqha.results.model import Check, Measured, ScenarioRecord
+from scripts.audit.findings import (
+    DROP,
+    NOT_APPLICABLE,
+    PROVEN,
+    SKIP,
+    UNPROVEN,
+    Finding,
+    PassResult,
+    format_report,
+    is_passed,
+    judge_drop,
+    judge_skip,
+)
+
+LOST = Check("nothing_confirmed_is_lost", "failed", "1 of 9 lost", 1, "messages", 0, total=9)
+SLOW = Check("publishing_stalls_for_at_most", "failed", "slow", 20, "s", 10)
+UNSEEN = "FaultNotInjected: waited for the fault “kill” to take effect"
+
+
+def record(outcome, *checks, error=""):
+    return ScenarioRecord(("N1",), "t.py::test", "promise", outcome, 1.0, Measured(), error=error, checks=checks)
+
+
+@pytest.mark.parametrize(
+    ("seen", "has_workload", "state"),
+    [
+        (record("failed", SLOW, LOST), True, PROVEN),
+        (record("failed", SLOW), True, UNPROVEN),
+        (record("passed"), True, UNPROVEN),
+        (record("undecided"), True, UNPROVEN),
+        (record("passed"), False, NOT_APPLICABLE),
+        (record("harness"), False, UNPROVEN),
+    ],
+)
+def test_a_dropped_message_must_be_the_reason(seen, has_workload, state):
+    assert judge_drop(seen, has_workload, ()).state == state
+
+
+@pytest.mark.parametrize(
+    ("seen", "faults", "state"),
+    [
+        (record("harness", error=UNSEEN), ["kill"], PROVEN),
+        (record("failed", error=UNSEEN), ["kill"], UNPROVEN),
+        (record("harness", error="ToolFailed: no answer"), ["kill"], UNPROVEN),
+        (record("passed"), ["kill"], UNPROVEN),
+        (record("passed"), [], NOT_APPLICABLE),
+    ],
+)
+def test_a_skipped_fault_must_be_the_reason(seen, faults, state):
+    assert judge_skip(seen, faults).state == state
+
+
+def test_the_report_lists_what_was_not_covered(tmp_path):
+    deselected = {"a": (["N1"], "requires Khepri"), "r": (["R9"], "requires --rmq-upgrade-to")}
+    later = PassResult(
+        {"a": Finding(["N1"], PROVEN, "", ["kill", "stop"]), "g": Finding(["G3"], NOT_APPLICABLE, "no load")}
+    )
+    later.write(tmp_path / "later.json")
+    results = {
+        DROP: [PassResult({}, deselected), PassResult.read(tmp_path / "later.json")],
+        SKIP: [PassResult({"a": Finding(["N1"], PROVEN, "", ["kill"])})],
+    }
+
+    assert is_passed(results)
+    assert list(format_report(results))[2:] == [
+        "Not covered:",
+        "  G3: drop: no load",
+        "  R9: not run: requires --rmq-upgrade-to",
+        "  N1: skip: stopped before the later fault “stop”",
+    ]
+
+
+@pytest.mark.parametrize("states", [[], [NOT_APPLICABLE], [PROVEN, UNPROVEN]])
+def test_an_audit_without_proof_fails(states):
+    assert not is_passed({DROP: [PassResult({str(n): Finding(["N1"], state, "") for n, state in enumerate(states)})]})

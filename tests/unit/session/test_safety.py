@@ -1,0 +1,192 @@
+"""The safety checks of the lease, on a fake stack whose load client keeps a real ledger."""
+
+import contextlib
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha import clock
+from pytest_rmqha.checkers.delivery import LOSS, PHANTOM
+from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.checkers.vip import ONE_HOLDER, TRANSITION, one_holder_outside_transitions, vip_is_not_held_twice
+from pytest_rmqha.client import sabotage
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
+from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.faults.chaos import Chaos
+from pytest_rmqha.location import Location
+from pytest_rmqha.queues.queue import LossyQueues
+from pytest_rmqha.session.leasing import explain_by_known_bugs, lease
+from pytest_rmqha.session.overload import excuse_time_limit
+from pytest_rmqha.session.safety import check_safety
+from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.workload.history import Stream
+from tests.support.fakes import FakeClient, FakeStack, World
+
+VIP = "198.18.40.46"
+BROKEN, UNDECIDED = Outcome.BROKEN, Outcome.UNDECIDED
+
+
+@pytest.fixture
+def stack():
+    return FakeStack(World(), FakeClient())
+
+
+def run(stack, scenario):
+    with (
+        contextlib.suppress(NoVerdict, ToolFailed, KeyboardInterrupt),
+        lease(stack, "x", lambda: Chaos(stack.timeline)) as stage,
+    ):
+        scenario(stage)
+    return [(verdict.checker, verdict.outcome) for verdict in stage.safety]
+
+
+def publish(stage, *, lost=0, stream="s", holds=lambda _: False, collect=True, workload=None, **options):
+    workload = workload or stage.workload("q", holds=holds)
+    workload.prepare()
+    workload.publish("q", stream=stream, limit=20, **options)
+    ledger = stage.stack.wire.ledger.streams[stream]
+    for number in range(20):
+        ledger.confirm(ledger.attempt())
+        if number >= lost:
+            ledger.deliver(number, False)
+    if collect:
+        workload.collect()
+    return workload
+
+
+def test_a_sound_history_passes(stack):
+    assert run(stack, publish) == []
+
+
+@pytest.mark.parametrize("error", [None, NoVerdict("precondition"), ToolFailed("tool"), KeyboardInterrupt()])
+def test_a_loss_is_found_however_the_scenario_ends(stack, error):
+    def scenario(stage):
+        publish(stage, lost=10)
+        if error:
+            raise error
+
+    assert run(stack, scenario) == [(LOSS, BROKEN)]
+
+
+def test_a_loss_is_found_although_the_workload_is_used_again(stack):
+    assert run(stack, lambda stage: publish(stage, workload=publish(stage, lost=1))) == [(LOSS, BROKEN)]
+
+
+def test_a_phantom_is_found_even_where_loss_is_expected(stack):
+    def scenario(stage):
+        stage.expect_loss("s", reason="shown on purpose")
+        workload = publish(stage, collect=False)
+        stack.wire.ledger.unexpected.add("foreign")
+        workload.collect()
+
+    assert run(stack, scenario) == [(PHANTOM, BROKEN)]
+
+
+@pytest.mark.parametrize(("stream", "found"), [("unsafe.1", []), ("safe", [(LOSS, BROKEN)])])
+def test_only_the_declared_streams_may_lose(stack, stream, found):
+    def scenario(stage):
+        stage.expect_loss("unsafe.*", reason="shown on purpose")
+        publish(stage, lost=5, stream=stream)
+
+    assert run(stack, scenario) == found
+
+
+@pytest.mark.parametrize(("options", "found"), [({"vhost": "shop"}, []), ({}, [(LOSS, BROKEN)])])
+def test_lossy_queues_exempts_only_the_queues_of_the_user(stack, options, found):
+    def scenario(stage):
+        stage.lossy_queues = (LossyQueues(".*", "a cache"),)
+        publish(stage, lost=5, **options)
+
+    assert run(stack, scenario) == found
+
+
+def test_an_undrained_queue_is_undecided_and_a_deleted_one_has_lost(stack):
+    assert run(stack, lambda stage: publish(stage, lost=5, holds=lambda _: True)) == [(LOSS, UNDECIDED)]
+    assert run(stack, lambda stage: publish(stage, lost=5, holds=lambda _: {}["q"])) == [(LOSS, BROKEN)]
+
+
+def test_a_workload_that_is_never_collected_is_undecided(stack):
+    assert run(stack, lambda stage: publish(stage, collect=False)) == [(LOSS, UNDECIDED)]
+
+
+def test_a_check_that_crashes_is_undecided(stack):
+    assert run(stack, lambda stage: publish(stage, lost=1, holds=lambda _: 1 / 0)) == [(LOSS, UNDECIDED)]
+
+
+def split(timeline, start, end):
+    for at, member, held in ((-400, "lb1", True), (-400, "lb2", False), (start, "lb2", True), (end, "lb2", False)):
+        timeline.add("vip", VIP, "held" if held else "not held", clock.now() + at, member=member, held=held)
+    return timeline.events
+
+
+@pytest.mark.parametrize(
+    ("start", "end", "declared", "fails"),
+    [
+        (-310, -10, False, True),
+        (-14, -10, False, False),
+        (-300, -98, True, False),
+        (-300, -90, True, True),
+        (-310, -98, True, True),
+    ],
+)
+def test_two_holders_fail_outside_a_declared_fault(stack, start, end, declared, fails):
+    with lease(stack, "x", lambda: Chaos(stack.timeline)) as stage:
+        pass
+    stage.started -= 350
+    split(stack.timeline, start, end)
+    stack.timeline.add("fault.injected", "VRRP dropped", at=clock.now() - 301)
+    stack.timeline.add("fault.healed", "VRRP dropped", at=clock.now() - 102, took=2)
+    if declared:
+        stage.expect_two_holders(SimpleNamespace(title="VRRP dropped"))
+
+    assert [(one.checker, one.outcome) for one in check_safety(stage)] == [(ONE_HOLDER, BROKEN)] * fails
+
+
+@pytest.mark.parametrize("checker", [one_holder_outside_transitions, vip_is_not_held_twice])
+def test_starvation_does_not_excuse_a_split_brain(checker):
+    verdict = checker(split(Timeline(), -310, -10), TRANSITION)
+
+    assert excuse_time_limit(verdict, "this machine was starved").outcome is BROKEN
+
+
+def test_starvation_still_excuses_a_slow_failover():
+    timeline = Timeline()
+    for at, member, held in ((0, "lb1", True), (0, "lb2", False), (10, "lb1", False), (20, "lb2", True)):
+        timeline.add("vip", VIP, "held" if held else "not held", at, member=member, held=held)
+    verdict = one_holder_outside_transitions(timeline.events, TRANSITION)
+
+    assert (verdict.outcome, excuse_time_limit(verdict, "starved").outcome) == (BROKEN, UNDECIDED)
+
+
+def test_a_known_bug_is_blamed_only_while_no_setting_is_suspect(stack):
+    def explain():
+        error = InvariantNotUpheld("10 messages were lost")
+        error.verdicts = (Verdict(BROKEN, LOSS, "10 messages were lost"),)
+        return explain_by_known_bugs(stack, error, ("rmq1: a mirrored queue was stopped",))
+
+    assert "not of the files" in str(explain())
+    stack.files[Symptom.HEALED] = unset = Location("rabbitmq.conf", 0, "cluster_partition_handling is not set")
+
+    error = explain()
+    assert (error.locations, error.known_defects) == ((unset,), ())
+    assert "not of the files" not in str(error) and "a mirrored queue was stopped" in str(error)
+
+
+def test_a_stack_without_mirroring_policies_gets_no_mirrored_queue(stack, monkeypatch):
+    with lease(stack, "x", lambda: Chaos(stack.timeline)) as stage:
+        monkeypatch.setattr(stage, "mirrored", lambda *_, **__: "mirrored")
+        monkeypatch.setattr(stage, "quorum", lambda *_, **__: "quorum")
+        assert stage.replicated("q") == "mirrored"
+        stage.may_mirror = False
+        assert (stage.replicated("q"), stage.line.has_mirrors, stack.line.has_mirrors) == ("quorum", False, True)
+
+
+def test_the_planted_loss_drops_one_message_of_each_stream(monkeypatch):
+    monkeypatch.setattr(sabotage, "ON", {"lose-one-per-stream"})
+    monkeypatch.setattr(sabotage, "event", lambda *_, **__: None)
+    stream = sabotage.create_ledger("", ()).stream("s", "q")
+    for number in range(5):
+        stream.confirm(stream.attempt())
+        stream.deliver(number, False)
+
+    assert (Stream.of(stream.dump()).lost.count(), stream.missing().count(), stream.counts["delivered"]) == (1, 1, 5)

@@ -40,6 +40,7 @@ MARKED = {
     "rmq_allows_log": "pattern reason",
     "rmq_variant": "name",
     "rmq_profile": "name",
+    "rmq_safety_checks": "",
 }
 REQUIRED = (
     "majority all_disc balancers five_nodes khepri links mirrors mnesia no_mirrors one_disc quorum ram reference single three_nodes "

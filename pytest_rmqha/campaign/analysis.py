@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import combinations, pairwise
 
 from pytest_rmqha.budgets import Budgets
@@ -53,21 +54,26 @@ def list_pairs(injections: Sequence[Injection]) -> set[tuple[str, str]]:
 def leaves_service(steps: Sequence[Step], repertoire: Repertoire) -> bool:
     """Return whether these steps spare a majority of the brokers and, if there are balancers, one of them.
 
-    A member counts as absent even after its heal, because its return takes a time that the stack decides. A cut between two
-    brokers counts against both, because ``pause_minority`` pauses both.
+    A cut between two brokers counts against both, because ``pause_minority`` pauses both.
     """
     hit = {role for step in steps if step.type.is_disabling for role in step.targets}
     has_entry_point = not repertoire.balancers or not hit.issuperset(repertoire.balancers)
     return has_entry_point and 2 * len(set(repertoire.brokers) - hit) > len(repertoire.brokers)
 
 
-def list_periods(injections: Sequence[Injection], end: float, repertoire: Repertoire) -> Iterator[Period]:
-    """Yield the periods up to ``end`` in which the faults leave a majority and an entry point."""
+def list_periods(
+    injections: Sequence[Injection], end: float, repertoire: Repertoire, rejoin: float = math.inf
+) -> Iterator[Period]:
+    """Yield the periods up to ``end``, or until the faults first leave no majority or no entry point.
+
+    A member counts as absent for ``rejoin`` seconds after its heal, because the stack may take that long to bring it back.
+    """
     changes = sorted({end, *(at for one in injections for at in (one.began, one.healed))})
     for start, stop in pairwise(changes):
-        steps = tuple(one.step for one in injections if one.began <= start)
-        if leaves_service(steps, repertoire):
-            yield Period(start, stop, steps)
+        begun = [one for one in injections if one.began <= start]
+        if not leaves_service([one.step for one in begun if start < one.healed + rejoin], repertoire):
+            return
+        yield Period(start, stop, tuple(one.step for one in begun))
 
 
 def get_limit(steps: Sequence[Step], budgets: Budgets, metric: str) -> Budget:
@@ -80,17 +86,30 @@ def get_limit(steps: Sequence[Step], budgets: Budgets, metric: str) -> Budget:
     return Budget(sum(by_layer), metric)
 
 
-def check_availability(history: History, periods: Sequence[Period], budgets: Budgets, metric: str) -> Verdict | None:
-    """Check that no client waits longer than the limit of ``metric`` within one of the periods.
+def get_total_limit(steps: Sequence[Step], budgets: Budgets, metric: str) -> Budget:
+    """Return the limit of an outage that continues through injections and heals.
 
-    Return None if no period lasted as long as its limit, because the check could then not have failed.
+    A member that returns or fails again can interrupt a recovery, so each adds its own limit. It does so only once: however
+    often it fails, the others must take over.
+    """
+    members = {role for step in steps for role in step.targets}
+    again = (get_limit([step for step in steps if role in step.targets], budgets, metric) for role in members)
+    return Budget(get_limit(steps, budgets, metric).stated + sum(limit.stated for limit in again), metric)
+
+
+def check_availability(history: History, periods: Sequence[Period], budgets: Budgets, metric: str) -> Verdict | None:
+    """Check that no client waits longer than the limit of ``metric`` within a period, or the total limit across periods.
+
+    Return None if the periods were shorter than these limits, because the check could then not have failed.
     """
     kind, noun = METRICS[metric]
     gaps = gaps_under_load(history, kind)
+    windows = [(one, get_limit(one.steps, budgets, metric)) for one in periods]
+    windows += [(replace(one, start=periods[0].start), get_total_limit(one.steps, budgets, metric)) for one in periods]
     waits = [
         (max([0.0, *(min(gap.end, one.end) - max(gap.start, one.start) for gap in gaps)]), limit, one)
-        for one in periods
-        if one.end - one.start > (limit := get_limit(one.steps, budgets, metric)).seconds
+        for one, limit in windows
+        if one.end - one.start > limit.seconds
     ]
     if not waits:
         return None

@@ -74,7 +74,8 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
 
     standard = load.workload.history.only(lambda name: name == load.workload.stream_of(load.workload.queue))
     episode.verdicts += [checker(standard) for checker in UNIVERSAL[1:]]
-    periods = list(list_periods(episode.injections, ended, repertoire))
+    rejoin = _get_recovery_limit(stage, budgets, has_served=True).seconds
+    periods = list(list_periods(episode.injections, ended, repertoire, rejoin))
     for served in filter(None, (check_availability(standard, periods, budgets, metric) for metric in METRICS)):
         episode.verdicts.append(blame(served, Diagnosis(tuple(stage.stack.suspects([Symptom.STALL])))))
     if stage.stack.vip:  # with both balancers down, having no holder is correct

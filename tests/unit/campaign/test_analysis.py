@@ -63,3 +63,44 @@ def test_availability_is_judged_only_where_it_is_owed_and_could_fail(injections,
     verdict = check_availability(History((), gaps=(gap,)), periods, Budgets(), metric)
 
     assert (verdict and verdict.outcome) == outcome
+
+
+def judge_outage(injections, start, end, metric="publishing"):
+    periods = list(list_periods(injections, max(end, injections[-1].healed) + 2, THREE, rejoin=60))
+    gap = Gap("client", "publish" if metric == "publishing" else "deliver", start, end)
+    return check_availability(History((), gaps=(gap,)), periods, Budgets(), metric)
+
+
+THREE_KILLS = [Injection(KILL, at, at + 10) for at in (0, 20, 40)]
+
+
+@pytest.mark.parametrize(("metric", "limit"), [("publishing", 30), ("delivery", 40)])
+def test_an_outage_that_lasts_through_three_kills_of_one_broker_fails(metric, limit):
+    verdict = judge_outage(THREE_KILLS, 0, 55, metric)
+
+    assert (verdict.outcome, verdict.measured, verdict.budget) == (Outcome.BROKEN, 55, limit)
+
+
+@pytest.mark.parametrize(
+    ("injections", "end", "outcome"),
+    [
+        (THREE_KILLS, 3, Outcome.HELD),
+        (THREE_KILLS, 28, Outcome.HELD),
+        ([Injection(BALANCER, at, at + 2) for at in range(0, 28, 4)], 27, Outcome.BROKEN),
+        ([*THREE_KILLS[:2], Injection(BALANCER, 25, 55)], 48, Outcome.HELD),
+        ([*THREE_KILLS[:2], Injection(step("kill", "follower-1"), 32, 50)], 55, Outcome.BROKEN),
+        ([THREE_KILLS[0], Injection(step("kill", "follower-1"), 20, 50)], 55, None),
+    ],
+    ids=["short", "back to back", "flapping", "two layers", "before the majority is lost", "no majority"],
+)
+def test_further_faults_extend_the_limit_only_once_for_each_member(injections, end, outcome):
+    verdict = judge_outage(injections, 0, end)
+
+    assert (verdict and verdict.outcome) == outcome
+
+
+@pytest.mark.parametrize(("second", "outcome"), [(69, Outcome.HELD), (71, Outcome.BROKEN)])
+def test_a_broker_counts_again_when_its_time_to_rejoin_is_over(second, outcome):
+    injections = [THREE_KILLS[0], Injection(step("kill", "follower-1"), second, second + 30)]
+
+    assert judge_outage(injections, second, second + 30).outcome is outcome

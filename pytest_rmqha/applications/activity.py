@@ -94,6 +94,12 @@ class Activity:
     counters: tuple[Counter, ...] = ()
     consumers: tuple[Consumer, ...] = ()
 
+    @property
+    def working(self) -> tuple[Connection, ...]:
+        """The connections that have moved a message or have a consumer."""
+        used = {one.connection for one in self.counters} | {one.connection for one in self.consumers}
+        return tuple(one for one in self.connections if one in used)
+
     def select(self, keep: Callable[[Connection], bool]) -> Activity:
         return Activity(
             tuple(filter(keep, self.connections)),

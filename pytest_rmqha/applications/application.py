@@ -75,6 +75,7 @@ class Application:
     profile: Profile = field(default_factory=Profile)
     history: History | None = None
     began: float = field(default_factory=now)
+    _pools: set[str] = field(default_factory=set, init=False)
 
     def read(self, avoiding: Node | None = None, *, with_state: bool = False) -> Activity:
         """Return what the brokers other than ``avoiding`` see of the judged services."""
@@ -136,6 +137,7 @@ class Application:
         self._poll(is_decided, "the application to work again", recovery.longest)
         if (running := self._check_running(when)).outcome is not Outcome.HELD:
             return [running]
+        self._pools |= recovery.list_pools(samples)
         return [running, *(self._quote(verdict, service) for service, verdict in recovery.check(samples, when))]
 
     def check_connections(self) -> list[Verdict]:
@@ -192,6 +194,9 @@ class Application:
     def list_notes(self) -> list[Note]:
         notes = list(self.profile.list_notes(self.containers.judged))
         notes += [Note(ASSUMPTION, f"application: {text.rstrip('.')}") for text in self.containers.notes]
+        if self._pools:
+            text = "kept its rate on fewer connections after a fault, so it is taken to use a connection pool"
+            notes.append(Note(ASSUMPTION, text, tuple(sorted(self._pools))))
         if restarted := tuple(service for service in self.containers.judged if self.containers.count_restarts(service)):
             notes.append(Note(KNOWN_RISK, "exited after a fault, and depends on its restart policy", restarted))
         if not self.containers.ledger.measures_loss:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
+from functools import partial
 
 from oracle import require
 
@@ -12,6 +13,7 @@ from experiments.probes.polling import matches_in_time, poll_until
 from pytest_rmqha import clock
 from pytest_rmqha.applications.activity import ACK, AUTO_ACK, PUBLISH, ROUTED, Activity
 from pytest_rmqha.applications.application import CONNECT_WITHIN, Application
+from pytest_rmqha.applications.profile import Profile
 from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
@@ -46,8 +48,11 @@ Targets = Callable[[Activity], dict[str, str]]
 
 @dataclass(frozen=True)
 class Result:
-    verdicts: tuple[Verdict, ...]
-    notes: tuple[Note, ...]
+    """``inapplicable`` says why no fault was injected: the application does not do what the fault would affect."""
+
+    verdicts: tuple[Verdict, ...] = ()
+    notes: tuple[Note, ...] = ()
+    inapplicable: str = ""
 
     def with_note(self, note: Note) -> Result:
         return replace(self, notes=(*self.notes, note))
@@ -67,13 +72,14 @@ def application_loses_its_broker(stage: Stage) -> Result:
             give_metadata_leadership(node, stage.cluster)
         return killed(stage.cluster, node)
 
-    return _hit_each(stage, application, _locate_connections, kill, BROKER_KILL)
+    return _hit_each(stage, application, partial(_locate_connections, application.profile), kill, BROKER_KILL)
 
 
 @experiment(seconds=30)
 def application_loses_its_queue_leader(stage: Stage) -> Result:
     application = stage.start_application()
-    require(application.profile.queues, "the application uses no queue that outlives its connection")
+    if not application.profile.queues:
+        return Result(inapplicable="requires an application that uses a queue which outlives its connection")
 
     def locate_leaders(activity: Activity) -> dict[str, str]:
         api, queues = stage.cluster.any_answering().api, application.profile.queues
@@ -92,15 +98,16 @@ def application_broker_is_silently_isolated(stage: Stage) -> Result:
     def isolate(node: Node) -> Fault:
         return isolated(stage.cluster, stage.links, node, silently=True)
 
-    return _hit_each(stage, application, _locate_connections, isolate, situation)
+    return _hit_each(stage, application, partial(_locate_connections, application.profile), isolate, situation)
 
 
 @experiment(seconds=20)
 def application_loses_the_vip_holder(stage: Stage) -> Result:
     application, holder = stage.start_application(), stage.vip.holder()
-    connections = application.read().connections
-    severed = {one.id for one in connections if one.peer in (holder.address, stage.vip.address)}
-    require(severed, f"no connection of the application came through {holder}; it must connect to $AMQP_URL")
+    activity = application.read()
+    severed = {one.id for one in activity.connections if one.peer in (holder.address, stage.vip.address)}
+    is_hit = any(one.id in severed for one in activity.working)
+    require(is_hit, f"no working connection of the application came through {holder}; it must connect to $AMQP_URL")
     with stage.chaos.inject(host_killed(holder, stage.vip)):
         verdicts = _check(stage, application, BALANCER_FAILOVER, f"after {holder} was killed", severed=severed)
     return _finish(stage, application, verdicts, BALANCER_FAILOVER)
@@ -119,6 +126,10 @@ def application_sees_the_cluster_restart(stage: Stage) -> Result:
 def application_meets_a_memory_alarm(stage: Stage) -> Result:
     application = stage.start_application()
     publishers = application.profile.publishers
+    if not publishers:
+        return Result(
+            inapplicable="requires an application that publishes steadily, as an alarm blocks only publishers"
+        )
     blocked: set[str] = set()
 
     def find_blocked() -> set[str]:
@@ -131,13 +142,10 @@ def application_meets_a_memory_alarm(stage: Stage) -> Result:
         _hold(stage)
     limit = Budgets(objectives=stage.objectives).of(MEMORY_ALARM, "recovery")
     verdicts = application.check_recovery(_last(stage, "fault.healed"), limit, limit, when="after the alarm cleared")
-    require(blocked or not publishers or not _has_passed(verdicts), "the alarm did not block any of its connections")
-    result = _finish(stage, application, verdicts)
-    if not publishers:
-        return result.with_note(
-            Note(NOT_TESTED, "the application did not publish, so a memory alarm could not block it")
-        )
-    return result.with_missed("was not blocked by the memory alarm", publishers - blocked)
+    require(blocked & publishers or not _has_passed(verdicts), "the alarm did not block any of its publishers")
+    return _finish(stage, application, verdicts).with_missed(
+        "was not blocked by the memory alarm", publishers - blocked
+    )
 
 
 @experiment(seconds=45)
@@ -170,13 +178,18 @@ def check_after_recovery(stage: Stage, application: Application, since: float) -
     )
 
 
-def _locate_connections(activity: Activity) -> dict[str, str]:
-    """Locate each service's publishing and consuming. Publishing comes first, because that is where messages are lost."""
+def _locate_connections(profile: Profile, activity: Activity) -> dict[str, str]:
+    """Locate each service's publishing and consuming, and each working connection that no fault has closed yet.
+
+    Publishing comes first, because that is where messages are lost.
+    """
     found: dict[str, str] = {}
     for one in (one for one in activity.counters if one.kind == PUBLISH):
         found.setdefault(f"the publisher of {one.connection.service}", one.connection.node)
     for consumer in sorted(activity.consumers, key=lambda one: not one.acknowledges):
         found.setdefault(f"the consumer of {consumer.connection.service}", consumer.connection.node)
+    for connection in (one for one in profile.activity.working if one in activity.connections):
+        found[f"the connection of {connection.service} to {connection.node}"] = connection.node
     return found
 
 
@@ -185,11 +198,14 @@ def _hit_each(
 ) -> Result:
     """Inject the fault on one broker after another, until every target has been on a broker at the moment of its fault."""
     verdicts: list[Verdict] = []
-    hit, targets = set[str](), set[str]()
+    hit = set[str]()
+
+    def locate_pending() -> dict[str, str]:
+        found = locate(application.read()) if _has_passed(verdicts) else {}
+        return {target: node for target, node in found.items() if target not in hit}
+
     for _ in range(MAX_ROUNDS):
-        pending = {target: node for target, node in locate(application.read()).items() if target not in hit}
-        targets |= pending.keys()
-        if not pending or not _has_passed(verdicts):
+        if not (pending := locate_pending()):
             break
         victim = stage.cluster.node(next(iter(pending.values())))
         hit |= {target for target, node in pending.items() if node == victim.name}
@@ -198,7 +214,7 @@ def _hit_each(
         if _has_passed(verdicts):
             verdicts += _check(stage, application, situation, f"after {victim} had returned", since=clock.now())
     require(hit, "the application had no publisher, consumer or queue at which to aim the fault")
-    missed = targets - hit if _has_passed(verdicts) else ()
+    missed = locate_pending()
     return _finish(stage, application, verdicts).with_missed(
         f"was on none of the brokers that were hit in {MAX_ROUNDS} rounds", missed
     )

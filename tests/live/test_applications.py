@@ -38,6 +38,24 @@ def test_a_consumer_that_subscribes_but_does_no_work_fails(rmq_app: Start, rmq_c
     assert "reconnecting after" in " ".join(failure.value.findings)
 
 
+def test_three_connections_that_return_pass(rmq_app: Start, rmq_chaos: Chaos) -> None:
+    application = rmq_app("apps/three_sound.yaml")
+    assert [len(shares) for shares in application.profile.shares.values()] == [3]
+
+    with rmq_chaos.inject(killed(application.cluster, application.broker)):
+        application.assert_recovers()
+
+    assert not [note for note in application.list_notes() if "pool" in note.text]
+
+
+def test_one_of_three_connections_that_never_returns_fails(rmq_app: Start, rmq_chaos: Chaos) -> None:
+    application = rmq_app("apps/three_fragile.yaml")
+
+    fault = killed(application.cluster, application.broker)
+    with rmq_chaos.inject(fault), pytest.raises(InvariantNotUpheld, match="2 of its 3 connections"):
+        application.assert_recovers()
+
+
 def test_a_leaked_connection_fails(rmq_app: Start, rmq_chaos: Chaos) -> None:
     application = rmq_app("apps/leaky.yaml")
 

@@ -16,6 +16,7 @@ from pytest_rmqha.applications import application as module
 from pytest_rmqha.applications.activity import ACK, CONFIRM, PUBLISH, Activity, Connection, Consumer, Counter
 from pytest_rmqha.applications.application import Application
 from pytest_rmqha.applications.output import OutputLedger
+from pytest_rmqha.applications.profile import Duty, Share
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.waiting import await_match, seconds
@@ -213,6 +214,13 @@ def test_work_on_a_severed_connection_does_not_count(running):
     assert list_failures(running.recover(severed={"producer"})) == [
         "producer did not publish again within 20 s after the kill"
     ]
+
+
+def test_a_pool_that_shrinks_is_reported(running):
+    shares = {Duty("producer", PUBLISH): [Share(rate=1), Share(rate=1)]}
+    running.application.profile = replace(running.application.profile, shares=shares)
+    assert list_failures(running.recover()) == []
+    assert [(note.kind, note.names) for note in running.application.list_notes()] == [("assumption", ("producer",))]
 
 
 def test_brokers_that_cannot_be_asked_give_no_verdict(running):

@@ -1,0 +1,28 @@
+"""Deselects a scenario that turns out not to apply while it runs, such as one about publishers for a service that has none."""
+
+from __future__ import annotations
+
+from typing import NoReturn
+
+import pytest
+
+from pytest_rmqha.results.model import SKIPPED, Deselected, ScenarioRecord
+from pytest_rmqha.session.stash import LEFT_OUT
+
+REASON: pytest.StashKey[str] = pytest.StashKey()
+
+
+def deselect(item: pytest.Item, reason: str) -> NoReturn:
+    """End the test. pytest counts it as skipped, and the run lists it like one that ``rmq_requires`` has deselected."""
+    item.stash[REASON] = reason
+    pytest.skip(reason)
+
+
+def list_as_deselected(item: pytest.Item, record: ScenarioRecord) -> bool:
+    """List the test and return True if ``deselect`` ended it. Any other problem, such as a failed check, keeps its record."""
+    is_deselected = REASON in item.stash and record.outcome == SKIPPED
+    left_out = item.config.stash[LEFT_OUT]
+    left_out[:] = [one for one in left_out if one.nodeid != item.nodeid]
+    if is_deselected:
+        left_out.append(Deselected.because(item.stash[REASON], item.nodeid, record.ids, record.kind))
+    return is_deselected

@@ -68,13 +68,14 @@ class ApplicationContainers(Protocol):
 
 @dataclass
 class Application:
-    """One instance. ``profile`` is set by ``learn``, and ``history`` by ``check_messages``."""
+    """One instance. ``profile`` is set by ``learn``, and ``history`` and ``loss`` by ``check_messages``."""
 
     containers: ApplicationContainers
     cluster: Cluster
     profile: Profile = field(default_factory=Profile)
     history: History | None = None
     began: float = field(default_factory=now)
+    loss: Verdict | None = None
     _pools: set[str] = field(default_factory=set, init=False)
 
     def read(self, avoiding: Node | None = None, *, with_state: bool = False) -> Activity:
@@ -177,8 +178,10 @@ class Application:
         self.history = ledger.to_history(len(sent), names, (self.began, now()), late, unseen)
         verdict = check_loss(self.history, missing, ledger.get_ids(self.history.streams[0].lost, 3), ledger.reused_ids)
         if verdict.outcome is Outcome.BROKEN:
-            return [self._quote(verdict, *senders)]
-        return [self._quote(verdict) if is_working else verdict]  # a failed recovery has quoted the log already
+            self.loss = self._quote(verdict, *senders)
+        else:
+            self.loss = self._quote(verdict) if is_working else verdict  # a failed recovery has quoted the log already
+        return [self.loss]
 
     def assert_recovers(self, within: float = 20, *, avoiding: Node | None = None) -> None:
         """Fail unless the application works again within these seconds. Pass an isolated broker as ``avoiding``."""

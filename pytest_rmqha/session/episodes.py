@@ -30,6 +30,7 @@ from pytest_rmqha.session.observation import Observed, present, run_experiment, 
 from pytest_rmqha.session.overload import excuse_time_limit, has_lost, is_timed
 from pytest_rmqha.session.parallel.worker import send_evidence
 from pytest_rmqha.session.recorder import save_failures
+from pytest_rmqha.session.safety import find_unreported
 from pytest_rmqha.session.stage_fixture import open_lease
 from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN
 from pytest_rmqha.session.stated_load import check_load
@@ -172,12 +173,13 @@ class Episodes:
         judge(*self.problems, *self._passed.values())
 
     def _conclude(self, episode: Episode, seen: Observed) -> None:
-        """Add the verdicts on the stated load and on an abort, and excuse time limits if the machine was starved."""
+        """Add the verdicts on the stated load, an abort and safety, and excuse time limits if the machine was starved."""
         histories = (*seen.earlier, *filter(None, [seen.history]))
         episode.verdicts += check_load(seen.load) if seen.load else []
         reported = [verdict.reason for verdict in episode.verdicts if verdict.outcome is not Outcome.HELD]
         if seen.error is not None and not any(reason in str(seen.error) for reason in reported):
             episode.verdicts.append(_to_verdict(seen.error))
+        episode.verdicts += find_unreported(seen.safety, episode.verdicts)
         overload = "" if has_lost(histories) else seen.overload
         episode.verdicts[:] = [excuse_time_limit(verdict, overload) for verdict in episode.verdicts]
 

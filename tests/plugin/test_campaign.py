@@ -95,6 +95,7 @@ def test_a_clean_campaign_succeeds_but_does_not_sign_off_the_stack(run, pytester
         ("episode.verdicts += [LATE, LOSS]", (), "failed", 4, "check: nothing_confirmed_is_lost"),
         ("episode.verdicts.append(LOSS)", ("-x",), "failed", 2, "check: nothing_confirmed_is_lost"),
         ("raise InvariantNotUpheld('not healthy')", (), "failed", 4, "check: the_stack_recovers"),
+        ("stage.safety = (LOSS,); raise FaultNotInjected('no effect')", (), "failed", 4, "check: nothing_conf"),
         ("raise FaultNotInjected('no effect')", (), "undecided", 4, "# no effect"),
         ("stage.overload = 'starved'; episode.verdicts.append(LATE)", (), "undecided", 4, "# starved"),
         ("stage.overload = 'starved'; episode.verdicts.append(LOSS)", (), "failed", 4, "check: nothing_conf"),

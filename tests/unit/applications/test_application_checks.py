@@ -243,6 +243,7 @@ def test_lost_messages_fail_with_their_ids(running):
     running.recover()
     with pytest.raises(InvariantNotUpheld, match=rf"2 of \d+ messages .* were lost, first m{first}, m{first + 1};"):
         running.application.assert_nothing_lost()
+    assert running.application.loss.outcome is Outcome.BROKEN
 
 
 def test_a_backlog_is_awaited(running):

@@ -61,7 +61,12 @@ class MergedRuns:
             for manifest in self._manifests
             if not manifest.merged
             for nodeid in sorted(set(manifest.not_reached) - self._on_stack[stack_key(manifest)])
+            if not self.is_inapplicable(nodeid)
         ]
+
+    def is_inapplicable(self, nodeid: str) -> bool:
+        """Return whether a run found that the test does not apply. Some find that out only when they reach it."""
+        return any(one.code == "not_applicable" for _, one in self._deselected.get(nodeid, ()))
 
     def find_inherited(self) -> Iterator[Gap]:
         """Yield the gaps of earlier merges that the other runs do not close."""

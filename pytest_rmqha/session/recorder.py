@@ -30,6 +30,7 @@ from pytest_rmqha.results.model import (
     worst,
 )
 from pytest_rmqha.runs import manifest
+from pytest_rmqha.session import inapplicable
 from pytest_rmqha.session.agreement import accept_deviations
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.notes import CAMPAIGN, RUNBOOK, collect_notes
@@ -112,6 +113,8 @@ def require_verdict(item: pytest.Item) -> Iterator[None]:
         try:
             yield
         except (pytest.skip.Exception, pytest.xfail.Exception) as left:
+            if inapplicable.REASON in item.stash:
+                raise
             raise to_no_verdict(left) from None
         finally:
             phases.verdicts = tuple(verdicts)
@@ -155,9 +158,10 @@ def record_phase(item: pytest.Item, call: pytest.CallInfo[None]) -> ScenarioReco
     error = call.excinfo.value if call.excinfo else None
     phases.outcomes.append(classify(error))
     phases.seconds += call.duration
-    if error is not None and phases.error is None:
+    is_deselection = inapplicable.REASON in item.stash and phases.outcomes[-1] == SKIPPED
+    if error is not None and phases.error is None and not is_deselection:
         phases.error = to_error(error)
-    if call.when == "teardown":
+    if call.when == "teardown" and not inapplicable.list_as_deselected(item, build_record(item)):
         item.user_properties += properties(found := build_record(item))
         return found
     return None
@@ -166,7 +170,9 @@ def record_phase(item: pytest.Item, call: pytest.CallInfo[None]) -> ScenarioReco
 def save_record(item: pytest.Item, record: ScenarioRecord) -> None:
     """Replace the test's record, and write the manifest so far."""
     records = item.config.stash[RECORDS]
-    records[:] = [known for known in records if known.nodeid != item.nodeid] + [record]
+    records[:] = [known for known in records if known.nodeid != item.nodeid]
+    if not inapplicable.list_as_deselected(item, record):
+        records.append(record)
     write_progress(item.config, [chosen.nodeid for chosen in item.config.stash[CHOSEN]])
 
 
@@ -214,6 +220,8 @@ def properties(record: ScenarioRecord) -> list[tuple[str, object]]:
 
 def build_manifest(config: pytest.Config, selected: Sequence[str], exit_status: int | None) -> Manifest:
     records, left_out = config.stash[RECORDS], config.stash[LEFT_OUT]
+    deselected = {one.nodeid for one in left_out}
+    selected = [nodeid for nodeid in selected if nodeid not in deselected]
     return manifest.build(config.stash[RUN], config.stash[SETTINGS], records, left_out, selected, exit_status)
 
 

@@ -29,7 +29,7 @@ from pytest_rmqha.session.parallel.peer import Peer
 from pytest_rmqha.session.parallel.scheduler import ShardScheduling
 from pytest_rmqha.session.parallel.sizing import CAPACITY, is_scenario_run
 from pytest_rmqha.session.parallel.worker import ORDERS
-from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, RECORDS, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, LEFT_OUT, RECORDS, RUN, SETTINGS, is_dry_run
 
 STOP_TIMEOUT = 120.0
 """The seconds that interrupted workers have to save their evidence and remove their stacks."""
@@ -263,8 +263,13 @@ class Controller:
             run.facts |= {"gaps": [Gap(text) for text in gaps], "lacking": gaps}
         if any(peer.status == pytest.ExitCode.INTERNAL_ERROR for peer in peers):
             session.exitstatus = pytest.ExitCode.INTERNAL_ERROR
-        elif dead or gaps or len(config.stash[RECORDS]) < len(config.stash[CHOSEN]):
+        elif dead or gaps or self._has_unreached():
             session.exitstatus = session.exitstatus or pytest.ExitCode.TESTS_FAILED
+
+    def _has_unreached(self) -> bool:
+        stash = self._config.stash
+        done = {record.nodeid for record in stash[RECORDS]} | {one.nodeid for one in stash[LEFT_OUT]}
+        return any(item.nodeid not in done for item in stash[CHOSEN])
 
     def _await_workers(self) -> None:
         """Stop the workers that still run, as after an error. A second Ctrl-C has asked not to wait for them."""
@@ -282,5 +287,12 @@ class Controller:
         chosen = [item.nodeid for item in stash[CHOSEN]]
         records, facts, differences = merge.merge_workers(manifests)
         stash[RECORDS][:] = sorted(records, key=lambda record: chosen.index(record.nodeid))
+        inapplicable = [
+            one
+            for found in manifests
+            for one in found.left_out
+            if one.nodeid in chosen and one.code == "not_applicable"
+        ]
+        stash[LEFT_OUT][:] = dict.fromkeys([*stash[LEFT_OUT], *inapplicable])
         stash[RUN].facts |= facts
         return differences

@@ -1,0 +1,75 @@
+"""A scenario that turns out not to apply is listed as deselected: it has not passed, and leaves nothing open."""
+
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.results.overall import overall_result
+from pytest_rmqha.runs.manifest import read_manifest
+from pytest_rmqha.runs.merge import merge
+from tests.plugin.conftest import ALL_THERE_IS, CONFTEST
+from tests.plugin.test_parallel import VERIFY, WITHOUT_ENGINE
+
+BODY = """
+import contextlib, os
+from pytest_rmqha.session.inapplicable import deselect
+
+@pytest.fixture
+def stack():
+    yield
+    assert os.environ["CASE"] != "teardown"
+
+@pytest.mark.rmq_scenario("N1")
+def test_first():
+    holds()
+
+@pytest.mark.rmq_scenario("N2")
+def test_second(request, stack):
+    if os.environ["CASE"] == "interrupt":
+        raise KeyboardInterrupt
+    with contextlib.suppress(AssertionError):
+        os.environ["CASE"] == "check" and broken()
+    deselect(request.node, "requires a publisher")
+"""
+
+
+@pytest.fixture
+def run(session, pytester, monkeypatch):
+    pytester.makeconftest(CONFTEST + WITHOUT_ENGINE + ALL_THERE_IS)
+
+    def run(case, *options):
+        monkeypatch.setenv("CASE", case)
+        before = {*Path("reports").glob("*")}
+        result = session(BODY, *VERIFY, "--rmq-seed=1", *options)
+        [folder] = {*Path("reports").glob("*")} - before
+        return result, read_manifest(folder, asked_by="the test")
+
+    return run
+
+
+@pytest.mark.parametrize("options", [(), ("-n", "2")], ids=["serial", "parallel"])
+def test_it_is_neither_passed_nor_open(run, options):
+    result, manifest = run("", *options)
+
+    result.assert_outcomes(passed=1, skipped=1)
+    assert [record.ids for record in manifest.scenarios] == [("N1",)]
+    assert [(one.ids, one.code, one.reason) for one in manifest.left_out] == [
+        (("N2",), "not_applicable", "requires a publisher")
+    ]
+    assert (result.ret, overall_result(manifest).verdict, manifest.not_reached) == (0, "safe", [])
+    assert "requires a publisher" in Path("reports", manifest.run, "verdict.html").read_text()
+
+
+@pytest.mark.parametrize("case", ["check", "teardown"])
+def test_it_hides_no_failure(run, case):
+    result, manifest = run(case)
+
+    assert (result.ret, overall_result(manifest).failed, manifest.left_out) == (1, ("N2",), [])
+    assert "requires a publisher" not in result.stdout.str()
+
+
+def test_it_completes_a_run_that_did_not_reach_it(run):
+    _, first = run("interrupt")
+    _, second = run("", f"--rmq-resume={first.run}")
+
+    assert overall_result(merge([first, second], "both")).verdict == "safe"

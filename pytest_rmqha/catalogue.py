@@ -114,6 +114,9 @@ SHIPPED = (
     Scenario("G13", 0, "the entry point has no single point of failure",
              runs_with=BALANCERS, profile="gate", situation="each proxy's host killed in turn",
              title_zh="入口没有单点故障"),
+    Scenario("G14", 0, "the deployment survives the loss of one broker",
+             profile="gate", situation="no fault (brokers and hosts counted)",
+             title_zh="部署能承受失去一个节点"),
 
     Scenario("N1", 1, "a synchronised replica takes over from a killed queue leader",
              profile="gate", situation="queue leader killed",

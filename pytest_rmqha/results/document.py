@@ -10,6 +10,7 @@ from pathlib import Path
 from pytest_rmqha import catalogue
 from pytest_rmqha.checkers.notes import Note, merge_notes
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
+from pytest_rmqha.results.caveats import describe_caveats
 from pytest_rmqha.results.evidence import Evidence, read_evidence
 from pytest_rmqha.results.experiments import Impact
 from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, UNDECIDED, Manifest, ScenarioRecord
@@ -108,6 +109,9 @@ class Document:
                 groups.setdefault(key, []).append(record)
         return list(groups.values())
 
+    def describe_caveats(self) -> list[str]:
+        return describe_caveats(self.words, self.manifest)
+
     def describe_counts(self) -> str:
         return describe_counts(self.words, [replace(one, outcome=self.result(one)) for one in self.manifest.scenarios])
 
@@ -146,6 +150,8 @@ def build_document(
     """Return the document of the run in ``folder``, by default in the run's language. Altered evidence is never SAFE."""
     words = LANGUAGES.get(lang or str(manifest.setting("lang")), LANGUAGES["en"])
     evidence = read_evidence(folder)
+    unsafe = {record.nodeid for record in manifest.scenarios if record.safety_failures}
+    deviations = [one for one in deviations if one.nodeid not in unsafe]
     result = overall_result(manifest, {one.nodeid for one in deviations})
     if evidence.altered:
         altered = OpenItem("altered", detail=", ".join(evidence.altered[:20]))

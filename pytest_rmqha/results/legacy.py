@@ -1,4 +1,4 @@
-"""Reads manifests of formats 1 and 2, which stored their results as sentences.
+"""Reads old manifests: formats 1 and 2, which stored their results as sentences, and those that left a loss unjudged.
 
 This is the only module that parses the project's own messages. Its patterns are frozen copies of what those versions wrote, so
 they must not follow changes of wording elsewhere.
@@ -15,9 +15,14 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Literal
 
+from pytest_rmqha.catalogue import CATALOGUE, PROMISE
+from pytest_rmqha.checkers.delivery import LOSS
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.location import Location
 from pytest_rmqha.results.model import (
+    FAILED,
     FORMAT,
+    SUCCESSFUL,
     AgreedDeviation,
     Check,
     Deselected,
@@ -34,6 +39,8 @@ from pytest_rmqha.runs.records import requires_profile
 
 _FIRST_PROMISES = [f"G{number}" for number in range(1, 12)]
 """Format 1 did not list the promises of its profile. Every version had these."""
+_MAY_LOSE = frozenset({"S2", "S11", "B9", "C3", "K11", "L8", "L11", "R7", "R10", "R11"})
+"""The promises whose experiments could lose messages on purpose before scenarios had to declare that."""
 _MINIMUM_CHECKS = frozenset({"idle_client_survives", "loss_is_seen"})
 _OUTCOMES: Mapping[str, Literal["passed", "failed"]] = {"HELD": "passed", "BROKEN": "failed", "ACCEPTED": "failed"}
 _CHECK = re.compile(r"(HELD|UNDECIDED|BROKEN|ACCEPTED) (.*?): (.*)", re.DOTALL)
@@ -75,6 +82,24 @@ def upgrade(data: Mapping[str, object], folder: Path | None = None) -> Manifest:
     if folder is not None and "outages" not in stated:
         parsed["outages"] = _read_ledgers(folder)
     return old.model_copy(update=parsed)
+
+
+def fail_unjudged_losses(manifest: Manifest) -> Manifest:
+    """Fail each shipped promise that lost messages, but ended without a verdict before it checked for loss."""
+
+    def correct(record: ScenarioRecord) -> ScenarioRecord:
+        forbids_loss = record.kind == PROMISE and {*record.ids} <= CATALOGUE.keys() - _MAY_LOSE
+        if not (forbids_loss and (lost := record.measured.lost)) or record.outcome in (FAILED, *SUCCESSFUL):
+            return record
+        message = (
+            f"the workload lost {format_count(lost, 'confirmed message')}, which the run recorded but did not judge"
+        )
+        check = Check(LOSS, "failed", message, lost, "messages", 0)
+        verdicts = (f"BROKEN {LOSS}: {message}", *record.verdicts)
+        return replace(record, outcome=FAILED, checks=(check, *record.checks), verdicts=verdicts)
+
+    records = manifest.scenarios if manifest.judges_every_loss else [*map(correct, manifest.scenarios)]
+    return manifest.model_copy(update={"scenarios": records})
 
 
 def _upgrade_record(record: ScenarioRecord, deviations: Sequence[AgreedDeviation]) -> ScenarioRecord:

@@ -29,6 +29,8 @@ UNIVERSAL_CHECKS = frozenset(
     {"nothing_confirmed_is_lost", "nothing_comes_from_nowhere", "repeats_say_so", "order_is_kept"}
 )
 """These apply to every workload, so they say nothing specific about one scenario."""
+SAFETY_CHECKS = frozenset({"nothing_confirmed_is_lost", "nothing_comes_from_nowhere", "one_holder_outside_transitions"})
+"""The lease makes these for every scenario. Nothing that happens after a run can excuse a failure of one."""
 STALL_CHECKS = frozenset({"publishing_stalls_for_at_most", "delivery_stalls_for_at_most"})
 """The client records no stall below 0.25 s, so a value of 0 means "less than that"."""
 
@@ -222,6 +224,11 @@ class ScenarioRecord:
         return checks if is_explained or self.exception is None else (*checks, self.exception)
 
     @property
+    def safety_failures(self) -> tuple[Check, ...]:
+        failed = (check for check in self.checks if check.outcome == FAILED and not check.accepted)
+        return tuple(check for check in failed if check.name in SAFETY_CHECKS or check.counts_lost)
+
+    @property
     def locations(self) -> tuple[Location, ...]:
         """The suspect lines, each once: those of the checks, else those of the exception."""
         found = tuple(dict.fromkeys(location for problem in self.problems for location in problem.locations))
@@ -408,6 +415,7 @@ class Manifest(StackIdentity):
     uncollected: list[str] = Field([], description="Files that could not be collected")
     outages: dict[str, list[FaultOutage]] = Field({}, description="Experiment -> its faults, in order of injection")
     shard: Shard | None = None
+    judges_every_loss: bool = Field(False, description="An undeclared loss failed its test, however the test ended")
 
     deployment: Description | None = Field(None, description="What was understood of --rmq-deployment")
     config_digest: str = Field("", description="SHA-256 of the Compose file, configuration, variants and agreement")
@@ -445,6 +453,12 @@ class Manifest(StackIdentity):
     def own_folder(self) -> str:
         """The folder of the user's deployment or configuration, or "" for the reference."""
         return self.deployment.folder if self.deployment else str(self.setting("config") or "")
+
+    @property
+    def untestable(self) -> list[Error]:
+        """The errors of tests that the configuration itself leaves undecided, so that repeating them cannot help."""
+        errors = (record.exception for record in self.scenarios if record.outcome in (UNDECIDED, HARNESS))
+        return [error for error in errors if error and error.type in ("UnsupportedSetting", "UserInputError")]
 
     def as_dict(self) -> dict[str, Any]:
         """Return the manifest as plain data, without the keys that were never set."""

@@ -1,7 +1,8 @@
 """Derives the overall result of a run, on which the sign-off document, the final line and the exit code are based.
 
 Only promises count against the stack. A demonstration causes a loss on purpose; if it does not detect that loss, the run is
-incomplete, because a loss could have gone undetected elsewhere too.
+undecided, because a loss could have gone undetected elsewhere too. So is a run in which one fails a safety check: it ran with
+an unsafe setting, so the damage cannot be blamed on the configuration.
 """
 
 from __future__ import annotations
@@ -16,9 +17,10 @@ from pytest_rmqha.runs.merge import describe_unexplained_exit
 CONDITIONS, INCOMPLETE = "conditions", "incomplete"
 OPEN = (
     *("nothing", "undecided", "blind", "not_chosen", "shard", "elsewhere", "campaign", "not_reached", "not_collected"),
-    *("uncollected", "narrowed", "lacking", "ended"),
+    *("uncollected", "narrowed", "lacking", "ended", "unsafe_demonstration"),
 )
 """The reasons why a promise can be without a verdict. Each has a sentence in the locales."""
+UNDECIDING = frozenset({"undecided", "blind", "unsafe_demonstration"})
 OPEN_BY_REASON = {"not_selected": "not_chosen", "shard": "shard", "passed_earlier": "elsewhere", "campaign": "campaign"}
 """The deselection reasons that leave a promise open. With any other, the test does not apply."""
 
@@ -46,13 +48,14 @@ class OverallResult:
     @property
     def verdict(self) -> str:
         """The result that users see: safe, conditions, not_safe, undecided or incomplete."""
-        if self.state == INCOMPLETE and any(item.why in ("undecided", "blind") for item in self.open):
+        if self.state == INCOMPLETE and any(item.why in UNDECIDING for item in self.open):
             return "undecided"
         return {PASSED: "safe", FAILED: "not_safe"}.get(self.state, self.state)
 
 
 def overall_result(manifest: Manifest, accepted: Collection[str] = ()) -> OverallResult:
-    """Return the result of a run. A failure of a test in ``accepted`` (node ids) counts as a condition."""
+    """Return the result of a run. A failure of a test in ``accepted`` (node ids) is a condition, unless it is one of safety."""
+    accepted = {*accepted} - {record.nodeid for record in manifest.scenarios if record.safety_failures}
     promises = [record for record in manifest.scenarios if record.kind == PROMISE]
     failed = [record for record in promises if record.outcome == FAILED]
     failed_ids = [name for record in failed if record.nodeid not in accepted for name in record.ids]
@@ -68,7 +71,10 @@ def _find_open(manifest: Manifest, promises: list[ScenarioRecord]) -> Iterator[O
         yield OpenItem("nothing")
     if undecided := [record for record in promises if record.outcome not in (FAILED, *SUCCESSFUL)]:
         yield OpenItem("undecided", _sort_ids(name for record in undecided for name in record.ids))
-    if undetected := _sort_ids(_failed_demonstrations(manifest)):
+    demonstrations = (record for record in manifest.scenarios if record.kind == DEMONSTRATION)
+    if unsafe := _sort_ids(name for record in demonstrations if record.safety_failures for name in record.ids):
+        yield OpenItem("unsafe_demonstration", unsafe)
+    if undetected := _sort_ids(set(_failed_demonstrations(manifest)) - set(unsafe)):
         yield OpenItem("blind", undetected)
     tested = {record.nodeid for record in promises}
     deselected: dict[tuple[str, str], list[str]] = {}

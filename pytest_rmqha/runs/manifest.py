@@ -72,6 +72,7 @@ def build(
             "settings": settings.as_dict(),
             "versions": tool_versions(),
             "promises": list_promises(settings.profile),
+            "judges_every_loss": True,
             "scenarios": records,
             "left_out": left_out,
             "not_reached": [nodeid for nodeid in selected if nodeid not in done],
@@ -118,7 +119,8 @@ def file_sha256(path: Path) -> str:
 
 def parse_manifest(data: Mapping[str, Any], folder: Path | None = None) -> Manifest:
     """Return the model of a manifest of any known format; one without a number has format 1. Raise ValidationError."""
-    return legacy.upgrade(data, folder) if data.get("format", 1) in (1, 2) else Manifest.model_validate(data)
+    found = legacy.upgrade(data, folder) if data.get("format", 1) in (1, 2) else Manifest.model_validate(data)
+    return legacy.fail_unjudged_losses(found)
 
 
 def read_manifest(folder: Path, *, asked_by: str, with_ledgers: bool = True) -> Manifest:

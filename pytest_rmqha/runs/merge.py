@@ -1,7 +1,8 @@
 """Merges the shards of a run, or a run and those that resumed it, into one manifest.
 
 The worst verdict of a test stands: a later pass does not cancel a failure. A test without a verdict in one run takes the verdict
-of another. A result that no run has is a gap, and a merge with gaps does not pass.
+of another, unless it lost messages in the first and not in the second, which shows that the loss was not intended. A result
+that no run has is a gap, and a merge with gaps does not pass.
 
 A test that ``-k``, ``-m`` or ``--deselect`` excluded is a gap too, unless all runs collected and excluded the same tests. Then it
 is listed as deselected, as in a single run. A test that no run collected cannot be noticed.
@@ -172,17 +173,20 @@ def _worst_per_test(records: Iterable[ScenarioRecord]) -> list[ScenarioRecord]:
 
 
 def _final_per_test(records: Iterable[ScenarioRecord]) -> Iterable[ScenarioRecord]:
-    """Return one record for each test on one stack: the worst verdict or, if there is none, the last attempt."""
-    found: dict[str, ScenarioRecord] = {}
+    """Return one record for each test on one stack."""
+    attempts: dict[str, list[ScenarioRecord]] = {}
     for record in records:
-        known = found.get(record.nodeid)
-        if known is None or _rank(record) < _rank(known) or known.outcome not in VERDICTS:
-            found[record.nodeid] = record
-    return found.values()
+        attempts.setdefault(record.nodeid, []).append(record)
+    return map(_choose_attempt, attempts.values())
 
 
-def _rank(record: ScenarioRecord) -> int:
-    return VERDICTS.index(record.outcome) if record.outcome in VERDICTS else len(VERDICTS)
+def _choose_attempt(attempts: Sequence[ScenarioRecord]) -> ScenarioRecord:
+    """Return the worst verdict or, if there is none, the last attempt. Only a failure hides a loss that has no verdict."""
+    decided = [record for record in attempts if record.outcome in VERDICTS]
+    chosen = min(decided, key=lambda record: VERDICTS.index(record.outcome), default=attempts[-1])
+    if chosen.outcome == FAILED or chosen.measured.lost:
+        return chosen
+    return next((record for record in attempts if record.measured.lost and record not in decided), chosen)
 
 
 def _agreed_entries(mappings: Iterable[Mapping[str, Any]]) -> dict[str, object]:

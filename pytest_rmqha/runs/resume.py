@@ -11,7 +11,8 @@ from dataclasses import dataclass, field, replace
 
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.results.model import FAILED, PASSED, Manifest, Reason, StackIdentity
+from pytest_rmqha.results.experiments import list_ids
+from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, Deselected, Manifest, Reason, StackIdentity
 from pytest_rmqha.runs import identity
 from pytest_rmqha.runs.folder import find_run_folder
 from pytest_rmqha.runs.identity import our_version
@@ -26,17 +27,24 @@ class Resumed:
     """What an earlier run leaves to this one, by node id.
 
     ``settled`` tests are not run again. ``failed`` maps those that failed to their scenario ids. ``pending`` tests were selected
-    but have no verdict; the session must run all of them.
+    but have no verdict; the session must run all of them. ``failures`` are the entries of the failed tests for the manifest.
+    ``losing`` are the ids of the pending tests that lost messages.
     """
 
     run: str
     settled: Mapping[str, Reason] = field(default_factory=dict)
     failed: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     pending: frozenset[str] = frozenset()
+    failures: tuple[Deselected, ...] = ()
+    losing: tuple[str, ...] = ()
 
     def lines(self) -> list[str]:
         names = dict.fromkeys(name for ids in self.failed.values() for name in ids)
-        return [f"failed already in {self.run} (a verdict is never retried): {' '.join(names)}"] if names else []
+        found = {
+            f"failed already in {self.run} (a verdict is never retried)": names,
+            f"lost messages without a verdict in {self.run} (a pass without that loss stays undecided)": self.losing,
+        }
+        return [f"{text}: {' '.join(ids)}" for text, ids in found.items() if ids]
 
 
 def read_earlier(settings: Settings) -> Manifest | None:
@@ -80,7 +88,11 @@ def resume(
         if one.has_failed or (one.is_settled and one.nodeid not in settled):
             settled[one.nodeid] = Reason(one.reason, one.code, run=one.run)
     pending = {*manifest.not_reached, *(record.nodeid for record in manifest.scenarios)} - settled.keys()
-    return Resumed(name, settled, failed, frozenset(pending))
+    kinds = {one.nodeid: one.kind for one in manifest.left_out} | {one.nodeid: one.kind for one in manifest.scenarios}
+    failures = tuple(Deselected.because(settled[nodeid], nodeid, ids, kinds[nodeid]) for nodeid, ids in failed.items())
+    losing = (one for one in manifest.scenarios if one.measured.lost and one.nodeid in pending)
+    ids = list_ids(record for record in losing if record.outcome not in SUCCESSFUL)
+    return Resumed(name, settled, failed, frozenset(pending), failures, tuple(ids))
 
 
 def find_differences(

@@ -59,7 +59,8 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
         if not scenarios:
             resumed_run.refuse_empty_selection(config)
         files = _load_input(config)
-        settled = resumed_run.load_settled(config).settled
+        resumed = resumed_run.load_settled(config)
+        settled = resumed.settled
         found = selection.select(scenarios, config.stash[SETTINGS], files, capabilities, settled, may_idle=is_worker)
         selection.refuse_conflicting_markers(found.runs)
         resumed_run.refuse_partial_selection(config, found.runs)
@@ -69,12 +70,14 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
         shard_facts = {"index": shard.index, "count": shard.count, "of": shards.digest(found.all_shards)}
         config.stash[RUN].facts["shard"] = shard_facts
     not_chosen = config.stash[NOT_CHOSEN]
-    config.stash[LEFT_OUT][:] = [
+    left_out = [
         selection.refine_reason(one, not_chosen[one.nodeid], config.stash[SETTINGS], files, capabilities)
         if one.nodeid in not_chosen
         else one
         for one in config.stash[LEFT_OUT]
     ] + found.reasons
+    # An earlier failure is handed on even if this session does not select or collect its test.
+    config.stash[LEFT_OUT][:] = [*(one for one in left_out if one.nodeid not in resumed.failed), *resumed.failures]
     if user_scenarios := get_user_scenarios(config):
         config.stash[RUN].facts["own_scenarios"] = {name: scenario.title for name, scenario in user_scenarios.items()}
     selection.put_back(items, scenarios, order.of_session(config, found.runs))

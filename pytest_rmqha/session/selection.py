@@ -15,6 +15,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import REFERENCE
+from pytest_rmqha.results.caveats import SINGLE_BROKER
 from pytest_rmqha.results.model import Reason
 from pytest_rmqha.runs import shards
 from pytest_rmqha.runs.parsers import Shard
@@ -24,6 +25,7 @@ from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, explain_missin
 from pytest_rmqha.session.config_base import has_nothing_to_roll_out
 from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
 from pytest_rmqha.session.markers import MARKS, Marks, read
+from pytest_rmqha.session.redundancy import NOT_HIGHLY_AVAILABLE, REDUNDANCY
 
 RERUN_OPTIONS = ("reruns", "retries", "force_flaky")
 REFUSED_MARKS = {
@@ -92,6 +94,8 @@ def explain_deselection(
 def _explain_inapplicable(
     marks: Marks, settings: Settings, files: Configuration, more: Mapping[str, Lack]
 ) -> Reason | str:
+    if REDUNDANCY in marks.ids and settings.subject == SINGLE_BROKER:
+        return NOT_HIGHLY_AVAILABLE
     if "upgrade" in marks.requires and settings.upgrade_to is None:
         return "requires --rmq-upgrade-to"
     if "rollout" in marks.requires and not settings.rollout:

@@ -14,7 +14,7 @@ from pytest_rmqha.report.terminal.summary import format_deselected, format_summa
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.overall import overall_result
 from pytest_rmqha.runs.manifest import DOCUMENT
-from pytest_rmqha.session import ending, plan, resumed_run
+from pytest_rmqha.session import ending, plan, redundancy, resumed_run
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.recorder import PHASES, to_error
@@ -74,6 +74,8 @@ def _write(reporter: pytest.TerminalReporter, config: pytest.Config) -> None:
         planned = group_by_experiment(chosen) if is_dry_run(config) else []
         lines[:0] = plan.plan_lines(planned, config.stash[SETTINGS], ending.estimates(config))
         lines += format_deselected(left_out)
+        if is_dry_run(config) and (failure := redundancy.predict_failure(config)):
+            lines, markup = [*lines, failure], {"bold": True, COLOURS["not_safe"]: True}
     for number, line in enumerate(lines, 1):
         reporter.write_line(clean(line), **(markup if number == len(lines) else {}))
 

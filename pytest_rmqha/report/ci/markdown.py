@@ -17,17 +17,18 @@ MAX_DIFF_LINES = 60
 
 
 def format_markdown(doc: Document) -> str:
-    words = doc.words
+    words, deployment = doc.words, doc.manifest.deployment
+    notes = summarise_notes(note for record in doc.manifest.scenarios for note in record.notes)
+    if deployment:
+        notes += [f"assumption: {text}" for text in deployment.assumptions]
+        notes += [f"substitution: {text}" for text in deployment.substitutions]
     lines = [
         f"## {doc.sign} RabbitMQ: {words(f'verdict_{doc.verdict}')}",
         *(_escape(line) for line in format_final_lines(doc.manifest, doc.overall)),
         doc.describe_counts(),
         *(f"- {_format_code(line)}" for line in doc.manifest.refused),
         *_format_failures(doc),
-        *(
-            f"- {_escape(line)}"
-            for line in summarise_notes(note for record in doc.manifest.scenarios for note in record.notes)
-        ),
+        *(f"- {_escape(line)}" for line in notes),
         *_format_changes(doc),
         f"{words('run_again')}: {_format_code(doc.manifest.again)}",
     ]

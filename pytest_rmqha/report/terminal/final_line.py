@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pytest_rmqha.catalogue import PROMISE
+from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE
 from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
 from pytest_rmqha.checkers.notes import format_count, format_list
 from pytest_rmqha.report.locales.translator import LANGUAGES
+from pytest_rmqha.results.caveats import describe_caveats
+from pytest_rmqha.results.exit_code import WRONG_USE
 from pytest_rmqha.results.experiments import Impact, list_ids
 from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, Manifest, ScenarioRecord
 from pytest_rmqha.results.overall import CONDITIONS, OpenItem, OverallResult, overall_result
@@ -31,12 +33,17 @@ def format_final_lines(manifest: Manifest, result: OverallResult | None = None) 
     is_partial = manifest.not_reached or manifest.gaps or manifest.uncollected
     if not (records or is_partial or any(one.is_settled for one in left_out)):
         return []
-    result = result or overall_result(manifest)
+    *lines, last = _format_result(manifest, result or overall_result(manifest))
+    return [*lines, " ".join((last, *describe_caveats(LANGUAGES["en"], manifest)))]
+
+
+def _format_result(manifest: Manifest, result: OverallResult) -> list[str]:
+    records, left_out = manifest.scenarios, manifest.left_out
     word, impact = name_result(result), Impact.of(records)
     open_ids = {one.why: one.ids for one in result.open}
     clauses = [*map(_describe_gap, result.open), "the merged runs leave gaps" if manifest.gaps else ""]
     gaps = "; ".join(filter(None, clauses))
-    can_resume = not manifest.merged and ("undecided" in open_ids or "not_reached" in open_ids)
+    can_resume = ("undecided" in open_ids or "not_reached" in open_ids) and _can_resume_help(manifest)
     resume = f" Continue with --rmq-resume={manifest.run}." if can_resume else ""
     if result.state == PASSED:
         return [f"{word}: every promise passed.{_describe_impact(impact)}"]
@@ -51,12 +58,29 @@ def format_final_lines(manifest: Manifest, result: OverallResult | None = None) 
     elif result.failed:
         earlier = next(one.run for one in left_out if one.has_failed)
         text = f"{_list_ids(result.failed)} already failed in {earlier}, and a failure is never retried."
+    elif unsafe := open_ids.get("unsafe_demonstration"):
+        reason = _format_reason(next(check.message for record in records for check in record.safety_failures))
+        text = f"no promise failed, but a demonstration failed a safety check ({_list_ids(unsafe)}){reason}."
+    elif errors := manifest.untestable:
+        position = next((f" See {one.position}." for one in errors[0].locations), "")
+        text = (
+            f"no promise failed, but this configuration prevents a verdict: {errors[0].message.rstrip('. ')}.{position}"
+        )
     elif undecided := open_ids.get("undecided"):
         text = f"no promise failed, but {_count_promises(undecided, 'undecided')}.{resume}"
     else:
         shown = _list_ids(open_ids["blind"])
         text = f"no promise failed, but a demonstration did not show its effect ({shown}), so a loss could go unseen."
     return [*([f"The run is also incomplete: {gaps}."] if gaps else []), f"{word}: {text}"]
+
+
+def _can_resume_help(manifest: Manifest) -> bool:
+    """Return whether the same input can still become SAFE. A run cannot be resumed with corrected files or tests."""
+    needs_edit = manifest.untestable or manifest.uncollected or manifest.refused or manifest.exit_status == WRONG_USE
+    has_failed = any(one.has_failed for one in manifest.left_out) or any(
+        record.kind == DEMONSTRATION and record.outcome == FAILED for record in manifest.scenarios
+    )
+    return not (manifest.merged or needs_edit or has_failed)
 
 
 def _describe_gap(item: OpenItem) -> str:

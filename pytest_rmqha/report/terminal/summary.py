@@ -23,7 +23,7 @@ from pytest_rmqha.results.load import list_load_rows
 from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, Deselected, Manifest, ScenarioRecord, worst
 
 WITHOUT_FAULT = frozenset(CATALOGUE[name].situation for name in ("G3", "G10", "G11"))
-VERDICT_ERRORS = ("InvariantNotUpheld", "NoVerdict", "")
+VERDICT_ERRORS = ("InvariantNotUpheld", "NoVerdict", "UnsupportedSetting", "")
 DESELECTED = {
     "profile": "by profile",
     "not_selected": "by -k, -m or --deselect",

@@ -1,0 +1,28 @@
+"""Applies the check of redundancy to a session, for promise G14 and for the plan."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.config.diagnosis.redundancy import check_redundancy
+from pytest_rmqha.location import format_locations
+from pytest_rmqha.results.caveats import SINGLE_BROKER
+from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, SETTINGS
+
+REDUNDANCY = "G14"
+NOT_HIGHLY_AVAILABLE = f"the topology {SINGLE_BROKER} has one broker by design, so high availability is not tested"
+
+
+def check_session(config: pytest.Config) -> Verdict:
+    stash = config.stash
+    return check_redundancy(stash[CONFIGURATION], stash[SETTINGS].line, stash[AGREEMENT].lossy_queues)
+
+
+def predict_failure(config: pytest.Config) -> str:
+    """Return the last line of the plan if the stack cannot be SAFE, whichever tests are selected. Otherwise return ""."""
+    if CONFIGURATION not in config.stash or config.stash[SETTINGS].subject == SINGLE_BROKER:
+        return ""
+    verdict = check_session(config)
+    text = f"This stack is NOT SAFE ({REDUNDANCY}): {verdict.reason}{format_locations(verdict.locations)}."
+    return text if verdict.outcome is Outcome.BROKEN else ""

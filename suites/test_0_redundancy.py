@@ -1,0 +1,27 @@
+"""The promise that fails a stack which is too small for the other promises, instead of only deselecting them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from pytest_rmqha.checkers.notes import NOT_TESTED, Note
+from pytest_rmqha.checkers.verdict import judge
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.session.redundancy import check_session
+from pytest_rmqha.session.stash import TOPOLOGY
+
+NO_MAJORITY = (
+    "network partitions and the other scenarios that need three brokers. Of two brokers, neither has a majority, "
+    "so in a partition both may confirm messages that one of them later discards"
+)
+
+
+@pytest.mark.rmq_scenario("G14")
+@experiment(seconds=1)
+def test_enough_brokers_remain_when_one_is_lost(pytestconfig: pytest.Config, note: Callable[..., None]) -> None:
+    judge(check_session(pytestconfig))
+
+    if len(pytestconfig.stash[TOPOLOGY].brokers) == 2:
+        note(Note(NOT_TESTED, NO_MAJORITY))

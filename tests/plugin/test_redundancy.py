@@ -1,0 +1,175 @@
+"""A deployment that cannot survive the loss of one broker fails G14, and its plan says so."""
+
+from __future__ import annotations
+
+import json
+import os
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.config.diagnosis.redundancy import check_redundancy
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.queues.queue import LossyQueues
+from pytest_rmqha.runs.manifest import read_manifest
+from tests.plugin.bad_input import machine
+
+ROOT = Path(__file__).parents[2]
+MINORITY = "cluster_partition_handling = pause_minority\n"
+AUTOHEAL = "cluster_partition_handling = autoheal\n"
+REMEDY = "Run at least three brokers, each on its own host"
+
+
+def pause_if_all_down(*nodes):
+    key = "cluster_partition_handling.pause_if_all_down"
+    listed = "".join(f"{key}.nodes.{n} = rabbit@{node}\n" for n, node in enumerate(nodes, 1))
+    return f"cluster_partition_handling = pause_if_all_down\n{key}.recover = autoheal\n{listed}"
+
+
+def write_deployment(folder, brokers, settings="", queue_type="classic", advanced=""):
+    names = [f"mq{n}" for n in range(1, brokers + 1)]
+    peers = "".join(f"cluster_formation.classic_config.nodes.{name[2:]} = rabbit@{name}\n" for name in names)
+    for name in names:
+        etc = folder / "shop" / name / "etc" / "rabbitmq"
+        etc.mkdir(parents=True)
+        (etc / "rabbitmq.conf").write_text(settings + peers)
+        if advanced:
+            (etc / "advanced.config").write_text(advanced)
+    queue = {"name": "orders", "vhost": "/", "durable": True, "arguments": {"x-queue-type": queue_type}}
+    export = {"rabbit_version": "3.10.8", "vhosts": [{"name": "/"}], "queues": [queue]}
+    (folder / "shop" / "export.json").write_text(json.dumps(export, indent=1))
+    return folder / "shop"
+
+
+def check(folder, line="3.10", store="", lossy=()) -> Verdict:
+    return check_redundancy(Configuration.of_deployment(load_deployment(folder)), Line(line, store), lossy)
+
+
+@pytest.mark.parametrize(
+    ("brokers", "settings", "queue_type", "line", "reason", "file"),
+    [
+        (1, "", "classic", ("3.10",), "the deployment has only one broker", ""),
+        (2, MINORITY, "classic", ("3.10",), "losing mq1 leaves 1 of 2 brokers, so pause_minority", "rabbitmq.conf"),
+        (2, AUTOHEAL, "quorum", ("3.10",), "the quorum queue orders in vhost / needs a majority", "export.json"),
+        (2, AUTOHEAL, "stream", ("3.13",), "the stream queue orders", "export.json"),
+        (2, MINORITY, "classic", ("4.3",), "Khepri needs a majority", ""),
+        (2, AUTOHEAL, "classic", ("4.1", "khepri"), "Khepri needs a majority", ""),
+        (2, AUTOHEAL, "classic", ("4.0",), "every replicated queue of RabbitMQ 4.0 needs a majority", ""),
+        (2, pause_if_all_down("mq2"), "classic", ("3.10",), "losing mq2 leaves 1 of 2", "rabbitmq.conf"),
+    ],
+)
+def test_too_few_brokers_fail_with_a_remedy(tmp_path, brokers, settings, queue_type, line, reason, file):
+    folder = write_deployment(tmp_path, brokers, settings, queue_type)
+
+    verdict = check(folder, *line)
+
+    assert verdict.outcome is Outcome.BROKEN
+    assert reason in verdict.reason
+    assert verdict.reason.endswith(REMEDY)
+    assert {Path(one.file).name for one in verdict.locations} == ({file} - {""})
+    for one in verdict.locations:
+        assert one.text in next(folder.rglob(file)).read_text().splitlines()[one.line - 1]
+
+
+def test_a_majority_fails_if_it_depends_on_one_listed_node(tmp_path):
+    verdict = check(write_deployment(tmp_path, 3, pause_if_all_down("mq3", "unknown")))
+
+    assert verdict.outcome is Outcome.BROKEN
+    assert verdict.reason.startswith("losing mq3 leaves 2 of 3 brokers, none of which pause_if_all_down lists")
+    assert verdict.reason.endswith("List nodes of two or more hosts")
+
+
+@pytest.mark.parametrize(
+    ("brokers", "settings", "queue_type", "line"),
+    [
+        (2, AUTOHEAL, "classic", "3.13"),
+        (2, "", "classic", "3.10"),
+        (2, pause_if_all_down("mq1", "mq2"), "classic", "3.10"),
+        (3, MINORITY, "quorum", "3.10"),
+        (3, pause_if_all_down("unknown"), "quorum", "3.10"),
+        (3, pause_if_all_down("mq1"), "quorum", "4.3"),
+        (4, MINORITY, "quorum", "4.3"),
+    ],
+)
+def test_a_deployment_that_can_lose_a_broker_passes(tmp_path, brokers, settings, queue_type, line):
+    assert check(write_deployment(tmp_path, brokers, settings, queue_type), line).outcome is Outcome.HELD
+
+
+def test_an_overridden_setting_and_a_lossy_queue_are_not_blamed(tmp_path):
+    advanced = "[{rabbit, [{cluster_partition_handling, autoheal}]}].\n"
+    folder = write_deployment(tmp_path, 2, MINORITY, "quorum", advanced)
+
+    assert check(folder, lossy=[LossyQueues("^orders$", "a cache")]).outcome is Outcome.HELD
+
+
+@pytest.mark.parametrize(
+    ("brokers", "sharing", "reason"),
+    [(3, 2, "leaves 1 of 3 brokers"), (4, 2, "leaves 2 of 4"), (3, 3, "all brokers run on mq1"), (5, 2, "on 4 hosts")],
+)
+def test_brokers_on_one_host_are_lost_together(tmp_path, brokers, sharing, reason):
+    files = Configuration.of_deployment(load_deployment(write_deployment(tmp_path, brokers)))
+    members = files.topology.brokers
+    moved = tuple(replace(one, address=members[0].address) for one in members[:sharing])
+    files = replace(files, topology=replace(files.topology, brokers=moved + members[sharing:]))
+
+    verdict = check_redundancy(files, Line("4.3"))
+
+    assert reason in verdict.reason
+    assert (verdict.outcome is Outcome.HELD) == (brokers == 5)
+
+
+def run(folder, *options):
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("RMQ_", "PYTEST_"))}
+    arguments = ["-p", "no:cacheprovider", f"--rmq-reports={folder / 'reports'}", *options]
+    return machine.run("session", arguments, ROOT, environment)
+
+
+@pytest.mark.parametrize("options", [(), ("-k", "killed")])
+def test_the_plan_predicts_the_failure_whatever_is_selected(tmp_path, options):
+    done = run(tmp_path, "suites/", f"--rmq-deployment={write_deployment(tmp_path, 1)}", "--rmq-plan", *options)
+
+    assert done.code == 0
+    assert "This stack is NOT SAFE (G14): the deployment has only one broker" in done.out
+
+
+def test_the_plan_of_a_sound_deployment_predicts_no_failure(tmp_path):
+    done = run(tmp_path, "suites/", f"--rmq-deployment={write_deployment(tmp_path, 3, MINORITY)}", "--rmq-plan")
+
+    assert "G14  the deployment survives" in done.out
+    assert "NOT SAFE" not in done.out
+
+
+def test_the_shipped_single_broker_is_not_failed(tmp_path):
+    done = run(tmp_path, "suites/", "--rmq-topology=1node", "--rmq-plan")
+
+    assert "deselected G14: the topology 1node has one broker by design, so high availability is not" in done.out
+    assert "NOT SAFE" not in done.out
+
+
+@pytest.mark.parametrize("options", [(), ("-p", "pytest_rmqha.session.verification"), ("-n", "2")])
+def test_one_broker_is_not_safe_in_every_report(tmp_path, options):
+    deployment, junit = write_deployment(tmp_path, 1), tmp_path / "junit.xml"
+    reports = (f"--junitxml={junit}", f"--alluredir={tmp_path / 'allure'}")
+
+    done = run(tmp_path, "suites/test_0_redundancy.py", f"--rmq-deployment={deployment}", *reports, *options)
+
+    [folder] = (tmp_path / "reports").glob("*/")
+    [record] = read_manifest(folder, asked_by="test").scenarios
+    [allure] = (tmp_path / "allure").glob("*-result.json")
+    reason = f"the deployment has only one broker, whose loss stops every client. {REMEDY}"
+    assert done.code == 1
+    assert f"\nNOT SAFE: 1 promise failed (G14): {reason}. The report lists" in done.out
+    assert (record.ids, record.outcome, json.loads(allure.read_text())["status"]) == (("G14",), "failed", "failed")
+    assert "<failure" in junit.read_text()
+    assert reason in (folder / "verdict.html").read_text()
+
+
+def test_two_sound_brokers_pass_with_a_note(tmp_path):
+    done = run(tmp_path, "suites/test_0_redundancy.py", f"--rmq-deployment={write_deployment(tmp_path, 2, AUTOHEAL)}")
+
+    assert done.code == 0
+    assert "not tested: network partitions" in done.out

@@ -1,0 +1,39 @@
+"""A failure is handed on through a chain of resumed runs, whatever each of them selects."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.plugin.test_shards_and_resume import ENDING, newest, ran
+
+VERIFY = ("-p", "pytest_rmqha.session.verification")
+
+
+@pytest.mark.parametrize("narrowed", [("-k", "test_d"), ("test_scenarios.py::test_d",)])
+def test_a_resumed_run_that_omits_a_failed_test_still_hands_on_its_failure(session, pytester, monkeypatch, narrowed):
+    monkeypatch.setenv("ENDS", "test_b=broken test_d=not_ours")
+    session(ENDING)
+    first = newest(pytester)["run"]
+
+    monkeypatch.setenv("ENDS", "test_d=not_ours")
+    second = session(ENDING, *VERIFY, f"--rmq-resume={first}", *narrowed)
+    monkeypatch.delenv("ENDS")
+    third = session(ENDING, *VERIFY, "-v", f"--rmq-resume={newest(pytester)['run']}")
+
+    assert "b" not in ran(third)
+    for result in (second, third):
+        assert result.ret == 1
+        result.stdout.fnmatch_lines([f"NOT SAFE: N2 already failed in {first}, and a failure is never retried.*"])
+
+
+def test_a_resumed_run_names_a_loss_that_has_no_verdict(session, pytester):
+    body = """
+@pytest.mark.rmq_scenario("N13", kind="promise")
+def test_loses(request):
+    request.node.stash[MEASURED] = Measured(lost=10)
+    raise NotHealed("the cut is still there")
+"""
+    session(body)
+    first = newest(pytester)["run"]
+
+    session(body, f"--rmq-resume={first}").stdout.fnmatch_lines([f"lost messages without a verdict in {first} *: N13"])

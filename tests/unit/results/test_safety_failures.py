@@ -1,0 +1,97 @@
+"""Nothing that happens after a run undoes a safety failure, or a loss that the run did not judge."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from itertools import permutations
+
+import pytest
+
+from pytest_rmqha import cli
+from pytest_rmqha.report.terminal.final_line import format_final_lines
+from pytest_rmqha.results.document import Deviation, build_document
+from pytest_rmqha.results.exit_code import NO_VERDICT, UNSAFE, get_exit_code
+from pytest_rmqha.results.model import SAFETY_CHECKS, Check
+from pytest_rmqha.results.overall import overall_result
+from pytest_rmqha.runs.merge import merge, merge_workers
+from tests.support.manifests import manifest, parse, scenario
+
+
+def stored(name, outcome, lost=0, ids=("N13",), kind="promise", **more):
+    record = scenario("t.py::test", outcome, ids=ids) | {"kind": kind}
+    record["measured"] |= {"lost": lost, "play": "kill"}
+    return manifest(name, record, scenario("t.py::other"), promises=[], **more)
+
+
+def failing(checker, kind="promise"):
+    run = parse(stored("failed", "failed", kind=kind, format=3, judges_every_loss=True))
+    record = replace(run.scenarios[0], checks=(Check(checker, "failed", "it was observed"),))
+    return run.model_copy(update={"scenarios": [record, run.scenarios[1]]})
+
+
+@pytest.mark.parametrize("checker", sorted(SAFETY_CHECKS))
+def test_no_order_of_merges_hides_a_failure(checker):
+    others = [parse(stored(name, name)) for name in ("passed", "undecided", "accepted")]
+
+    for runs in permutations([failing(checker), *others]):
+        nested = merge([merge(runs[:2], "first"), merge(runs[2:], "second")], "nested")
+        assert get_exit_code(merge(runs, "flat")) == get_exit_code(nested) == UNSAFE
+        assert merge_workers(runs)[0][0].safety_failures
+
+
+@pytest.mark.parametrize(
+    ("checker", "verdict"), [*((name, "not_safe") for name in sorted(SAFETY_CHECKS)), ("served_again", "conditions")]
+)
+def test_a_deviation_cannot_accept_a_safety_failure(tmp_path, checker, verdict):
+    run = failing(checker)
+
+    document = build_document(run, tmp_path, "en", [Deviation("t.py::test", "agreed later")])
+
+    assert document.verdict == overall_result(run, {"t.py::test"}).verdict == verdict
+    assert document.result(run.scenarios[0]) == ("failed" if verdict == "not_safe" else "accepted")
+
+
+@pytest.mark.parametrize("number", [1, 2, 3])
+@pytest.mark.parametrize("outcome", ["undecided", "harness"])
+def test_a_stored_promise_that_lost_messages_has_failed(tmp_path, capsys, number, outcome):
+    for run in (stored("lost", outcome, 10, format=number), stored("again", "passed", format=number)):
+        (tmp_path / run["run"]).mkdir()
+        (tmp_path / run["run"] / "manifest.json").write_text(json.dumps(run))
+    reports = f"--reports={tmp_path}"
+
+    assert cli.main(["report", "merge", "again", "lost", reports, f"--into={tmp_path / 'all'}"]) == UNSAFE
+    assert "NOT SAFE: 1 promise failed (N13): 10 confirmed messages were lost" in capsys.readouterr().out
+    cli.main(["report", "verdict", "lost", "all", reports])
+    assert capsys.readouterr().out.count("NOT SAFE: ") == 2
+
+
+UNCERTAIN = [{"ids": ("S2",)}, {"ids": ("OWN1",)}, {"kind": "demonstration"}, {"judges_every_loss": True}]
+
+
+@pytest.mark.parametrize("how", UNCERTAIN)
+def test_a_loss_that_may_be_intended_is_not_blamed(how):
+    first, again = parse(stored("first", "undecided", 500, **how)), parse(stored("again", "passed", 500, **how))
+
+    assert overall_result(first).verdict == "undecided"
+    assert overall_result(merge([first, again], "all")).verdict == "safe"
+
+
+@pytest.mark.parametrize("how", UNCERTAIN)
+def test_a_pass_without_loss_does_not_replace_an_undecided_loss(how):
+    attempts = (("first", "undecided", 10), ("second", "harness", 0), ("third", "passed", 0))
+
+    for runs in permutations(parse(stored(*attempt, **how)) for attempt in attempts):
+        for merged in (merge(runs, "flat"), merge([merge(runs[:2], "part"), runs[2]], "nested")):
+            assert (get_exit_code(merged), merged.scenarios[0].measured.lost) == (NO_VERDICT, 10)
+
+
+def test_a_demonstration_that_fails_a_safety_check_prevents_a_verdict_for_good(tmp_path):
+    run = failing("nothing_confirmed_is_lost", "demonstration")
+    merged = merge([run, parse(stored("again", "passed", kind="demonstration"))], "all")
+
+    for one in (run, merged):
+        assert get_exit_code(one) == NO_VERDICT
+        assert format_final_lines(one) == [
+            "UNDECIDED: no promise failed, but a demonstration failed a safety check (N13): it was observed."
+        ]

@@ -21,7 +21,7 @@ def get_exit_code(manifest: Manifest) -> int:
         return UNSAFE
     if not manifest.scenarios and not manifest.not_reached:
         return NOTHING_RAN
-    if manifest.untestable:  # the session then stops itself, which pytest reports as an interrupt
+    if manifest.untestable:  # the session may stop itself, which pytest-xdist reports as an interrupt
         return NO_VERDICT
     # pytest also reports a collection error as an interrupt.
     if manifest.exit_status == INTERRUPTED and not manifest.uncollected:

@@ -300,7 +300,7 @@ def test_of_unmirrored_queues_a_stop_of_their_homes_app_leaves_what_is_durable_a
 
 @pytest.mark.rmq_scenario("N6")
 @pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_requires("mirrors")
+@pytest.mark.rmq_requires("mirroring_policy")
 def test_a_consumer_that_asks_for_it_is_cancelled_on_fail_over_and_can_subscribe_again(observe, budget, blamed):
     seen = observe(the_master_of_two_consumers_is_killed)
 
@@ -315,7 +315,7 @@ def test_a_consumer_that_asks_for_it_is_cancelled_on_fail_over_and_can_subscribe
 
 @pytest.mark.rmq_scenario("N8")
 @pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_requires("mirrors")
+@pytest.mark.rmq_requires("mirroring_policy")
 def test_automatic_acknowledgement_loses_what_was_on_its_way_when_the_leader_died(observe):
     seen = observe(the_leader_is_killed_under_automatic_acknowledgement)
 

@@ -35,7 +35,7 @@ pytestmark = pytest.mark.rmq_requires("majority")
 
 
 @pytest.mark.rmq_scenario("S1")
-@pytest.mark.rmq_requires("mirrors")
+@pytest.mark.rmq_requires("mirroring_policy")
 def test_two_restarts_without_syncing_lose_the_queue_when_unsynced_mirrors_may_be_promoted(observe):
     seen = observe(two_restarts_with_and_without_a_sync_between)
 
@@ -46,7 +46,7 @@ def test_two_restarts_without_syncing_lose_the_queue_when_unsynced_mirrors_may_b
 
 
 @pytest.mark.rmq_scenario("S2")
-@pytest.mark.rmq_requires("mirrors")
+@pytest.mark.rmq_requires("mirroring_policy")
 def test_the_same_two_restarts_keep_everything_when_the_queue_is_synced_between(observe):
     seen = observe(two_restarts_with_and_without_a_sync_between)
 
@@ -56,7 +56,7 @@ def test_the_same_two_restarts_keep_everything_when_the_queue_is_synced_between(
 
 
 @pytest.mark.rmq_scenario("S10")
-@pytest.mark.rmq_requires("mirrors", "quorum")
+@pytest.mark.rmq_requires("mirroring_policy", "quorum")
 def test_a_queue_with_exactly_two_replicas_gets_a_new_unsynced_mirror_when_its_mirror_dies(observe, budget, blamed):
     seen = observe(the_leaders_node_is_killed)
 
@@ -75,7 +75,7 @@ def test_a_queue_with_exactly_two_replicas_gets_a_new_unsynced_mirror_when_its_m
 
 @pytest.mark.rmq_scenario("S3")
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("mirrors", "quorum")
+@pytest.mark.rmq_requires("mirroring_policy", "quorum")
 def test_the_same_two_restarts_keep_everything_when_the_queue_synchronises_by_itself(observe, budget, blamed):
     seen = observe(two_restarts_of_a_queue_that_synchronises_by_itself)
 
@@ -90,7 +90,7 @@ def test_the_same_two_restarts_keep_everything_when_the_queue_synchronises_by_it
 
 @pytest.mark.rmq_scenario("S12")
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("mirrors")
+@pytest.mark.rmq_requires("mirroring_policy")
 def test_replicas_follow_a_policy_that_is_set_changed_and_removed_under_load(observe, budget, blamed):
     seen = observe(mirroring_policies_are_set_changed_and_removed)
 
@@ -113,7 +113,7 @@ def test_replicas_follow_a_policy_that_is_set_changed_and_removed_under_load(obs
 
 @pytest.mark.rmq_scenario("S13")
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("mirrors", "quorum")
+@pytest.mark.rmq_requires("mirroring_policy", "quorum")
 def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(observe, budget, blamed):
     seen = observe(the_leaders_node_is_killed_under_unsettled_messages)
     pair = seen.misnamed

@@ -106,7 +106,7 @@ def test_what_a_minority_confirms_while_it_is_cut_off_survives(observe, budget, 
 
 @pytest.mark.rmq_scenario("P3", kind="demonstration")
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("mirrors")
+@pytest.mark.rmq_requires("mirroring_policy")
 def test_a_channel_that_is_opened_on_an_isolated_mirrored_leader_gets_confirms_that_are_lost(observe):
     seen = observe(new_channels_are_opened_on_a_leader_that_is_cut_off_and_does_not_know)
 
@@ -135,7 +135,7 @@ def test_after_a_partial_partition_everybody_is_served_again(observe, budget, bl
 
 @pytest.mark.rmq_scenario("P7")
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("mirrors")
+@pytest.mark.rmq_requires("mirroring_policy")
 def test_a_mirrored_queue_loses_no_confirmed_message_in_a_partial_partition(observe, budget, blamed, line):
     judge_partial_partition(observe(the_link_between_two_mirrors_is_cut), budget, blamed, line)
 

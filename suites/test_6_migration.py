@@ -19,7 +19,7 @@ from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.objectives import BROKER_KILL
 
-pytestmark = pytest.mark.rmq_requires("majority", "quorum", "mirrors")
+pytestmark = pytest.mark.rmq_requires("majority", "quorum", "mirroring_policy")
 
 
 @pytest.mark.rmq_profile("weekly")

@@ -1,7 +1,7 @@
 """The capabilities for ``rmq_requires``. Each is a function that returns why the stack lacks it, or "".
 
-``reference``, ``proxy_amqp``, ``vip_amqp``, ``vip_management`` and ``upgrade`` also depend on options or configuration
-files, which ``selection`` checks. A balancer is a proxy that runs HAProxy.
+``reference``, ``mirroring_policy``, ``proxy_amqp``, ``vip_amqp``, ``vip_management`` and ``upgrade`` also depend on
+options or configuration files, which ``selection`` checks. A balancer is a proxy that runs HAProxy.
 """
 
 from __future__ import annotations
@@ -106,6 +106,7 @@ def _require_no_stranded_publishers(_topology: Topology, series: Line) -> str:
 
 SERIES_CHECKS: Mapping[str, SeriesCheck] = {
     "mirrors": _require_mirrors,
+    "mirroring_policy": _require_mirrors,
     "no_mirrors": _require_no_mirrors,
     "mnesia": _require_store(MNESIA),
     "khepri": _require_store(KHEPRI),

@@ -15,13 +15,13 @@ _MIRRORS: pytest.StashKey[bool] = pytest.StashKey()
 
 
 def may_mirror(config: pytest.Config, stack: Stack) -> bool:
-    """Return False if the user's running brokers have no mirroring policy. They are asked once, before the first fault."""
+    """Return False if neither the user's files nor the brokers have a mirroring policy. They are asked only once."""
     if config.stash[SETTINGS].is_reference or not stack.line.has_mirrors:
         return True
     if _MIRRORS not in config.stash:
         api = stack.cluster.any_answering().api
         policies = [*api.get("policies"), *api.get("operator-policies")]
-        config.stash[_MIRRORS] = any(
+        config.stash[_MIRRORS] = declares_mirroring(stack.configuration) or any(
             is_mirroring_policy(p) for p in policies if not p["vhost"].startswith(VHOST_PREFIX)
         )
     return config.stash[_MIRRORS]
@@ -32,5 +32,6 @@ def declares_mirroring(files: Configuration) -> bool:
     if any(is_mirroring_policy(policy) for file in files.definitions for _, _, policy in iter_policies(file)):
         return True
     scripts = (file.text for own in files.brokers.values() for file in own if file.is_script)
+    lines = (line for text in scripts for line in text.splitlines() if not line.lstrip().startswith("#"))
     commands = (str(service.settings) for service in files.deployment.services.values()) if files.deployment else ()
-    return any("ha-mode" in text for text in (*scripts, *commands))
+    return any("ha-mode" in text for text in (*lines, *commands))

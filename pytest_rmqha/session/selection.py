@@ -25,6 +25,7 @@ from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, explain_missin
 from pytest_rmqha.session.config_base import has_nothing_to_roll_out
 from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
 from pytest_rmqha.session.markers import MARKS, Marks, read
+from pytest_rmqha.session.mirroring import declares_mirroring
 from pytest_rmqha.session.redundancy import NOT_HIGHLY_AVAILABLE, REDUNDANCY
 
 RERUN_OPTIONS = ("reruns", "retries", "force_flaky")
@@ -120,7 +121,11 @@ def _explain_inapplicable(
         and any(shipped.variant_folder(marks.variant).glob("rabbitmq*"))
     ):
         return f"variant {marks.variant} requires the broker configuration of RabbitMQ {REFERENCE}"
-    return explain_missing(marks.requires, files.topology, settings.line, more)
+    if reason := explain_missing(marks.requires, files.topology, settings.line, more):
+        return reason
+    if "mirroring_policy" in marks.requires and not declares_mirroring(files):
+        return "requires a policy that mirrors queues, and this stack has none"
+    return ""
 
 
 def _check_proxied_services(marks: Marks, files: Configuration) -> str:

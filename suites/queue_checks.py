@@ -12,19 +12,35 @@ from experiments.workloads.queue_load import Messages
 from limits import check, mark_time_limit
 
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
-from pytest_rmqha.checkers.notes import format_count, format_list
+from pytest_rmqha.checkers.ignored_settings import IgnoredSetting
+from pytest_rmqha.checkers.notes import KNOWN_RISK, Note, format_count, format_list
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.location import Diagnosis, Location
-from pytest_rmqha.queues.plan import ABSENCE, LONG_TIMER, Target, limits_in_reach
+from pytest_rmqha.queues.overflow import LENGTH_LIMITS, drops_by_definition, format_duration
+from pytest_rmqha.queues.plan import ABSENCE, LONG_TIMER, MAX_BACKLOG, MESSAGE_BYTES, Target, limits_in_reach
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.waiting import with_grace
 from pytest_rmqha.workload.history import History, Stream
+from pytest_rmqha.workload.load import Load
 
 IF_INTENDED = "If that is intended, list the queue under lossy_queues in the --rmq-agreement file"
 RELAX_LIMIT = "Raise or remove the limit, or dead-letter to a durable queue."
+USE_REJECT_PUBLISH = "Use reject-publish in both argument and policy: quorum queues do not support reject-publish-dlx."
 SHOWN = 3
+
+
+def list_overflow_risks(targets: Sequence[Target], load: Load) -> list[Note]:
+    """Return how long the limit lasts for each queue that is defined to drop messages."""
+    dropping = (target.queue for target in targets if drops_by_definition(target))
+    return [Note(KNOWN_RISK, describe_headroom(queue, load), (str(queue),)) for queue in dropping]
+
+
+def describe_headroom(queue: Queue, load: Load) -> str:
+    lasts = format_duration(queue.capacity(load.message_size) / load.rate)
+    traffic = f"{load.rate} messages of {load.message_size} bytes per second"
+    return f"drops its oldest messages after {lasts} without consumers, at {traffic}"
 
 
 @dataclass(frozen=True)
@@ -99,6 +115,40 @@ class QueueChecks:
             Diagnosis(self._locate_limits(expiring, absence)),
         )
 
+    def check_full_queues(self, filled: Sequence[tuple[Target, Stream]]) -> Verdict:
+        """Check that a queue that was filled beyond its length limit lost messages only if it is defined to."""
+        judged = [
+            (Messages(one, None, stream, False), stream) for one, stream in filled if not drops_by_definition(one)
+        ]
+        if not judged:
+            return check("full_queues_keep_messages", True, "no queue that must keep its messages was filled")
+        verdict = self._check_loss(History(tuple(stream for _, stream in judged)), judged, "at the length limit")
+        losing = [one.target.queue for one, stream in judged if stream.lost.count()]
+        lines = tuple(line for queue in losing[:SHOWN] for line in self._locate_overflow(queue))
+        return replace(verdict, locations=lines or verdict.locations)
+
+    def check_overflow_settings(self, targets: Sequence[Target], warnings: Sequence[IgnoredSetting]) -> Verdict:
+        """Check that no broker has replaced rejection by dropping. This covers limits that are too high to reach."""
+        replaced = {(one.vhost, one.queue) for one in warnings if one.replaces_overflow}
+        queues = [one.queue for one in targets if not one.dead_letter_queues]
+        dropping = [queue for queue in queues if (queue.vhost, queue.name) in replaced]
+        text = "no broker warns that it drops messages instead of rejecting them"
+        if dropping:
+            text = f"a broker ignores the overflow setting of {format_list(dropping)}, and drops messages at the length limit"
+        lines = tuple(line for queue in dropping[:SHOWN] for line in self._locate_overflow(queue))
+        return check("overflow_settings_apply", not dropping, text, Diagnosis(lines))
+
+    def check_headroom(self, targets: Sequence[Target], load: Load | None, failover: float) -> Verdict:
+        """Check that the agreement's load does not fill a queue that drops messages while its consumers fail over."""
+        name, dropping = "length_limits_outlast_a_failover", [*filter(drops_by_definition, targets)]
+        if load is None:
+            return check(name, True, "the agreement states no load, so no length limit is compared with one")
+        short = [one.queue for one in dropping if one.queue.capacity(load.message_size) < load.rate * failover]
+        found = format_list([f"{queue} {describe_headroom(queue, load)}" for queue in short], SHOWN, "; ")
+        text = f"{found}. {IF_INTENDED}" if short else "no queue drops messages in that time"
+        lines = tuple(line for queue in short[:SHOWN] for line in self._locate(queue, LENGTH_LIMITS, fix=RELAX_LIMIT))
+        return check(name, not short, f"a failover may take {failover:g} s: {text}", Diagnosis(lines))
+
     def diagnose_replication(self, queues: Sequence[Queue]) -> Diagnosis | None:
         if not queues:
             return None
@@ -135,12 +185,18 @@ class QueueChecks:
     def _locate_limits(self, targets: Sequence[Target], absence: float) -> tuple[Location, ...]:
         found = []
         for target in targets[:SHOWN]:
+            if target.queue.capacity(MESSAGE_BYTES) < MAX_BACKLOG:
+                found += self._locate_overflow(target.queue)
             for queue in (target.queue, *target.dead_letter_queues):
                 found += self._locate(queue, limits_in_reach(queue, absence), fix=RELAX_LIMIT)
             if not target.dead_letter_queues:
                 why = f'does not route the key "{target.route.key}" to a durable queue'
                 found += self._locate(target.queue, ["dead-letter-exchange"], why, "Bind a durable queue to it.")
         return tuple(dict.fromkeys(found))
+
+    def _locate_overflow(self, queue: Queue) -> list[Location]:
+        why = "the queue must reject publishes when it is full, but drops its oldest messages"
+        return self._locate(queue, ["overflow"], why, USE_REJECT_PUBLISH) if queue.rejects_publishes else []
 
     def _locate(self, queue: Queue, keys: Sequence[str], why: str = "", fix: str = "") -> list[Location]:
         return locate_settings(self.stack.configuration.definitions, queue, keys, why, fix)

@@ -6,13 +6,16 @@ import math
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
 from experiments.baseline import declared_resources
 from experiments.baseline.balancer_failover import each_balancer_has_its_turn
+from experiments.baseline.entry_ports import take_down_each_broker
 from experiments.baseline.healthy_stack import CONNECTIONS, nobody_does_any_harm
 from experiments.baseline.idle_connections import IdleClients
+from experiments.baseline.length_limits import fill_bounded_queues
 from experiments.baseline.proxy_killed import each_proxy_is_killed
 from experiments.baseline.queue_leader_killed import (
     CROWD,
@@ -20,9 +23,11 @@ from experiments.baseline.queue_leader_killed import (
     SERVED_WITHIN,
     the_home_of_queues_like_theirs_is_killed,
 )
+from experiments.baseline.routes import publish_on_every_route
 from limits import Count, blame, check, check_time, mark_time_limit
 from oracle import build_checkers, build_safety_checkers, require
-from queue_checks import QueueChecks
+from queue_checks import QueueChecks, list_overflow_risks
+from route_checks import check_certificates, check_exchange_types, check_ports, check_routes, list_certificate_notes
 
 from pytest_rmqha.checkers.notes import ASSUMPTION, Note, format_count, format_list
 from pytest_rmqha.checkers.observed import format_names, observed
@@ -35,6 +40,7 @@ from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL, SILENT_CLIEN
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.stash import AGREEMENT
 from pytest_rmqha.waiting import seconds, with_grace
+from pytest_rmqha.workload.load import Load
 
 pytestmark = pytest.mark.rmq_requires("two_nodes")
 
@@ -115,6 +121,43 @@ def test_no_default_login_and_no_open_page_through_the_vip(observe, blamed):
     diagnosis = blamed(Symptom.OPEN_ENDPOINTS) if exposed else None
     judge(check("no_open_doors", not exposed, reason, diagnosis, Count(len(exposed), "endpoints")))
     require(not seen.unread, f"not probed, because the port could not be determined: {'; '.join(seen.unread)}")
+
+
+@pytest.mark.rmq_scenario("G15")
+def test_every_route_works_through_every_broker(observe, rmq_stack, note):
+    seen = observe(publish_on_every_route)
+
+    note(*seen.notes)
+    judge(check_exchange_types(seen, rmq_stack), check_routes(seen))
+
+
+@pytest.mark.rmq_scenario("G17")
+def test_certificates_are_within_their_validity_period(observe, note):
+    ports, now = observe(nobody_does_any_harm).tls_ports, datetime.now(UTC)
+
+    note(*list_certificate_notes(ports, now))
+    judge(check_certificates(ports, now))
+
+
+@pytest.mark.rmq_scenario("G18")
+def test_full_queue_behaves_as_defined(request, observe, budget, queues, note):
+    load, failover = request.config.stash[AGREEMENT].load, budget.objectives(BROKER_KILL, "delivery")
+    seen = observe(fill_bounded_queues)
+
+    note(*seen.notes, *list_overflow_risks(seen.bounded, load or Load()))
+    judge(
+        queues.check_full_queues(seen.filled),
+        queues.check_overflow_settings(seen.bounded, seen.warnings),
+        queues.check_headroom(seen.bounded, load, failover),
+    )
+
+
+@pytest.mark.rmq_scenario("G16")
+def test_every_amqp_port_serves_clients_while_each_broker_is_down(observe, note):
+    seen = observe(take_down_each_broker)
+
+    note(*seen.notes)
+    judge(check_ports(seen))
 
 
 @pytest.mark.rmq_scenario("G4")

@@ -60,7 +60,7 @@ class Target:
 
     @property
     def backlog(self) -> int:
-        capacity = _capacity(self.queue)
+        capacity = self.queue.capacity(MESSAGE_BYTES)
         return BACKLOG + (int(capacity) if capacity < MAX_BACKLOG else 0)
 
     @property
@@ -72,7 +72,7 @@ class Target:
     def forwards(self) -> bool:
         """Whether a failover alone can make it dead-letter messages, as a delay or retry queue does."""
         is_early = self.queue.limit("message-ttl") < ABSENCE * 1000 or self.queue.limit("delivery-limit") < REDELIVERIES
-        return (is_early or _capacity(self.queue) < BACKLOG) and bool(self.dead_letter_queues)
+        return (is_early or self.queue.capacity(MESSAGE_BYTES) < BACKLOG) and bool(self.dead_letter_queues)
 
     def retention(self, horizon: float) -> float:
         return self.router.retention(self.queue, self.route, horizon)
@@ -105,13 +105,7 @@ class Plan:
             (one, route) for one in moved for route in one.router.dead_letter_hops(one.queue, one.route).values()
         ]
         used = {(one.queue.vhost, name) for one, route in routes for name in one.router.reach(route).exchanges}
-        sources = {(binding["vhost"], binding["source"]) for binding in self.inventory.bindings}
-        for exchange in self.inventory.exchanges:
-            key = exchange["vhost"], exchange["name"]
-            if key in used:
-                yield Note(TESTED, "routed test messages", (describe("exchange", *key),))
-            elif exchange["name"] and (key in sources or not exchange["name"].startswith("amq.")):
-                yield Note(NOT_TESTED, "no test message passed through", (describe("exchange", *key),))
+        yield from (Note(TESTED, "routed test messages", (describe("exchange", *key),)) for key in sorted(used))
         applied = {(target.queue.vhost, target.queue.policy) for kind in self.kinds for target in kind}
         for policy in self.inventory.policies:
             if (key := (policy["vhost"], policy["name"])) not in applied:
@@ -124,7 +118,7 @@ class Plan:
 
 def make_plan(inventory: Inventory, lossy: Sequence[LossyQueues] = ()) -> Plan:
     """Group the queues into kinds, and note why each remaining queue is not loaded."""
-    routers = _routers(inventory)
+    routers = build_routers(inventory)
     kinds: dict[str, list[Target]] = defaultdict(list)
     notes = []
     for queue in inventory.queues:
@@ -156,11 +150,8 @@ def limits_in_reach(queue: Queue, absence: float = LONG_TIMER) -> list[str]:
     return ["auto_delete", *keys] if queue.auto_delete else keys
 
 
-def _capacity(queue: Queue) -> float:
-    return min(queue.limit("max-length"), queue.limit("max-length-bytes") / MESSAGE_BYTES)
-
-
-def _routers(inventory: Inventory) -> Mapping[str, Router]:
+def build_routers(inventory: Inventory) -> Mapping[str, Router]:
+    """Return the routing table of each vhost."""
     parts: dict[str, tuple[list[Queue], list[Entry], list[Entry]]] = defaultdict(lambda: ([], [], []))
     policies = {(policy["vhost"], policy["name"]): policy["definition"] for policy in inventory.policies}
     for queue in inventory.queues:
@@ -242,6 +233,5 @@ def _coverage_of_kind(target: Target, names: tuple[str, ...], has_moved: bool) -
     if queue.setting("dead-letter-exchange") is not None and not has_moved:
         found = "no message was dead-lettered" if target.dead_letter_queues else "it leads to no durable queue"
         yield Note(NOT_TESTED, f"the dead-letter route: {found}", names)
-    for key in COUNT_LIMITS:
-        if math.isfinite(queue.limit(key)) and key not in limits_in_reach(queue):
-            yield Note(NOT_TESTED, f"what happens at its {key}, which the workload does not reach", names)
+    if REDELIVERIES <= queue.limit("delivery-limit") < math.inf:
+        yield Note(NOT_TESTED, "what happens at its delivery-limit, which the workload does not reach", names)

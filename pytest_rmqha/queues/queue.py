@@ -50,6 +50,10 @@ class Queue:
         values = (self.arguments.get(f"x-{key}"), self.effective_policy.get(key))
         return min((value for value in values if isinstance(value, int) and value >= 0), default=math.inf)
 
+    def capacity(self, message_size: int) -> float:
+        """Return how many messages of this many bytes its length limits allow."""
+        return min(self.limit("max-length"), self.limit("max-length-bytes") / max(1, message_size))
+
     @property
     def rejects_publishes(self) -> bool:
         return str(self.setting("overflow")).startswith("reject-publish")

@@ -16,6 +16,7 @@ Entry = Mapping[str, Any]
 BUILT_IN = ("direct", "topic", "fanout", "headers")
 WILDCARDS = frozenset({"*", "#"})
 ANY_WORD = "rmqha"
+UNBOUND_KEY = "rmqha-unbound"
 
 
 @dataclass(frozen=True)
@@ -72,6 +73,17 @@ class Router:
                     fallback = fallback or route
             if fallback is not None:
                 yield fallback
+
+    def list_routes(self) -> list[Route]:
+        """Return a route for each binding, alternate exchange and unbound exchange, and one through the default exchange."""
+        routes = [route for queue in self.queues.values() for route in self.routes_to(queue)]
+        for name, exchange in self.exchanges.items():
+            if name and not exchange.get("internal"):
+                routes += map(self._example, self._from[name])
+                is_unused = not self._from[name] and not name.startswith("amq.")
+                if is_unused or "alternate-exchange" in (exchange.get("arguments") or {}):
+                    routes.append(Route(name, UNBOUND_KEY))
+        return [*dict.fromkeys(routes), *(Route("", name) for name in sorted(self.queues)[:1])]
 
     def reach(self, route: Route) -> Reach:
         """Route a message. An exchange type from a plugin is assumed to use all of its bindings."""

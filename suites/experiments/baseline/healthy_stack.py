@@ -1,4 +1,4 @@
-"""Observations of the stack without a fault: queues, connection distribution and unauthenticated endpoints."""
+"""Observations of the stack without a fault: queues, connections, unauthenticated endpoints and certificates."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from experiments.probes.backup_servers import backup_brokers, describe_unready
+from experiments.probes.certificates import TlsPort, read_tls_ports
 from experiments.probes.entry_point import find_serving_balancers
 from experiments.probes.polling import poll_until
 from experiments.workloads.user_queues import is_judged, user_queues
@@ -80,6 +81,7 @@ class HealthyStack:
     not_ready: tuple[str, ...] = ()  # one message per backup broker that is not UP
     notes: tuple[Note, ...] = ()
     holders: tuple[str, ...] = ()
+    tls_ports: tuple[TlsPort, ...] = ()
 
     @property
     def brokers(self) -> int:
@@ -125,6 +127,7 @@ def nobody_does_any_harm(stage: Stage) -> HealthyStack:
         describe_unready(stage, waiting),
         found.notes,
         tuple(map(str, find_serving_balancers(stage))),
+        read_tls_ports(stage.stack),
     )
 
 

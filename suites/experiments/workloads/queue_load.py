@@ -135,6 +135,11 @@ class QueueLoad:
                 self._publish(target, f"live.{number}", rate=TRICKLE, host=node.address)
         self._await_backlog(targets)
 
+    def overfill(self, target: Target, count: int, size: int) -> None:
+        """Publish ``count`` messages of ``size`` bytes to a queue without consumers."""
+        self._publish(target, "backlog", limit=count, window=100, body=size)
+        self._await_backlog([target])
+
     def is_publishing(self, within: Budget) -> bool:
         """Return whether every continuous publisher gets a new confirm, and the standard consumers a new delivery."""
         before = self.workload.progress()
@@ -178,7 +183,8 @@ class QueueLoad:
         route = target.route
         options |= {"exchange": route.exchange, "routing_key": route.key, "headers": dict(route.headers)}
         stream = self._name(target, role)
-        self.workload.publish(target.queue.name, stream=stream, vhost=target.queue.vhost, body=MESSAGE_BYTES, **options)
+        options.setdefault("body", MESSAGE_BYTES)
+        self.workload.publish(target.queue.name, stream=stream, vhost=target.queue.vhost, **options)
 
     def _subscribe(self, targets: Sequence[Target], role: str, **options: Any) -> None:
         for target in targets:
@@ -208,5 +214,6 @@ class QueueLoad:
             return bool(api.queue(queue.vhost, queue.name).get("messages") or api.counts(queue.vhost, queue.name)[0])
         except KeyError:
             return False
-        except HarnessError:
-            return True
+        except HarnessError as error:
+            # A count of 0 is confirmed with basic.get, which a quorum queue with a single active consumer refuses.
+            return "RESOURCE_LOCKED" not in str(error)

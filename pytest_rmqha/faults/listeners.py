@@ -1,0 +1,25 @@
+"""A broker that is down for proxies and new clients, but stays in the cluster and needs no boot afterwards."""
+
+from __future__ import annotations
+
+from pytest_rmqha import dialling
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.faults.fault import Fault
+
+FOR_EACH_LISTENER = "[ranch:{}_listener(Ref) || {{Ref, _}} <- ranch_server:get_listener_sups()]."
+
+
+def ports_closed(node: Node) -> Fault:
+    """Close all of the broker's client and HTTP ports, which then refuse connections as if it had been killed."""
+
+    def probe() -> set[str]:
+        return {dialling.probe(node.address, one.port) for one in (node.services.amqp, node.services.management)}
+
+    return Fault(
+        title=f"ports of {node} closed",
+        inject=lambda: node.evaluate(FOR_EACH_LISTENER.format("suspend")),
+        heal=lambda: node.evaluate(FOR_EACH_LISTENER.format("resume")),
+        in_effect=lambda: probe() == {"refused"},
+        is_gone=lambda: probe() == {"open"} and node.answers(),
+        targets=(node.service,),
+    )

@@ -1,0 +1,97 @@
+"""The addresses and ports at which the entry point offers AMQP, including those of a standby balancer."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from pytest_rmqha.checkers.notes import NOT_TESTED, Note
+from pytest_rmqha.config.diagnosis.suspects import locate
+from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, WILDCARD_HOSTS, Bind, read_binds
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, read_listeners
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.location import Location
+from pytest_rmqha.topology import ServiceEndpoint
+
+NEEDS_CERTIFICATE = "the port requires a client certificate"
+FIX = "Give this port a server for every broker, on every balancer."
+FILTER = re.compile(r"\s*tcp-request\s+\w+\s+(?:reject|silent-drop|expect-proxy)\b")
+
+
+@dataclass(frozen=True)
+class AmqpPort:
+    """``host`` may list several addresses, which clients try in turn. ``obstacle`` is why the port may refuse the test client."""
+
+    name: str
+    host: str
+    endpoint: ServiceEndpoint
+    obstacle: str = field(default="", compare=False)
+    locations: tuple[Location, ...] = field(default=(), compare=False)
+
+    def __str__(self) -> str:
+        return f"port {self.endpoint} of {self.name}"
+
+
+def list_binds(stack: Any, service: str) -> list[Bind]:
+    return list(read_binds(stack.config_files[service], dict(stack.topology.member(service).environment)))
+
+
+def list_amqp_ports(stage: Stage) -> tuple[list[AmqpPort], list[Note]]:
+    """Return the ports that can be dialled, and a note for each that cannot."""
+    stack = stage.stack
+    brokers = [(stack.config_files[one.service], dict(one.environment)) for one in stack.topology.brokers]
+    listeners = [*dict.fromkeys(one for broker in brokers for one in read_listeners(*broker).amqp)]
+    required = (read_settings(files).values.get("ssl_options.fail_if_no_peer_cert") for files, _ in brokers)
+    tls_obstacle = NEEDS_CERTIFICATE if any(one and one.value == "true" for one in required) else ""
+    if stage.services.amqp_at_vip is None:
+        public = (one for one in listeners if one == stage.services.amqp or _is_public(stage, one.port))
+        return [AmqpPort("the brokers", stack.front, one, tls_obstacle * one.tls) for one in public], []
+
+    vips = [vip.address for vip in (stack.vip, *stage.other_vips) if vip]
+    hosts = (*WILDCARD_HOSTS, *vips, *stage.entry_addresses)
+    binds = {balancer: list_binds(stack, balancer.service) for balancer in stage.balancers}
+    groups: dict[tuple[str, ServiceEndpoint], list[Bind]] = {(stack.front, stage.services.front): []}
+    for bind in (bind for found in binds.values() for bind in found if bind.is_open and bind.host in hosts):
+        if endpoint := bind.find_route(listeners, DEFAULT_AMQP_PORTS):
+            groups.setdefault((bind.host if bind.host in vips else stack.front, endpoint), []).append(bind)
+
+    standbys = [balancer for balancer in stage.balancers if stack.vip and balancer not in stack.vip.holders()]
+    ports, notes = [], []
+    for (host, endpoint), group in groups.items():
+        is_main = (host, endpoint) == (stack.front, stage.services.front)
+        obstacle = next(_list_obstacles(group), tls_obstacle * endpoint.tls)
+        name = "the entry point" if host == stack.front else host
+        ports.append(AmqpPort(name, host, endpoint, "" if is_main else obstacle, _locate(group)))
+        for standby in standbys:
+            own = [bind for bind in binds[standby] if bind.port == endpoint.port]
+            port = AmqpPort(f"the standby {standby}", standby.address, endpoint, obstacle, _locate(own or group))
+            if not own or any(bind.host in WILDCARD_HOSTS for bind in own):
+                ports.append(port)
+            elif not is_main:  # G7 moves the VIP and uses the main port
+                notes.append(
+                    Note(NOT_TESTED, "it is bound only to a VIP that the balancer does not hold", (str(port),))
+                )
+    return list(dict.fromkeys(ports)), notes
+
+
+def _is_public(stage: Stage, port: int) -> bool:
+    listeners = stage.cluster.any_answering().api.get("overview", 30)["listeners"]
+    return any(one["port"] == port and not one["ip_address"].startswith(LOOPBACK) for one in listeners)
+
+
+def _list_obstacles(binds: Sequence[Bind]) -> Iterator[str]:
+    for bind in binds:
+        if bind.expects_proxy:
+            yield "the port requires the PROXY protocol"
+        if bind.requires_certificate:
+            yield NEEDS_CERTIFICATE
+        if bind.by_request or "strict-sni" in bind.options or any(map(FILTER.match, bind.file.lines)):
+            yield "the port did not serve the test client, and haproxy.cfg selects clients by their address or server name"
+
+
+def _locate(binds: Sequence[Bind]) -> tuple[Location, ...]:
+    lines = ((bind, bind.file.lines[bind.line - 1].strip()) for bind in binds)
+    return tuple(dict.fromkeys(locate(bind.file, bind.line, text, fix=FIX) for bind, text in lines))

@@ -1,0 +1,96 @@
+"""The certificates that each proxy and broker serves.
+
+They are read from a TLS handshake. The configured files stand in where a handshake does not show them: behind a VIP that a
+standby does not hold, behind the PROXY protocol, and for other server names.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+from typing import Any
+
+from experiments.probes.amqp_ports import list_binds
+from pytest_rmqha import dialling
+from pytest_rmqha.checkers.certificates import Certificate, read_chain
+from pytest_rmqha.client.tls import create_unverified_context
+from pytest_rmqha.config.loading.haproxy_paths import find_haproxy_paths, read_crt_list
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.source.config_file import ConfigFile
+
+TIMEOUT = 2.0
+CERTIFICATE_KEYS = {"amqp/ssl": "ssl_options.certfile", "https": "management.ssl.certfile"}
+
+
+@dataclass(frozen=True)
+class TlsPort:
+    """A TLS port of a member. Each certificate comes with its file, or None if the tested files do not include it."""
+
+    member: str
+    port: int
+    certificates: tuple[tuple[Certificate, ConfigFile | None], ...]
+
+    def __str__(self) -> str:
+        return f"port {self.port} of {self.member}"
+
+
+def read_tls_ports(stack: Any) -> tuple[TlsPort, ...]:
+    return (*_read_proxies(stack), *_read_brokers(stack))
+
+
+def _read_proxies(stack: Any) -> Iterator[TlsPort]:
+    for proxy in stack.entry_proxies:
+        files = stack.config_files[proxy.service]
+        if proxy not in stack.balancers:
+            if stack.services.front.tls or dialling.probe(proxy.address, 5671) == "open":
+                port = stack.services.front.port if stack.services.front.tls else 5671
+                yield _describe(proxy.service, port, _fetch(proxy.address, port), files, ())
+            continue
+        paths = find_haproxy_paths(files, dict(stack.topology.member(proxy.service).environment))
+        for bind in (bind for bind in list_binds(stack, proxy.service) if "ssl" in bind.options and bind.port):
+            options = [(key, str(PurePosixPath(paths.crt_base, to))) for key, to in itertools.pairwise(bind.options)]
+            named = [path for key, path in options if key in ("crt", "default-crt")]
+            listed = {value for key, value in itertools.pairwise(bind.options) if key == "crt-list"}
+            lists = (file for file in files if file.target in paths.lists and file.target.endswith(tuple(listed)))
+            named += [path for file in lists for _, path in read_crt_list(file, paths)]
+            is_held = any(
+                vip and vip.address == bind.host and proxy in vip.holders() for vip in (stack.vip, *stack.other_vips)
+            )
+            served = _fetch(bind.host if is_held else proxy.address, bind.port)
+            yield _describe(proxy.service, bind.port, served, files, named)
+
+
+def _read_brokers(stack: Any) -> Iterator[TlsPort]:
+    listeners = stack.cluster.any_answering().api.get("overview", 30)["listeners"]
+    for node in stack.cluster.nodes:
+        files = stack.config_files[node.service]
+        protocols = {one["port"]: one["protocol"] for one in listeners if one["node"] == node.name}
+        for port, protocol in protocols.items():
+            if protocol.endswith("/ssl") or protocol.startswith("https"):
+                served = _fetch(node.address, port)
+                setting = read_settings(files).values.get(CERTIFICATE_KEYS.get(protocol, ""))
+                named = [setting.value] if setting and served is None else []
+                yield _describe(node.service, port, served, files, named)
+
+
+def _fetch(address: str, port: int) -> Certificate | None:
+    try:
+        with dialling.connect(address, port, TIMEOUT) as plain, create_unverified_context().wrap_socket(plain) as tls:
+            return Certificate.from_der(tls.getpeercert(binary_form=True) or b"")
+    except (OSError, ValueError):
+        return None
+
+
+def _describe(
+    member: str, port: int, served: Certificate | None, files: Sequence[ConfigFile], named: Sequence[str]
+) -> TlsPort:
+    """Combine the served certificate with the chains in its file and in the ``named`` files and folders."""
+    found: dict[Certificate, ConfigFile | None] = {served: None} if served else {}
+    for file in files:
+        chain, path = read_chain(file.content), PurePosixPath(file.target)
+        is_named = not {path, path.parent}.isdisjoint(map(PurePosixPath, named))
+        if is_named or (chain[:1] == [served] and found[chain[0]] is None):
+            found |= dict.fromkeys(chain, file)
+    return TlsPort(member, port, tuple(found.items()))

@@ -2,33 +2,26 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
 from experiments.baseline.queue_leader_killed import LED_WITHIN, SYNCED_WITHIN, Round
 from experiments.workloads.queue_load import Messages
+from experiments.workloads.queue_loss import IF_INTENDED, RELAX_LIMIT, SHOWN, QueueLoss
 from limits import check, mark_time_limit
 
-from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.checkers.ignored_settings import IgnoredSetting
 from pytest_rmqha.checkers.notes import KNOWN_RISK, Note, format_count, format_list
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
 from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.location import Diagnosis, Location
+from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.queues.overflow import LENGTH_LIMITS, drops_by_definition, format_duration
-from pytest_rmqha.queues.plan import ABSENCE, LONG_TIMER, MAX_BACKLOG, MESSAGE_BYTES, Target, limits_in_reach
+from pytest_rmqha.queues.plan import ABSENCE, Target
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.waiting import with_grace
 from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.load import Load
-
-IF_INTENDED = "If that is intended, list the queue under lossy_queues in the --rmq-agreement file"
-RELAX_LIMIT = "Raise or remove the limit, or dead-letter to a durable queue."
-USE_REJECT_PUBLISH = "Use reject-publish in both argument and policy: quorum queues do not support reject-publish-dlx."
-SHOWN = 3
 
 
 def list_overflow_risks(targets: Sequence[Target], load: Load) -> list[Note]:
@@ -112,7 +105,7 @@ class QueueChecks:
             "confirmed_messages_wait_for_the_longest_outage",
             not expiring,
             text,
-            Diagnosis(self._locate_limits(expiring, absence)),
+            Diagnosis(self._loss.locate_limits(expiring, absence)),
         )
 
     def check_full_queues(self, filled: Sequence[tuple[Target, Stream]]) -> Verdict:
@@ -122,10 +115,7 @@ class QueueChecks:
         ]
         if not judged:
             return check("full_queues_keep_messages", True, "no queue that must keep its messages was filled")
-        verdict = self._check_loss(History(tuple(stream for _, stream in judged)), judged, "at the length limit")
-        losing = [one.target.queue for one, stream in judged if stream.lost.count()]
-        lines = tuple(line for queue in losing[:SHOWN] for line in self._locate_overflow(queue))
-        return replace(verdict, locations=lines or verdict.locations)
+        return self._check_loss(History(tuple(stream for _, stream in judged)), judged, "at the length limit")
 
     def check_overflow_settings(self, targets: Sequence[Target], warnings: Sequence[IgnoredSetting]) -> Verdict:
         """Check that no broker has replaced rejection by dropping. This covers limits that are too high to reach."""
@@ -135,8 +125,7 @@ class QueueChecks:
         text = "no broker warns that it drops messages instead of rejecting them"
         if dropping:
             text = f"a broker ignores the overflow setting of {format_list(dropping)}, and drops messages at the length limit"
-        lines = tuple(line for queue in dropping[:SHOWN] for line in self._locate_overflow(queue))
-        return check("overflow_settings_apply", not dropping, text, Diagnosis(lines))
+        return check("overflow_settings_apply", not dropping, text, Diagnosis(self._loss.locate_overflow(dropping)))
 
     def check_headroom(self, targets: Sequence[Target], load: Load | None, failover: float) -> Verdict:
         """Check that the agreement's load does not fill a queue that drops messages while its consumers fail over."""
@@ -146,7 +135,9 @@ class QueueChecks:
         short = [one.queue for one in dropping if one.queue.capacity(load.message_size) < load.rate * failover]
         found = format_list([f"{queue} {describe_headroom(queue, load)}" for queue in short], SHOWN, "; ")
         text = f"{found}. {IF_INTENDED}" if short else "no queue drops messages in that time"
-        lines = tuple(line for queue in short[:SHOWN] for line in self._locate(queue, LENGTH_LIMITS, fix=RELAX_LIMIT))
+        lines = tuple(
+            line for queue in short[:SHOWN] for line in self._loss.locate(queue, LENGTH_LIMITS, fix=RELAX_LIMIT)
+        )
         return check(name, not short, f"a failover may take {failover:g} s: {text}", Diagnosis(lines))
 
     def diagnose_replication(self, queues: Sequence[Queue]) -> Diagnosis | None:
@@ -156,47 +147,18 @@ class QueueChecks:
         declarations = [
             location
             for queue in queues[:SHOWN]
-            for location in self._locate(queue, ["name"], f"the broker runs it as a {queue.type} queue")
+            for location in self._loss.locate(queue, ["name"], f"the broker runs it as a {queue.type} queue")
         ]
         return Diagnosis((*self.stack.suspects([Symptom.POLICY if is_unmirrored else Symptom.REPLICAS]), *declarations))
 
     def _check_loss(self, history: History, streams: Sequence[tuple[Messages, Stream]], when: str) -> Verdict:
-        verdict = nothing_confirmed_is_lost(history)
-        if verdict.outcome is not Outcome.BROKEN:
-            silent = [one.target.queue for one, stream in streams if not stream.confirmed.count()]
-            reason = f"no message was confirmed by {format_list(silent)}"
-            return Verdict(Outcome.UNDECIDED, verdict.checker, reason) if silent else verdict
-        losing = [(one, stream) for one, stream in streams if stream.lost.count()]
-        counts = Counter()
-        for one, stream in losing:
-            counts[f"{one.target.queue}{', which the broker deleted' if one.was_deleted else ''}"] += (
-                stream.lost.count()
-            )
-        where = [f"{count} in {queue}" for queue, count in counts.items()]
-        confirmed = sum(stream.confirmed.count() for stream in history.streams)
-        reason = f"{verdict.measured} of {confirmed} confirmed messages were lost {when}"
-        reason += f": {format_list(where)}" if where else ""
-        if locations := self._locate_limits([one.target for one, _ in losing], LONG_TIMER):
-            return replace(verdict, reason=f"{reason}. {IF_INTENDED}", locations=locations)
-        declarations = [line for one, _ in losing[:SHOWN] for line in self._locate(one.target.queue, ["name"])]
-        locations = (*self.stack.suspects([Symptom.LOSS, Symptom.DROPPED]), *dict.fromkeys(declarations))
-        return replace(verdict, reason=reason, locations=locations)
+        deleted = {one.target.queue for one, _ in streams if one.was_deleted}
+        verdict = self._loss.check(history, [(one.target, stream) for one, stream in streams], when, deleted)
+        silent = [one.target.queue for one, stream in streams if not stream.confirmed.count()]
+        if silent and verdict.outcome is not Outcome.BROKEN:
+            return Verdict(Outcome.UNDECIDED, verdict.checker, f"no message was confirmed by {format_list(silent)}")
+        return verdict
 
-    def _locate_limits(self, targets: Sequence[Target], absence: float) -> tuple[Location, ...]:
-        found = []
-        for target in targets[:SHOWN]:
-            if target.queue.capacity(MESSAGE_BYTES) < MAX_BACKLOG:
-                found += self._locate_overflow(target.queue)
-            for queue in (target.queue, *target.dead_letter_queues):
-                found += self._locate(queue, limits_in_reach(queue, absence), fix=RELAX_LIMIT)
-            if not target.dead_letter_queues:
-                why = f'does not route the key "{target.route.key}" to a durable queue'
-                found += self._locate(target.queue, ["dead-letter-exchange"], why, "Bind a durable queue to it.")
-        return tuple(dict.fromkeys(found))
-
-    def _locate_overflow(self, queue: Queue) -> list[Location]:
-        why = "the queue must reject publishes when it is full, but drops its oldest messages"
-        return self._locate(queue, ["overflow"], why, USE_REJECT_PUBLISH) if queue.rejects_publishes else []
-
-    def _locate(self, queue: Queue, keys: Sequence[str], why: str = "", fix: str = "") -> list[Location]:
-        return locate_settings(self.stack.configuration.definitions, queue, keys, why, fix)
+    @property
+    def _loss(self) -> QueueLoss:
+        return QueueLoss(self.stack)

@@ -14,7 +14,7 @@ from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, TESTED, Note
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.queues.overflow import LENGTH_LIMITS, Fill, is_bounded, plan_fills
+from pytest_rmqha.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, is_bounded, plan_fills
 from pytest_rmqha.queues.plan import Target, limits_in_reach, make_plan
 from pytest_rmqha.queues.queue import describe
 from pytest_rmqha.workload.history import Stream
@@ -45,16 +45,16 @@ def fill_bounded_queues(stage: Stage) -> FullQueues:
 
 
 def _overfill(stage: Stage, fill: Fill) -> Stream:
-    stage.expect_loss(
-        "backlog.*", reason="a full queue may drop messages; the scenario compares that with its definition"
-    )
+    role = "dropping" if drops_by_definition(fill.target) else "backlog"
+    if role == "dropping":
+        stage.expect_loss("dropping.*", reason=f"{fill.target.queue} is defined to drop messages when it is full")
     restore_deleted(stage)
     for queue in (queue for queue in fill.target.affected_queues if queue.setting("expires")):
         with contextlib.suppress(ToolFailed):
             stage.cluster.any_answering().api.counts(queue.vhost, queue.name)  # restarts the timer
     with load_access(stage, fill.target.affected_queues):
         load = QueueLoad(stage, [fill.target])
-        load.overfill(fill.target, fill.count, fill.size)
+        load.overfill(fill.target, role, fill.count, fill.size)
         load.collect()
     return load.workload.history.streams[0]
 

@@ -8,8 +8,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from experiments.probes.polling import matches_in_time
+from experiments.workloads.queue_loss import QueueLoss
 from experiments.workloads.user_queues import read_inventory
 from pytest_rmqha.checkers.notes import NOT_TESTED, TESTED, Note
+from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.lease import Stage
@@ -69,7 +71,10 @@ class QueueLoad:
         self.readable = sorted({q for target in targets for q in (target.queue, *target.dead_letter_queues)}, key=str)
         self.workload = stage.workload(*standard, holds=lambda names: bool(self._not_empty(names)), broker=None)
         self.workload.prepare()
+        self.workload.check_loss = self._check_loss
         self._live: Sequence[Target] = ()
+        self._published: dict[str, Target] = {}
+        self._deleted: set[Queue] = set()
 
     def start(self, targets: Sequence[Target], victim: Node) -> None:
         """Start live traffic. A consumer on the victim holds the first messages of each queue unacknowledged."""
@@ -135,10 +140,10 @@ class QueueLoad:
                 self._publish(target, f"live.{number}", rate=TRICKLE, host=node.address)
         self._await_backlog(targets)
 
-    def overfill(self, target: Target, count: int, size: int) -> None:
-        """Publish ``count`` messages of ``size`` bytes to a queue without consumers."""
-        self._publish(target, "backlog", limit=count, window=100, body=size)
-        self._await_backlog([target])
+    def overfill(self, target: Target, role: str, count: int, size: int) -> None:
+        """Publish ``count`` messages of ``size`` bytes to a queue without consumers. ``role`` begins the stream's name."""
+        self._publish(target, role, limit=count, window=100, body=size)
+        self._await_backlog([target], role)
 
     def is_publishing(self, within: Budget) -> bool:
         """Return whether every continuous publisher gets a new confirm, and the standard consumers a new delivery."""
@@ -154,6 +159,7 @@ class QueueLoad:
     def read_back(self, queues: Sequence[Queue]) -> set[tuple[str, str]]:
         """Start a reader on each of the queues that still exists. Return the vhosts and names of all existing queues."""
         existing = {(one["vhost"], one["name"]) for one in self.stage.cluster.any_answering().api.queues()}
+        self._deleted |= {queue for queue in queues if (queue.vhost, queue.name) not in existing}
         for number, queue in enumerate(queues):
             if (queue.vhost, queue.name) in existing:
                 self.workload.consume(queue.name, role=f"reader.{number}", vhost=queue.vhost, follow=True, timed=False)
@@ -166,10 +172,15 @@ class QueueLoad:
     def list_streams(self, targets: Sequence[Target]) -> set[str]:
         return {self._name(target, role) for target in targets for role in ("live", "backlog")}
 
-    def _await_backlog(self, targets: Sequence[Target]) -> None:
+    def _check_loss(self, history: History) -> Verdict:
+        """Make the lease's check for loss, so that its failure names the queues and their lines."""
+        streams = [(self._published[one.name], one) for one in history.streams if one.name in self._published]
+        return QueueLoss(self.stage.stack).check(history, streams, "during the experiment", self._deleted)
+
+    def _await_backlog(self, targets: Sequence[Target], role: str = "backlog") -> None:
         await_match(
             lambda: self.workload.status()["streams"],
-            lambda streams: not any(streams[self._name(target, "backlog")]["alive"] for target in targets),
+            lambda streams: not any(streams[self._name(target, role)]["alive"] for target in targets),
             what="the broker to answer every message of the backlog",
             within=seconds(60),
             every=0.05,
@@ -183,6 +194,7 @@ class QueueLoad:
         route = target.route
         options |= {"exchange": route.exchange, "routing_key": route.key, "headers": dict(route.headers)}
         stream = self._name(target, role)
+        self._published[stream] = target
         options.setdefault("body", MESSAGE_BYTES)
         self.workload.publish(target.queue.name, stream=stream, vhost=target.queue.vhost, **options)
 

@@ -14,7 +14,7 @@ import pytest
 from tests.support.definitions import bind, exchange, export, policy, queue
 
 ROOT = Path(__file__).resolve().parents[2]
-QUEUES = "declare_is or each_durable_queue or confirmed_messages_wait or remaining_brokers"
+QUEUES = "declare_is or each_durable_queue or confirmed_messages_wait or remaining_brokers or every_route_works"
 MIRRORED = {"ha-mode": "all", "ha-sync-mode": "automatic"}
 
 
@@ -80,7 +80,8 @@ def test_a_sound_topology_passes_and_everything_in_it_is_accounted_for(tmp_path,
     assert noted(records["G4"], "tested") == {
         *["work", "retry", "retry.slow", "audit", "poison", "bounded", "jobs", "later", "tagged"]
     }
-    assert noted(records["G4"], "not_tested") >= {"events", "unused"}
+    assert noted(records["G4"], "not_tested") >= {"events"}
+    assert noted(records["G15"], "not_tested") == {"unused"}
     assert noted(records["G4"], "loss_by_design") == {"metrics.cpu"}
     assert noted(records["G10"], "known_risk") == ({"ha"} if kind == "classic" else set())
 
@@ -125,7 +126,7 @@ def test_mirrored_queues_that_delete_themselves_fail(tmp_path):
     records = run(tmp_path, "3.10", export(policy("ha", "", **MIRRORED), *queues))
 
     assert blamed_lines(tmp_path, records["G12"]) == {'"auto_delete": true', '"x-expires": 15000'}
-    assert errors(records).keys() == {"G12"}
+    assert errors(records).keys() == {"G4", "G5", "G12"}  # a loss fails every test of the experiment
 
 
 def test_a_queue_that_is_classic_by_mistake_is_named(tmp_path):

@@ -20,6 +20,7 @@ from pytest_rmqha.waiting import Budget, seconds
 from pytest_rmqha.workload.workload import Workload
 
 NOTICED_WITHIN = seconds(30)
+REFUSED = "it did not serve the test client, and haproxy.cfg selects clients by their address or server name"
 
 
 @dataclass(frozen=True)
@@ -38,15 +39,17 @@ def take_down_each_broker(stage: Stage) -> EntryPorts:
     workload, within = stage.workload(), seconds(stage.objectives(BROKER_KILL, "connecting"))
     workload.prepare()
     ports, notes = list_amqp_ports(stage)
-    dead = [port for port in ports if not _is_served(stage, workload, port, seconds(3) if port.obstacle else within)]
+    dead = [port for port in ports if not _is_served(stage, workload, port, seconds(3) if port.may_refuse else within)]
     working = [port for port in ports if port not in dead]
     unserved: dict[AmqpPort, list[str]] = {}
     for node in stage.cluster.nodes:
         for port in _find_unserved(stage, node, working, lambda port: _is_served(stage, workload, port, within)):
             unserved.setdefault(port, []).append(str(node))
-    notes += [Note(NOT_TESTED, port.obstacle, (str(port),)) for port in dead if port.obstacle]
+    notes += [Note(NOT_TESTED, REFUSED, (str(port),)) for port in dead if port.may_refuse]
     notes += [Note(TESTED, "tried while each broker was down", (str(port),)) for port in working]
-    return EntryPorts(tuple(working), tuple(port for port in dead if not port.obstacle), unserved, within, tuple(notes))
+    return EntryPorts(
+        tuple(working), tuple(port for port in dead if not port.may_refuse), unserved, within, tuple(notes)
+    )
 
 
 def _find_unserved(

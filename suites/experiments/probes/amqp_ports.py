@@ -3,32 +3,30 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, WILDCARD_HOSTS, Bind, read_binds
-from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, read_listeners
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.location import Location
 from pytest_rmqha.topology import ServiceEndpoint
 
-NEEDS_CERTIFICATE = "the port requires a client certificate"
 FIX = "Give this port a server for every broker, on every balancer."
-FILTER = re.compile(r"\s*tcp-request\s+\w+\s+(?:reject|silent-drop|expect-proxy)\b")
+FILTER = re.compile(r"\s*tcp-request\s+\w+\s+(?:reject|silent-drop)\b")
 
 
 @dataclass(frozen=True)
 class AmqpPort:
-    """``host`` may list several addresses, which clients try in turn. ``obstacle`` is why the port may refuse the test client."""
+    """``host`` may list several addresses, which clients try in turn. A port that selects its clients ``may_refuse`` ours."""
 
     name: str
     host: str
     endpoint: ServiceEndpoint
-    obstacle: str = field(default="", compare=False)
+    may_refuse: bool = field(default=False, compare=False)
     locations: tuple[Location, ...] = field(default=(), compare=False)
 
     def __str__(self) -> str:
@@ -44,11 +42,9 @@ def list_amqp_ports(stage: Stage) -> tuple[list[AmqpPort], list[Note]]:
     stack = stage.stack
     brokers = [(stack.config_files[one.service], dict(one.environment)) for one in stack.topology.brokers]
     listeners = [*dict.fromkeys(one for broker in brokers for one in read_listeners(*broker).amqp)]
-    required = (read_settings(files).values.get("ssl_options.fail_if_no_peer_cert") for files, _ in brokers)
-    tls_obstacle = NEEDS_CERTIFICATE if any(one and one.value == "true" for one in required) else ""
     if stage.services.amqp_at_vip is None:
         public = (one for one in listeners if one == stage.services.amqp or _is_public(stage, one.port))
-        return [AmqpPort("the brokers", stack.front, one, tls_obstacle * one.tls) for one in public], []
+        return [AmqpPort("the brokers", stack.front, one) for one in public], []
 
     vips = [vip.address for vip in (stack.vip, *stage.other_vips) if vip]
     hosts = (*WILDCARD_HOSTS, *vips, *stage.entry_addresses)
@@ -62,12 +58,12 @@ def list_amqp_ports(stage: Stage) -> tuple[list[AmqpPort], list[Note]]:
     ports, notes = [], []
     for (host, endpoint), group in groups.items():
         is_main = (host, endpoint) == (stack.front, stage.services.front)
-        obstacle = next(_list_obstacles(group), tls_obstacle * endpoint.tls)
+        may_refuse = any(map(_selects_clients, group))
         name = "the entry point" if host == stack.front else host
-        ports.append(AmqpPort(name, host, endpoint, "" if is_main else obstacle, _locate(group)))
+        ports.append(AmqpPort(name, host, endpoint, may_refuse and not is_main, _locate(group)))
         for standby in standbys:
             own = [bind for bind in binds[standby] if bind.port == endpoint.port]
-            port = AmqpPort(f"the standby {standby}", standby.address, endpoint, obstacle, _locate(own or group))
+            port = AmqpPort(f"the standby {standby}", standby.address, endpoint, may_refuse, _locate(own or group))
             if not own or any(bind.host in WILDCARD_HOSTS for bind in own):
                 ports.append(port)
             elif not is_main:  # G7 moves the VIP and uses the main port
@@ -82,14 +78,8 @@ def _is_public(stage: Stage, port: int) -> bool:
     return any(one["port"] == port and not one["ip_address"].startswith(LOOPBACK) for one in listeners)
 
 
-def _list_obstacles(binds: Sequence[Bind]) -> Iterator[str]:
-    for bind in binds:
-        if bind.expects_proxy:
-            yield "the port requires the PROXY protocol"
-        if bind.requires_certificate:
-            yield NEEDS_CERTIFICATE
-        if bind.by_request or "strict-sni" in bind.options or any(map(FILTER.match, bind.file.lines)):
-            yield "the port did not serve the test client, and haproxy.cfg selects clients by their address or server name"
+def _selects_clients(bind: Bind) -> bool:
+    return bind.by_request or "strict-sni" in bind.options or any(map(FILTER.match, bind.file.lines))
 
 
 def _locate(binds: Sequence[Bind]) -> tuple[Location, ...]:

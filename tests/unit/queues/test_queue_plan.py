@@ -166,7 +166,7 @@ def test_everything_that_holds_or_moves_messages_is_named():
 
     assert {name.split()[1]: note.kind for note in notes for name in note.names} == {
         **dict.fromkeys(("q", "twin", "used"), "tested"),
-        **dict.fromkeys(("log", "tmp", "unused", "idle", "out"), "not_tested"),
+        **dict.fromkeys(("log", "tmp", "idle", "out"), "not_tested"),
         "metrics": "loss_by_design",
     }
     assert "secret" not in str(notes)

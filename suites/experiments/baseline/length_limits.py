@@ -56,7 +56,9 @@ def _overfill(stage: Stage, fill: Fill) -> Stream:
         load = QueueLoad(stage, [fill.target])
         load.overfill(fill.target, role, fill.count, fill.size)
         load.collect()
-    return load.workload.history.streams[0]
+    (stream,) = load.workload.history.streams
+    load.workload.leave_out(lambda _: role == "dropping")  # or the report would count them as lost messages
+    return stream
 
 
 def _list_coverage(bounded: Sequence[Target], filled: Sequence[tuple[Fill, Stream]]) -> Iterator[Note]:

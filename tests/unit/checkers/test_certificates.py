@@ -1,0 +1,56 @@
+"""The validity period of certificates, as OpenSSL encodes it."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from pytest_rmqha.adapters.certificate import generate_pem
+from pytest_rmqha.checkers.certificates import Certificate, read_chain
+from tests.support.certificates import make_pem
+
+START, END = datetime(1999, 2, 3, 4, 5, tzinfo=UTC), datetime(2051, 6, 7, 8, 9, tzinfo=UTC)
+SECOND = timedelta(seconds=1)
+
+
+@pytest.fixture(scope="module")
+def certificate():
+    return read_chain(make_pem(START, END))[0]
+
+
+def test_both_encodings_of_a_date_are_read(certificate):
+    assert (certificate.not_before, certificate.not_after) == (START, END)
+
+
+@pytest.mark.parametrize(
+    ("now", "problem"),
+    [
+        (START - SECOND, "is not valid before 1999-02-03 04:05 UTC"),
+        (START, ""),
+        (END, ""),
+        (END + SECOND, "expired on 2051-06-07 08:09 UTC"),
+    ],
+)
+def test_invalidity_names_the_date(certificate, now, problem):
+    assert certificate.describe_invalidity(now) == problem
+
+
+@pytest.mark.parametrize(("days", "warns"), [(31, False), (30, True), (0, True), (-1, False)])
+def test_warning_begins_thirty_days_ahead(certificate, days, warns):
+    assert certificate.expires_soon(END - timedelta(days=days)) == warns
+
+
+def test_root_after_the_first_certificate_is_ignored(certificate):
+    assert len(read_chain(make_pem(START, END) + make_pem(START, START, "root"))) == 1
+
+
+def test_generated_certificate_is_recognised(certificate):
+    assert read_chain(generate_pem())[0].is_generated
+    assert not certificate.is_generated
+
+
+@pytest.mark.parametrize("length", [0, 1, 5, 40])
+def test_truncated_certificate_is_rejected(certificate, length):
+    with pytest.raises(ValueError, match=r"."):
+        Certificate.from_der(certificate.der[:length])

@@ -1,0 +1,232 @@
+"""G16 and G17 on the reference's files with further ports. Balancers and brokers are simulated."""
+
+from __future__ import annotations
+
+import contextlib
+import importlib
+import socket
+import ssl
+import threading
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha import dialling
+from pytest_rmqha.checkers.certificates import read_chain
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.errors import FaultNotInjected, ToolFailed
+from pytest_rmqha.faults.chaos import Chaos
+from pytest_rmqha.faults.listeners import ports_closed
+from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.topology import DEFAULT_SERVICES
+from pytest_rmqha.waiting import seconds
+from pytest_rmqha.workload.workload import Access
+from tests.mutation.scenarios import SUITES
+from tests.support.certificates import make_pem
+
+VIP, STANDBY, BROKERS = "198.18.0.100", "198.18.0.12", ("rmq1", "rmq2", "rmq3")
+NOW = datetime.now(UTC)
+MAIN = "listen mq\n  bind :5672\n  server a 198.18.0.1:5672\n"
+TLS = "listen tls\n  bind {}:5671 ssl crt /certs/bus.pem\n  server a 198.18.0.1:5672\n"
+
+
+class Member(SimpleNamespace):
+    __hash__ = object.__hash__
+
+    def __str__(self):
+        return self.service
+
+
+def make_file(name, content, target):
+    return ConfigFile(Path(name).name, Path("mine", name), target, content, 0o644)
+
+
+class Simulation:
+    """``backends`` maps (host, port) to the brokers behind it; any other port leads to all of them."""
+
+    def __init__(self, first, second=None, backends=None, *, notices=True):
+        self.backends, self.notices, self.down, self.faults = backends or {}, notices, set(), []
+        self.access, self.timeline = Access(VIP, "user", "password"), Timeline()
+        nodes = [Member(service=name, name=name, address="", services=DEFAULT_SERVICES) for name in BROKERS]
+        for node in nodes:
+            node.kill, node.has_start_script = None, False
+        api = SimpleNamespace(get=lambda *_: {"listeners": self.listeners})
+        self.listeners, self.cluster = [], SimpleNamespace(nodes=nodes, any_answering=lambda: SimpleNamespace(api=api))
+        page = {"in_service": self._states, "servers_of": lambda node: {node.service}}
+        self.balancers = tuple(Member(service=f"lb{n}", address=f"198.18.0.1{n}", **page) for n in (1, 2))
+        self.vip = SimpleNamespace(address=VIP, holders=lambda: self.balancers[:1])
+        self.config_files = {name: [] for name in BROKERS}
+        for name, text in (("lb1", first), ("lb2", second or first)):
+            self.config_files[name] = [make_file(f"{name}/haproxy.cfg", text.encode(), "/etc/haproxy/haproxy.cfg")]
+        specs = [SimpleNamespace(service=name, environment=()) for name in BROKERS]
+        self.topology = SimpleNamespace(brokers=specs, member=lambda _: specs[0])
+        self.stack, self.chaos, self.front, self.entry_addresses = self, self, VIP, (VIP,)
+        self.services, self.other_vips, self.entry_proxies = DEFAULT_SERVICES, (), self.balancers
+        self.prepare = self.open = self.status = lambda: None
+        self.workload, self.objectives = lambda: self, lambda *_: 0
+
+    def _states(self):
+        return {name: "DOWN" if name in self.down and self.notices else "UP" for name in BROKERS}
+
+    @contextlib.contextmanager
+    def inject(self, fault):
+        self.down = {*fault.targets}
+        self.faults.append(fault.title)
+        yield
+        self.down = set()
+
+    def declare(self, *_, **__):
+        if not {*self.backends.get((self.access.host, self.access.port), BROKERS)} - self.down:
+            raise ToolFailed("the connection was closed")
+
+
+@pytest.fixture
+def checks(monkeypatch):
+    monkeypatch.syspath_prepend(str(SUITES))
+    monkeypatch.setattr("experiments.baseline.entry_ports.seconds", lambda _: seconds(0))
+    monkeypatch.setattr("experiments.baseline.entry_ports.NOTICED_WITHIN", seconds(0))
+    return importlib.import_module("route_checks")
+
+
+def run(checks, stage):
+    seen = importlib.import_module("experiments.baseline.entry_ports").take_down_each_broker(stage)
+    return checks.check_ports(seen), [note.names[0] for note in seen.notes if note.kind == "not_tested"]
+
+
+def test_sound_ports_pass_without_a_kill(checks):
+    stage = Simulation(MAIN + TLS.format(""))
+
+    verdict, untested = run(checks, stage)
+
+    assert (verdict.outcome, untested) == (Outcome.HELD, [])
+    assert stage.faults == [f"ports of {name} closed" for name in BROKERS]
+
+
+@pytest.mark.parametrize(("host", "name"), [(VIP, "the entry point"), (STANDBY, "the standby lb2")])
+@pytest.mark.parametrize("broker", BROKERS)
+def test_port_that_leads_to_one_broker_fails(checks, host, name, broker):
+    verdict, _ = run(checks, Simulation(MAIN + TLS.format(""), backends={(host, 5671): [broker]}))
+
+    assert verdict.outcome is Outcome.BROKEN
+    assert verdict.reason == f"port 5671 with TLS of {name} did not serve clients within 0 s while {broker} was down"
+    assert verdict.locations[-1].position == "lb2/haproxy.cfg:5"
+
+
+def test_port_that_the_standby_lacks_fails(checks):
+    verdict, _ = run(checks, Simulation(MAIN + TLS.format(""), MAIN, {(STANDBY, 5671): []}))
+
+    assert verdict.reason.startswith("port 5671 with TLS of the standby lb2 did not serve clients although")
+
+
+@pytest.mark.parametrize(
+    ("more", "backends", "name"),
+    [
+        (TLS.format(VIP), {(STANDBY, 5671): []}, "the standby lb2"),
+        (TLS.format("") + "  tcp-request connection reject if !office\n", {(VIP, 5671): []}, "the entry point"),
+    ],
+)
+def test_port_that_cannot_be_dialled_is_listed_and_not_blamed(checks, more, backends, name):
+    verdict, untested = run(checks, Simulation(MAIN + more, backends=backends))
+
+    assert (verdict.outcome, untested) == (Outcome.HELD, [f"port 5671 with TLS of {name}"])
+
+
+def test_broker_is_killed_if_health_checks_miss_its_closed_ports(checks):
+    stage = Simulation(MAIN, backends={(VIP, 5672): ["rmq2"]}, notices=False)
+
+    verdict, _ = run(checks, stage)
+
+    assert verdict.outcome is Outcome.BROKEN
+    assert [title for title in stage.faults if "killed" in title] == ["rmq2 killed (SIGKILL)"]
+
+
+def test_ports_that_stay_open_are_no_fault(monkeypatch):
+    monkeypatch.setattr(dialling, "probe", lambda *_: "open")
+    node = Member(service="rmq1", address="", services=DEFAULT_SERVICES, evaluate=str, answers=lambda: True)
+
+    with pytest.raises(FaultNotInjected), Chaos(Timeline()).inject(replace(ports_closed(node), within=seconds(0))):
+        pass
+
+
+def pem(days):
+    return make_pem(NOW - timedelta(days=100), NOW + timedelta(days=days))
+
+
+@pytest.fixture
+def serve(tmp_path, monkeypatch):
+    """Provide ``serve(address, pem)``, which answers one TLS handshake on loopback. Other addresses refuse."""
+    places = {}
+
+    def locate(host, _port, _timeout):
+        if host not in places:
+            raise ConnectionRefusedError
+        return places[host]
+
+    def start(address, content):
+        (tmp_path / "served.pem").write_bytes(content)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(tmp_path / "served.pem")
+        listener = socket.create_server(("127.0.0.1", 0))
+        places[address] = listener.getsockname()
+
+        def answer():
+            with listener, contextlib.suppress(OSError):
+                context.wrap_socket(listener.accept()[0], server_side=True).close()
+
+        threading.Thread(target=answer, daemon=True).start()
+
+    monkeypatch.setattr(dialling, "locate", locate)
+    return start
+
+
+def judge_certificates(checks, stack):
+    ports = importlib.import_module("experiments.probes.certificates").read_tls_ports(stack)
+    return checks.check_certificates(ports, NOW), list(checks.list_certificate_notes(ports, NOW))
+
+
+@pytest.mark.parametrize("host", ["", VIP])
+def test_expired_certificate_of_the_standby_fails_naming_file_and_date(checks, serve, host):
+    stack, valid, expired = Simulation(MAIN + TLS.format(host)), pem(400), pem(-10)
+    stack.config_files["lb1"].append(make_file("lb1/bus.pem", valid, "/certs/bus.pem"))
+    stack.config_files["lb2"].append(make_file("lb2/bus.pem", expired, "/certs/bus.pem"))
+    serve(*((VIP, valid) if host else (STANDBY, expired)))
+
+    verdict, notes = judge_certificates(checks, stack)
+
+    assert (verdict.outcome, verdict.measured, notes) == (Outcome.BROKEN, 1, [])
+    assert f"mine/lb2/bus.pem (port 5671 of lb2) expired on {NOW - timedelta(days=10):%Y-%m-%d}" in verdict.reason
+
+
+@pytest.mark.parametrize(("days", "outcome", "kinds"), [(-1, Outcome.BROKEN, []), (29, Outcome.HELD, ["known_risk"])])
+def test_served_certificate_counts_even_if_no_file_has_it(checks, serve, days, outcome, kinds):
+    stack = Simulation(MAIN)
+    stack.listeners.append({"node": "rmq2", "protocol": "amqp/ssl", "port": 5671})
+    stack.cluster.nodes[1].address = "198.18.0.2"
+    stack.config_files["rmq2"].append(make_file("rmq2/unused.pem", pem(-50), "/certs/unused.pem"))
+    serve("198.18.0.2", pem(days))
+
+    verdict, notes = judge_certificates(checks, stack)
+
+    assert (verdict.outcome, [note.kind for note in notes]) == (outcome, kinds)
+    assert "unused" not in verdict.reason
+
+
+def test_brokers_file_stands_in_for_a_failed_handshake(checks, serve):
+    stack, content = Simulation(MAIN), make_pem(NOW + timedelta(days=2), NOW + timedelta(days=400))
+    stack.listeners.append({"node": "rmq1", "protocol": "amqp/ssl", "port": 5671})
+    settings = make_file("rabbitmq.conf", b"ssl_options.certfile = /certs/a.pem\n", "/etc/rabbitmq/rabbitmq.conf")
+    stack.config_files["rmq1"] += [settings, make_file("a.pem", content, "/certs/a.pem")]
+
+    verdict, _ = judge_certificates(checks, stack)
+
+    assert f"is not valid before {read_chain(content)[0].not_before:%Y-%m-%d}" in verdict.reason
+
+
+def test_unreadable_certificate_is_listed(checks, serve):
+    _, notes = judge_certificates(checks, Simulation(MAIN + TLS.format("")))
+
+    assert [(note.kind, *note.names) for note in notes] == [("not_tested", f"port 5671 of lb{n}") for n in (1, 2)]

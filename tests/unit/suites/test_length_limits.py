@@ -1,0 +1,173 @@
+"""G18: which queues are filled, and the verdicts on full queues."""
+
+from __future__ import annotations
+
+import importlib
+import json
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha.checkers.ignored_settings import IgnoredSetting
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.client.ledger import Bitmap
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.queues.overflow import EXCESS, plan_fills
+from pytest_rmqha.queues.plan import make_plan
+from pytest_rmqha.workload.history import History, Stream
+from pytest_rmqha.workload.load import Load
+from tests.mutation.scenarios import SUITES
+from tests.support.definitions import export, inventory, policy, queue
+from tests.support.fakes import FakeClient
+
+DEAD_LETTERS = {"dead_letter_exchange": "", "dead_letter_routing_key": "z"}
+OVERFLOW_LINE = '"x-overflow": "reject-publish-dlx"'
+
+
+@pytest.fixture(autouse=True)
+def suites(monkeypatch):
+    monkeypatch.syspath_prepend(str(SUITES))
+
+
+def prepare(*entries):
+    """Return the checks of these definitions, and their first queue."""
+    file = ConfigFile("definitions.json", Path("mine/d.json"), "", json.dumps(export(*entries), indent=1).encode(), 0)
+    stack = SimpleNamespace(suspects=lambda _: (), configuration=SimpleNamespace(definitions=[file]))
+    return importlib.import_module("queue_checks").QueueChecks(stack), make_plan(inventory(*entries)).targets[0]
+
+
+def stream(confirmed, *, lost=0, nacked=0):
+    sent, kept = Bitmap.first(confirmed + nacked), Bitmap.first(confirmed)
+    return Stream("backlog.0", "q", confirmed + nacked, kept, sent - kept, delivered=kept - Bitmap.first(lost))
+
+
+def quoted(verdict):
+    return [location.text for location in verdict.locations]
+
+
+@pytest.mark.parametrize(
+    ("settings", "fills"),
+    [
+        ({"max_length": 20_000}, [(20_000, 64)]),
+        ({"max_length": 20_001}, []),
+        ({"max_length": 2999}, []),
+        ({"max_length_bytes": 640_000}, [(10_000, 64)]),
+        ({"max_length_bytes": 10 * 2**20}, [(10_240, 1024)]),
+        ({"max_length_bytes": 2**30}, []),
+        ({"max_length": 5000, "message_ttl": 1000}, []),
+        ({}, []),
+    ],
+)
+def test_fill_exceeds_a_limit_within_reach(settings, fills):
+    found = plan_fills(make_plan(inventory(queue("q", **settings))))
+
+    assert [(fill.count - EXCESS, fill.size) for fill in found] == fills
+
+
+def test_shortest_queue_of_a_kind_is_filled():
+    plan = make_plan(inventory(queue("a", max_length=10**6), queue("b", max_length=9000), queue("c", max_length=4000)))
+
+    assert [fill.target.queue.name for fill in plan_fills(plan)] == ["c"]
+
+
+@pytest.mark.parametrize("limit", [50, 5000])
+def test_queue_that_drops_instead_of_rejecting_fails_naming_the_line(limit):
+    checks, target = prepare(queue("q", max_length=limit, overflow="reject-publish-dlx"))
+
+    verdict = checks.check_full_queues([(target, stream(limit + 100, lost=100))])
+
+    assert (verdict.outcome, verdict.measured, quoted(verdict)[0]) == (Outcome.BROKEN, 100, OVERFLOW_LINE)
+
+
+def test_policy_that_overrides_rejection_is_named_too():
+    entries = queue("q", max_length=5000, overflow="reject-publish"), policy("p", "q", overflow="drop-head")
+    checks, target = prepare(*entries)
+
+    assert '"overflow": "drop-head"' in quoted(checks.check_full_queues([(target, stream(5500, lost=500))]))
+
+
+@pytest.mark.parametrize(
+    ("settings", "messages", "outcome"),
+    [
+        ({"overflow": "reject-publish"}, stream(5000, nacked=500), Outcome.HELD),
+        ({"overflow": "reject-publish"}, stream(0, nacked=500), Outcome.UNDECIDED),
+        ({}, stream(5500, lost=500), Outcome.HELD),
+        (DEAD_LETTERS, stream(5500, lost=500), Outcome.BROKEN),
+    ],
+)
+def test_full_queue_is_judged_by_its_definition(settings, messages, outcome):
+    checks, target = prepare(queue("q", max_length=5000, **settings), queue("z"))
+
+    assert checks.check_full_queues([(target, messages)]).outcome is outcome
+
+
+@pytest.mark.parametrize(("settings", "lines"), [({}, [OVERFLOW_LINE]), (DEAD_LETTERS, [])])
+def test_warning_fails_a_limit_out_of_reach_unless_dead_letters_are_kept(settings, lines):
+    checks, target = prepare(queue("q", max_length=10**6, overflow="reject-publish-dlx", **settings), queue("z"))
+
+    verdict = checks.check_overflow_settings([target], [IgnoredSetting("shop", "q", "Invalid overflow strategy")])
+
+    assert (verdict.outcome is Outcome.BROKEN, quoted(verdict)) == (bool(lines), lines)
+
+
+@pytest.mark.parametrize(
+    ("settings", "load", "lines"),
+    [
+        ({"max_length": 40_000}, Load(rate=2001), ['"x-max-length": 40000']),
+        ({"max_length": 40_000}, Load(rate=2000), []),
+        ({"max_length": 40_000}, None, []),
+        ({"max_length": 40_000, "overflow": "reject-publish"}, Load(rate=2001), []),
+        ({"max_length_bytes": 10**7}, Load(message_size=4096), ['"x-max-length-bytes": 10000000']),
+    ],
+)
+def test_limit_must_outlast_a_failover_under_the_stated_load(settings, load, lines):
+    checks, target = prepare(queue("q", **settings))
+
+    verdict = checks.check_headroom([target], load, 20)
+
+    assert (verdict.outcome is Outcome.BROKEN, quoted(verdict)) == (bool(lines), lines)
+
+
+@pytest.mark.parametrize(("limit", "lasts"), [(4500, "30 s"), (90_000, "10 min"), (2_000_000, "3.7 h")])
+def test_known_risk_says_how_long_the_limit_lasts(limit, lasts):
+    _, target = prepare(queue("q", max_length=limit))
+
+    (note,) = importlib.import_module("queue_checks").list_overflow_risks([target], Load())
+
+    assert (note.kind, note.names) == ("known_risk", ("queue q in vhost shop",))
+    assert f"after {lasts} without consumers" in note.text
+
+
+def make_load(checks, target, api):
+    workload = SimpleNamespace(prepare=lambda: None, publish=lambda *_, **__: None, wire=FakeClient())
+    workload.status = lambda: {"streams": {"backlog.0": {"alive": False}}}
+    cluster = SimpleNamespace(any_answering=lambda: SimpleNamespace(api=api))
+
+    def create_workload(**options):
+        vars(workload).update(options)
+        return workload
+
+    stage = SimpleNamespace(stack=checks.stack, cluster=cluster, workload=create_workload)
+    return importlib.import_module("experiments.workloads.queue_load").QueueLoad(stage, [target])
+
+
+def test_check_of_the_lease_names_the_queue_and_its_line():
+    load = make_load(*prepare(queue("q", max_length=5000, overflow="reject-publish-dlx")), None)
+    load.overfill(load.targets[0], "backlog", 5500, 64)
+
+    verdict = load.workload.check_loss(History((stream(5500, lost=500),)))
+
+    assert "500 in queue q in vhost shop" in verdict.reason
+    assert quoted(verdict) == [OVERFLOW_LINE]
+
+
+@pytest.mark.parametrize(("error", "holds"), [("RESOURCE_LOCKED - cannot obtain access", False), ("timed out", True)])
+def test_empty_queue_with_a_single_active_consumer_counts_as_drained(error, holds):
+    def counts(*_):
+        raise ToolFailed(error)
+
+    load = make_load(*prepare(queue("q")), SimpleNamespace(queue=lambda *_: {"messages": 0}, counts=counts))
+
+    assert load.workload.holds(["q"]) == holds

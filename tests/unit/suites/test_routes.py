@@ -1,0 +1,133 @@
+"""G15: the routes that are published on, and the verdicts on the brokers' answers."""
+
+from __future__ import annotations
+
+import contextlib
+import importlib
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha.adapters.management import NoAnswer
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.queues.plan import build_routers
+from tests.mutation.scenarios import SUITES
+from tests.support.definitions import bind, exchange, inventory, queue
+
+HASH = "x-consistent-hash"
+SHARDS = (exchange("e", HASH), queue("q"), bind("e", "q", "1"))
+DIRECT = (exchange("e"), queue("q"), bind("e", "q", "1"))
+NOT_FOUND = ToolFailed(f"POST /api/exchanges/shop/e/publish: 400 exchange type {HASH} not found")
+FULL = ToolFailed("POST /api/exchanges/shop/e/publish: 400 Unable to publish message. Check queue limits.")
+
+
+class Broker:
+    """Gives ``answer`` to a message for the exchange e, and routes all others."""
+
+    def __init__(self, name, answer=True, types=("direct", HASH)):
+        self.name, self.answer, self.types, self.api, self.purged = name, answer, types, self, []
+
+    def __str__(self):
+        return self.name
+
+    def get(self, *_):
+        return {"exchange_types": [{"name": name} for name in self.types]}
+
+    def ask(self, method, path, *_, **__):
+        if method == "DELETE":
+            return self.purged.append(path)
+        if "/e/" in path and isinstance(self.answer, Exception):
+            raise self.answer
+        return {"routed": "/e/" not in path or self.answer}
+
+
+@pytest.fixture
+def publish(monkeypatch):
+    monkeypatch.syspath_prepend(str(SUITES))
+    routes = importlib.import_module("experiments.baseline.routes")
+
+    def run(entries, *brokers):
+        monkeypatch.setattr(routes, "user_queues", lambda _: contextlib.nullcontext(SimpleNamespace(queues=())))
+        monkeypatch.setattr(routes, "read_inventory", lambda *_: inventory(*entries))
+        cluster = SimpleNamespace(nodes=brokers, any_answering=lambda: brokers[0])
+        return routes.publish_on_every_route(SimpleNamespace(cluster=cluster))
+
+    return run
+
+
+def checks():
+    return importlib.import_module("route_checks")
+
+
+def test_every_binding_and_alternate_exchange_has_a_route():
+    entries = (
+        *(exchange("hash", HASH), exchange("inner", internal=True), exchange("idle"), exchange("amq.topic", "topic")),
+        exchange("front", "topic", arguments={"alternate-exchange": "idle"}),
+        *(queue("q"), queue("log", "stream"), bind("hash", "q", "1"), bind("front", "log", "a.*")),
+        *(bind("front", "inner", "b.#", to="exchange"), bind("inner", "q", "b.c")),
+    )
+
+    found = {(route.exchange, route.key) for route in build_routers(inventory(*entries))["shop"].list_routes()}
+
+    assert found == {
+        *(("front", key) for key in ("a.rmqha", "b.rmqha", "b.c", "rmqha-unbound")),
+        *(("hash", "1"), ("idle", "rmqha-unbound"), ("", "log")),
+    }
+
+
+def test_missing_plugin_fails_naming_the_brokers_file(publish):
+    seen = publish(SHARDS, Broker("rmq1"), Broker("rmq3", NOT_FOUND, ["direct"]))
+    file = ConfigFile("enabled_plugins", Path("mine/rmq3/enabled_plugins"), "", b"% own\n[rabbitmq_management].", 0)
+
+    routes = checks().check_routes(seen)
+    types = checks().check_exchange_types(seen, SimpleNamespace(config_files={"rmq3": [file]}))
+
+    assert (routes.outcome, types.outcome) == (Outcome.BROKEN, Outcome.BROKEN)
+    assert f'exchange e in vhost shop with key "1" failed through rmq3: 400 exchange type {HASH}' in routes.reason
+    assert [one.position for one in types.locations] == ["rmq3/enabled_plugins:2"]
+
+
+def test_missing_plugin_of_an_internal_exchange_is_found(publish):
+    seen = publish((exchange("e", HASH, internal=True), queue("q")), Broker("rmq1"), Broker("rmq2", types=["direct"]))
+
+    assert seen.missing_types == {"rmq2": [HASH]}
+
+
+@pytest.mark.parametrize(
+    ("entries", "answers", "outcome", "kind"),
+    [
+        (SHARDS, (True, True), Outcome.HELD, "tested"),
+        (DIRECT, (True, FULL), Outcome.HELD, "tested"),
+        (DIRECT, (True, False), Outcome.BROKEN, "not_tested"),
+        (SHARDS, (True, False), Outcome.HELD, "not_tested"),
+        (SHARDS, (False, False), Outcome.HELD, "not_tested"),
+        (SHARDS, (NOT_FOUND, NOT_FOUND), Outcome.UNDECIDED, "not_tested"),
+        ((exchange("e"), queue("q", expires=500), bind("e", "q")), (True, False), Outcome.HELD, "not_tested"),
+        ((exchange("e"),), (False, False), Outcome.UNDECIDED, "not_tested"),
+    ],
+)
+def test_brokers_are_judged_by_their_differences(publish, entries, answers, outcome, kind):
+    seen = publish(entries, *(Broker(f"rmq{n}", answer) for n, answer in enumerate(answers)))
+
+    assert (checks().check_routes(seen).outcome, [note.kind for note in seen.notes]) == (outcome, [kind])
+
+
+def test_unreachable_api_is_no_verdict_and_queues_are_still_purged(publish):
+    first = Broker("rmq1")
+
+    with pytest.raises(NoAnswer):
+        publish(SHARDS, first, Broker("rmq2", NoAnswer("timed out")))
+
+    assert first.purged == ["queues/shop/q/contents"]
+
+
+def test_each_exchange_is_tried_when_there_are_too_many_routes(publish):
+    many = (exchange("busy"), *(bind("busy", "q", str(key)) for key in range(400)))
+
+    seen = publish((*many, *SHARDS), Broker("rmq1"), Broker("rmq2", NOT_FOUND))
+
+    assert checks().check_routes(seen).outcome is Outcome.BROKEN
+    assert seen.notes[-1].text.startswith("102 of 402 routes")

@@ -75,6 +75,7 @@ class QueueLoad:
         self._live: Sequence[Target] = ()
         self._published: dict[str, Target] = {}
         self._deleted: set[Queue] = set()
+        self._uses_statistics = True
 
     def start(self, targets: Sequence[Target], victim: Node) -> None:
         """Start live traffic. A consumer on the victim holds the first messages of each queue unacknowledged."""
@@ -142,6 +143,8 @@ class QueueLoad:
 
     def overfill(self, target: Target, role: str, count: int, size: int) -> None:
         """Publish ``count`` messages of ``size`` bytes to a queue without consumers. ``role`` begins the stream's name."""
+        # Statistics may show the full queue only after it is drained. Without a fault, no dead session holds messages.
+        self._uses_statistics = False
         self._publish(target, role, limit=count, window=100, body=size)
         self._await_backlog([target], role)
 
@@ -223,7 +226,8 @@ class QueueLoad:
     def _may_hold(self, queue: Queue) -> bool:
         try:
             api = self.stage.cluster.any_answering().api
-            return bool(api.queue(queue.vhost, queue.name).get("messages") or api.counts(queue.vhost, queue.name)[0])
+            reported = api.queue(queue.vhost, queue.name).get("messages")
+            return bool((reported and self._uses_statistics) or api.counts(queue.vhost, queue.name)[0])
         except KeyError:
             return False
         except HarnessError as error:

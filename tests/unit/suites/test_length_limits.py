@@ -171,3 +171,12 @@ def test_empty_queue_with_a_single_active_consumer_counts_as_drained(error, hold
     load = make_load(*prepare(queue("q")), SimpleNamespace(queue=lambda *_: {"messages": 0}, counts=counts))
 
     assert load.workload.holds(["q"]) == holds
+
+
+@pytest.mark.parametrize("ready", [0, 7])
+def test_late_statistics_do_not_hide_that_a_filled_queue_is_drained(ready):
+    api = SimpleNamespace(queue=lambda *_: {"messages": 5000}, counts=lambda *_: (ready, 0))
+    load = make_load(*prepare(queue("q", max_length=5000)), api)
+    load.overfill(load.targets[0], "backlog", 5500, 64)
+
+    assert load.workload.holds(["q"]) == bool(ready)

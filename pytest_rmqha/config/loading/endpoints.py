@@ -61,6 +61,8 @@ def find_services(
         amqp_at_vip = AMQP  # an entry point that leads to no broker is a mistake that the scenarios must expose
     taken = {way.port for way in (amqp_at_vip, management_at_vip) if way}
     left = [one for binds in bound for one in binds if one.is_open and (one in aside or one.port not in taken)]
+    entry = (*WILDCARD_HOSTS, vip, *other_vips)  # G16 tests every AMQP port on these addresses
+    left = [one for one in left if not one.find_route(amqp, DEFAULT_AMQP_PORTS) or (vip and one.host not in entry)]
     others = tuple(dict.fromkeys(one.shown(with_host=one in aside) for one in left))
     return Services(amqp[0], management[0], amqp_at_vip, management_at_vip, others)
 

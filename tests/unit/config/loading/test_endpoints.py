@@ -86,7 +86,7 @@ def test_what_no_client_of_the_run_uses_is_named_with_its_line() -> None:
     cfg = "listen mq\n" + SERVERS + "  bind :5672\n  bind 127.0.0.1:5673\n" + more
     found = served(cfg, cfg)
 
-    assert found.others == ("port 5671 (/mine/haproxy.cfg:5)", "port 1883 (/mine/haproxy.cfg:7)")
+    assert found.others == ("port 1883 (/mine/haproxy.cfg:7)",)
     assert format_header_lines(found) == [f"behind the VIP but not tested: {', '.join(found.others)}"]
 
 
@@ -363,10 +363,7 @@ def test_what_is_bound_at_another_vip_is_named_and_not_judged(tmp_path: Path) ->
     found = with_two_vips(tmp_path, "198.18.40.46:5672,198.18.40.47:5672", "198.18.40.47:15672")
 
     assert (found.amqp_at_vip, found.management_at_vip) == (ServiceEndpoint(5672), None)
-    assert found.others == (
-        f"port 5672 of 198.18.40.47 ({tmp_path}/haproxy.cfg:2)",
-        f"port 15672 of 198.18.40.47 ({tmp_path}/haproxy.cfg:5)",
-    )
+    assert found.others == (f"port 15672 of 198.18.40.47 ({tmp_path}/haproxy.cfg:5)",)
 
 
 @pytest.mark.parametrize("besides", ["", ",127.0.0.1:5672"])

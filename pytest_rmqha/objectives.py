@@ -104,8 +104,8 @@ def list_metrics(situation: str) -> tuple[str, ...]:
 def delivery_after(publishing: float) -> float:
     """Return the delivery limit for a publishing limit: 5 s longer, and at least 20 s.
 
-    A consumer detects a moved VIP at its next heartbeat, at most 10 s later, and consumers of a mirrored queue resume
-    after its publishers. Longest measured gaps: 10.7 s with a publishing limit of up to 15 s (V1, N1, P2), 11.2 s with
+    A consumer waits 15 s for a delivery before it reconnects, and consumers of a mirrored queue resume after its
+    publishers. Longest measured gaps: 10.7 s with a publishing limit of up to 15 s (V1, N1, P2), 11.2 s with
     25 s, and 73 s (the same as the publishers) with 120 s.
     """
     return max(publishing, RECONNECT) + LISTENING

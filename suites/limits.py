@@ -12,6 +12,7 @@ import pytest
 
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.observed import observed
+from pytest_rmqha.checkers.timers import excuse_slow_return
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
 from pytest_rmqha.config.diagnosis.differences import find_outlier
 from pytest_rmqha.config.diagnosis.rules import RULES
@@ -82,14 +83,20 @@ def check_time(
     action: str,
     diagnosis: Diagnosis | None = None,
     detail: str = "",
+    *,
+    history: History | None = None,
 ) -> Verdict:
-    """Check that ``subject`` ("the VIP") took less than the limit to ``action`` ("fail over"). Infinity means never."""
+    """Check that ``subject`` ("the VIP") took less than the limit to ``action`` ("fail over"). Infinity means never.
+
+    Pass the ``history`` if the subject is a load client, so that its own timers cannot fail the check.
+    """
     limit, metric = (budget.seconds, budget.measure) if isinstance(budget, Budget) else (budget, "")
     reason = f"{subject} did not {action} within {limit:g} s"
     if math.isfinite(value):
         reason = f"{subject} took {value:.1f} s to {action} (limit {limit:g} s)"
     verdict = check(name, value < limit, f"{reason}; {detail}" if detail else reason, diagnosis)
-    return replace(verdict, measured=round(value, 3), budget=limit, measure=metric, unit="s")
+    verdict = replace(verdict, measured=round(value, 3), budget=limit, measure=metric, unit="s")
+    return excuse_slow_return(verdict, history) if history else verdict
 
 
 def check_vip_stays(holders: tuple[str, str], moves: int) -> tuple[Verdict, ...]:

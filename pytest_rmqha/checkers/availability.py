@@ -1,7 +1,8 @@
 """Checks on how long clients were without service, in seconds as measured by the clients on the run's clock.
 
 The history records only gaps of at least 0.25 s, so a shorter stall is reported as 0. A gap that is still open when the
-workload ends is a lower bound. If no client was active during a fault, the result is undecided.
+workload ends is a lower bound. If no client was active during a fault, the result is undecided. So is a missed limit that
+the load client's own timers explain (``timers``).
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.checkers.timers import excuse_timers, measure_timer_wait
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
 from pytest_rmqha.waiting import Budget
 from pytest_rmqha.workload.history import MOST_GAPS, PROBER, QUIET_CLIENTS, Connect, Gap, History
@@ -92,7 +94,7 @@ def new_connections_are_served_within(budget: Budget) -> Checker:
             reason = f"no connection succeeded in {format_count(len(history.connects), 'attempt')}; last error: {last.error or 'unknown'}"
             return Verdict(Outcome.UNDECIDED, name, reason)
         what = f"connecting took {{worst}}; {good} of {format_count(len(history.connects), 'attempt')} succeeded"
-        verdict = _check_outages(name, budget, _find_connection_outages(history), what, history.window[0], "connecting")
+        verdict = _check_outages(name, budget, _find_connection_outages(history), what, history, "connecting")
         attempts = [(connect.at - PROBE_INTERVAL, _end(connect)) for connect in history.connects]
         return _require_activity(verdict, history, attempts, "no client tried to connect")
 
@@ -127,7 +129,7 @@ def _check_stalls(history: History, kind: str, name: str, budget: Budget, progre
         return Verdict(Outcome.UNDECIDED, name, "not measured: the workload ran for 0 s")
     outages = [Outage(gap.role, gap.start, *_close_gap(gap.end, end)) for gap in gaps_under_load(history, kind)]
     what = f"the longest wait for a {'confirm' if kind == 'publish' else 'delivery'} was {{worst}}; {format_count(progress, 'message')} {verb} in {end - start:.1f} s"
-    verdict = _check_outages(name, budget, outages, what, start, "publishing" if kind == "publish" else "delivery")
+    verdict = _check_outages(name, budget, outages, what, history, "publishing" if kind == "publish" else "delivery")
     if verdict.outcome is Outcome.HELD and len(history.gaps) >= MOST_GAPS:
         reason = f"not measured: only the first {MOST_GAPS} stalls were recorded; increase the workload's rate"
         return Verdict(Outcome.UNDECIDED, name, reason)
@@ -213,7 +215,7 @@ def _describe_attempts(failed: Sequence[Connect], interleaved: int, peer: str) -
 
 
 def _check_outages(
-    name: str, budget: Budget, outages: Sequence[Outage], what: str, since: float, measure: str
+    name: str, budget: Budget, outages: Sequence[Outage], what: str, history: History, measure: str
 ) -> Verdict:
     """Compare the longest outage with the budget. An open outage is a lower bound, so it cannot be accepted as a deviation."""
     longest = max(outages, key=lambda outage: outage.seconds, default=None)
@@ -221,9 +223,14 @@ def _check_outages(
     worst = f"{'at least ' if longest and longest.is_open else ''}{measured:.1f} s (limit {budget})"
     over = sorted((o for o in outages if o.seconds > budget.seconds), key=lambda outage: -outage.seconds)
     outcome = Outcome.BROKEN if over else Outcome.HELD
-    evidence = tuple(outage.describe(since) for outage in over)
+    evidence = tuple(outage.describe(history.window[0]) for outage in over)
+    kind = "deliver" if measure == "delivery" else measure
     level = "" if any(outage.is_open for outage in over) else measure
-    return Verdict(outcome, name, what.format(worst=worst), evidence, measured, budget.seconds, level, unit="s")
+    verdict = Verdict(outcome, name, what.format(worst=worst), evidence, measured, budget.seconds, level, unit="s")
+    proven = (
+        o.seconds - (0.0 if o.is_open else measure_timer_wait(history, Gap(o.role, kind, o.start, o.end))) for o in over
+    )
+    return excuse_timers(verdict, max(proven, default=0.0))
 
 
 def _with_name(check: Checker, name: str) -> Checker:

@@ -13,6 +13,7 @@ from . import message, sabotage
 from .connection import Target, back_off, close_quietly, format_error, open_blocking
 from .ledger import Ledger
 from .meter import Meter
+from .watchdog import Watchdog
 from .wire import event
 
 LONGEST = 900.0
@@ -91,12 +92,16 @@ class Consumer(threading.Thread):
                 self.stopping.wait(back_off(tries))
                 continue
             tries = 0
-            self._serve(connection)
+            watchdog = Watchdog(connection, self.name, self.meter, self.reconnect)
+            error = self._serve(connection)
             self.connected = False
+            if self._should_run():
+                watchdog.give_up()
             close_quietly(connection)
+            watchdog.stop(error)
             if not self.reconnect:
                 break
-            self.stopping.wait(0.2)
+            self.stopping.wait(back_off(0))
         self.meter.end(self.name, "deliver")
 
     def _should_run(self) -> bool:
@@ -138,7 +143,8 @@ class Consumer(threading.Thread):
             channel.basic_ack(self._last_held, multiple=True)
             self.held = 0
 
-    def _serve(self, connection: pika.BlockingConnection) -> None:
+    def _serve(self, connection: pika.BlockingConnection) -> Exception | None:
+        """Consume until the consumer stops or has to reconnect. Return the error that ended the connection, if any."""
         try:
             while self._should_run():
                 channel = connection.channel()
@@ -163,7 +169,7 @@ class Consumer(threading.Thread):
                     if self._is_starved():
                         event("delivery_timeout", self.name)
                         self._end_session()
-                        return
+                        return None
                 self._end_session()
                 with contextlib.suppress(Exception):
                     channel.close()
@@ -171,6 +177,8 @@ class Consumer(threading.Thread):
             self._end_session()
             if not self.stopping.is_set():
                 event("disconnected", self.name, reason=format_error(error))
+            return error
+        return None
 
     def _is_starved(self) -> bool:
         """Return whether messages confirmed since subscribing go undelivered. Older ones prove nothing: they may be gone."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import resource
+import socket
 import threading
 import time
 from typing import Any
@@ -17,6 +18,7 @@ from pika import frame, spec
 from .connection import CONNECT, Target, back_off, format_error
 from .consumer import LONGEST
 from .tls import create_unverified_context
+from .watchdog import DEAD_PATH
 
 HANDSHAKE = 15.0  # seconds; a client that gave up sooner would add to the storm that delays it
 RAMP = 500  # first connections per second
@@ -72,6 +74,9 @@ class Crowd(threading.Thread):
         reader, writer = await asyncio.wait_for(opening, HANDSHAKE if self._tls else CONNECT)
         try:
             await asyncio.wait_for(self._shake_hands(reader, writer, name), HANDSHAKE)
+            # Heartbeats cannot fill the peer's window, so the kernel's timeout is safe here, and needs no thread.
+            wire = writer.get_extra_info("socket")
+            wire.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(DEAD_PATH * 1000))
             self.names[number] = name
             beating = asyncio.create_task(self._send_heartbeats(writer))
             try:

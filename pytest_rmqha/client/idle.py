@@ -1,4 +1,4 @@
-"""The idle client: a connection without traffic, which detects faults only through heartbeats and resets."""
+"""The idle client: a connection without traffic, which detects faults only through heartbeats, keepalive probes and resets."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import time
 from .connection import Target, back_off, format_error, open_blocking
 from .consumer import LONGEST
 from .meter import Meter
+from .watchdog import Watchdog
 from .wire import event
 
 
@@ -23,8 +24,10 @@ class Idle(threading.Thread):
     def run(self) -> None:
         tries, again, until = 0, False, time.monotonic() + LONGEST
         while not self.stopping.is_set() and time.monotonic() < until:
+            watchdog = None
             try:
                 connection = open_blocking(self.target, self.name, self.meter)
+                watchdog = Watchdog(connection, self.name, self.meter)
                 tries, self.connected = 0, True
                 event("connected", self.name, again=again)
                 again = True
@@ -35,6 +38,8 @@ class Idle(threading.Thread):
                 if self.connected:
                     event("disconnected", self.name, reason=format_error(error))
                 tries += 1
+            if watchdog is not None:
+                watchdog.stop()
             self.connected = False
             self.stopping.wait(back_off(tries))
 

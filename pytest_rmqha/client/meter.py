@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import struct
 import threading
 import time
@@ -14,6 +15,7 @@ BUCKET = 0.2
 MOST_CONNECTS, MOST_CONNECTS_IN_TOTAL = 5000, 50_000
 MOST_GAPS = 20_000
 LONGEST = (1 << 31) - 1
+TIMED_OUT = re.compile(r"timeout|timed out", re.IGNORECASE)  # in the errors of pika and of the kernel
 
 
 class Latencies:
@@ -70,6 +72,7 @@ class Meter:
         self._last: dict[tuple[str, str], float] = {}
         self._spans: list[list[Any]] = []
         self._open_spans: dict[tuple[str, str], list[Any]] = {}
+        self._timers: dict[str, tuple[float, float]] = {}
         self.gaps: list[tuple[str, str, float, float]] = []
         self.rates: dict[str, Counter[int]] = {"publish": Counter(), "deliver": Counter()}
         self.latencies = {"publish": Latencies(), "deliver": Latencies()}
@@ -125,8 +128,19 @@ class Meter:
             for seconds in waits:
                 self.latencies[kind].add(now, seconds)
 
-    def connected(self, role: str, at: float, ok: bool, error: str, peer: str) -> None:
+    def waited(self, role: str, since: float) -> None:
+        """Record that a client has been waiting for its own timers ``since`` then, and will connect again."""
         with self._lock:
+            self._timers[role] = self._timers.get(role, (since,))[0], time.monotonic()
+
+    def connected(self, role: str, at: float, ok: bool, error: str, peer: str) -> None:
+        """Record an attempt. The time between the last sign of an outage and a successful attempt is a ``timer`` span."""
+        with self._lock:
+            timer = self._timers.pop(role, None)
+            if not ok:
+                self._timers[role] = at if TIMED_OUT.search(error) else time.monotonic(), at
+            elif timer and len(self._spans) < MOST_CONNECTS_IN_TOTAL:
+                self._spans.append([role, "timer", timer[0], max(at, timer[1])])
             self._attempts[role] += 1
             if self._attempts[role] <= MOST_CONNECTS and len(self.connects) < MOST_CONNECTS_IN_TOTAL:
                 self.connects.append(

@@ -20,11 +20,12 @@ from . import message, sabotage
 from .connection import Target, back_off, format_error
 from .ledger import StreamLedger
 from .meter import Meter
+from .watchdog import Watchdog
 from .wire import event
 
 TICK = 0.02
 CONFIRM_TIMEOUT = 8.0
-CLOSE_TIMEOUT = 2.0  # seconds for the broker to answer a close
+CLOSE_TIMEOUT = 2.0  # seconds for the broker to answer a close when the publisher is stopped
 LONGEST, GRACE = 900.0, 30.0
 MOST = 2_000_000
 
@@ -64,6 +65,7 @@ class Publisher(threading.Thread):
         self._waiting: OrderedDict[int, tuple[int, float]] = OrderedDict()
         self._connection: Any = None
         self._channel: Any = None
+        self._watchdog: Watchdog | None = None
         self._tag = 0
         self._sent = self._paced = 0
         self._began = 0.0
@@ -141,11 +143,13 @@ class Publisher(threading.Thread):
 
         def up(connection: Any) -> None:
             self.meter.connected(self.name, began, True, "", target.peer)
+            self._watchdog = Watchdog(connection, self.name, self.meter, self.reconnect)
             connection.add_on_connection_blocked_callback(lambda *_: self._block(True))
             connection.add_on_connection_unblocked_callback(lambda *_: self._block(False))
             connection.channel(on_open_callback=lambda channel: self._open(channel, opened))
 
         def down(connection: Any, reason: Any) -> None:
+            self._stop_watchdog(reason)
             if opened.is_set() and not self.stopping.is_set():
                 event("disconnected", self.name, reason=str(reason)[:120], unanswered=len(self._waiting))
             connection.ioloop.stop()
@@ -160,9 +164,15 @@ class Publisher(threading.Thread):
             self._connection.ioloop.start()
         except Exception as error:
             self.meter.connected(self.name, began, False, format_error(error), target.peer)
+        self._stop_watchdog()
         with contextlib.suppress(Exception):
             self._connection.ioloop.close()
         return opened.is_set()
+
+    def _stop_watchdog(self, error: BaseException | None = None) -> None:
+        if self._watchdog is not None:
+            self._watchdog.stop(error)
+        self._watchdog = None
 
     def _open(self, channel: Any, opened: threading.Event) -> None:
         self._channel = channel
@@ -206,12 +216,12 @@ class Publisher(threading.Thread):
         return bool(since) and time.monotonic() - min(since) > self.patience
 
     def _give_up(self) -> None:
-        """Reconnect, leaving unanswered messages unknown. Abandon the connection if the broker does not close it in 2 s."""
+        """Reconnect, leaving unanswered messages unknown."""
         self._gave_up = True
         event("confirm_timeout", self.name, unanswered=len(self._waiting))
-        connection = self._connection
-        connection.ioloop.call_later(CLOSE_TIMEOUT, connection.ioloop.stop)
-        self._close_inside(connection)
+        if self._watchdog is not None:
+            self._watchdog.give_up()
+        self._close_inside(self._connection)
 
     def _block(self, on: bool) -> None:
         self._blocked = on

@@ -37,5 +37,6 @@ def excuse_timers(verdict: Verdict, proven: float) -> Verdict:
 
 def excuse_slow_return(verdict: Verdict, history: History) -> Verdict:
     """Apply ``excuse_timers`` to the time that clients took to be served again, using every gap that exceeds its limit."""
-    waits = [measure_timer_wait(history, gap) for gap in history.gaps if gap.seconds >= (verdict.budget or 0.0)]
-    return excuse_timers(verdict, (verdict.measured or 0.0) - min(waits)) if waits and min(waits) else verdict
+    long = (gap for gap in history.gaps if gap.seconds >= (verdict.budget or 0.0))
+    wait = min((measure_timer_wait(history, gap) for gap in long), default=0.0)
+    return excuse_timers(verdict, (verdict.measured or 0.0) - wait) if wait else verdict

@@ -16,7 +16,7 @@ def test_a_lost_reset_does_not_fail_a_sound_stack(tmp_path):
     record = run_suites(tmp_path, *OPTIONS)["V1"]
 
     assert record["outcome"] == "passed", record["error"]
-    assert 2.5 < find_stall(record)["measured"] < 6, "a publisher must have waited for its dead path, and no longer"
+    assert 2.5 < find_stall(record)["value"] < 6, "a publisher must have waited for its dead path, and no longer"
 
 
 def test_an_agreed_limit_that_the_timers_alone_exceed_is_undecided(tmp_path):

@@ -24,7 +24,14 @@ def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(observe, bu
     limit = budget.of(COLD_START, "boot")
     judge(
         check_minority(seen),
-        check_time("clients_return_with_the_majority", seen.served_after, limit, "clients", "resume after the start"),
+        check_time(
+            "clients_return_with_the_majority",
+            seen.served_after,
+            limit,
+            "clients",
+            "resume after the start",
+            history=seen.history,
+        ),
     )
     verify(seen.history, *build_safety_checkers(blamed))
 

@@ -142,7 +142,9 @@ def test_a_mirrored_queue_loses_no_confirmed_message_in_a_partial_partition(obse
 
 def check_recovery(seen, limit, diagnosis):
     action = "resume after the partition ended"
-    return check_time("served_again", seen.served_again_after, limit, "the slowest client", action, diagnosis)
+    return check_time(
+        "served_again", seen.served_again_after, limit, "the slowest client", action, diagnosis, history=seen.history
+    )
 
 
 def judge_partial_partition(seen, budget, blamed, line):

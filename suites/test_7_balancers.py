@@ -102,7 +102,15 @@ def judge_split_brain_recovery(seen, budget, blamed):
             timed=True,
         ),
         check("clients_know_the_holder", seen.neighbour_is_holder, cache, stale, timed=True),
-        check_time("clients_are_served_again", took, limit, "publishers", "resume after the split", diagnosis),
+        check_time(
+            "clients_are_served_again",
+            took,
+            limit,
+            "publishers",
+            "resume after the split",
+            diagnosis,
+            history=seen.history,
+        ),
     )
     served = new_connections_are_served_within(budget.of(BROKER_KILL, "connecting"))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed), served)

@@ -55,4 +55,8 @@ def check_return(seen, limit):
     if seen.served_after is None:
         return ()
     action = f"resume once {seen.returned} accepted connections"
-    return (check_time("clients_return_with_one_proxy", seen.served_after, limit, "the publisher", action),)
+    return (
+        check_time(
+            "clients_return_with_one_proxy", seen.served_after, limit, "the publisher", action, history=seen.history
+        ),
+    )

@@ -93,7 +93,14 @@ def test_a_consumer_whose_broker_died_is_subscribed_once_again_and_gets_deliveri
     limit = budget.of(BROKER_KILL, "recovery")
     reason = f"the broker counts {format_count(seen.consumers_after, 'consumer')}; expected {seen.wanted}"
     judge(
-        check_time("deliveries_flow_again", seen.delivered_again_after, limit, seen.returned, "get a delivery again"),
+        check_time(
+            "deliveries_flow_again",
+            seen.delivered_again_after,
+            limit,
+            seen.returned,
+            "get a delivery again",
+            history=seen.history,
+        ),
         check("subscribed_once_again", seen.consumers_after == seen.wanted, reason, timed=True),
     )
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
@@ -122,7 +129,17 @@ def test_a_list_of_brokers_a_short_lived_name_and_the_vip_each_lead_back_in_time
         require(was_connected, f"the client that connects {way} was not on the killed broker")
     detail = format_seconds({**seen.back_after, "name change": seen.name_changed_after})
     slowest, limit = max(seen.back_after.values()), budget.of(BROKER_KILL, "recovery")
-    judge(check_time("each_way_leads_back", slowest, limit, "the slowest client", "get a confirm again", detail=detail))
+    judge(
+        check_time(
+            "each_way_leads_back",
+            slowest,
+            limit,
+            "the slowest client",
+            "get a confirm again",
+            detail=detail,
+            history=seen.history,
+        )
+    )
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 

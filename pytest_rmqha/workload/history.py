@@ -98,7 +98,10 @@ class Gap:
 
 @dataclass(frozen=True)
 class Interval:
-    """The time in which a client ran (``kind`` is ``publish`` or ``deliver``) or a fault was in effect (``fault``)."""
+    """The time in which a client ran (``kind`` is ``publish`` or ``deliver``) or a fault was in effect (``fault``).
+
+    ``timer`` is the time before a successful connection attempt in which a client only waited for its own timers.
+    """
 
     name: str
     kind: str

@@ -51,7 +51,9 @@ def test_a_reload_is_in_effect_only_with_a_new_process():
 
 @pytest.mark.parametrize(("after", "outcome"), [(2, Outcome.HELD), (11, Outcome.BROKEN), (math.inf, Outcome.BROKEN)])
 def test_clients_must_return_in_time(suite, after, outcome):
-    (verdict,) = suite.check_return(SimpleNamespace(confirmed_while_down=0, returned="lb2", served_after=after), 10)
+    (verdict,) = suite.check_return(
+        SimpleNamespace(confirmed_while_down=0, returned="lb2", served_after=after, history=None), 10
+    )
 
     assert verdict.outcome is outcome
 

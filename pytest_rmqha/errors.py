@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
 from pytest_rmqha.location import Diagnosis, Location
@@ -68,6 +69,14 @@ class BudgetSpent(HarnessError):
 
 class NoVerdict(HarnessError):
     """There is no evidence either way. The scenario is undecided, which is not a pass."""
+
+
+class UnsupportedSetting(NoVerdict):
+    """The harness cannot adapt to a setting, so no scenario can run. ``locations`` has its lines, where they are known."""
+
+    def __init__(self, message: str, locations: Iterable[Location] = ()) -> None:
+        super().__init__(message)
+        self.locations = tuple(locations)
 
 
 class UserInputError(Exception):

@@ -1,30 +1,71 @@
-"""Generates a certificate for a configuration that refers to one but does not include it. No client verifies it."""
+"""Generates a throw-away CA and one certificate, which serves the test clients and replaces any that a folder lacks."""
 
 from __future__ import annotations
 
+import re
 import subprocess
 import tempfile
 from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
 from pytest_rmqha.errors import UserInputError
 
-OPENSSL_ARGUMENTS = ("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=rmqha", "-days", "30")
+_COMMANDS = (
+    "req -x509 -config ca.cnf -newkey rsa:2048 -nodes -subj /CN=rmqha-ca -days 30 -keyout ca.key -out ca.pem",
+    "req -new -config ca.cnf -newkey rsa:2048 -nodes -subj /CN=rmqha -keyout key.pem -out request.pem",
+    "x509 -req -in request.pem -CA ca.pem -CAkey ca.key -set_serial 1 -sha256 -days 30 -extfile leaf.cnf -out leaf.pem",
+    "ca -config ca.cnf -name ca -gencrl -cert ca.pem -keyfile ca.key -md sha256 -crldays 30 -out crl.pem",
+)
+_CONFIGURATION = """\
+[req]
+distinguished_name = req
+x509_extensions = authority
+[authority]
+basicConstraints = critical, CA:TRUE
+[ca]
+database = index
+"""
+
+
+class Certificates(NamedTuple):
+    """The certificate, its CA, its key and the CA's empty revocation list, in PEM format. The CA's key is not kept."""
+
+    certificate: bytes
+    authority: bytes
+    key: bytes
+    crl: bytes
+
+    @classmethod
+    def parse(cls, bundle: bytes) -> Certificates:
+        return cls(*re.findall(rb"-----BEGIN .*?-----END [^\n]*\n", bundle, re.DOTALL))
+
+    @property
+    def pem(self) -> bytes:
+        """Return one file that is usable as a certificate, a key and a list of trusted CAs."""
+        return self.certificate + self.authority + self.key
+
+
+def generate_pem() -> bytes:
+    return generate_certificates().pem
 
 
 @cache
-def generate_pem() -> bytes:
-    """Return a PEM certificate and key, once per process. Raise UserInputError if openssl is unavailable."""
-    with tempfile.TemporaryDirectory() as folder:
-        key, certificate = Path(folder) / "key.pem", Path(folder) / "certificate.pem"
-        command = ["openssl", *OPENSSL_ARGUMENTS, "-keyout", str(key), "-out", str(certificate)]
+def generate_certificates() -> Certificates:
+    """Generate the certificates, once per process. Raise UserInputError if openssl is unavailable."""
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        (folder / "ca.cnf").write_text(_CONFIGURATION, encoding="utf-8")
+        (folder / "leaf.cnf").write_text("basicConstraints = CA:FALSE\n", encoding="utf-8")
+        (folder / "index").touch()
         try:
-            subprocess.run(command, check=True, capture_output=True, timeout=30)
+            for command in _COMMANDS:
+                subprocess.run(["openssl", *command.split()], cwd=folder, check=True, capture_output=True, timeout=30)
         except (OSError, subprocess.SubprocessError) as error:
             raise UserInputError(
                 "certificates",
-                f"a configuration that refers to missing certificates, and openssl could not generate one ({type(error).__name__})",
+                f"a configuration that needs a generated certificate, and openssl could not generate one ({type(error).__name__})",
                 "certificates in the configuration folder, or a working openssl",
                 "install openssl, or put any certificate and its key at the configured path",
             ) from None
-        return certificate.read_bytes() + key.read_bytes()
+        return Certificates(*((folder / f"{part}.pem").read_bytes() for part in ("leaf", "ca", "key", "crl")))

@@ -37,7 +37,8 @@ FIRST_PORT_INDEX, FIRST_ADDED_PORT = 100, 500
 class Host:
     """A host with its complete ``/etc/hosts``. ``redirects`` maps an (address, port) that it dials to another address.
 
-    Its attempts to connect to ``counted_ports`` are counted in the nftables table ``rmqha_attempts``.
+    Its attempts to connect to ``counted_ports`` are counted in the nftables table ``rmqha_attempts``. Its own resolver
+    answers the queries that it sends to ``replaced_nameservers``.
     """
 
     spec: HostSpec
@@ -45,6 +46,7 @@ class Host:
     hosts_file: str
     redirects: Mapping[tuple[str, int], str] = field(default_factory=dict)
     counted_ports: tuple[int, ...] = ()
+    replaced_nameservers: tuple[tuple[str, int], ...] = ()
 
     @property
     def holder(self) -> str:
@@ -204,9 +206,10 @@ class Hosts:
             f"ip link set {interface} addrgenmode none 2>/dev/null || true",
             *self._up_script(host),
         ]
-        if host.redirects:
-            rules = (f"ip daddr {to} tcp dport {port} dnat to {via};" for (to, port), via in host.redirects.items())
-            chain = f"chain output {{ type nat hook output priority -100; {' '.join(rules)} }}"
+        nat = [f"ip daddr {to} tcp dport {port} dnat to {via};" for (to, port), via in host.redirects.items()]
+        nat += [f"ip daddr {to} udp dport {port} dnat to {RESOLVER}:53;" for to, port in host.replaced_nameservers]
+        if nat:
+            chain = f"chain output {{ type nat hook output priority -100; {' '.join(nat)} }}"
             script.append(f"nft 'table ip rmqha_links {{ {chain}; }}'")
         if host.counted_ports:
             rules = (f"tcp dport {port} tcp flags syn counter;" for port in host.counted_ports)

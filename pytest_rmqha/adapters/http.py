@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 import requests
 
 from pytest_rmqha import dialling
+from pytest_rmqha.client.tls import find_certificate
 
 
 def is_refusal(error: BaseException | None) -> bool:
@@ -38,5 +39,6 @@ def request(method: str, url: str, *, timeout: float | tuple[float, float], **op
     local = parts._replace(netloc=f"{host}:{port}").geturl()
     with requests.Session() as session:
         session.trust_env = session.verify = False
+        session.cert = find_certificate()
         headers = {"Host": parts.netloc}
         return session.request(method, local, timeout=timeout, headers=headers, allow_redirects=False, **options)

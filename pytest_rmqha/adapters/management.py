@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
+import hashlib
+import re
+import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
@@ -13,9 +17,12 @@ import requests
 from pytest_rmqha.adapters import http
 from pytest_rmqha.adapters.queue_depth import AmqpEndpoint
 from pytest_rmqha.errors import PortRefused, ToolFailed
+from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.topology import AMQP, MANAGEMENT, ServiceEndpoint
 
 JSON = Any
+SEEDED = ("vhost-limits", "operator_policy")
+"""The parameters that ``default_limits`` and ``default_policies`` give to each new vhost."""
 
 
 class NoAnswer(ToolFailed):
@@ -28,6 +35,27 @@ class Refused(NoAnswer, PortRefused):
 
 class Unauthorised(ToolFailed):
     """The node's API has rejected the user."""
+
+
+class Rejected(ToolFailed):
+    """The node's API has understood a request and declined it. ``reason`` is in the broker's words."""
+
+    reason = ""
+
+
+def extract_words(answer: str) -> str:
+    """Return the sentence in a broker's answer, without the Erlang term around it."""
+    answer = " ".join(answer.split())
+    if not re.search(r'\{\s*:?\w+\s*,|<<"', answer):
+        return answer
+    sentences = [text for text in re.findall(r'"((?:[^"\\]|\\.)*)"', answer) if " " in text]
+    return "; ".join(sentences) or " ".join(re.findall(r"[^\W_]+", answer)[:20])
+
+
+def hash_password(password: str) -> str:
+    """Return the salted SHA-256 that RabbitMQ stores. Credential validators check only passwords in clear text."""
+    salt = secrets.token_bytes(4)
+    return base64.b64encode(salt + hashlib.sha256(salt + password.encode()).digest()).decode()
 
 
 def _quote(text: str) -> str:
@@ -72,8 +100,13 @@ class Management:
             missing.add_note(response.text[:300])  # an unreachable queue is also a 404; the body says which
             raise missing
         if response.status_code >= 400:
-            failure = Unauthorised if response.status_code == 401 else ToolFailed
-            raise failure(f"{method} {self.base}/{path}: {response.status_code} {response.text[:300]}")
+            message = f"{method} {self.base}/{path}: {response.status_code} {response.text[:300]}"
+            if response.status_code == 401 or response.status_code >= 500:
+                raise (Unauthorised if response.status_code == 401 else ToolFailed)(message)
+            rejected = Rejected(message)
+            with contextlib.suppress(ValueError, KeyError, TypeError):
+                rejected.reason = extract_words(str(response.json()["reason"]))
+            raise rejected
         try:
             return response.json() if response.content else None
         except ValueError as error:
@@ -105,7 +138,12 @@ class Management:
         return self.get("definitions", timeout=10)  # type: ignore[no-any-return]
 
     def put_vhost(self, vhost: str) -> None:
-        self.ask("PUT", f"vhosts/{_quote(vhost)}", {}, timeout=15)
+        """Create a vhost. One of the run's own inherits no queue type, limits or operator policies from the node."""
+        is_own = vhost.startswith(VHOST_PREFIX)
+        self.ask("PUT", f"vhosts/{_quote(vhost)}", {"default_queue_type": "classic"} if is_own else {}, timeout=15)
+        for path in (f"parameters/{component}/{_quote(vhost)}" for component in SEEDED if is_own):
+            for parameter in self.get(path, 15):
+                self.ask("DELETE", f"{path}/{_quote(parameter['name'])}", timeout=15)
 
     def delete_vhost(self, vhost: str) -> None:
         with contextlib.suppress(KeyError):
@@ -117,7 +155,8 @@ class Management:
 
     def put_user(self, user: str, password: str, tags: str = "") -> None:
         __tracebackhide__ = True
-        self.ask("PUT", f"users/{_quote(user)}", {"password": password, "tags": tags}, timeout=15)
+        body = {"password_hash": hash_password(password), "hashing_algorithm": "rabbit_password_hashing_sha256"}
+        self.ask("PUT", f"users/{_quote(user)}", {**body, "tags": tags}, timeout=15)
 
     def put_policy(
         self, vhost: str, name: str, pattern: str, definition: Mapping[str, JSON], apply_to: str = "queues"
@@ -128,7 +167,8 @@ class Management:
     def put_queue(
         self, vhost: str, name: str, arguments: Mapping[str, JSON], durable: bool = True, node: str | None = None
     ) -> None:
-        body: dict[str, JSON] = {"durable": durable, "auto_delete": False, "arguments": dict(arguments)}
+        stated = {"x-queue-type": "classic", **arguments} if vhost.startswith(VHOST_PREFIX) else dict(arguments)
+        body: dict[str, JSON] = {"durable": durable, "auto_delete": False, "arguments": stated}
         if node is not None:
             body["node"] = node
         self.ask("PUT", f"queues/{_quote(vhost)}/{_quote(name)}", body, timeout=15)

@@ -4,18 +4,35 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import socket
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
+from typing import Any
 
 import pika
+from pika.adapters.utils.selector_ioloop_adapter import SelectorIOServicesAdapter
 
+from . import proxy_header
 from .meter import Meter
 from .tls import create_unverified_context
 
 CONNECT, HANDSHAKE = 3.0, 5.0
 BACK_OFF = (0.2, 0.3, 0.5, 0.8, 1.0)
 _START_OFFSETS = itertools.count()
+_create_stream = SelectorIOServicesAdapter.create_streaming_connection
+
+
+def _create_stream_after_header(
+    self: Any, protocol_factory: Any, sock: socket.socket, *more: Any, **options: Any
+) -> Any:
+    with contextlib.suppress(OSError):  # pika notices the broken connection itself
+        proxy_header.send_if_expected(sock)
+    return _create_stream(self, protocol_factory, sock, *more, **options)
+
+
+# pika has no hook between the TCP connection and the TLS or AMQP handshake.
+SelectorIOServicesAdapter.create_streaming_connection = _create_stream_after_header  # type: ignore[method-assign]
 
 
 @dataclass(frozen=True)

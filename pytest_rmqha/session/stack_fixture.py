@@ -11,17 +11,27 @@ import pytest
 from pytest_rmqha.adapters import allure
 from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding
-from pytest_rmqha.errors import BudgetSpent, HarnessError, InvariantNotUpheld, NoVerdict, StackNotUp, UserInputError
+from pytest_rmqha.errors import (
+    BudgetSpent,
+    HarnessError,
+    InvariantNotUpheld,
+    NoVerdict,
+    StackNotUp,
+    UnsupportedSetting,
+    UserInputError,
+)
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.runs.records import Run
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session import failure_evidence, live, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.leasing import add_diagnosis
+from pytest_rmqha.session.notes import add_notes
 from pytest_rmqha.session.overload import CpuMonitor, explain_overload
 from pytest_rmqha.session.stash import CONFIGURATION, RUN
 from pytest_rmqha.session.status import LoadRates
 from pytest_rmqha.stack import kept, variants, versions
+from pytest_rmqha.stack.control import run_control
 from pytest_rmqha.stack.from_settings import (
     configuration,
     describe_files,
@@ -65,6 +75,7 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         run.facts |= describe_files(stack)
         run.facts["preflight"] = run_preflight(stack, rmq_settings)
         start_stack(stack, rmq_settings)
+        run_control(stack)
         run.facts["bring_up_seconds"] = round(time.monotonic() - began, 1)
         run.facts |= {**describe_stack(stack, rmq_settings.app), "stack": (programs := versions.read_versions(stack))}
         resumed_run.refuse_another_stack(request.config)
@@ -78,6 +89,8 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         pytest.exit(f"{error}", returncode=pytest.ExitCode.USAGE_ERROR)
     except HarnessError as error:
         failure_evidence.save_for_start_up(stack, run.folder, error)
+        if isinstance(error, UnsupportedSetting):  # unlike shouldstop, this gives the exit code of an undecided run
+            request.session.shouldfail = "no scenario can run with this setting"
         # A program that exits ends bring-up at once, however busy the machine is.
         timed_out = isinstance(error, StackNotUp) and isinstance(error.__context__, BudgetSpent)
         if timed_out and (overload := cpu.describe_overload()):
@@ -101,6 +114,13 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         if interrupts is not None:
             interrupts.defers = False
             interrupts.check()  # raises an interrupt that was deferred during teardown
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """List the adaptations in every record, so that no selection, shard or merge drops them."""
+    if CONFIGURATION in item.config.stash:
+        add_notes(item, *item.config.stash[CONFIGURATION].site.notes)
 
 
 def leave_or_keep(stack: Stack, settings: Settings, run: Run, *, is_up: bool, failed: bool) -> None:

@@ -16,7 +16,7 @@ from pytest_rmqha import dialling
 from pytest_rmqha.adapters.archives import FileToPut
 from pytest_rmqha.adapters.haproxy import STATS_FILE, render_stats_config
 from pytest_rmqha.adapters.hosts import SWITCH
-from pytest_rmqha.adapters.management import Unauthorised
+from pytest_rmqha.adapters.management import Unauthorised, extract_words
 from pytest_rmqha.adapters.open_files import granted_limits
 from pytest_rmqha.checkers.logs import ENDED
 from pytest_rmqha.config.loading.origin import CONF, is_user_supplied
@@ -28,6 +28,7 @@ from pytest_rmqha.expectations.line import KHEPRI, KHEPRI_FLAG, MNESIA, SERIES, 
 from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.faults import membership
 from pytest_rmqha.node import Node
+from pytest_rmqha.stack import adaptation
 from pytest_rmqha.stack.accounts import ADMIN, CHECK_USER, SECRETS_FILE
 from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS
 from pytest_rmqha.stack.definitions import import_file
@@ -43,14 +44,16 @@ BROKER_USER = "rabbitmq"
 CHECK_VARIABLE = b"${BROKER_CHECK}"
 ADD_ADMIN = (
     '{ok, P} = file:read_file("/run/rmqha/admin"), U = <<"' + ADMIN + '">>, '
-    'ok = rabbit_auth_backend_internal:add_user(U, string:trim(P), <<"rmqha">>), '
-    'ok = rabbit_auth_backend_internal:set_tags(U, [administrator], <<"rmqha">>), ok.'
+    "M = rabbit_password_hashing_sha256, H = base64:encode(rabbit_password:hash(M, string:trim(P))), "
+    'A = #{name => U, password_hash => H, hashing_algorithm => M, tags => <<"administrator">>}, '
+    'rabbit_auth_backend_internal:put_user(A, <<"rmqha">>), ok.'
 )
 
 
 def create_containers(stack: Parts) -> None:
     """Start the hosts and create the services on them, without starting any. Raise ToolFailed if one could get out."""
     composition, topology = stack.composition, stack.topology
+    adaptation.refuse_obstacles(stack)
     with_uplink = not topology.is_sealed and composition.hosts.create_uplink(composition.addresses.machine)
     if composition.on_uplink and not with_uplink:
         raise UserInputError(
@@ -81,6 +84,7 @@ def copy_files(stack: Parts, only: Collection[str] | None = None) -> None:
         else:
             _copy(stack, member, _list_balancer_secrets(stack, member) if member.program == HAPROXY else (), files)
 
+    adaptation.equip_clients(stack)
     members = [member for member in stack.topology.members if only is None or member.service in only]
     with ThreadPoolExecutor(max_workers=len(stack.topology.members)) as pool:
         list(pool.map(copy, members))
@@ -136,6 +140,7 @@ def _copy(stack: Parts, member: Member, secrets: Sequence[FileToPut], files: Seq
     generate_certificates(
         member, files, lambda path: engine.holds(service, path), lambda more: engine.put(service, more)
     )
+    adaptation.adapt_member(stack, service)
 
 
 def start_links(stack: Parts) -> None:
@@ -224,7 +229,11 @@ def join_manually(stack: Parts) -> bool:
 
 
 def add_admin(stack: Parts) -> None:
-    stack.engine.must(stack.nodes[0].service, "rabbitmqctl", "eval", ADD_ADMIN)
+    """Add the administrator with a password hash, which credential validators do not check."""
+    result = stack.engine.exec(stack.nodes[0].service, "rabbitmqctl", "eval", ADD_ADMIN)
+    if result.code != 0:
+        answer = extract_words(result.err or result.out)[:300]
+        raise ToolFailed(f"{stack.nodes[0]} did not add the user {ADMIN}: {answer}")
 
 
 def add_check_user(stack: Parts) -> None:
@@ -373,7 +382,8 @@ def _is_khepri(flag: Mapping[str, Any]) -> bool:
 
 def find_changed_files(stack: Parts, member: str) -> list[str]:
     """Return the paths in a member's container whose content differs from the run's configuration."""
-    return [f.target for f in stack.config_files[member] if stack.engine.read(member, f.target) != f.content]
+    found = {file: stack.engine.read(member, file.target) for file in stack.config_files[member]}
+    return [f.target for f, content in found.items() if content.partition(adaptation.ADDED)[0] != f.content]
 
 
 def require_unchanged_files(stack: Parts) -> None:

@@ -111,10 +111,13 @@ class Composition:
         members = [member for member in self.topology.members if member.address == spec.address]
         services = tuple(member.service for member in members)
         stated = [pair for member in members for pair in member.hosts if pair[1] != PLACEHOLDER_ADDRESS]
-        names = tuple(dict.fromkeys((*self.names, *self._list_uplink_names(), *stated)))
+        site = self.configuration.site
+        names = tuple(dict.fromkeys((*self.names, *self._list_uplink_names(), *stated, *site.names.items())))
+        asked = (one for service in services for one in site.nameservers.get(service, ()))
+        absent = tuple(dict.fromkeys(one for one in asked if one[0] not in self.on_uplink.values()))
         links = [link for link in self.addresses.links if link.source in services]
         redirects = {(link.upstream, port): link.address for link in links for port in DISTRIBUTION_PORTS.values()}
-        return Host(spec, services, render_hosts_file(spec.hosts_file, names), redirects)
+        return Host(spec, services, render_hosts_file(spec.hosts_file, names), redirects, replaced_nameservers=absent)
 
     def _list_uplink_names(self) -> list[tuple[str, str]]:
         found = []

@@ -58,7 +58,7 @@ def copy_vhost(api: BrokerApi, source: str, target: str, timeline: Timeline) -> 
     if (vhost := next((one for one in api.get("vhosts", 15) if one["name"] == source), None)) is None:
         known = ", ".join(one["name"] for one in definitions["vhosts"] if one["name"] != target)
         raise UserInputError("label rmqha.vhost", source, f"a vhost of the stack ({known})", "correct the label")
-    if (queue_type := vhost.get("default_queue_type", "undefined")) not in ("undefined", "classic"):
+    if (queue_type := vhost.get("default_queue_type", "undefined")) != "undefined":
         api.ask("PUT", f"vhosts/{quote(target, safe='')}", {"default_queue_type": queue_type}, timeout=15)
     copies = {
         section: [{**one, "vhost": target} for one in definitions.get(section, ()) if one.get("vhost") == source]

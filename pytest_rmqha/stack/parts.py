@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import hashlib
+import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from urllib.parse import quote
 
 from pytest_rmqha import dialling
 from pytest_rmqha.adapters import own_container, tunnel
+from pytest_rmqha.adapters.archives import FileToPut
+from pytest_rmqha.adapters.certificate import Certificates
 from pytest_rmqha.adapters.compose import ComposeProject, hash_services, image_variables, read_config
 from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.adapters.haproxy import STATS_PORT, STATS_URI, StatisticsPage
@@ -18,6 +22,8 @@ from pytest_rmqha.adapters.management import Management
 from pytest_rmqha.adapters.netfilter import NetworkRedirect, PacketFilter
 from pytest_rmqha.adapters.toxiproxy import Proxies
 from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.client.proxy_header import ENDPOINTS_FILE
+from pytest_rmqha.client.tls import present_certificate
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
@@ -80,6 +86,8 @@ class Parts:
     deleted_queues: set[tuple[str, str]] = field(default_factory=set)
     built_images: Mapping[str, str] = field(default_factory=dict)
     rolls_out: bool = False
+    expect_proxy: set[tuple[str, int]] = field(default_factory=set)
+    certificates: Certificates | None = field(default=None, repr=False)
 
     def __post_init__(self) -> None:
         self.engine = Engine(self.run)
@@ -213,8 +221,24 @@ class Parts:
         name = f"{source}>{target}"
         port = FIRST_DETOUR_PORT + self._detour_numbers.setdefault(name, len(self._detour_numbers))
         via = f"{self.composition.addresses.switch}:{port}"
+        address, _, target_port = target.rpartition(":")
+        if (address, int(target_port)) in self.expect_proxy:  # the link proxy passes the header on
+            self.announce_proxy_endpoints({*self.expect_proxy, (self.composition.addresses.switch, port)})
         redirect = NetworkRedirect(self.engine, source, target, via)
         return Detour(source, target, via, (name,), self.proxies, redirect)
+
+    def announce_proxy_endpoints(self, endpoints: set[tuple[str, int]]) -> None:
+        """Tell the load client, and the relay that carries pytest's connections, who expects the PROXY protocol."""
+        if endpoints or self.expect_proxy:
+            for service in (SWITCH, project.CLIENT):
+                self.engine.put(service, [FileToPut(ENDPOINTS_FILE, json.dumps(sorted(endpoints)).encode())])
+        self.expect_proxy = endpoints
+
+    def use_default_queue_type(self, vhost: str) -> None:
+        """Give a scenario's vhost the brokers' default queue type, for the user's own code."""
+        if queue_type := self.configuration.site.default_queue_type:
+            api, body = self.cluster.any_answering().api, {"default_queue_type": queue_type}
+            api.ask("PUT", f"vhosts/{quote(vhost, safe='')}", body, timeout=15)
 
     def enter_network(self) -> None:
         """Open the tunnel. A runner container also joins the uplink, for tests that dial the stack themselves."""
@@ -238,6 +262,7 @@ class Parts:
         if self._tunnel is not None:
             dialling.use_tunnel(None)
             self._tunnel.close()
+        present_certificate(None)
         own_container.leave(self.engine)
 
 

@@ -77,6 +77,7 @@ class Stack(Parts):
         self.logs.record_changes(since, vhost)
 
     def prepare_application(self, file: Path, vhost: str) -> RunningContainers:
+        self.use_default_queue_type(vhost)
         return RunningContainers(self, file, vhost)
 
     def upgrade(self, service: str) -> None:

@@ -19,6 +19,7 @@ from pytest_rmqha.config.loading.origin import (
     is_user_supplied,
     read_topology_to_import,
 )
+from pytest_rmqha.config.loading.site_settings import SiteSettings, read_site_settings
 from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_names
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
@@ -110,6 +111,10 @@ class Configuration:
         return find_services(
             self.brokers, self.balancers, topology.vip, environments, moved, entry_port=topology.entry_port
         )
+
+    @cached_property
+    def site(self) -> SiteSettings:
+        return read_site_settings(self.topology, self.members, self.other_vips)
 
     def servers_elsewhere(self, balancer: str) -> frozenset[str]:
         """Return "backend/server" for a balancer's HAProxy servers that do not stand for a broker."""

@@ -155,19 +155,4 @@ def _choose_vip_endpoint(
         is_unreachable = bind.host not in (*WILDCARD_HOSTS, vip) if vip else bind.host.startswith(LOOPBACK)
         return bind.expects_proxy, bind.requires_certificate, is_unreachable, way.tls, way.port not in default
 
-    best = min(everywhere, key=rank)
-    _reject_unusable_bind(places[best], "the VIP" if vip else "the proxy")
-    return best
-
-
-def _reject_unusable_bind(bound: Bind, entry: str) -> None:
-    """Raise UserInputError if the test clients cannot connect to this bind."""
-    what = f"service behind {entry} in {bound.file.where(bound.line)}"
-    if bound.expects_proxy:
-        got = "accept-proxy, which requires the PROXY protocol from every client"
-        expected = "a bind that accepts clients directly, because a run has no proxy in front of the balancers"
-        raise UserInputError(what, got, expected, "remove accept-proxy for this run, or add a bind without it")
-    if bound.requires_certificate:
-        got = "verify required, which requires a certificate from every client"
-        expected = "a bind that accepts clients without a certificate, because the test clients have none"
-        raise UserInputError(what, got, expected, "write 'verify optional' for this run")
+    return min(everywhere, key=rank)

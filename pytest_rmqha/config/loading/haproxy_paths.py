@@ -16,6 +16,7 @@ _EXTRA_SUFFIXES = (".key", ".ocsp", ".issuer", ".sctl", ".rsa", ".ecdsa", ".dsa"
 _CRT_BASE_KEYS = ("crt", "key", "default-crt")
 _CA_BASE_KEYS = ("ca-file", "ca-verify-file", "crl-file", "ca-sign-file")
 _CERTIFICATES = ("crt", "default-crt", "ca-file", "ca-verify-file")
+_TRUSTED = ("ca-file", "crl-file")
 _WORKDIR_KEYS = ("crt-list", "lua-load", "lua-load-per-thread", "-f")
 
 
@@ -25,6 +26,7 @@ class HaproxyPaths:
 
     ``lists`` holds the crt-list files. ``drops_crt`` is set if the key of ``a.crt`` is ``a.key``, not ``a.crt.key``
     (ssl-load-extra-del-ext). ``certificates`` holds (file, line, path) for those needed at startup, with any final slash.
+    ``trusted`` holds (line, keyword, path) for the files against which peers are verified.
     """
 
     named: tuple[str, ...] = ()
@@ -32,6 +34,7 @@ class HaproxyPaths:
     crt_base: str = "/"
     drops_crt: bool = False
     certificates: tuple[tuple[ConfigFile, int, str], ...] = ()
+    trusted: tuple[tuple[int, str, str], ...] = ()
 
 
 def find_haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, str] | None = None) -> HaproxyPaths:
@@ -39,6 +42,7 @@ def find_haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, st
     named: list[str] = []
     lists: set[str] = set()
     certificates: list[tuple[ConfigFile, int, str]] = []
+    trusted: list[tuple[int, str, str]] = []
     crt_base, drops_crt = "/", False
     for cfg in join_haproxy_configs(files):
         sections = read_sections(cfg, environment)
@@ -56,6 +60,8 @@ def find_haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, st
                         certificates.append((cfg, number, path + "/" * value.endswith("/")))
                     elif key == "key" and "crt" in words:
                         certificates.append((cfg, number, _resolve(keys, value)))
+                    if key in _TRUSTED:
+                        trusted.append((number, key, _resolve(ca_base, value)))
                     if key in _CRT_BASE_KEYS:
                         named += _expand_certificate(keys if key == "key" else own, value, drops_crt)
                     elif key in (*_CA_BASE_KEYS, *_WORKDIR_KEYS):
@@ -63,7 +69,9 @@ def find_haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, st
                         lists |= {named[-1]} if key == "crt-list" else set()
                 if words[:1] == ["errorfile"] and len(words) > 2:
                     named.append(_resolve(workdir, words[2]))
-    return HaproxyPaths(tuple(dict.fromkeys(named)), frozenset(lists), crt_base, drops_crt, tuple(certificates))
+    return HaproxyPaths(
+        tuple(dict.fromkeys(named)), frozenset(lists), crt_base, drops_crt, tuple(certificates), tuple(trusted)
+    )
 
 
 def read_crt_list(file: ConfigFile, haproxy: HaproxyPaths) -> Iterator[tuple[int, str]]:

@@ -29,7 +29,7 @@ class Listeners:
 
 
 def read_listeners(files: Sequence[ConfigFile], environment: Mapping[str, str] | None = None) -> Listeners:
-    """Return a broker's listeners. Raise UserInputError if AMQP is disabled or a client certificate is required."""
+    """Return a broker's listeners. Raise UserInputError if AMQP is disabled."""
     values = _read_values(files, environment)
     amqp = _find_amqp_listeners(values)
     if not amqp:
@@ -38,15 +38,7 @@ def read_listeners(files: Sequence[ConfigFile], environment: Mapping[str, str] |
         expected = "a broker with a plain or TLS listener for AMQP"
         remedy = "set listeners.ssl.default = 5671 with its ssl_options, or enable listeners.tcp for this run"
         raise UserInputError(f"AMQP in {off.file.where(off.line)}", got, expected, remedy)
-    management = _find_management_listeners(values)
-    for listener, key in ((amqp[0], "ssl_options"), (management[0], "management.ssl")):
-        setting = values.get(f"{key}.fail_if_no_peer_cert")
-        if listener.tls and setting is not None and setting.value == "true":
-            what = f"TLS in {setting.file.where(setting.line)}"
-            got = f"{setting.key} = true, and no listener without TLS"
-            expected = "a listener that accepts a password alone, because the test clients have no certificate"
-            raise UserInputError(what, got, expected, f"set {setting.key} = false for this run")
-    return Listeners(tuple(amqp), tuple(management))
+    return Listeners(tuple(amqp), tuple(_find_management_listeners(values)))
 
 
 def _read_values(files: Sequence[ConfigFile], environment: Mapping[str, str] | None) -> Mapping[str, Setting]:

@@ -31,7 +31,6 @@ from pytest_rmqha.session.overload import CpuMonitor, explain_overload
 from pytest_rmqha.session.stash import CONFIGURATION, RUN
 from pytest_rmqha.session.status import LoadRates
 from pytest_rmqha.stack import kept, variants, versions
-from pytest_rmqha.stack.control import run_control
 from pytest_rmqha.stack.from_settings import (
     configuration,
     describe_files,
@@ -75,7 +74,6 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         run.facts |= describe_files(stack)
         run.facts["preflight"] = run_preflight(stack, rmq_settings)
         start_stack(stack, rmq_settings)
-        run_control(stack)
         run.facts["bring_up_seconds"] = round(time.monotonic() - began, 1)
         run.facts |= {**describe_stack(stack, rmq_settings.app), "stack": (programs := versions.read_versions(stack))}
         resumed_run.refuse_another_stack(request.config)

@@ -53,7 +53,6 @@ ADD_ADMIN = (
 def create_containers(stack: Parts) -> None:
     """Start the hosts and create the services on them, without starting any. Raise ToolFailed if one could get out."""
     composition, topology = stack.composition, stack.topology
-    adaptation.refuse_obstacles(stack)
     with_uplink = not topology.is_sealed and composition.hosts.create_uplink(composition.addresses.machine)
     if composition.on_uplink and not with_uplink:
         raise UserInputError(

@@ -6,14 +6,13 @@ The entry point is not tried, and a failure that no setting explains is left to 
 from __future__ import annotations
 
 import contextlib
-import time
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 
 from pytest_rmqha.adapters.management import Rejected, extract_words
 from pytest_rmqha.config.loading.site_settings import HEADROOM, find_settings, is_raised, locate_line
-from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict, ToolFailed, UnsupportedSetting
+from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting
 from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.location import Location
 from pytest_rmqha.stack.accounts import ADMIN
@@ -36,22 +35,19 @@ _TLS_KEYS = r"ssl_options\.(cacerts|verify_fun|partial_chain|signature_algs).*"
 
 def run_control(stack: Parts) -> None:
     """Raise UnsupportedSetting if a setting keeps the run from using its own users, vhosts or queues."""
-    began = time.monotonic()
-    with stack.timeline.waiting("bring-up: control"):
-        _check_limits(stack)
+    _check_limits(stack)
+    try:
+        _create_objects(stack)
+        _exchange_messages(stack)
+    except UnsupportedSetting:
+        raise
+    except (HarnessError, KeyError) as error:
+        stack.timeline.add("note", "control", f"left to the scenarios: {error}")
+    finally:
         try:
-            _create_objects(stack)
-            _exchange_messages(stack)
-        except UnsupportedSetting:
-            raise
-        except (HarnessError, KeyError) as error:
-            stack.timeline.add("note", "control", f"left to the scenarios: {error}")
-        finally:
-            try:
-                stack.nodes[0].api.delete_vhost(VHOST)
-            except ToolFailed:
-                stack.worn = True
-    stack.took["control"] = time.monotonic() - began
+            stack.nodes[0].api.delete_vhost(VHOST)
+        except ToolFailed:
+            stack.worn = True
 
 
 def _check_limits(stack: Parts) -> None:
@@ -59,9 +55,8 @@ def _check_limits(stack: Parts) -> None:
     for limit in stack.configuration.site.limits.get(stack.nodes[0].service, ()):
         kind = COUNTED[limit.key]
         if (count := len(stack.nodes[0].api.get(kind, 30))) > int(limit.value):
-            error = InvariantNotUpheld(f"this configuration has {count} {kind}, but {limit.key} allows {limit.value}")
+            error = StackNotUp(f"it has {count} {kind}, but {limit.key} allows {limit.value}")
             error.locations = (locate_line(limit.file, limit.line, fix=f"Set {limit.key} to at least {count}."),)
-            error.stack_not_up = True
             raise error
         if kind == "vhosts" and not is_raised(limit) and count + OWN_VHOSTS > int(limit.value):
             location = locate_line(limit.file, limit.line, fix="Move it to rabbitmq.conf, where the copy can raise it.")

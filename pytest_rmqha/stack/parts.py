@@ -64,6 +64,7 @@ class Parts:
     ``worn`` means that a scenario left it unhealthy, so it needs a rebuild. ``took`` has the seconds per bring-up step.
     ``deleted_queues`` are the vhosts and names of the user's queues that the run deleted as surplus.
     ``compose_file`` is not used for a deployment, whose ``built_images`` are keyed by service.
+    ``expect_proxy`` has the endpoints that expect the PROXY protocol; ``certificates`` is set if the clients need one.
     ``tested`` is the release that the stack was created with. Only a stack that ``rolls_out`` ever runs another.
     """
 

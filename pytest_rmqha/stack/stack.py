@@ -18,7 +18,7 @@ from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.rollout.state import State, read_state
 from pytest_rmqha.runs import saved_config
-from pytest_rmqha.stack import bring_up, evidence, listening, replacing
+from pytest_rmqha.stack import adaptation, bring_up, control, evidence, listening, replacing
 from pytest_rmqha.stack.application import RunningContainers
 from pytest_rmqha.stack.diagnosis import diagnose
 from pytest_rmqha.stack.exits import ExitMonitor
@@ -109,6 +109,7 @@ class Stack(Parts):
         self.leases, self.worn, self.failed_rebuilds = 0, False, 0
 
     def up(self) -> None:
+        adaptation.refuse_obstacles(self)
         with self._timed("create containers"):
             bring_up.create_containers(self)
         if self.link_map:
@@ -136,6 +137,9 @@ class Stack(Parts):
         if self.rolls_out and self.configuration is self.tested.configuration:
             self.tested_state = self.read_state()
         self.connect()
+        if "control" not in self.took:  # a rebuild has the same settings
+            with self._timed("control"):
+                control.run_control(self)
 
     def down(self) -> None:
         try:

@@ -119,7 +119,7 @@ def test_a_host_that_does_not_answer_is_silent(server: socket.socket, monkeypatc
     def time_out(*_: object, timeout: float) -> None:
         raise TimeoutError("timed out")
 
-    monkeypatch.setattr(relay, "socket", SimpleNamespace(create_connection=time_out))
+    monkeypatch.setattr(relay.proxy_header, "socket", SimpleNamespace(create_connection=time_out))
 
     assert dialling.probe(*server.getsockname()) == "silent"
     with pytest.raises(TimeoutError):

@@ -9,6 +9,7 @@ from typing import Any, cast
 import pytest
 
 from pytest_rmqha.cluster import Node
+from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.faults.chaos import Chaos
@@ -144,7 +145,8 @@ def replaced(engine: Engine) -> Any:
         engine=engine,
         topology=ONE,
         composition=SimpleNamespace(service_images=images),
-        configuration=SimpleNamespace(needs_cookie=True),
+        configuration=SimpleNamespace(needs_cookie=True, site=SiteSettings()),
+        rolls_out=False,
         project=SimpleNamespace(replace=replace),
         logs=MemberLogs(ONE, cast(Any, engine), cast(Any, None)),
         secrets=SimpleNamespace(cookie="c", admin="a"),

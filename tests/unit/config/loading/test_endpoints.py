@@ -215,12 +215,10 @@ def test_a_way_in_without_a_certificate_is_preferred() -> None:
     assert served(asks + SERVERS).amqp_at_vip == ServiceEndpoint(5673, tls=True)
 
 
-def test_who_wants_the_proxy_protocol_is_no_way_in_for_clients() -> None:
+def test_bind_with_the_proxy_protocol_is_used_only_if_there_is_no_other() -> None:
     wants = "listen mq\n" + SERVERS + "  bind :5672 accept-proxy\n"
     assert served(wants + "  bind :5673\n").amqp_at_vip == ServiceEndpoint(5673)
-
-    with pytest.raises(UserInputError, match=r"haproxy\.cfg:3: got accept-proxy"):
-        served(wants)
+    assert served(wants).amqp_at_vip == ServiceEndpoint(5672)
 
 
 def test_variables_of_the_balancers_count() -> None:
@@ -336,10 +334,6 @@ def test_one_broker_that_listens_elsewhere_does_not_decide_for_the_others() -> N
     ("conf", "line"),
     [
         ("# ours\nlisteners.tcp = none\n", r"rabbitmq\.conf:2.*listeners\.tcp = none"),
-        (
-            "listeners.tcp = none\nlisteners.ssl.1 = 5671\nssl_options.fail_if_no_peer_cert = true\n",
-            r"rabbitmq\.conf:3.*fail_if_no_peer_cert",
-        ),
     ],
 )
 def test_brokers_that_let_no_client_of_the_run_in_are_refused_with_the_line(conf: str, line: str) -> None:
@@ -347,10 +341,9 @@ def test_brokers_that_let_no_client_of_the_run_in_are_refused_with_the_line(conf
         read_listeners([file("rabbitmq.conf", conf)])
 
 
-def test_a_certificate_that_haproxy_asks_of_each_client_is_refused_with_the_line() -> None:
+def test_bind_that_requires_a_certificate_is_used_if_there_is_no_other() -> None:
     cfg = "listen mq\n  bind *:5671 ssl crt /a.pem ca-file /ca.pem verify required\n" + SERVERS
-    with pytest.raises(UserInputError, match=r"haproxy\.cfg:2.*verify required"):
-        served(cfg)
+    assert served(cfg).amqp_at_vip == ServiceEndpoint(5671, tls=True)
 
 
 def with_two_vips(folder: Path, amqp: str, management: str = ":15672") -> Services:

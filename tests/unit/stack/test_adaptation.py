@@ -1,0 +1,181 @@
+"""What a copy and its clients get for production settings, and when the control stops a run."""
+
+from __future__ import annotations
+
+import ssl
+from types import SimpleNamespace
+from unittest.mock import MagicMock
+
+import pytest
+
+from pytest_rmqha.adapters.management import NoAnswer, Rejected
+from pytest_rmqha.client import tls
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.errors import StackNotUp, ToolFailed, UnsupportedSetting
+from pytest_rmqha.stack import adaptation, bring_up, control
+from pytest_rmqha.stack.composition import Composition
+from pytest_rmqha.timeline import Timeline
+from tests.unit.config.loading.test_endpoints import file
+from tests.unit.config.loading.test_site_settings import DNS, MQ1, MQ2, TLS, TOPOLOGY, members
+from tests.unit.stack.test_composition import ENGINE, IMAGES
+
+AUTHORISATION = "auth_backends.1.authz = ldap\n"
+
+
+class Engine(dict):
+    def put(self, service, files):
+        self.update({(service, one.path): one.content for one in files})
+
+    def holds(self, service, path):
+        return (service, path) in self
+
+    def read(self, service, path):
+        if not self.holds(service, path):
+            raise ToolFailed("not a file")
+        return self[service, path]
+
+
+class Wire:
+    """A load client that the brokers at ``refusing`` turn away."""
+
+    def __init__(self, refusing=()):
+        self.refusing, self.host, self.fetched = refusing, "", []
+
+    def ask(self, verb, **arguments):
+        if verb == "open":
+            self.host = arguments["host"]
+        if verb == "declare" and self.host in self.refusing:
+            raise ToolFailed("access to vhost refused")
+        if verb == "get":
+            self.fetched.append((self.host, arguments["queue"]))
+        return {"found": 1, "streams": {"p": {"confirmed": 1, "delivered": 0}}}
+
+
+def make_stack(rabbitmq="", refusing=(), files=None):
+    configuration = Configuration(TOPOLOGY, (), None, files or members(rabbitmq), None)
+    api = MagicMock(queue=lambda _, name: {"type": name}, get=lambda *_: ["/", "orders"])
+    return MagicMock(
+        configuration=configuration,
+        tested=SimpleNamespace(configuration=configuration),
+        topology=TOPOLOGY,
+        config_files=configuration.members,
+        services=configuration.services,
+        nodes=[SimpleNamespace(service=one.service, address=one.address, api=api) for one in TOPOLOGY.brokers],
+        engine=Engine(),
+        wire=Wire(refusing),
+        timeline=Timeline(),
+        rolls_out=False,
+        api=api,
+    )
+
+
+def shake_hands(server):
+    there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client, accepted = tls.create_unverified_context().wrap_bio(back, there), server.wrap_bio(there, back, True)
+    for side in (client, accepted) * 3:
+        try:
+            side.do_handshake()
+        except ssl.SSLWantReadError:
+            continue
+    return accepted.getpeercert()["subject"]
+
+
+def test_copy_trusts_the_clients_certificate_and_keeps_its_own_cas(tmp_path, monkeypatch):
+    monkeypatch.setattr(tls, "_presented", [tmp_path / "none"])
+    files = members(TLS)
+    files["mq1"].append(ConfigFile("ca.pem", tmp_path, "/ca.pem", b"# their CAs", 0o644))
+    stack = make_stack(files=files)
+    stack.engine.update({("mq1", one.target): one.content for one in files["mq1"]})
+
+    for _ in range(2):
+        adaptation.equip_clients(stack)
+        adaptation.adapt_member(stack, "mq1")
+
+    trusted = stack.engine["mq1", "/ca.pem"]
+    assert trusted.startswith(b"# their CAs\n") and trusted.count(b"BEGIN") == 1
+    assert bring_up.find_changed_files(stack, "mq1") == []
+    (tmp_path / "client.pem").write_bytes(stack.engine["rmqha-client", tls.CERTIFICATE_FILE])
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server.verify_mode = ssl.CERT_REQUIRED
+    server.load_cert_chain(tmp_path / "client.pem")
+    server.load_verify_locations(cadata=trusted.decode())
+    assert shake_hands(server) == ((("commonName", "rmqha"),),)
+    tls.present_certificate(None)
+    with pytest.raises(ssl.SSLError):
+        shake_hands(server)
+
+
+def test_ca_file_that_cannot_be_extended_is_named():
+    with pytest.raises(UnsupportedSetting, match=r"rabbitmq\.conf:2: ssl_options\.cacertfile"):
+        adaptation.adapt_member(make_stack(TLS), "mq1")
+
+
+def test_limit_is_raised_in_the_copy():
+    stack = make_stack("vhost_max = 2\n")
+    adaptation.adapt_member(stack, "mq1")
+    assert stack.engine["mq1", adaptation.LIMITS_FILE].splitlines()[1:] == [b"vhost_max = 12"]
+
+
+def test_only_the_balancers_host_answers_for_its_name_servers():
+    files = members(haproxy=DNS.format("198.18.9.9:53") + " server a mq1.plant.test:5672\n")
+    source = {"services": {name: {} for name in files}}
+    hosts = Composition(ENGINE, Configuration(TOPOLOGY, (), None, files, None), source, IMAGES, {}).hosts
+
+    assert [hosts.find(name).replaced_nameservers for name in ("lb", "mq1")] == [(("198.18.9.9", 53),), ()]
+    assert f"{MQ1} mq1 mq1.plant.test" in hosts.find("lb").hosts_file
+
+
+def test_control_uses_each_queue_type_on_each_broker_and_leaves_nothing():
+    stack = make_stack("vhost_max = 2\n")
+    control.run_control(stack)
+
+    assert stack.wire.fetched == [(host, kind) for host in (MQ1, MQ2) for kind in ("classic", "quorum")]
+    assert not stack.timeline.events
+    stack.api.delete_vhost.assert_called_once_with(control.VHOST)
+
+
+def test_refused_queue_stops_the_run_with_the_reason_and_the_line():
+    stack, refusal = make_stack("cluster_queue_limit = 9\n"), Rejected("PUT: 400")
+    refusal.reason = "queue limit is reached"
+    stack.api.put_queue.side_effect = refusal
+    with pytest.raises(UnsupportedSetting, match=r"classic queue for the run: queue limit is reached; see .*conf:1"):
+        control.run_control(stack)
+
+
+def test_queue_of_another_type_stops_the_run():
+    stack = make_stack("default_queue_type = quorum\n")
+    stack.api.queue = lambda *_: {"type": "quorum"}
+    with pytest.raises(UnsupportedSetting, match=r"declared a classic queue and got a quorum queue; see .*conf:1"):
+        control.run_control(stack)
+
+
+def test_setting_that_keeps_clients_out_of_every_broker_stops_the_run():
+    with pytest.raises(UnsupportedSetting, match=r"access to vhost refused.*conf:1"):
+        control.run_control(make_stack(AUTHORISATION, refusing=(MQ1, MQ2)))
+
+
+@pytest.mark.parametrize(("rabbitmq", "refusing"), [(AUTHORISATION, (MQ2,)), ("connection_max = 0\n", (MQ1, MQ2))])
+def test_fault_of_the_stack_is_left_to_the_scenarios(rabbitmq, refusing):
+    stack = make_stack(rabbitmq, refusing)
+    control.run_control(stack)
+    assert "access to vhost refused" in stack.timeline.events[-1].text
+
+
+def test_silent_broker_is_left_to_the_scenarios():
+    stack = make_stack("vhost_max = 2\n")
+    stack.api.put_vhost.side_effect = NoAnswer("timed out")
+    control.run_control(stack)
+    assert "timed out" in stack.timeline.events[-1].text
+
+
+def test_raised_limit_does_not_hide_that_the_users_vhosts_exceed_it():
+    with pytest.raises(StackNotUp, match=r"2 vhosts, but vhost_max allows 1; see .*conf:1"):
+        control.run_control(make_stack("vhost_max = 1\n"))
+
+
+def test_limit_in_erlang_terms_without_room_stops_the_run():
+    files = members()
+    files["mq1"].append(file("advanced.config", "[{rabbit, [{vhost_max, 3}]}]."))
+    with pytest.raises(UnsupportedSetting, match=r"no room.*advanced\.config:1"):
+        control.run_control(make_stack(files=files))

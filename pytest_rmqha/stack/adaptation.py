@@ -25,7 +25,8 @@ BUNDLE_FILE = "/run/rmqha/certificates.pem"
 
 def refuse_obstacles(stack: Parts) -> None:
     if obstacles := stack.configuration.site.obstacles:
-        raise UnsupportedSetting(f"the run cannot adapt to a setting: {obstacles[0].why}", obstacles)
+        first, *others = obstacles
+        raise UnsupportedSetting(f"the run cannot adapt to a setting: {first.why}", [replace(first, why=""), *others])
 
 
 def equip_clients(stack: Parts) -> None:

@@ -27,7 +27,7 @@ OWN_VHOSTS = 3
 """Those of the idle clients, of a scenario and of the agreement's load exist at the same time."""
 WITHIN = seconds(5)
 COUNTED = dict(zip(HEADROOM, ("vhosts", "queues", "exchanges"), strict=True))
-_VHOST_KEYS = r"vhost_max|cluster_exchange_limit|default_(limits|policies|users)\..*"
+_VHOST_KEYS = r"vhost_max|cluster_exchange_limit|default_(limits|policies)\..*|default_users\..*\.vhost_pattern"
 _QUEUE_KEYS = r"cluster_queue_limit|default_queue_type|default_limits\..*"
 _CLIENT_KEYS = r"auth_backends\.\d+\.authz"
 _TLS_KEYS = r"ssl_options\.(cacerts|verify_fun|partial_chain|signature_algs).*"

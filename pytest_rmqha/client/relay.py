@@ -13,7 +13,7 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
-from . import proxy_header
+from .proxy_header import connect
 
 FRAME = struct.Struct("!IBI")
 """The connection's number, the kind of frame, and the size of its payload."""
@@ -101,7 +101,7 @@ class Relay:
     def _dial(self, channel: Channel, request: bytes) -> None:
         host, port, timeout = json.loads(request)
         try:
-            connection = proxy_header.connect(host, port, timeout)
+            connection = connect(host, port, timeout)
         except OSError as error:
             self.channels.pop(channel.number, None)
             # Error numbers differ between this system and pytest's, so send the name.

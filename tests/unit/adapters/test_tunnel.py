@@ -15,7 +15,7 @@ import pytest
 from pytest_rmqha import dialling
 from pytest_rmqha.adapters import http, tunnel
 from pytest_rmqha.adapters.bounded import FRAME_HEADER, STDERR
-from pytest_rmqha.client import relay
+from pytest_rmqha.client import proxy_header, relay
 from pytest_rmqha.errors import ToolFailed
 from tests.support.waits import GIVE_UP, until
 
@@ -119,7 +119,7 @@ def test_a_host_that_does_not_answer_is_silent(server: socket.socket, monkeypatc
     def time_out(*_: object, timeout: float) -> None:
         raise TimeoutError("timed out")
 
-    monkeypatch.setattr(relay.proxy_header, "socket", SimpleNamespace(create_connection=time_out))
+    monkeypatch.setattr(proxy_header, "socket", SimpleNamespace(create_connection=time_out))
 
     assert dialling.probe(*server.getsockname()) == "silent"
     with pytest.raises(TimeoutError):

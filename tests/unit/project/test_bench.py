@@ -13,6 +13,7 @@ from typing import Any, cast
 import pika
 import pytest
 
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.stack.accounts import Secrets
 from pytest_rmqha.stack.stack import Stack
@@ -124,7 +125,7 @@ def test_by_hand_the_same_files_are_copied_in() -> None:
     )
     conf = ConfigFile("rabbitmq.conf", Path("rabbitmq.conf"), "/etc/rabbitmq/rabbitmq.conf", b"heartbeat = 20", 0o644)
     stack = SimpleNamespace(topology=topology, config_files={"rmq1": [conf], "lb1": []}, secrets=Secrets(cookie="c"))
-    stack.configuration = SimpleNamespace(deployment=None, needs_cookie=True)
+    stack.configuration = Configuration(topology, (), None, stack.config_files, None)
 
     archives = bare_stack.files_of(cast(Stack, stack), b"root:x:0:0::/:\nrabbitmq:x:100:101::/:\n")
 

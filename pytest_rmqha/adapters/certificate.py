@@ -12,7 +12,7 @@ from typing import NamedTuple
 from pytest_rmqha.errors import UserInputError
 
 _COMMANDS = (
-    "req -x509 -config ca.cnf -newkey rsa:2048 -nodes -subj /CN=rmqha-ca -days 30 -keyout ca.key -out ca.pem",
+    "req -x509 -config ca.cnf -newkey rsa:2048 -nodes -subj /OU=CA/CN=rmqha -days 30 -keyout ca.key -out ca.pem",
     "req -new -config ca.cnf -newkey rsa:2048 -nodes -subj /CN=rmqha -keyout key.pem -out request.pem",
     "x509 -req -in request.pem -CA ca.pem -CAkey ca.key -set_serial 1 -sha256 -days 30 -extfile leaf.cnf -out leaf.pem",
     "ca -config ca.cnf -name ca -gencrl -cert ca.pem -keyfile ca.key -md sha256 -crldays 30 -out crl.pem",

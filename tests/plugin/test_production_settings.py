@@ -47,9 +47,8 @@ def test_unsupported_setting_is_recorded_for_the_first_scenario_only(session, py
 
     assert result.ret == pytest.ExitCode.TESTS_FAILED
     assert [record["outcome"] for record in records] == ["undecided"]
-    result.stdout.fnmatch_lines(
-        ["*UnsupportedSetting*revocation list*", "*theirs/rabbitmq.conf:1: ssl_options.crl_check = peer*"]
-    )
+    result.stdout.fnmatch_lines(["UNDECIDED:*revocation list*theirs/rabbitmq.conf:1*"])
+    result.stdout.no_fnmatch_line("*--rmq-resume*")
 
 
 def test_adaptation_is_listed_in_every_record(session, pytester):

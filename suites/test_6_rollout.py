@@ -1,21 +1,23 @@
 """Chapter 6, planned maintenance: the rollout of a change to the running stack (``--rmq-rollout``)."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 import pytest
-from experiments.maintenance.rollout import MAX_HOLD, the_change_is_rolled_out_and_back
+from experiments.maintenance.rollout import MAX_HOLD, Backlog, Pass, the_change_is_rolled_out_and_back
 from limits import blame, check
 from oracle import UNIVERSAL, build_checkers, require
 
 from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
-from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, Note, format_count, format_list
-from pytest_rmqha.checkers.verdict import judge
+from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, TESTED, Note, format_count, format_list
+from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
 from pytest_rmqha.checkers.vip import one_holder_outside_transitions
 from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL
 from pytest_rmqha.results.model import RunbookStep
-from pytest_rmqha.rollout.steps import PROXIES
+from pytest_rmqha.rollout.state import Comparison
+from pytest_rmqha.rollout.steps import BROKERS, PROXIES
 from pytest_rmqha.session.notes import add_runbook
 from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.history import PROBER
@@ -34,15 +36,16 @@ def test_every_step_of_the_rollout_keeps_the_service(observe, budget, note, requ
     note(*seen.notes, *list_short_holds(seen.forward))
     standard = seen.history.only(lambda name: name in seen.standard_streams)
     safety = nothing_confirmed_is_lost(seen.history), *(checker(standard) for checker in UNIVERSAL[1:])
-    judge(*check_steps(seen, seen.forward, budget, "rollout"), *safety)
+    judge(*check_steps(seen, seen.forward, budget, "rollout"), *safety, check_backlogs(seen.backlogs))
 
 
 @pytest.mark.rmq_scenario("R10")
-def test_the_rollout_ends_like_a_fresh_boot(observe):
+def test_the_rollout_ends_like_a_fresh_boot(observe, note):
     seen = observe(the_change_is_rolled_out_and_back)
 
-    require(seen.forward.unapplied is not None, "the rollout stopped before its end (R7)")
-    judge(check_applied(seen.forward.unapplied))
+    require(seen.applied is not None, "the rollout stopped before its end (R7)")
+    note(*list_compared(seen.forward, seen.applied))
+    judge(check_applied(seen.applied))
 
 
 @pytest.mark.rmq_scenario("R11")
@@ -50,22 +53,60 @@ def test_every_step_of_the_rollback_keeps_the_service(observe, budget, note, req
     seen = observe(the_change_is_rolled_out_and_back)
 
     add_runbook(request.node, *(describe_step(seen, one) for one in seen.back.outcomes))
-    if left := seen.back.unapplied:
+    if left := seen.restored and seen.restored.differences:
         note(Note(KNOWN_RISK, f"the rollback does not restore this. {BY_HAND}", tuple(map(str, left))))
-    if seen.forward.unapplied is None:  # the outage of the failed step lasts into its rollback
+    if seen.forward.state is None:  # the outage of the failed step lasts into its rollback
         note(Note(NOT_TESTED, "the outages of the rollback, which undid only the steps up to the failed one"))
         judge(check_healthy(seen.back, "rollback"))
     else:
         judge(*check_steps(seen, seen.back, budget, "rollback"))
 
 
-def check_applied(unapplied):
-    reason = "the stack has the state that a fresh boot of the new files gives it"
-    if unapplied:
-        reason = (
-            f"a fresh boot of the new files differs from the end state: {format_list(unapplied, 5, '; ')}. {BY_HAND}"
+def check_backlogs(backlogs: Sequence[Backlog]) -> Verdict:
+    """Check that each filled queue took its backlog: a message that was never confirmed cannot be found lost."""
+    name = "each_queue_held_a_backlog"
+    short = [
+        f"{b.queue} confirmed {b.confirmed}, expected at least {b.required}" for b in backlogs if not b.is_evidence
+    ]
+    if short or not backlogs:
+        found = format_list(short, 5, "; ") or "the limits of every filled queue allowed it to drop messages"
+        advice = "Check the queue's limits and bindings in the deployed files"
+        return Verdict(Outcome.UNDECIDED, name, f"not measured: too few messages were waiting: {found}. {advice}")
+    messages = format_count(sum(one.confirmed for one in backlogs), "confirmed message")
+    return check(name, True, f"{format_count(len(backlogs), 'queue')} held a backlog of {messages}")
+
+
+def check_applied(found: Comparison) -> Verdict:
+    name = "the_change_is_applied"
+    compared = (
+        f"compared: {format_count(len(found.changed), 'change')}, "
+        f"{format_count(len(found.same_settings), 'unchanged setting')} and "
+        f"the existence of {format_count(len(found.same_objects), 'unchanged object')}"
+    )
+    if found.differences:
+        listed = format_list(found.differences, 5, "; ")
+        advice = f". {BY_HAND}" if any("section" in (one.found or ()) for one in found.differences) else ""
+        return check(
+            name, False, f"a fresh boot of the new files differs from the end state: {listed} ({compared}){advice}"
         )
-    return check("the_change_is_applied", not unapplied, reason)
+    if found.unread:
+        reason = f"the running settings of {format_list(found.unread)} could not be read; check that rabbitmqctl eval works there"
+        return Verdict(Outcome.UNDECIDED, name, f"not measured: {reason} ({compared})")
+    if not (found.changed or found.same_settings or found.same_objects):
+        return Verdict(Outcome.UNDECIDED, name, "not measured: the stack reported nothing that could be compared")
+    return check(name, True, f"the stack has the state that a fresh boot of the new files gives it ({compared})")
+
+
+def list_compared(run: Pass, found: Comparison) -> list[Note]:
+    proxies = tuple(one.step.member for one in run.outcomes if one.step.phase == PROXIES)
+    brokers = tuple(one.step.member for one in run.outcomes if one.step.phase == BROKERS and not found.changed)
+    notes = (
+        Note(TESTED, "changes with the new files, and was compared with a fresh boot", found.changed),
+        Note(NOT_TESTED, "differs on every boot, so it was not compared", found.varying),
+        Note(NOT_TESTED, "the running settings of a proxy, other than the servers of HAProxy", proxies),
+        Note(NOT_TESTED, "the effect of the change, which alters none of the settings that were compared", brokers),
+    )
+    return [note for note in notes if note.names]
 
 
 def check_healthy(run, name):

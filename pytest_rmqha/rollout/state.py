@@ -1,14 +1,18 @@
-"""Reads the state that a configuration gives a running stack, and finds the parts of a change that did not apply."""
+"""Reads the state that a configuration gives a running stack, and compares it with the state after a fresh boot."""
 
 from __future__ import annotations
 
+import contextlib
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Cluster
+from pytest_rmqha.config.rabbitmq.definitions import matches_queue
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.rollout.settings import read_settings
 from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.waiting import truncate
 
@@ -31,7 +35,7 @@ NAMES = {
 GENERATED = ("internal_cluster_id", "imported_definition_hash_value")
 """These global parameters differ between two boots of the same files, as do salted password hashes."""
 WITHHELD = ("value",)
-"""The value of a parameter may hold credentials."""
+"""The value of a parameter or a setting may hold credentials."""
 LOGIN = "the login with default_user and default_pass"
 CHECK_LOGIN = (
     "Context = (catch rabbit_prelaunch:get_context()), "
@@ -63,11 +67,29 @@ class Difference:
         return f"{self.name} has {', '.join(values)}"
 
 
+@dataclass(frozen=True)
+class Comparison:
+    """The descriptions of what was compared with a fresh boot, and the result.
+
+    ``varying`` are settings that differ on every boot, and ``unread`` the brokers whose settings could not be read.
+    """
+
+    changed: tuple[str, ...]
+    same_settings: tuple[str, ...]
+    same_objects: tuple[str, ...]
+    differences: tuple[Difference, ...]
+    varying: tuple[str, ...]
+    unread: tuple[str, ...]
+
+
 def read_state(cluster: Cluster, balancers: Sequence[Balancer]) -> State:
     node = cluster.any_answering()
     state = dict(list_definitions(node.api.definitions()))
     if node.evaluate(CHECK_LOGIN).strip() == "ok":
         state[LOGIN] = {}
+    for broker in cluster.nodes:
+        with contextlib.suppress(ToolFailed):  # only the comparison depends on them, and it reports their absence
+            state |= read_settings(broker)
     for balancer in balancers:
         servers = balancer.page.addresses().items()
         state |= {f"server {name} of HAProxy on {balancer}": {"address": address} for name, address in servers}
@@ -82,17 +104,83 @@ def list_definitions(export: Mapping[str, Any]) -> Iterator[tuple[str, Entry]]:
             user = entry["name"] if section == "users" else entry.get("user", "")
             if not (vhost.startswith(VHOST_PREFIX) or user.startswith("rmqha-") or entry.get("name") in GENERATED):
                 suffix = f" and {_format(entry['arguments'])}" if section == "bindings" and entry["arguments"] else ""
-                yield template.format_map(entry) + suffix, {k: v for k, v in entry.items() if k != "password_hash"}
+                attributes = {key: value for key, value in entry.items() if key != "password_hash"}
+                yield template.format_map(entry) + suffix, {**attributes, "section": section}
+
+
+def compare_states(
+    before: State,
+    wanted: State,
+    found: State,
+    *,
+    restarted: Collection[str] = (),
+    temporary: Collection[str] = (),
+    restored: State | None = None,
+) -> Comparison:
+    """Compare ``found`` with ``wanted``, the state after a fresh boot of the files that replaced those of ``before``.
+
+    Settings are compared on the ``restarted`` brokers. ``temporary`` objects may be missing. ``restored`` is the state after
+    a return to the files of ``before``, which tells a wrong setting from one that differs on every boot.
+    """
+    states = before, wanted, found
+    readable = set(restarted).intersection(*({one.get("broker") for one in state.values()} for state in states))
+    entries = {**before, **wanted}
+    settings = {name for name, entry in entries.items() if entry.get("broker") in readable}
+    objects = {
+        name for name, one in entries.items() if "broker" not in one and (name in found or name not in temporary)
+    }
+    boots = (*states, restored or before)
+    varying = {name for name in settings if len({str(state.get(name)) for state in boots}) == len(boots)}
+    names = sorted((settings | objects) - varying)
+    changed = {name for name in names if before.get(name) != wanted.get(name)}
+    # A restart may fill in the defaults of an unchanged object, so it only has to exist.
+    differing = (
+        n for n in names if found.get(n) != wanted.get(n) and (n in changed or n in settings or n not in found)
+    )
+    return Comparison(
+        changed=tuple(sorted(changed)),
+        same_settings=tuple(sorted(settings - varying - changed)),
+        same_objects=tuple(sorted(objects - changed)),
+        differences=tuple(Difference(name, found.get(name), wanted.get(name)) for name in differing),
+        varying=tuple(sorted(varying)),
+        unread=tuple(sorted({*restarted} - readable)),
+    )
 
 
 def find_unapplied(before: State, wanted: State, found: State) -> list[Difference]:
-    """Compare ``found`` with ``wanted`` wherever the change from ``before`` makes a difference.
+    """Return the objects in ``found`` that are not as in ``wanted``."""
+    return list(compare_states(before, wanted, found).differences)
 
-    Anything else may come and go while the stack runs, as an expiring queue does. The default login is always compared,
-    because each fresh boot accepts its own password.
-    """
-    changed = sorted(name for name in {*before, *wanted} if name == LOGIN or before.get(name) != wanted.get(name))
-    return [Difference(n, found.get(n), wanted.get(n)) for n in changed if found.get(n) != wanted.get(n)]
+
+def find_temporary(states: Sequence[State], age: float, deleted: Collection[tuple[str, str]] = ()) -> set[str]:
+    """Return the objects that a broker may remove by itself within ``age`` seconds, and the ``deleted`` queues."""
+    entries = [(name, one) for state in states for name, one in state.items() if "section" in one]
+    operator = (one for _, one in entries if one.get("component") == "operator_policy")
+    policies = [one for _, one in entries if one["section"] == "policies"]
+    policies += [{**one, **one["value"]} for one in operator if isinstance(one["value"], dict)]
+
+    def is_due(milliseconds: object) -> bool:
+        return isinstance(milliseconds, int) and milliseconds <= age * 1000
+
+    expiring = [policy for policy in policies if is_due(policy["definition"].get("expires"))]
+
+    def is_temporary(one: Entry) -> bool:
+        if one.get("component") == "shovel" and isinstance(value := one["value"], dict):
+            return bool(value.get("src-delete-after", value.get("delete-after", "never")) != "never")
+        if one["section"] == "queues" and (
+            (one["vhost"], one["name"]) in deleted
+            or is_due((one.get("arguments") or {}).get("x-expires"))
+            or any(matches_queue(policy, one) for policy in expiring)
+        ):
+            return True
+        return bool(one.get("auto_delete") or not one.get("durable", True))
+
+    def list_ends(binding: Entry) -> set[str]:
+        ends = ("exchanges", binding["source"]), (f"{binding['destination_type']}s", binding["destination"])
+        return {NAMES[section].format(name=name, vhost=binding["vhost"]) for section, name in ends}
+
+    names = {name for name, one in entries if is_temporary(one)}
+    return names | {name for name, one in entries if one["section"] == "bindings" and list_ends(one) & names}
 
 
 def _format(value: object) -> str:

@@ -49,6 +49,14 @@ def plan_steps(old: Configuration, new: Configuration) -> list[Step]:
     return [step for step in steps if step is not None]
 
 
+def plan_start(step: Step, configuration: Configuration) -> Step:
+    """Adapt a step to a member that has exited: it cannot reload, and only a new container loses the removed files."""
+    step = replace(step, reloads=(), recreates=step.recreates or bool(step.removed))
+    proxy = next((one for one in configuration.topology.balancers if one.service == step.member), None)
+    units = _list_units(configuration, proxy) if proxy else "rabbitmq-server"
+    return replace(step, commands=(_format_restart(configuration, step, units),))
+
+
 def list_obstacles(old: Configuration, new: Configuration) -> list[str]:
     """Return the differences that cannot be applied to a running stack, because the run's hosts and clients depend on them."""
     if old.topology != replace(new.topology, name=old.topology.name, images=old.topology.images):
@@ -112,12 +120,15 @@ def _plan_proxy(old: Configuration, new: Configuration, proxy: BalancerSpec) -> 
     files = [*old.members[proxy.service], *new.members[proxy.service]]
     readers = [_find_readers(path, files) for path in (*(file.target for file in step.files), *step.removed)]
     if step.recreates or not all(readers) or not _can_reload(old, proxy):
-        programs = f"{proxy.program}{f' {KEEPALIVED}' * bool(new.topology.vip)}"
-        return replace(step, commands=(_format_restart(new, step, programs),))
+        return replace(step, commands=(_format_restart(new, step, _list_units(new, proxy)),))
     reloads = tuple(sorted(set().union(*readers)))
     if _is_container(new, step.member) and reloads == (HAPROXY,):
         return replace(step, reloads=reloads, commands=(f"docker compose kill -s USR2 {shlex.quote(step.member)}",))
     return replace(step, reloads=reloads, commands=tuple(f"systemctl reload {program}" for program in reloads))
+
+
+def _list_units(configuration: Configuration, proxy: BalancerSpec) -> str:
+    return f"{proxy.program} {KEEPALIVED}" if configuration.topology.vip else proxy.program
 
 
 def _find_readers(path: str, files: Sequence[ConfigFile]) -> set[str]:

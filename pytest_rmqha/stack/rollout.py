@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from pytest_rmqha import clock
 from pytest_rmqha.adapters.archives import FileToPut
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -29,6 +30,7 @@ class Rollout:
     tested: Release
     deployed_state: State
     tested_state: State
+    booted_at: float = 0.0
 
     def import_definitions(self, release: Release) -> str:
         """Import the release's definitions, and return what the broker rejected, if anything.
@@ -53,20 +55,20 @@ class Rollout:
         """Put the step's files in place. The member must be running; its programs read them when they reload or start."""
         self._replace_files(step.member, step.files, step.removed)
 
-    def prepare_start(self, step: Step, release: Release) -> None:
-        """Complete the change of a stopped member: a new container if the step needs one, and files with their owners."""
+    def prepare_start(self, step: Step, release: Release, *, is_installed: bool = True) -> None:
+        """Complete the change of a stopped member: a new container if the step needs one, and the files that it lacks."""
         stack, configuration = self.stack, release.configuration
         stack.topology, stack.configuration = configuration.topology, configuration
         stack.config_files = {**stack.config_files, step.member: configuration.members[step.member]}
         if step.recreates:
-            assert configuration.deployment is not None
             stack.composition.configuration = configuration
-            stack.composition.source = project.render_services(configuration.deployment.services)
+            if configuration.deployment is not None:
+                stack.composition.source = project.render_services(configuration.deployment.services)
             stack.composition.service_images = dict(release.built_images)
             stack.logs.keep(step.member)
             stack.project.replace(step.member)
             stack.engine.forget()
-        if step.recreates or step.phase == BROKERS:
+        if step.recreates or step.phase == BROKERS or not is_installed:
             bring_up.copy_files(stack, only=[step.member])
 
     def _replace_files(self, member: str, files: Sequence[ConfigFile], removed: Sequence[str]) -> None:
@@ -89,6 +91,7 @@ def start_deployed(stack: Stack, deployed: Configuration) -> Rollout:
             f"{'; '.join(obstacles)}. Verify it without --rmq-rollout, and a new RabbitMQ version with --rmq-upgrade-to"
         )
     assert stack.tested_state is not None
+    booted_at = clock.now()
     try:
         release = Release(deployed, build_members(deployed, stack.images, Path.cwd()))
         stack.rebuild(release=release)
@@ -97,4 +100,4 @@ def start_deployed(stack: Stack, deployed: Configuration) -> Rollout:
     # An address that only one of the two releases manages has no holder for a part of the rollout.
     shared = tuple(vip for vip in stack.other_vips if vip.address in tested.configuration.other_vips)
     stack.steady = replace(stack.steady, other_vips=shared)
-    return Rollout(stack, release, tested, stack.read_state(), stack.tested_state)
+    return Rollout(stack, release, tested, stack.read_state(), stack.tested_state, booted_at)

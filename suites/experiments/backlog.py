@@ -45,6 +45,7 @@ def a_backlog_meets_a_leader_kill_and_a_restart(stage: Stage) -> Backlog:
     workload.prepare()
     workload.publish_some(QUEUE, MESSAGES, stream="backlog", host=leader.address, within=seconds(120), patience=60)
     await_written(cluster, QUEUE)
+    _require_confirmed(workload, "backlog", MESSAGES)
     if (depth := cluster.settled_messages(QUEUE, leader)) < MESSAGES:
         raise NoVerdict(f"{QUEUE} held {depth} of {MESSAGES} messages before the fault")
     if cluster.leader_of(QUEUE) != leader:
@@ -55,6 +56,7 @@ def a_backlog_meets_a_leader_kill_and_a_restart(stage: Stage) -> Backlog:
     with stage.chaos.inject(killed(cluster, leader)):
         successor = cluster.await_leader(QUEUE, other_than=leader, within=seconds(30))
         workload.publish_some(QUEUE, MISSED, stream="missed", host=successor.address, patience=60)
+        _require_confirmed(workload, "missed", MISSED)
         if len(indexes := read_log_indexes(cluster)) != len(cluster.nodes) - 1:
             raise NoVerdict(f"the log index of {QUEUE} could not be read on every running broker")
         started_at = clock.now()
@@ -72,6 +74,12 @@ def read_log_indexes(cluster: Cluster) -> list[int]:
     """Return the last log index of each running replica. The management API calls a replica online before it has caught up."""
     status = cluster.any_answering().evaluate(f'rabbit_quorum_queue:status(<<"{cluster.vhost}">>, <<"{QUEUE}">>).')
     return [int(index) for index in LOG_INDEX.findall(status)]
+
+
+def _require_confirmed(workload: Workload, stream: str, sent: int) -> None:
+    """``publish_some`` also accepts rejections as answers, and a rejected message can be neither lost nor caught up on."""
+    if (confirmed := workload.progress()[stream][0]) < sent:
+        raise NoVerdict(f"{QUEUE} confirmed {confirmed} of the {sent} messages of stream {stream}; expected all")
 
 
 def _await_log(stage: Stage, last: int) -> float:

@@ -111,6 +111,20 @@ def test_a_harmless_change_passes_and_touches_nothing_else(tmp_path, name):
         assert all(step["action"].startswith(action) for step, action in zip(steps, actions, strict=True))
 
 
+def test_a_changed_setting_is_compared_on_each_broker(tmp_path):
+    records = roll_out(tmp_path, HARMLESS["heartbeat"][0])
+
+    assert "compared: 3 changes" in " ".join(records["R10"]["verdicts"])
+
+
+def test_a_proxy_that_exits_is_rolled_back(tmp_path):
+    records = roll_out(tmp_path, HARMLESS["client_timeout"][0], "-p", "tests.live.planted_rollout")
+
+    assert records["R7"]["outcome"] == "failed"
+    assert records["R11"]["outcome"] == "passed", records["R11"]["error"]
+    assert [step["action"].split()[0] for step in records["R11"]["runbook"]] == ["restart"]
+
+
 def test_an_outage_during_the_rollback_fails_the_rollback_alone(tmp_path):
     records = roll_out(tmp_path, HARMLESS["new_queue"][0], "-p", "tests.live.planted_maintenance")
 

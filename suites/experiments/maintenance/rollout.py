@@ -6,28 +6,31 @@ As an operator would, the rollout stops at the first step that leaves the stack 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
 
 from experiments.maintenance.rolling_upgrade import await_quorum_without
 from experiments.probes.entry_point import find_holder
 from experiments.probes.polling import watch_for
-from experiments.workloads.queue_load import QueueLoad, choose_lasting, keeps_all, list_coverage, to_target
-from experiments.workloads.user_queues import load_access, user_queues, with_policies
+from experiments.workloads.queue_load import FILLING, MAX_FILLED, QueueLoad, list_coverage, to_target
+from experiments.workloads.user_queues import load_access, read_inventory, user_queues, with_policies
 from pytest_rmqha import clock
+from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note
-from pytest_rmqha.errors import InvariantNotUpheld
+from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.combine import together
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.maintenance import drained_and_stopped, proxy_stopped
 from pytest_rmqha.faults.vip import haproxy_reloaded, keepalived_reloaded
 from pytest_rmqha.lease import Stage
+from pytest_rmqha.node import Node
 from pytest_rmqha.objectives import LATEST
-from pytest_rmqha.queues.plan import Target
+from pytest_rmqha.queues.plan import Target, make_plan
 from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.rollout.state import Difference, find_unapplied
-from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, PROXIES, Step, plan_steps
+from pytest_rmqha.rollout.backlog import get_capacity, get_lifetime, may_drop
+from pytest_rmqha.rollout.state import Comparison, State, compare_states, find_temporary
+from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, PROXIES, Step, plan_start, plan_steps
 from pytest_rmqha.rollout.timers import time_health_checks, time_vrrp
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.topology import HAPROXY
@@ -35,7 +38,9 @@ from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.history import History
 
 MIN_HOLD, MAX_HOLD = 3.0, 120.0
+SHORTEST = 2 * MIN_HOLD  # seconds for one step and its rollback
 HEALTHY_WITHIN = {DEFINITIONS: seconds(30), PROXIES: seconds(10), BROKERS: seconds(60)}
+MAY_DROP = "its TTL or length limit could drop messages during the rollout, so their loss was not judged"
 IMPORTED_FIRST = "Definitions are imported first, so a plugin that they need must be enabled by an earlier change"
 
 
@@ -55,10 +60,10 @@ class Outcome:
 
 @dataclass(frozen=True)
 class Pass:
-    """The rollout or the rollback. ``unapplied`` is None if it did not reach its end."""
+    """The rollout or the rollback. ``state`` is the state at its end, or None if it stopped before."""
 
     outcomes: tuple[Outcome, ...]
-    unapplied: Sequence[Difference] | None
+    state: State | None
 
     def describe_stop(self, name: str) -> str:
         last = self.outcomes[-1]
@@ -66,67 +71,141 @@ class Pass:
 
 
 @dataclass(frozen=True)
+class Backlog:
+    """The messages that a queue confirmed, and how many it must have confirmed for their survival to be evidence."""
+
+    queue: Queue
+    confirmed: int
+    required: int
+
+    @property
+    def is_evidence(self) -> bool:
+        return self.confirmed >= self.required
+
+
+@dataclass(frozen=True)
 class RolloutAndRollback:
+    """``applied`` and ``restored`` compare the end of each pass with a fresh boot. They are None if it stopped before."""
+
     forward: Pass
     back: Pass
     history: History
     standard_streams: tuple[str, ...]
     events: tuple[Event, ...]
     notes: tuple[Note, ...]
+    backlogs: tuple[Backlog, ...]
+    applied: Comparison | None
+    restored: Comparison | None
 
 
 @experiment(seconds=150, under_load=True)
 def the_change_is_rolled_out_and_back(stage: Stage) -> RolloutAndRollback:
     rollout = stage.rollout
     old, new = rollout.deployed, rollout.tested
-    with _load(stage) as (load, notes):
+    with _load(stage) as (load, filled, queues, began):
         standard = tuple(map(load.workload.stream_of, load.workload.queues))
         steps = _put_standby_first(stage, plan_steps(old.configuration, new.configuration))
-        forward = _run_pass(stage, load, steps, new, rollout.deployed_state, rollout.tested_state)
-        limited = _find_limited(stage, load.targets) if forward.unapplied is not None else []
+        forward = _run_pass(stage, load, steps, new)
+        changed = _read_queues(stage, filled, may_fail=forward.state is None)
 
         # The phases are undone in reverse, so that the rollback passes through the states of the rollout.
         undo = plan_steps(new.configuration, old.configuration)
-        if forward.unapplied is None:
+        if forward.state is None:
             undo = [step for done in reversed(forward.outcomes) for step in undo if step.member == done.step.member]
         else:
             undo = sorted(_put_standby_first(stage, undo), key=lambda step: -step.phase)
-        back = _run_pass(stage, load, undo, old, rollout.tested_state, rollout.deployed_state)
-        if back.unapplied is None and stage.stack.steady.problems():  # the queues cannot be read back
+        back = _run_pass(stage, load, undo, old)
+        if back.state is None and stage.stack.steady.problems():  # the queues cannot be read back
             stops = (run.describe_stop(name) for name, run in (("rollout", forward), ("rollback", back)))
             raise InvariantNotUpheld("; ".join(filter(None, stops)))
 
-    if limited:
-        reason = "the change limits its messages, so their loss during the rollout was not judged"
-        notes.append(Note(NOT_TESTED, reason, tuple(str(one.queue) for one in limited)))
-    history = load.workload.history.only(lambda name: name not in load.list_streams(limited))
-    return RolloutAndRollback(forward, back, history, standard, tuple(stage.timeline.events), tuple(notes))
+    boots = rollout.deployed_state, rollout.tested_state
+    temporary = find_temporary(boots, clock.now() - rollout.booted_at, stage.stack.deleted_queues)
+    expired = [one.queue for one in filled if one.queue not in changed and str(one.queue) in temporary]
+    history, backlogs, exempt = assess_backlogs(load, filled, changed, expired, clock.now() - began)
+    load.workload.leave_out(lambda name: name in load.list_streams(exempt))
+    held = [target for target in filled if any(one.queue == target.queue and one.is_evidence for one in backlogs)]
+    notes = list_coverage([queue for queue in queues if all(queue != one.queue for one in exempt)], held, "the rollout")
+    notes += [Note(NOT_TESTED, MAY_DROP, (str(one.queue),)) for one in exempt]
+    applied = _compare(forward, *boots, back.state, temporary)
+    restored = _compare(back, *reversed(boots), forward.state, temporary)
+    events = tuple(stage.timeline.events)
+    return RolloutAndRollback(forward, back, history, standard, events, tuple(notes), backlogs, applied, restored)
 
 
 @contextlib.contextmanager
-def _load(stage: Stage) -> Iterator[tuple[QueueLoad, list[Note]]]:
-    """Run the standard load, and fill a test queue and the user's replicated queues, which are read only at the end."""
+def _load(stage: Stage) -> Iterator[tuple[QueueLoad, list[Target], Sequence[Queue], float]]:
+    """Run the standard load, and fill a test queue and the user's replicated queues, which are read only at the end.
+
+    Yield the load, the filled queues, all of the user's queues, and the time before the first message.
+    """
     standard = [stage.quorum("quorum.load"), *([stage.mirrored("ha.load")] if stage.line.has_mirrors else [])]
     api = stage.cluster.any_answering().api
     names = (stage.replicated("ha.backlog"), *standard)
     backlog, *others = (to_target(api.queue(stage.cluster.vhost, name)) for name in names)
     with user_queues(stage) as found:
-        filled = [backlog, *choose_lasting(stage, found.queues)]
+        filled = [backlog, *choose_filled(make_plan(read_inventory(stage, found.queues), stage.lossy_queues).kinds)]
         with load_access(stage, {queue for target in filled for queue in target.affected_queues}):
             load = QueueLoad(stage, [*filled, *others], standard)
             with load.workload.running():
+                began = clock.now()
                 load.fill(filled)
-                yield load, list_coverage(found.queues, filled, "the rollout")
+                yield load, filled, found.queues, began
                 load.read_back([target.queue for target in filled])
             load.mark_unread()
 
 
-def _find_limited(stage: Stage, targets: Sequence[Target]) -> list[Target]:
-    """Return the filled queues that may drop waiting messages under their new policies."""
+def choose_filled(kinds: Sequence[Sequence[Target]]) -> list[Target]:
+    """Return one of each kind of replicated queue that can keep a backlog through a rollout, the longest-lived first."""
+
+    def rank(target: Target) -> tuple[float, float]:
+        return -get_lifetime(target.queue), -get_capacity(target.queue)
+
+    def can_keep(queue: Queue) -> bool:
+        return len(queue.replicas.members) > 1 and get_capacity(queue) >= 1 and not may_drop(queue, SHORTEST, FILLING)
+
+    return [one for one in sorted((min(kind, key=rank) for kind in kinds), key=rank) if can_keep(one.queue)][
+        :MAX_FILLED
+    ]
+
+
+def assess_backlogs(
+    load: QueueLoad, filled: Sequence[Target], changed: Sequence[Queue], expired: Collection[Queue], duration: float
+) -> tuple[History, tuple[Backlog, ...], list[Target]]:
+    """Return the history without what a queue's own limits explain, the backlogs to judge, and the exempt queues.
+
+    ``changed`` are the filled queues under their new policies, and ``duration`` is the longest that a message has waited.
+    """
+    history, backlogs, exempt = load.workload.history, [], []
+    streams = {one.queue: [s for s in history.streams if s.name in load.list_streams([one])] for one in filled}
+    for target in filled:
+        queue, names = target.queue, load.list_streams([target])
+        versions = [queue, *(one for one in changed if one == queue)]
+        offered = sum(s.attempted for one in filled if queue in one.affected_queues for s in streams[one.queue])
+        if queue in expired or any(may_drop(one, duration, offered) for one in versions):
+            exempt.append(target)
+            continue
+        if any(offered > get_capacity(one) for one in versions):  # a full queue rightly rejects its publishers
+            history = history.without_waits_of(*names)
+        # The slow publisher competes for the room in a short queue, so its messages count there.
+        required = int(min(FILLING, max(1, get_capacity(queue) / 2)))
+        counted = (s for s in streams[queue] if required < FILLING or s.name.startswith("backlog."))
+        backlogs.append(Backlog(queue, sum(s.confirmed.count() for s in counted), required))
+    return history.only(lambda name: name not in load.list_streams(exempt)), tuple(backlogs), exempt
+
+
+def _read_queues(stage: Stage, targets: Sequence[Target], *, may_fail: bool) -> list[Queue]:
     keys = {(target.queue.vhost, target.queue.name) for target in targets}
-    queues = map(Queue.from_api, with_policies(stage.cluster, lambda one: (one["vhost"], one["name"]) in keys))
-    limited = [queue for queue in queues if not keeps_all(queue)]
-    return [target for target in targets if target.queue in limited]
+    with contextlib.suppress(HarnessError) if may_fail else contextlib.nullcontext():
+        return [*map(Queue.from_api, with_policies(stage.cluster, lambda one: (one["vhost"], one["name"]) in keys))]
+    return []
+
+
+def _compare(run: Pass, before: State, wanted: State, restored: State | None, temporary: set[str]) -> Comparison | None:
+    if run.state is None:
+        return None
+    restarted = [one.step.member for one in run.outcomes if one.step.phase == BROKERS]
+    return compare_states(before, wanted, run.state, restarted=restarted, temporary=temporary, restored=restored)
 
 
 def _put_standby_first(stage: Stage, steps: Sequence[Step]) -> list[Step]:
@@ -134,10 +213,12 @@ def _put_standby_first(stage: Stage, steps: Sequence[Step]) -> list[Step]:
     return sorted(steps, key=lambda step: (step.phase, step.member == holder))
 
 
-def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[Step], release, before, wanted) -> Pass:
+def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[Step], release) -> Pass:
     outcomes = []
     for step in steps:
         began, timers, problem = clock.now(), 0.0, ""
+        if step.member and stage.stack.engine.state(step.member) != "running":
+            step = plan_start(step, release.configuration)
         try:
             _apply(stage, step, release)
             timers = _time_reaction(stage, step)
@@ -150,7 +231,7 @@ def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[Step], release, bef
         outcomes.append(Outcome(step, (began, clock.now()), timers, problem))
         if problem:
             return Pass(tuple(outcomes), None)
-    return Pass(tuple(outcomes), find_unapplied(before, wanted, stage.stack.read_state()))
+    return Pass(tuple(outcomes), stage.stack.read_state())
 
 
 def _apply(stage: Stage, step: Step, release) -> None:
@@ -160,16 +241,31 @@ def _apply(stage: Stage, step: Step, release) -> None:
         return
     proxy = next((one for one in stage.entry_proxies if one.service == step.member), None)
     node = None if proxy else stage.cluster.node(step.member)
+    stop = proxy_stopped(proxy) if proxy else drained_and_stopped(stage.cluster, node)
+    if (proxy or node).state() != "running":
+        with stage.chaos.inject(_kept_down(stop, proxy or node)):
+            rollout.prepare_start(step, release, is_installed=False)
+        return
     if node and node.answers():
         await_quorum_without(stage, node)
-    if (proxy or node).state() == "running":
-        rollout.install(step)
+    rollout.install(step)
     if step.reloads:
         reloads = (haproxy_reloaded if program == HAPROXY else keepalived_reloaded for program in step.reloads)
         with stage.chaos.inject(together(*(reload(proxy) for reload in reloads))):
             return
-    with stage.chaos.inject(proxy_stopped(proxy) if proxy else drained_and_stopped(stage.cluster, node)):
+    with stage.chaos.inject(stop):
         rollout.prepare_start(step, release)
+
+
+def _kept_down(stop: Fault, member: Balancer | Node) -> Fault:
+    """Keep a member that has exited from restarting while it gets its files, and heal by starting it."""
+    stops: list[None] = []
+    return replace(
+        stop,
+        title=f"{member} started after it had exited",
+        inject=lambda: stops.append(member.containers.stop(member.service)),
+        in_effect=lambda: bool(stops) and member.state() != "running",
+    )
 
 
 def _import(stage: Stage, release) -> None:

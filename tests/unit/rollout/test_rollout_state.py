@@ -1,8 +1,21 @@
-"""The end state of a rollout is compared with a fresh boot, wherever the change makes a difference."""
+"""The end state of a rollout is compared with a fresh boot."""
 
 from __future__ import annotations
 
-from pytest_rmqha.rollout.state import LOGIN, find_unapplied, list_definitions
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.rollout.settings import read_settings
+from pytest_rmqha.rollout.state import (
+    LOGIN,
+    compare_states,
+    find_temporary,
+    find_unapplied,
+    list_definitions,
+    read_state,
+)
 from pytest_rmqha.workload.history import Connect, Gap, History
 
 POLICY = {"vhost": "shop", "name": "bounded", "pattern": ".", "definition": {"max-length": 9}}
@@ -33,10 +46,97 @@ def test_an_argument_that_did_not_change_is_shown_with_both_values():
     ]
 
 
-def test_what_the_change_does_not_concern_may_come_and_go():
+def test_an_unchanged_object_must_still_exist():
     new = {"queues": [queue()], "policies": [POLICY]}
 
-    assert compare({"queues": [queue()]}, new, {"policies": [POLICY]}) == []
+    assert compare({"queues": [queue()]}, new, {"policies": [POLICY]}) == ["queue orders in vhost shop is missing"]
+
+
+def test_a_restart_may_fill_in_the_defaults_of_an_unchanged_object():
+    assert compare({"queues": [queue()]}, {"queues": [queue()]}, {"queues": [queue(filled_in=1)]}) == []
+
+
+EXPIRY = {"pattern": "^ord", "definition": {"expires": 60_000}}
+OPERATOR_POLICY = {"component": "operator_policy", "vhost": "shop", "name": "cap", "value": EXPIRY}
+BINDING = {"vhost": "shop", "source": "in", "destination": "orders", "destination_type": "queue", "routing_key": ""}
+
+
+@pytest.mark.parametrize(
+    ("export", "deleted", "may_go"),
+    [
+        ({"queues": [queue()]}, (), False),
+        ({"queues": [queue()]}, {("shop", "orders")}, True),
+        ({"queues": [{**queue(), "auto_delete": True}]}, (), True),
+        ({"queues": [{**queue(), "durable": False}]}, (), True),
+        ({"queues": [queue(**{"x-expires": 60_000})]}, (), True),
+        ({"queues": [queue(**{"x-expires": 86_400_000})]}, (), False),
+        ({"queues": [queue()], "policies": [{**POLICY, **EXPIRY}]}, (), True),
+        ({"queues": [queue()], "policies": [{**POLICY, **EXPIRY, "pattern": "^other"}]}, (), False),
+        ({"queues": [queue()], "parameters": [OPERATOR_POLICY]}, (), True),
+    ],
+)
+def test_only_a_temporary_queue_and_its_binding_may_be_missing(export, deleted, may_go):
+    state = dict(list_definitions({**export, "bindings": [{**BINDING, "arguments": {}}]}))
+    left = {name: one for name, one in state.items() if one["section"] not in ("queues", "bindings")}
+
+    found = compare_states(state, state, left, temporary=find_temporary([state], 300, deleted))
+
+    assert len(found.differences) == (0 if may_go else 2)
+
+
+@pytest.mark.parametrize(("delete_after", "may_go"), [("never", False), ("queue-length", True)])
+def test_a_shovel_that_deletes_itself_is_temporary(delete_after, may_go):
+    shovel = {"component": "shovel", "vhost": "shop", "name": "move", "value": {"src-delete-after": delete_after}}
+
+    assert bool(find_temporary([dict(list_definitions({"parameters": [shovel]}))], 300)) == may_go
+
+
+class Broker(SimpleNamespace):
+    def __str__(self):
+        return self.service
+
+
+def settings(heartbeat=20, password=1, service="mq1"):
+    output = f"[{{rabbit,heartbeat,shown,{heartbeat}}},\n {{rabbit,default_pass,hashed,\n  {password}}}]\n"
+    return read_settings(Broker(service=service, evaluate=lambda _expression: output))
+
+
+def test_a_setting_that_did_not_apply_is_reported_without_its_secret():
+    found = compare_states(settings(), settings(30, 2), settings(), restarted=["mq1"], restored=settings())
+
+    assert list(map(str, found.differences)) == [
+        "setting rabbit.default_pass of mq1 has another value",
+        "setting rabbit.heartbeat of mq1 has running value 20 instead of 30",
+    ]
+
+
+def test_each_broker_is_compared_with_itself():
+    old, new = settings(20) | settings(25, service="mq2"), settings(30) | settings(35, service="mq2")
+
+    found = compare_states(old, new, new, restarted=["mq1", "mq2"])
+
+    assert (len(found.changed), len(found.same_settings), found.differences, found.unread) == (2, 2, (), ())
+
+
+@pytest.mark.parametrize(("restored", "is_varying"), [(1, False), (4, True)])
+def test_a_third_value_is_excused_only_if_the_setting_differs_on_every_boot(restored, is_varying):
+    *states, back = (settings(password=number) for number in (1, 2, 3, restored))
+
+    found = compare_states(*states, restarted=["mq1"], restored=back)
+
+    assert (bool(found.varying), bool(found.differences)) == (is_varying, not is_varying)
+
+
+def test_a_broker_that_does_not_report_its_settings_is_unread():
+    def refuse(_expression):
+        raise ToolFailed("no such node")
+
+    answering = SimpleNamespace(api=SimpleNamespace(definitions=dict), evaluate=lambda _expression: "refused")
+    cluster = SimpleNamespace(any_answering=lambda: answering, nodes=[Broker(service="mq1", evaluate=refuse)])
+
+    found = compare_states(settings(), settings(30), read_state(cluster, ()), restarted=["mq1"])
+
+    assert (found.unread, found.differences) == (("mq1",), ())
 
 
 def test_a_default_password_that_did_not_apply_is_reported():

@@ -1,0 +1,25 @@
+"""Decides what a queue's limits allow it to do with the backlog that it holds during a rollout."""
+
+from __future__ import annotations
+
+from pytest_rmqha.queues.plan import MESSAGE_BYTES
+from pytest_rmqha.queues.queue import Queue
+
+
+def get_lifetime(queue: Queue) -> float:
+    """Return the seconds for which the queue keeps a message without a consumer."""
+    return min(queue.limit("message-ttl"), queue.limit("expires")) / 1000
+
+
+def get_capacity(queue: Queue) -> float:
+    """Return how many of the load's messages fit into the queue."""
+    return min(queue.limit("max-length"), queue.limit("max-length-bytes") / MESSAGE_BYTES)
+
+
+def may_drop(queue: Queue, seconds: float, messages: int) -> bool:
+    """Return whether the queue is defined to drop confirmed messages if it receives so many and holds them so long."""
+    # Whether the argument or the policy wins depends on the queue's type, and a quorum queue ignores reject-publish-dlx.
+    stated = {queue.arguments.get("x-overflow"), queue.effective_policy.get("overflow")} - {None}
+    rejecting = {"reject-publish", "reject-publish-dlx"} if queue.type == "classic" else {"reject-publish"}
+    overflows = messages > get_capacity(queue) and not (stated and stated <= rejecting)
+    return queue.auto_delete or overflows or get_lifetime(queue) <= seconds

@@ -1,0 +1,173 @@
+"""The rollout scenarios pass only on evidence, do not blame a queue for its limits, and restore a member that has exited."""
+
+from __future__ import annotations
+
+import importlib
+from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
+from pytest_rmqha.client.ledger import Bitmap
+from pytest_rmqha.config.compose import reader
+from pytest_rmqha.config.deployment.compose_files import read_project
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source import shipped
+from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.faults.chaos import Chaos
+from pytest_rmqha.queues.plan import Inventory, make_plan
+from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.rollout.state import compare_states
+from pytest_rmqha.rollout.steps import PROXIES, Step
+from pytest_rmqha.stack.parts import Release
+from pytest_rmqha.stack.rollout import Rollout
+from pytest_rmqha.workload.history import Gap, History, Stream
+from tests.mutation.scenarios import SUITES
+from tests.support.fakes import World
+
+DAY = 86_400_000
+REJECTING = {"max-length": 10, "overflow": "reject-publish"}
+
+
+@pytest.fixture
+def experiment(monkeypatch):
+    monkeypatch.syspath_prepend(str(SUITES))
+    return importlib.import_module("experiments.maintenance.rollout")
+
+
+@pytest.fixture
+def checks(experiment):
+    return importlib.import_module("test_6_rollout")
+
+
+def queue(policy, name="orders"):
+    entry = {"vhost": "shop", "name": name, "type": "quorum", "durable": True, "members": ["a", "b", "c"]}
+    return Queue.from_api({**entry, "effective_policy_definition": policy})
+
+
+@pytest.fixture
+def assess(experiment):
+    """Assess a backlog of 1,000 messages that waited for 100 s, while the queue's slow publisher stalled."""
+
+    def run(old, new=None, *, confirmed=1000, delivered=1000):
+        targets = make_plan(Inventory([queue(old)])).targets
+        taken = Bitmap.first(confirmed)
+        stream = Stream("backlog.0", "orders", 1000, taken, Bitmap.first(1000) - taken)
+        streams = replace(stream, delivered=Bitmap.first(min(confirmed, delivered))), Stream("live.0", "orders", 900)
+        workload = Mock(history=History(streams, gaps=(Gap("live.0", "publish", 1, 99),)))
+        load = experiment.QueueLoad(SimpleNamespace(workload=lambda **_: workload), targets)
+        return experiment.assess_backlogs(load, targets, [queue(old if new is None else new)], (), 100)
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("policy", "confirmed", "outcome"),
+    [
+        ({}, 1000, "HELD"),
+        ({}, 0, "UNDECIDED"),
+        ({}, 999, "UNDECIDED"),
+        (REJECTING, 10, "HELD"),
+        (REJECTING, 0, "UNDECIDED"),
+    ],
+)
+def test_a_queue_must_confirm_the_backlog_that_fits_into_it(assess, checks, policy, confirmed, outcome):
+    _, backlogs, _ = assess(policy, confirmed=confirmed)
+
+    assert checks.check_backlogs(backlogs).word == outcome
+
+
+@pytest.mark.parametrize(
+    ("limit", "is_judged"),
+    [
+        ({"message-ttl": DAY}, True),
+        ({"expires": DAY}, True),
+        ({"max-length": 1_000_000}, True),
+        (REJECTING, True),
+        ({"message-ttl": 60_000}, False),
+        ({"expires": 60_000}, False),
+        ({"max-length": 1500}, False),
+        ({"max-length-bytes": 64_000}, False),
+        ({"max-length": 10, "overflow": "reject-publish-dlx"}, False),
+    ],
+)
+@pytest.mark.parametrize("is_new", [False, True])
+def test_only_a_limit_that_can_drop_messages_in_the_rollout_exempts_a_queue(assess, limit, is_judged, is_new):
+    history, _, exempt = assess(*(({}, limit) if is_new else (limit, {})), delivered=5)
+
+    assert (nothing_confirmed_is_lost(history).word == "BROKEN", not exempt) == (is_judged, is_judged)
+
+
+@pytest.mark.parametrize(("old", "new", "stalls"), [({}, {}, 1), (REJECTING, {}, 0), ({}, REJECTING, 0)])
+def test_only_a_full_queue_may_reject_its_publisher(assess, old, new, stalls):
+    assert len(assess(old, new)[0].gaps) == stalls
+
+
+def test_the_queues_that_can_keep_a_backlog_are_filled(experiment):
+    policies = {
+        "hour": {"message-ttl": 3_600_000},
+        "day": {"message-ttl": DAY},
+        "second": {"message-ttl": 1000},
+        "rejecting": REJECTING,
+        "closed": {**REJECTING, "max-length": 0},
+        "dropping": {"max-length": 10},
+    }
+    plan = make_plan(Inventory([queue(policy, name) for name, policy in policies.items()]))
+
+    assert [one.queue.name for one in experiment.choose_filled(plan.kinds)] == ["rejecting", "day"]
+
+
+def test_a_rejected_part_of_the_large_backlog_is_undecided(experiment):
+    backlog = importlib.import_module("experiments.backlog")
+
+    with pytest.raises(NoVerdict, match="confirmed 0 of the 2000"):
+        backlog._require_confirmed(SimpleNamespace(progress=lambda: {"missed": (0, 0)}), "missed", 2000)
+
+
+OBJECTS = {"vhost shop": {"section": "vhosts"}}
+OLD, NEW = ({**OBJECTS, "heartbeat": {"broker": "mq1", "running value": value}} for value in (20, 30))
+
+
+@pytest.mark.parametrize(
+    ("states", "restarted", "outcome", "reason"),
+    [
+        ((OLD, NEW, NEW), ["mq1"], "HELD", "1 change, 0 unchanged settings and the existence of 1 unchanged object"),
+        ((OLD, NEW, OLD), ["mq1"], "BROKEN", "20 instead of 30"),
+        ((OLD, NEW, {}), ["mq1"], "BROKEN", "vhost shop is missing"),
+        ((OBJECTS, OBJECTS, OBJECTS), ["mq1"], "UNDECIDED", "settings of mq1 could not be read"),
+        (({}, {}, {}), [], "UNDECIDED", "nothing that could be compared"),
+    ],
+)
+def test_the_end_state_passes_only_if_it_was_compared(checks, states, restarted, outcome, reason):
+    verdict = checks.check_applied(compare_states(*states, restarted=restarted))
+
+    assert verdict.word == outcome
+    assert reason in verdict.reason
+
+
+@pytest.mark.parametrize("removed", [(), ("/etc/haproxy/conf.d/new.cfg",)])
+@pytest.mark.parametrize("state", ["exited", "restarting"])
+def test_a_proxy_that_has_exited_gets_its_files_back_before_it_starts(experiment, monkeypatch, state, removed):
+    reference, world = shipped.compose_folder() / "reference", World()
+    topology = reader.from_compose(read_project([shipped.topology_file("3node")]), "3node")
+    old, done = Release(Configuration.read(topology, [reference], reference), {}), world.containers.done
+    stack = Mock(config_files={"lb1": []}, engine=Mock(state=world.containers.state))
+    stack.project.replace.side_effect = lambda member: done.append(f"recreate {member}")
+    monkeypatch.setattr("pytest_rmqha.stack.bring_up.copy_files", lambda _stack, only: done.append(f"copy {only[0]}"))
+    monkeypatch.setattr(experiment, "_time_reaction", lambda *_: 0.0)
+    stage = SimpleNamespace(
+        rollout=Rollout(stack, old, old, {}, {}),
+        stack=stack,
+        entry_proxies=world.balancers,
+        chaos=Chaos(world.timeline),
+        timeline=world.timeline,
+    )
+    world.containers.states["lb1"] = state
+
+    run = experiment._run_pass(stage, Mock(), [Step(PROXIES, "lb1", (), removed=removed, reloads=("haproxy",))], old)
+
+    assert done == ["stop lb1", *(["recreate lb1"] if removed else []), "copy lb1", "start lb1"]
+    assert stack.config_files["lb1"] == old.configuration.members["lb1"]
+    assert not run.outcomes[0].problem and not run.outcomes[0].step.reloads

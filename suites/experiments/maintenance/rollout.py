@@ -123,7 +123,9 @@ def the_change_is_rolled_out_and_back(stage: Stage) -> RolloutAndRollback:
     temporary = find_temporary(boots, clock.now() - rollout.booted_at, stage.stack.deleted_queues)
     expired = [one.queue for one in filled if one.queue not in changed and str(one.queue) in temporary]
     history, backlogs, exempt = assess_backlogs(load, filled, changed, expired, clock.now() - began)
-    load.workload.leave_out(lambda name: name in load.list_streams(exempt))
+    if dropping := load.list_streams(exempt):
+        stage.expect_loss(*sorted(dropping), reason=MAY_DROP)
+        load.workload.leave_out(dropping.__contains__)  # or the report would count expired messages as lost
     held = [target for target in filled if any(one.queue == target.queue and one.is_evidence for one in backlogs)]
     notes = list_coverage([queue for queue in queues if all(queue != one.queue for one in exempt)], held, "the rollout")
     notes += [Note(NOT_TESTED, MAY_DROP, (str(one.queue),)) for one in exempt]

@@ -72,7 +72,7 @@ class NoVerdict(HarnessError):
 
 
 class UnsupportedSetting(NoVerdict):
-    """The harness cannot adapt to a setting, so no scenario can run. ``locations`` has its lines, where they are known."""
+    """The configuration prevents a verdict, so a repetition cannot help. ``locations`` has its lines, where they are known."""
 
     def __init__(self, message: str, locations: Iterable[Location] = ()) -> None:
         super().__init__(message)

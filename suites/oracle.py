@@ -18,7 +18,7 @@ from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import Checker
-from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.errors import NoVerdict, UnsupportedSetting
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.waiting import Budget
 from pytest_rmqha.workload.history import Stream
@@ -75,6 +75,12 @@ def require(condition: object, reason: str) -> None:
     """Raise NoVerdict unless a precondition of the scenario holds."""
     if not condition:
         raise NoVerdict(f"precondition not met: {reason}")
+
+
+def require_testable(condition: object, reason: str) -> None:
+    """Raise UnsupportedSetting unless a precondition holds that depends only on the files, so that a repetition cannot help."""
+    if not condition:
+        raise UnsupportedSetting(reason)
 
 
 def require_confirmed(confirmed: Mapping[str, int], sent: int) -> None:

@@ -25,7 +25,7 @@ from experiments.baseline.queue_leader_killed import (
 )
 from experiments.baseline.routes import publish_on_every_route
 from limits import Count, blame, check, check_time, mark_time_limit
-from oracle import build_checkers, build_safety_checkers, require
+from oracle import build_checkers, build_safety_checkers, require, require_testable
 from queue_checks import QueueChecks, list_overflow_risks
 from route_checks import check_certificates, check_exchange_types, check_ports, check_routes, list_certificate_notes
 
@@ -83,7 +83,7 @@ def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(observe, queues
     seen = observe(nobody_does_any_harm)
 
     note(*seen.notes)
-    require(seen.queues, "lossy_queues in the agreement matches every queue")
+    require_testable(seen.queues, "lossy_queues in the agreement matches every queue")
     judge(queues.check_replicas(seen.queues, seen.brokers))
 
 
@@ -120,7 +120,8 @@ def test_no_default_login_and_no_open_page_through_the_vip(observe, blamed):
     reason += f"all must require a valid login, but {'; '.join(exposed)}" if exposed else "all require a valid login"
     diagnosis = blamed(Symptom.OPEN_ENDPOINTS) if exposed else None
     judge(check("no_open_doors", not exposed, reason, diagnosis, Count(len(exposed), "endpoints")))
-    require(not seen.unread, f"not probed, because the port could not be determined: {'; '.join(seen.unread)}")
+    unread = "; ".join(seen.unread)
+    require_testable(not unread, f"not probed, because the port could not be determined: {unread}")
 
 
 @pytest.mark.rmq_scenario("G15")
@@ -210,8 +211,8 @@ def build_checkers_except_loss(budget, blamed):
 
 
 def require_every_kind(seen):
-    require(seen.plan.kinds, "none of the queues can be loaded; the summary lists them with the reasons")
     require(not seen.skipped, f"{format_list(seen.skipped)} could not be loaded; the summary has the reasons")
+    require_testable(seen.plan.kinds, "none of the queues can be loaded; the summary lists them with the reasons")
 
 
 @pytest.mark.rmq_scenario("G7")

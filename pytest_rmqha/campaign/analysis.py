@@ -10,6 +10,7 @@ from itertools import combinations, pairwise
 from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.campaign.schedule import BALANCER, FAULTS, Repertoire, Step
 from pytest_rmqha.checkers.availability import gaps_under_load
+from pytest_rmqha.checkers.timers import excuse_slow_return
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.waiting import Budget
 from pytest_rmqha.workload.history import History
@@ -117,4 +118,5 @@ def check_availability(history: History, periods: Sequence[Period], budgets: Bud
     faults = ", ".join(dict.fromkeys(f"{step.fault} of {' and '.join(step.targets)}" for step in period.steps))
     reason = f"the longest wait for a {noun} with a majority and an entry point was {wait:.1f} s (limit {limit}), after {faults}"
     outcome = Outcome.BROKEN if wait > limit.seconds else Outcome.HELD
-    return Verdict(outcome, f"{SERVED}({metric})", reason, (), round(wait, 3), limit.seconds, metric, unit="s")
+    verdict = Verdict(outcome, f"{SERVED}({metric})", reason, (), round(wait, 3), limit.seconds, metric, unit="s")
+    return excuse_slow_return(verdict, history)

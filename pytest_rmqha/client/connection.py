@@ -95,6 +95,7 @@ def open_blocking(target: Target, role: str, meter: Meter, handshake: float = HA
             connection = pika.BlockingConnection(one.parameters(role, handshake))
         except Exception as error:
             if left:
+                meter.waited(role, began)  # another address may have been ready all along
                 continue
             meter.connected(role, began, False, format_error(error), one.peer)
             raise

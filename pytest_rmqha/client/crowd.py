@@ -15,6 +15,7 @@ from typing import Any
 
 from pika import frame, spec
 
+from . import proxy_header
 from .connection import CONNECT, Target, back_off, format_error
 from .consumer import LONGEST
 from .tls import create_unverified_context
@@ -70,7 +71,7 @@ class Crowd(threading.Thread):
 
     async def _hold_connection(self, number: int, name: str) -> None:
         target = self.target.next()
-        opening = asyncio.open_connection(target.host, target.port, ssl=self._tls)
+        opening = proxy_header.open_stream(target.host, target.port, self._tls)
         reader, writer = await asyncio.wait_for(opening, HANDSHAKE if self._tls else CONNECT)
         try:
             await asyncio.wait_for(self._shake_hands(reader, writer, name), HANDSHAKE)

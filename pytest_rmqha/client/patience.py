@@ -21,6 +21,7 @@ import time
 from pathlib import Path
 from typing import Any
 
+from . import proxy_header
 from .tls import create_unverified_context
 
 HANDSHAKE, BACK_OFF = 5.0, 1.0
@@ -81,7 +82,7 @@ def read_method(wire: socket.socket, wanted: int) -> bytes:
 def opened(settings: dict[str, Any], name: str) -> tuple[socket.socket, int]:
     """Open a connection, and return it with the heartbeat timeout. Comma-separated hosts are used in turn."""
     hosts = settings["host"].split(",")
-    wire = socket.create_connection((hosts[next(TURNS) % len(hosts)], settings["port"]), timeout=HANDSHAKE)
+    wire = proxy_header.connect(hosts[next(TURNS) % len(hosts)], settings["port"], HANDSHAKE)
     try:
         if settings.get("tls"):
             wire = create_unverified_context().wrap_socket(wire)

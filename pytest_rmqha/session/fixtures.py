@@ -99,7 +99,7 @@ def rmq_workload(rmq_stage: Stage) -> Callable[..., Any]:
 
 
 @pytest.fixture
-def rmq_amqp_url(rmq_stage: Stage) -> str:
+def rmq_amqp_url(rmq_stage: Stage, rmq_stack: Stack) -> str:
     """An AMQP URL for code in this process, with a vhost and a user of its own. It leads through the entry point."""
     api, vhost, password = rmq_stage.cluster.any_answering().api, rmq_stage.cluster.vhost, secrets.token_urlsafe(16)
     learn([password])
@@ -108,6 +108,7 @@ def rmq_amqp_url(rmq_stage: Stage) -> str:
         lambda: rmq_stage.cluster.any_answering().api.ask("DELETE", f"users/{TEST_USER}", timeout=15)
     )
     api.put_permissions(vhost, TEST_USER)
+    rmq_stack.use_default_queue_type(vhost)
     endpoint = rmq_stage.services.front
     host, port = rmq_stage.clean_up.enter_context(dialling.forwarding(rmq_stage.stack.front.split(","), endpoint.port))
     return f"{'amqps' if endpoint.tls else 'amqp'}://{TEST_USER}:{password}@{host}:{port}/{vhost}"

@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha.adapters import allure
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge, revising
-from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld, NoVerdict, UserInputError
+from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld, UnsupportedSetting, UserInputError
 from pytest_rmqha.experiment import get_declaration
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import Stage
@@ -258,7 +258,8 @@ def _start_rollout(config: pytest.Config, stack: Stack) -> Rollout:
     try:
         return start_deployed(stack, read_deployed(config.stash[SETTINGS], stack.tested.configuration))
     except UserInputError as error:
-        raise NoVerdict(f"the rollout was not tested, because the deployed files are unusable: {error}") from None
+        reason = f"the rollout was not tested, because the deployed files are unusable: {error}"
+        raise UnsupportedSetting(reason) from None
 
 
 def make_ready(stack: Stack, marks: Marks) -> None:

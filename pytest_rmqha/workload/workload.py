@@ -325,6 +325,10 @@ class Workload:
             self.history, streams=tuple(s for s in self.history.streams if not which(s.name))
         )
 
+    def leave_out_waits(self, *roles: str) -> None:
+        """Remove from the history the stalls of these clients, so that reports do not show them as an outage."""
+        self._history = self.history.without_waits_of(*roles)
+
     def mark_unread(self, queues: Collection[str]) -> None:
         """Record that these queues could not be read to the end: what is missing from them is undecided, not lost."""
         self._history = self.history.with_more_in(queues)

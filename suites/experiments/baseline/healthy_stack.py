@@ -38,9 +38,11 @@ except Exception as error:
     print("out" if "10.30" in str(error) else "in" if "10.41" in str(error) else "unknown", error)
 """
 PROBE_HTTP = """
-import base64, http.client, json, ssl, sys, urllib.error, urllib.request
+import base64, http.client, json, os, ssl, sys, urllib.error, urllib.request
 unverified = ssl.create_default_context()
 unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+if os.path.exists("/run/rmqha/client.pem"):
+    unverified.load_cert_chain("/run/rmqha/client.pem")
 unreachable = set()
 for url, user in json.loads(sys.argv[1]):
     endpoint = url.split("/")[0], url.split("/")[2]

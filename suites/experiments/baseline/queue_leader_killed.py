@@ -161,8 +161,9 @@ def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
 
 
 def _declare_test_queue(stage: Stage, home: Node) -> Target:
-    """Declare a quorum queue, so that brokers and balancers are under load even if no user queue can be loaded."""
-    name = stage.quorum(f"quorum.load.{len(stage.workloads)}", home=home)
+    """Declare a queue, so that brokers and balancers are under load even if no user queue can be loaded."""
+    declare = stage.quorum if len(stage.cluster.nodes) > 2 else stage.replicated  # one of two is no majority
+    name = declare(f"quorum.load.{len(stage.workloads)}", home=home)
     return make_plan(Inventory([Queue.from_api(home.api.queue(stage.cluster.vhost, name))])).targets[0]
 
 

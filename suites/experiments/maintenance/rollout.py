@@ -123,6 +123,8 @@ def the_change_is_rolled_out_and_back(stage: Stage) -> RolloutAndRollback:
     temporary = find_temporary(boots, clock.now() - rollout.booted_at, stage.stack.deleted_queues)
     expired = [one.queue for one in filled if one.queue not in changed and str(one.queue) in temporary]
     history, backlogs, exempt = assess_backlogs(load, filled, changed, expired, clock.now() - began)
+    waiting, judged = ({gap.role for gap in one.gaps} for one in (load.workload.history, history))
+    load.workload.leave_out_waits(*waiting - judged)  # a full queue's rejections are not an outage
     if dropping := load.list_streams(exempt):
         stage.expect_loss(*sorted(dropping), reason=MAY_DROP)
         load.workload.leave_out(dropping.__contains__)  # or the report would count expired messages as lost

@@ -202,3 +202,12 @@ def test_no_default_limit_is_within_reach_of_the_timers(is_reference):
 
     assert {row["measure"] for row in limits} - set(timers) == {"noticed", "failover"}, "these involve no client"
     assert [row for row in limits if row["seconds"] < timers.get(row["measure"], 0) + 1] == []
+
+
+def test_the_wait_for_a_silent_address_of_a_list_is_the_clients_own(server, session):
+    with socket.create_server(("127.0.0.2", server.port)):
+        session.do("probe", {"role": "prober", "host": "127.0.0.2,127.0.0.1", "timeout": 1})
+        wait_for(lambda: any(one["seconds"] >= 1 for one in session.meter.connects))
+
+    history = History.from_dump(session.do("dump", {})["dump"])
+    assert new_connections_are_served_within(seconds(0.8))(history).outcome is Outcome.UNDECIDED

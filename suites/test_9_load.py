@@ -27,7 +27,15 @@ def test_a_large_backlog_survives_a_leader_kill_and_a_cluster_restart(observe, b
     judge(
         *(checker(seen.history) for checker in build_safety_checkers(blamed)),
         check_time("the_replica_catches_up", seen.synced_after, sync, "the killed broker", "catch up", detail=held),
-        check_time("the_backlog_boots", seen.booted_after, boot, "the cluster", "confirm again", detail=held),
+        check_time(
+            "the_backlog_boots",
+            seen.booted_after,
+            boot,
+            "the cluster",
+            "confirm again",
+            detail=held,
+            history=seen.history,
+        ),
     )
 
 

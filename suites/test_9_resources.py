@@ -48,7 +48,9 @@ def test_a_disk_alarm_blocks_publishers_on_every_broker_even_after_the_leader_wa
     limit = budget.of(BROKER_KILL, "recovery")
     judge(
         *check_disk_alarm(seen),
-        check_time("publishers_are_let_on", seen.served_after, limit, "clients", "resume after the alarm"),
+        check_time(
+            "publishers_are_let_on", seen.served_after, limit, "clients", "resume after the alarm", history=seen.history
+        ),
     )
     verify(seen.history, *build_safety_checkers(blamed))
 

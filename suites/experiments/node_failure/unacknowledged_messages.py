@@ -176,9 +176,8 @@ def _kill_after_confirm(cluster: Cluster, victim: Node, workload: Workload, dead
             within=seconds(10),
             every=0.005,
         )
-        victim.kill_host()
+        victim.kill()
         dead_at.append(clock.now())
-        victim.kill()  # already down; this restores its host, which then refuses connections
 
     fault = killed(cluster, victim)
     return dataclasses.replace(fault, title=f"{fault.title} right after a confirm", inject=inject)

@@ -169,7 +169,9 @@ def _find_link(server: str, sections: Sequence[Section]) -> _BindLine | None:
 
 def _list_bind_lines(sections: Sequence[Section]) -> Iterator[_BindLine]:
     for section in (s for s in sections if s.kind in ("frontend", "listen") and not s.is_disabled):
-        words = {number: tuple(line_words[1:]) for number, _, line_words in section.lines}
+        rules = section.find_all("tcp-request", "connection", "expect-proxy", "layer4")
+        implied = ("accept-proxy",) if any(len(rule) == 4 for _, rule in rules) else ()  # a rule without a condition
+        words = {number: (*line_words[1:], *implied) for number, _, line_words in section.lines}
         yield from (
             _BindLine(section, number, address, words[number]) for number, _, address in list_bind_addresses(section)
         )

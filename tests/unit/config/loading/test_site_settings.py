@@ -103,3 +103,9 @@ def test_obstacle_is_named_once(rabbitmq, haproxy, position):
 
 def test_revocation_check_on_an_unused_listener_is_no_obstacle():
     assert read(TLS + "ssl_options.crl_check = peer\n").obstacles == []
+
+
+@pytest.mark.parametrize(("condition", "expected"), [("", {LB, VIP}), (" if { src 198.18.7.0/24 }", set())])
+def test_header_goes_to_a_frontend_that_always_expects_it(condition, expected):
+    rule = f" tcp-request connection expect-proxy layer4{condition}\n"
+    assert read(haproxy=proxy(more=rule)).expect_proxy == {(one, 5672) for one in expected}

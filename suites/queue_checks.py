@@ -36,6 +36,12 @@ def describe_headroom(queue: Queue, load: Load) -> str:
     return f"drops its oldest messages after {lasts} without consumers, at {traffic}"
 
 
+def _cannot_reject(queue: Queue) -> bool:
+    """Return whether its overflow setting is one that its type lacks. The console log may not have the warning."""
+    stated = {queue.arguments.get("x-overflow"), queue.effective_policy.get("overflow")} - {None}
+    return queue.type == "quorum" and stated == {"reject-publish-dlx"}
+
+
 @dataclass(frozen=True)
 class QueueChecks:
     stack: Any
@@ -121,7 +127,7 @@ class QueueChecks:
         """Check that no broker has replaced rejection by dropping. This covers limits that are too high to reach."""
         replaced = {(one.vhost, one.queue) for one in warnings if one.replaces_overflow}
         queues = [one.queue for one in targets if not one.dead_letter_queues]
-        dropping = [queue for queue in queues if (queue.vhost, queue.name) in replaced]
+        dropping = [queue for queue in queues if (queue.vhost, queue.name) in replaced or _cannot_reject(queue)]
         text = "no broker warns that it drops messages instead of rejecting them"
         if dropping:
             text = f"a broker ignores the overflow setting of {format_list(dropping)}, and drops messages at the length limit"

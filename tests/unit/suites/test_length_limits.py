@@ -180,3 +180,10 @@ def test_late_statistics_do_not_hide_that_a_filled_queue_is_drained(ready):
     load.overfill(load.targets[0], "backlog", 5500, 64)
 
     assert load.workload.holds(["q"]) == bool(ready)
+
+
+@pytest.mark.parametrize(("kind", "outcome"), [("quorum", Outcome.BROKEN), ("classic", Outcome.HELD)])
+def test_unsupported_overflow_in_a_policy_fails_without_a_warning_in_the_log(kind, outcome):
+    checks, target = prepare(queue("q", kind, max_length=10**6), policy("p", "q", overflow="reject-publish-dlx"))
+
+    assert checks.check_overflow_settings([target], []).outcome is outcome

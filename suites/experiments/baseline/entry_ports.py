@@ -20,7 +20,7 @@ from pytest_rmqha.waiting import Budget, seconds
 from pytest_rmqha.workload.workload import Workload
 
 NOTICED_WITHIN = seconds(30)
-REFUSED = "it did not serve the test client, and haproxy.cfg selects clients by their address or server name"
+REFUSED = "it did not serve the test client, and may select its clients by address, server name or certificate"
 
 
 @dataclass(frozen=True)

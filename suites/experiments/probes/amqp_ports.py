@@ -9,7 +9,10 @@ from typing import Any
 
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note
 from pytest_rmqha.config.diagnosis.suspects import locate
-from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, WILDCARD_HOSTS, Bind, read_binds
+from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, WILDCARD_HOSTS, Bind, is_open, read_binds
+from pytest_rmqha.config.haproxy.parser import list_backends, read_sections
+from pytest_rmqha.config.loading.nginx_streams import find_forwarded
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, read_listeners
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.location import Location
@@ -37,14 +40,21 @@ def list_binds(stack: Any, service: str) -> list[Bind]:
     return list(read_binds(stack.config_files[service], dict(stack.topology.member(service).environment)))
 
 
+def list_listeners(stack: Any) -> list[ServiceEndpoint]:
+    brokers = [(stack.config_files[one.service], dict(one.environment)) for one in stack.topology.brokers]
+    return [*dict.fromkeys(one for broker in brokers for one in read_listeners(*broker).amqp)]
+
+
 def list_amqp_ports(stage: Stage) -> tuple[list[AmqpPort], list[Note]]:
     """Return the ports that can be dialled, and a note for each that cannot."""
-    stack = stage.stack
-    brokers = [(stack.config_files[one.service], dict(one.environment)) for one in stack.topology.brokers]
-    listeners = [*dict.fromkeys(one for broker in brokers for one in read_listeners(*broker).amqp)]
+    stack, listeners = stage.stack, list_listeners(stage.stack)
     if stage.services.amqp_at_vip is None:
         public = (one for one in listeners if one == stage.services.amqp or _is_public(stage, one.port))
-        return [AmqpPort("the brokers", stack.front, one) for one in public], []
+        is_strict = _checks_revocation(stack)
+        return [
+            AmqpPort("the brokers", stack.front, one, is_strict and one.tls and one != stage.services.amqp)
+            for one in public
+        ], []
 
     vips = [vip.address for vip in (stack.vip, *stage.other_vips) if vip]
     hosts = (*WILDCARD_HOSTS, *vips, *stage.entry_addresses)
@@ -70,7 +80,20 @@ def list_amqp_ports(stage: Stage) -> tuple[list[AmqpPort], list[Note]]:
                 notes.append(
                     Note(NOT_TESTED, "it is bound only to a VIP that the balancer does not hold", (str(port),))
                 )
+    for proxy in (one for one in stage.entry_proxies if one not in stage.balancers):
+        # Its access rules are not read, so a further port that never serves the test client is not blamed.
+        forwarded = [*find_forwarded(stack.config_files[proxy.service], listeners)]
+        further = (one for one in forwarded if one.port != stage.services.front.port)
+        ports += [AmqpPort("the entry point", stack.front, one, may_refuse=True) for one in further]
+        if not forwarded:
+            notes.append(Note(NOT_TESTED, "any further AMQP ports, because its files were not read", (str(proxy),)))
     return list(dict.fromkeys(ports)), notes
+
+
+def _checks_revocation(stack: Any) -> bool:
+    """Return whether a broker wants a revocation list for the test clients' certificate, which it cannot fetch."""
+    settings = (read_settings(stack.config_files[one.service]).values for one in stack.topology.brokers)
+    return any((one := values.get("ssl_options.crl_check")) and one.value in ("true", "peer") for values in settings)
 
 
 def _is_public(stage: Stage, port: int) -> bool:
@@ -79,7 +102,13 @@ def _is_public(stage: Stage, port: int) -> bool:
 
 
 def _selects_clients(bind: Bind) -> bool:
-    return bind.by_request or "strict-sni" in bind.options or any(map(FILTER.match, bind.file.lines))
+    """Return whether a rule may turn clients away. Those of another public frontend do not apply to this one."""
+    sections = read_sections(bind.file)
+    backends = {name for section in sections for name in list_backends(section)}
+    fronts = ({number for number, _, _ in one.lines} for one in sections if is_open(one) and one.name not in backends)
+    foreign = {number for lines in fronts if bind.line not in lines for number in lines}
+    rules = (text for number, text in enumerate(bind.file.lines, 1) if number not in foreign)
+    return bind.by_request or "strict-sni" in bind.options or any(map(FILTER.match, rules))
 
 
 def _locate(binds: Sequence[Bind]) -> tuple[Location, ...]:

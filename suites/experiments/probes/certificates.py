@@ -12,11 +12,12 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Any
 
-from experiments.probes.amqp_ports import list_binds
+from experiments.probes.amqp_ports import list_binds, list_listeners
 from pytest_rmqha import dialling
 from pytest_rmqha.checkers.certificates import Certificate, read_chain
 from pytest_rmqha.client.tls import create_unverified_context
 from pytest_rmqha.config.loading.haproxy_paths import find_haproxy_paths, read_crt_list
+from pytest_rmqha.config.loading.nginx_streams import find_forwarded
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import ConfigFile
 
@@ -44,8 +45,12 @@ def _read_proxies(stack: Any) -> Iterator[TlsPort]:
     for proxy in stack.entry_proxies:
         files = stack.config_files[proxy.service]
         if proxy not in stack.balancers:
-            if stack.services.front.tls or dialling.probe(proxy.address, 5671) == "open":
-                port = stack.services.front.port if stack.services.front.tls else 5671
+            ports = {
+                one.port for one in (stack.services.front, *find_forwarded(files, list_listeners(stack))) if one.tls
+            }
+            if not ports and dialling.probe(proxy.address, 5671) == "open":
+                ports = {5671}
+            for port in sorted(ports):
                 yield _describe(proxy.service, port, _fetch(proxy.address, port), files, ())
             continue
         paths = find_haproxy_paths(files, dict(stack.topology.member(proxy.service).environment))
@@ -71,26 +76,30 @@ def _read_brokers(stack: Any) -> Iterator[TlsPort]:
             if protocol.endswith("/ssl") or protocol.startswith("https"):
                 served = _fetch(node.address, port)
                 setting = read_settings(files).values.get(CERTIFICATE_KEYS.get(protocol, ""))
-                named = [setting.value] if setting and served is None else []
+                named = [setting.value] if setting and not served else []
                 yield _describe(node.service, port, served, files, named)
 
 
-def _fetch(address: str, port: int) -> Certificate | None:
+def _fetch(address: str, port: int) -> list[Certificate]:
+    """Return the served certificate and its intermediates, which a broker may take from its file of trusted CAs."""
     try:
         with dialling.connect(address, port, TIMEOUT) as plain, create_unverified_context().wrap_socket(plain) as tls:
-            return Certificate.from_der(tls.getpeercert(binary_form=True) or b"")
+            chain = tls._sslobj.get_unverified_chain()  # type: ignore[attr-defined]  # public from Python 3.13 on
+            return read_chain("".join(one.public_bytes() for one in chain or ()).encode())
     except (OSError, ValueError):
-        return None
+        return []
 
 
 def _describe(
-    member: str, port: int, served: Certificate | None, files: Sequence[ConfigFile], named: Sequence[str]
+    member: str, port: int, served: Sequence[Certificate], files: Sequence[ConfigFile], named: Sequence[str]
 ) -> TlsPort:
-    """Combine the served certificate with the chains in its file and in the ``named`` files and folders."""
-    found: dict[Certificate, ConfigFile | None] = {served: None} if served else {}
+    """Combine the served chain with the chains in its file and in the ``named`` files and folders."""
+    found: dict[Certificate, ConfigFile | None] = dict.fromkeys(served)
     for file in files:
         chain, path = read_chain(file.content), PurePosixPath(file.target)
         is_named = not {path, path.parent}.isdisjoint(map(PurePosixPath, named))
-        if is_named or (chain[:1] == [served] and found[chain[0]] is None):
+        if is_named or (served and chain[:1] == served[:1] and found[chain[0]] is None):
             found |= dict.fromkeys(chain, file)
+        else:
+            found |= {one: file for one in served[1:] if one in chain and found[one] is None}
     return TlsPort(member, port, tuple(found.items()))

@@ -230,3 +230,86 @@ def test_unreadable_certificate_is_listed(checks, serve):
     _, notes = judge_certificates(checks, Simulation(MAIN + TLS.format("")))
 
     assert [(note.kind, *note.names) for note in notes] == [("not_tested", f"port 5671 of lb{n}") for n in (1, 2)]
+
+
+def test_served_intermediate_counts_although_the_certificates_file_lacks_it(checks, serve):
+    stack, leaf, (root, intermediate) = Simulation(MAIN), pem(400), make_expired_intermediate()
+    stack.listeners.append({"node": "rmq1", "protocol": "amqp/ssl", "port": 5671})
+    stack.cluster.nodes[0].address = "198.18.0.1"
+    files = {"leaf.pem": leaf, "ca.pem": root + intermediate}
+    stack.config_files["rmq1"] += [make_file(name, content, f"/certs/{name}") for name, content in files.items()]
+    serve("198.18.0.1", leaf + intermediate)
+
+    verdict, _ = judge_certificates(checks, stack)
+
+    assert verdict.reason.startswith("a certificate in mine/ca.pem (port 5671 of rmq1) expired on")
+
+
+def make_expired_intermediate():
+    """Return a root, and a certificate with another issuer than its subject. Nothing verifies its signature."""
+    root = read_chain(make_pem(NOW - timedelta(days=9), NOW - timedelta(days=1), "root"))[0].der
+    return [ssl.DER_cert_to_PEM_cert(der).encode() for der in (root, root.replace(b"root", b"else", 1))]
+
+
+def test_filter_of_another_frontend_does_not_excuse_a_dead_port(checks):
+    stats = "listen stats\n  bind :8404\n  tcp-request connection reject if !office\n"
+
+    verdict, untested = run(checks, Simulation(MAIN + TLS.format("") + stats, backends={(VIP, 5671): []}))
+
+    assert (verdict.outcome, untested) == (Outcome.BROKEN, [])
+
+
+NGINX = b"""stream {
+  upstream all { server a:5672; server b:5672; }
+  server { listen 5672; proxy_pass all; }
+  server { listen 8443 ssl; proxy_pass a:5672; }
+  server { listen 15672; proxy_pass a:15672; }
+  server { listen 127.0.0.1:5000; proxy_pass all; }
+  # server { listen 5001; proxy_pass all; }
+}"""
+
+
+def behind_nginx(content, backends=None):
+    stage = Simulation(MAIN, backends=backends)
+    stage.entry_proxies, stage.balancers = stage.balancers[:1], ()
+    stage.config_files["lb1"] = [make_file("nginx.conf", content, "/etc/nginx/nginx.conf")]
+    return stage
+
+
+@pytest.mark.parametrize(
+    ("brokers", "outcome", "names"),
+    [
+        (BROKERS, Outcome.HELD, []),
+        (["rmq1"], Outcome.BROKEN, []),
+        ([], Outcome.HELD, ["port 8443 with TLS of the entry point"]),
+    ],
+)
+def test_further_port_of_nginx_is_tried(checks, brokers, outcome, names):
+    others = {(VIP, port): ["rmq1"] for port in (15672, 5000, 5001)}
+
+    verdict, untested = run(checks, behind_nginx(NGINX, {(VIP, 8443): brokers, **others}))
+
+    assert (verdict.outcome, untested) == (outcome, names)
+
+
+def test_proxy_whose_files_are_not_read_is_listed(checks):
+    assert run(checks, behind_nginx(b""))[1] == ["lb1"]
+
+
+def test_certificate_on_a_further_port_of_nginx_is_read(checks, serve):
+    serve("198.18.0.11", pem(-1))
+
+    verdict, _ = judge_certificates(checks, behind_nginx(NGINX))
+
+    assert verdict.reason.startswith("the certificate on port 8443 of lb1 expired")
+
+
+@pytest.mark.parametrize(("crl_check", "outcome"), [("peer", Outcome.HELD), ("false", Outcome.BROKEN)])
+def test_brokers_tls_port_is_not_blamed_for_a_revocation_check(checks, crl_check, outcome):
+    stage = Simulation(MAIN, backends={(VIP, 5671): []})
+    stage.services, stage.balancers, stage.entry_proxies = replace(DEFAULT_SERVICES, amqp_at_vip=None), (), ()
+    stage.listeners.append({"port": 5671, "ip_address": "::"})
+    text = f"listeners.ssl.1 = 5671\nssl_options.crl_check = {crl_check}\n".encode()
+    stage.config_files["rmq1"] = [make_file("rabbitmq.conf", text, "/etc/rabbitmq/rabbitmq.conf")]
+
+    assert run(checks, stage)[0].outcome is outcome

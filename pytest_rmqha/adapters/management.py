@@ -167,8 +167,7 @@ class Management:
     def put_queue(
         self, vhost: str, name: str, arguments: Mapping[str, JSON], durable: bool = True, node: str | None = None
     ) -> None:
-        stated = {"x-queue-type": "classic", **arguments} if vhost.startswith(VHOST_PREFIX) else dict(arguments)
-        body: dict[str, JSON] = {"durable": durable, "auto_delete": False, "arguments": stated}
+        body: dict[str, JSON] = {"durable": durable, "auto_delete": False, "arguments": dict(arguments)}
         if node is not None:
             body["node"] = node
         self.ask("PUT", f"queues/{_quote(vhost)}/{_quote(name)}", body, timeout=15)

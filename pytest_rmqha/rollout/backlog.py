@@ -11,15 +11,10 @@ def get_lifetime(queue: Queue) -> float:
     return min(queue.limit("message-ttl"), queue.limit("expires")) / 1000
 
 
-def get_capacity(queue: Queue) -> float:
-    """Return how many of the load's messages fit into the queue."""
-    return min(queue.limit("max-length"), queue.limit("max-length-bytes") / MESSAGE_BYTES)
-
-
 def may_drop(queue: Queue, seconds: float, messages: int) -> bool:
     """Return whether the queue is defined to drop confirmed messages if it receives so many and holds them so long."""
     # Whether the argument or the policy wins depends on the queue's type, and a quorum queue ignores reject-publish-dlx.
     stated = {queue.arguments.get("x-overflow"), queue.effective_policy.get("overflow")} - {None}
     rejecting = {"reject-publish", "reject-publish-dlx"} if queue.type == "classic" else {"reject-publish"}
-    overflows = messages > get_capacity(queue) and not (stated and stated <= rejecting)
+    overflows = messages > queue.capacity(MESSAGE_BYTES) and not (stated and stated <= rejecting)
     return queue.auto_delete or overflows or get_lifetime(queue) <= seconds

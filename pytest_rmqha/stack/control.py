@@ -71,7 +71,7 @@ def _create_objects(stack: Parts) -> None:
             api.put_permissions(VHOST, user)
     for kind in QUEUE_TYPES:
         with _explaining(stack, f"a {kind} queue", _QUEUE_KEYS):
-            api.put_queue(VHOST, kind, {"x-queue-type": kind})
+            api.put_queue(VHOST, kind, {} if kind == "classic" else {"x-queue-type": kind})  # as the scenarios do
         if (found := api.queue(VHOST, kind).get("type", kind)) != kind:
             raise UnsupportedSetting(
                 f"the run declared a {kind} queue and got a {found} queue", _locate(stack, _QUEUE_KEYS)

@@ -55,4 +55,6 @@ def test_adaptation_is_listed_in_every_record(session, pytester):
     result, records = run(session, pytester, "default_queue_type = quorum\n", "")
 
     assert ["theirs/rabbitmq.conf:1" in str(record["notes"]) for record in records] == [True, True]
-    result.stdout.fnmatch_lines(["*assumption: theirs/rabbitmq.conf:1: the run's own queues state their type*"])
+    result.stdout.fnmatch_lines(
+        ["*assumption: theirs/rabbitmq.conf:1: the run's own virtual hosts state a queue type*"]
+    )

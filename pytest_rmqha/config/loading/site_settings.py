@@ -23,7 +23,7 @@ Files = Sequence[ConfigFile]
 HEADROOM = {"vhost_max": 10, "cluster_queue_limit": 200, "cluster_exchange_limit": 200}
 """Limits on the whole cluster, and the room that the run's own objects need."""
 _ADAPTED = {
-    r"default_queue_type": "the run's own queues state their type instead of taking this default",
+    r"default_queue_type": "the run's own virtual hosts state a queue type instead of taking this default",
     r"credential_validator\.validation_backend": "the run's own users get a password hash, which these rules do not check",
     r"default_(limits|policies)\..*": "these defaults are removed from the run's own virtual hosts; yours keep them",
 }

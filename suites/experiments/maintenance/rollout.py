@@ -26,9 +26,9 @@ from pytest_rmqha.faults.vip import haproxy_reloaded, keepalived_reloaded
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.node import Node
 from pytest_rmqha.objectives import LATEST
-from pytest_rmqha.queues.plan import Target, make_plan
+from pytest_rmqha.queues.plan import MESSAGE_BYTES, Target, make_plan
 from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.rollout.backlog import get_capacity, get_lifetime, may_drop
+from pytest_rmqha.rollout.backlog import get_lifetime, may_drop
 from pytest_rmqha.rollout.state import Comparison, State, compare_states, find_temporary
 from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, PROXIES, Step, plan_start, plan_steps
 from pytest_rmqha.rollout.timers import time_health_checks, time_vrrp
@@ -163,10 +163,14 @@ def choose_filled(kinds: Sequence[Sequence[Target]]) -> list[Target]:
     """Return one of each kind of replicated queue that can keep a backlog through a rollout, the longest-lived first."""
 
     def rank(target: Target) -> tuple[float, float]:
-        return -get_lifetime(target.queue), -get_capacity(target.queue)
+        return -get_lifetime(target.queue), -target.queue.capacity(MESSAGE_BYTES)
 
     def can_keep(queue: Queue) -> bool:
-        return len(queue.replicas.members) > 1 and get_capacity(queue) >= 1 and not may_drop(queue, SHORTEST, FILLING)
+        return (
+            len(queue.replicas.members) > 1
+            and queue.capacity(MESSAGE_BYTES) >= 1
+            and not may_drop(queue, SHORTEST, FILLING)
+        )
 
     return [one for one in sorted((min(kind, key=rank) for kind in kinds), key=rank) if can_keep(one.queue)][
         :MAX_FILLED
@@ -189,10 +193,12 @@ def assess_backlogs(
         if queue in expired or any(may_drop(one, duration, offered) for one in versions):
             exempt.append(target)
             continue
-        if any(offered > get_capacity(one) for one in versions):  # a full queue rightly rejects its publishers
+        if any(
+            offered > one.capacity(MESSAGE_BYTES) for one in versions
+        ):  # a full queue rightly rejects its publishers
             history = history.without_waits_of(*names)
         # The slow publisher competes for the room in a short queue, so its messages count there.
-        required = int(min(FILLING, max(1, get_capacity(queue) / 2)))
+        required = int(min(FILLING, max(1, queue.capacity(MESSAGE_BYTES) / 2)))
         counted = (s for s in streams[queue] if required < FILLING or s.name.startswith("backlog."))
         backlogs.append(Backlog(queue, sum(s.confirmed.count() for s in counted), required))
     return history.only(lambda name: name not in load.list_streams(exempt)), tuple(backlogs), exempt

@@ -33,17 +33,14 @@ def changes(monkeypatch):
     return found
 
 
-def test_own_vhost_and_queue_state_their_type_and_drop_the_defaults(changes):
+def test_own_vhost_states_its_queue_type_and_drops_the_defaults(changes):
     API.put_vhost("rmqha.a")
-    API.put_queue("rmqha.a", "plain", {})
-    API.put_queue("rmqha.a", "replicated", {"x-queue-type": "quorum"})
 
-    assert changes[:3] == [
+    assert changes == [
         ("PUT", "vhosts/rmqha.a", {"default_queue_type": "classic"}),
         ("DELETE", "parameters/vhost-limits/rmqha.a/seeded", None),
         ("DELETE", "parameters/operator_policy/rmqha.a/seeded", None),
     ]
-    assert [body["arguments"]["x-queue-type"] for _, _, body in changes[3:]] == ["classic", "quorum"]
 
 
 def test_other_vhost_keeps_its_defaults(changes):

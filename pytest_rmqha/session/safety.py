@@ -16,6 +16,7 @@ from pytest_rmqha.checkers.delivery import LOSS, nothing_comes_from_nowhere, not
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.checkers.vip import TRANSITION, Window, vip_is_not_held_twice
+from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import format_error
@@ -59,7 +60,7 @@ def _check_batch(stage: Stage, workload: Workload, batch: Batch, history: Histor
     lossy = {
         stream.name
         for stream in history.streams
-        if (vhost := batch.vhosts.get(stream.name, own)) != own
+        if not (vhost := batch.vhosts.get(stream.name, own)).startswith(own)
         and any(one.matches(vhost, stream.queue) for one in stage.lossy_queues)
     }
     history = history.only(lambda name: name not in lossy and not _is_expected(stage, name))
@@ -67,8 +68,26 @@ def _check_batch(stage: Stage, workload: Workload, batch: Batch, history: Histor
         return
     unswept = {stream.queue for stream in history.streams if stream.lost.count()} - batch.swept
     history = history.with_more_in([queue for queue in unswept if _may_hold(workload, queue)])
+    if history.is_broken_off:
+        history = _settle_aborted(stage, workload, batch, history)
     verdict = (workload.check_loss or nothing_confirmed_is_lost)(history)
     yield verdict if workload.check_loss else _diagnose(stage, verdict, Symptom.LOSS)
+
+
+def _settle_aborted(stage: Stage, workload: Workload, batch: Batch, history: History) -> History:
+    """Count as lost what an aborted workload did not find in a swept queue, if the recovered stack holds it nowhere.
+
+    Every queue of the scenario must be empty, because a message may have moved to one that had no consumer yet.
+    """
+    own = stage.cluster.vhost
+    swept = [one for one in history.streams if one.queue in batch.swept and batch.vhosts.get(one.name) == own]
+    if stage.stack.worn or not any(one.unseen.count() for one in swept):
+        return history
+    queues = [one for one in stage.cluster.any_answering().api.queues() if one["vhost"].startswith(own)]
+    if any(one["vhost"] != own for one in queues) or workload.holds([one["name"] for one in queues]):
+        return history
+    streams = (replace(one, unseen=Bitmap()) if one in swept else one for one in history.streams)
+    return replace(history, streams=tuple(streams))
 
 
 def _is_expected(stage: Stage, stream: str) -> bool:

@@ -84,6 +84,7 @@ class Workload:
     _continuous: set[str] = field(default_factory=set)
     _prepared_at: float = field(default_factory=now)
     _vhosts: dict[str, str] = field(default_factory=dict)
+    _opened: str | None = None
     _swept: frozenset[str] = frozenset()
     _earlier: list[Batch] = field(default_factory=list)
     check_loss: Callable[[History], Any] | None = None
@@ -153,7 +154,7 @@ class Workload:
 
     def open(self, *, vhost: str | None = None) -> None:
         """Direct all later connections to this workload's endpoint and ``vhost``."""
-        a = self.access
+        a, self._opened = self.access, vhost
         more: dict[str, Any] = {"tls": True} if a.tls else {}
         if a.direct and (a.direct.port, a.direct.tls) != (a.port, a.tls):
             more["direct"] = [a.direct.port, a.direct.tls]
@@ -178,7 +179,7 @@ class Workload:
         name = stream or self.stream_of(queue)
         self.wire.ask("publish", stream=name, queue=queue, **options)
         if options.get("confirms", True):
-            self._vhosts[name] = options.get("vhost", self.access.vhost)
+            self._vhosts[name] = options.get("vhost") or self._opened or self.access.vhost
         if options.get("limit") or not options.get("reconnect", True):
             self._continuous.discard(name)
         else:

@@ -60,6 +60,7 @@ def the_ram_node_of_a_queue_restarts(stage: Stage) -> RamNodeRestart:
     loaded = stage.replicated("ha.load", home=front), stage.quorum("quorum.load", home=front)
     workload = stage.workload(*loaded, host=front.address)
     workload.prepare()
+    stage.expect_loss("transient", reason="they are not written to disk")
     workload.publish_some(queue, PERSISTENT, stream="persistent")
     workload.publish_some(queue, TRANSIENT, stream="transient", persistent=False)
     cluster.await_messages(queue, PERSISTENT + TRANSIENT)
@@ -99,6 +100,7 @@ def a_ram_node_becomes_a_disc_node_and_back(stage: Stage) -> TypeChange:
     parked = cluster.declare(ALONE, home=node), stage.replicated(REPLICATED, home=node)
     workload = load_led_by(stage, keeper)
     workload.prepare()
+    stage.expect_loss(ALONE, reason="their only replica is on the node that changes its type")
     confirmed = fill_queues(cluster, workload, parked, MESSAGES)
 
     with workload.running():

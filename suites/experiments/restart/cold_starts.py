@@ -60,6 +60,7 @@ def everything_stops_and_starts_at_once(stage: Stage) -> ColdStart:
     declare_both_kinds(cluster, first, non_durable_queue=allows_non_durable)
     parked = stage.quorum("quorum.parked", home=first)
     workload.prepare()
+    stage.expect_loss(*MAY_BE_LOST, reason="they or their queue are transient")
     workload.publish_some("durable.queue", PERSISTENT, stream="persistent.durable")
     workload.publish_some("durable.queue", TRANSIENT, stream="transient.durable", persistent=False)
     if allows_non_durable:

@@ -58,6 +58,7 @@ def _run_restart(stage: Stage, make_fault: Callable[[Cluster, Node], Fault]) -> 
     declare_both_kinds(stage.cluster, non_durable_queue=allows_non_durable)
     parked = stage.quorum("quorum.parked")
     workload.prepare()
+    stage.expect_loss(*MAY_BE_LOST, reason="they or their queue are transient")
     workload.publish_some("durable.queue", PERSISTENT, stream="persistent.durable")
     workload.publish_some("durable.queue", TRANSIENT, stream="transient.durable", persistent=False)
     if allows_non_durable:

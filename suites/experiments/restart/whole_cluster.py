@@ -165,6 +165,8 @@ def restart_under_load(
     parked = (stage.replicated("parked.ha", home=first), stage.cluster.declare("parked.plain", home=first))
     workload = load_led_by(stage, first)
     workload.prepare()
+    if transient:
+        stage.expect_loss("transient.*", reason="they are not written to disk")
     for queue in parked:
         workload.publish_some(queue, PERSISTENT, stream=f"parked.{queue}")
         if transient:

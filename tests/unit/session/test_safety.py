@@ -105,6 +105,30 @@ def test_an_undrained_queue_is_undecided_and_a_deleted_one_has_lost(stack):
     assert run(stack, lambda stage: publish(stage, lost=5, holds=lambda _: {}["q"])) == [(LOSS, BROKEN)]
 
 
+@pytest.mark.parametrize(
+    ("case", "outcome"),
+    [("lost", BROKEN), ("moved", UNDECIDED), ("unswept", UNDECIDED), ("other vhost", UNDECIDED), ("worn", UNDECIDED)],
+)
+def test_an_abort_does_not_hide_a_loss_from_a_queue_that_was_swept(stack, monkeypatch, case, outcome):
+    monkeypatch.setattr("pytest_rmqha.workload.workload.await_outstanding", lambda *_: ["q"])
+    monkeypatch.setattr("pytest_rmqha.workload.workload.sweep", lambda *_: {"q"} if case == "unswept" else set())
+
+    with contextlib.suppress(NoVerdict), lease(stack, "x", lambda: Chaos(stack.timeline)) as stage:
+        workload = stage.workload("q", holds=lambda names: case == "moved" and "dead-letters" in names)
+        monkeypatch.setattr(workload, "await_progress", lambda **_: None)
+        with workload.running():
+            workload.open(vhost=f"{stage.cluster.vhost}.next" if case == "other vhost" else None)
+            workload.publish("q", stream="s", limit=1)
+            ledger = stack.wire.ledger.streams["s"]
+            ledger.confirm(ledger.attempt())
+            raise NoVerdict("precondition")
+    queues = [{"vhost": stage.cluster.vhost, "name": name} for name in ("q", "dead-letters")]
+    monkeypatch.setattr(type(stage.cluster.any_answering().api), "queues", lambda *_: queues)
+    stack.worn = case == "worn"
+
+    assert [(one.checker, one.outcome) for one in check_safety(stage)] == [(LOSS, outcome)]
+
+
 def test_a_workload_that_is_never_collected_is_undecided(stack):
     assert run(stack, lambda stage: publish(stage, collect=False)) == [(LOSS, UNDECIDED)]
 

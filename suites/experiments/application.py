@@ -142,10 +142,10 @@ def application_meets_a_memory_alarm(stage: Stage) -> Result:
         _hold(stage)
     limit = Budgets(objectives=stage.objectives).of(MEMORY_ALARM, "recovery")
     verdicts = application.check_recovery(_last(stage, "fault.healed"), limit, limit, when="after the alarm cleared")
-    require(blocked & publishers or not _has_passed(verdicts), "the alarm did not block any of its publishers")
-    return _finish(stage, application, verdicts).with_missed(
-        "was not blocked by the memory alarm", publishers - blocked
-    )
+    has_recovered = _has_passed(verdicts)
+    result = _finish(stage, application, verdicts)  # first, so that the lease sees a loss whatever is required
+    require(blocked & publishers or not has_recovered, "the alarm did not block any of its publishers")
+    return result.with_missed("was not blocked by the memory alarm", publishers - blocked)
 
 
 @experiment(seconds=45)

@@ -79,3 +79,14 @@ def test_an_idle_connection_through_the_vip_holder_proves_nothing(experiments):
 
     with pytest.raises(NoVerdict, match="no working connection"):
         experiments.application_loses_the_vip_holder(stage)
+
+
+def test_messages_are_checked_although_the_alarm_blocked_no_publisher(experiments, monkeypatch):
+    stage = build_stage(build_publishers("rmq1"))
+    for name in ("_hold", "poll_until", "matches_in_time"):
+        monkeypatch.setattr(experiments, name, MagicMock())
+
+    with pytest.raises(NoVerdict, match="did not block"):
+        experiments.application_meets_a_memory_alarm(stage)
+
+    stage.start_application.return_value.check_messages.assert_called_once()

@@ -61,7 +61,8 @@ def judge_skip(record: ScenarioRecord, faults: Sequence[str]) -> Finding:
 
 def _explain(record: ScenarioRecord, applies: bool, otherwise: str, faults: Sequence[str]) -> Finding:
     """A test that broke down may have done so before its load or fault, so it is never exempt."""
-    if not applies and record.outcome not in (FAILED, HARNESS) and not (record.measured.play and record.exception):
+    has_stopped = record.exception and (record.measured.play or not record.checks)
+    if not applies and record.outcome not in (FAILED, HARNESS) and not has_stopped:
         return Finding(record.ids, NOT_APPLICABLE, otherwise, faults)
     return Finding(record.ids, UNPROVEN, f"{record.outcome}: {record.error or 'every check passed'}", faults)
 

@@ -1,8 +1,10 @@
 """The audit accepts only the planted defect as a reason, and lists what it did not cover."""
 
+from dataclasses import replace
+
 import pytest
 
-from pytest_rmqha.results.model import Check, Measured, ScenarioRecord
+from pytest_rmqha.results.model import Check, Error, Measured, ScenarioRecord
 from scripts.audit.findings import (
     DROP,
     NOT_APPLICABLE,
@@ -35,6 +37,7 @@ def record(outcome, *checks, error=""):
         (record("undecided"), True, UNPROVEN),
         (record("passed"), False, NOT_APPLICABLE),
         (record("harness"), False, UNPROVEN),
+        (replace(record("undecided"), exception=Error("UnsupportedSetting", "in a fixture")), False, UNPROVEN),
     ],
 )
 def test_a_dropped_message_must_be_the_reason(seen, has_workload, state):

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.diagnosis.redundancy import check_redundancy
 from pytest_rmqha.location import format_locations
 from pytest_rmqha.results.caveats import SINGLE_BROKER
+from pytest_rmqha.session.mirroring import declares_mirroring
 from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, SETTINGS
 
 REDUNDANCY = "G14"
@@ -16,7 +19,8 @@ NOT_HIGHLY_AVAILABLE = f"the topology {SINGLE_BROKER} has one broker by design, 
 
 def check_session(config: pytest.Config) -> Verdict:
     stash = config.stash
-    return check_redundancy(stash[CONFIGURATION], stash[SETTINGS].line, stash[AGREEMENT].lossy_queues)
+    line = replace(stash[SETTINGS].line, may_mirror=declares_mirroring(stash[CONFIGURATION]))
+    return check_redundancy(stash[CONFIGURATION], line, stash[AGREEMENT].lossy_queues)
 
 
 def predict_failure(config: pytest.Config) -> str:

@@ -14,7 +14,7 @@ from typing import Any
 from pytest_rmqha import clock
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
-from pytest_rmqha.errors import BudgetSpent, HarnessError, NoVerdict, ToolFailed
+from pytest_rmqha.errors import BudgetSpent, HarnessError, InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.lease import LOAD_USER, Stage
 from pytest_rmqha.outside import ClientWire
 from pytest_rmqha.waiting import await_match, seconds
@@ -59,7 +59,12 @@ def carry_load(stage: Stage, load: Load | None) -> Iterator[None]:
                 run.achieved, run.problem = generator.measure()
         except HarnessError as error:
             raise NoVerdict(f"the stated load could not be started and measured: {error}") from error
-        yield
+        try:
+            yield
+        except HarnessError:  # the scenario has no verdict, but a loss must not wait for its repetition
+            with contextlib.suppress(HarnessError, InvariantNotUpheld):
+                run.history = generator.collect()
+            raise
         try:
             run.history = generator.collect()
         except HarnessError as error:

@@ -83,7 +83,6 @@ def copy_files(stack: Parts, only: Collection[str] | None = None) -> None:
         else:
             _copy(stack, member, _list_balancer_secrets(stack, member) if member.program == HAPROXY else (), files)
 
-    adaptation.equip_clients(stack)
     members = [member for member in stack.topology.members if only is None or member.service in only]
     with ThreadPoolExecutor(max_workers=len(stack.topology.members)) as pool:
         list(pool.map(copy, members))

@@ -19,7 +19,7 @@ from pytest_rmqha.adapters.haproxy import STATS_PORT, STATS_URI
 from pytest_rmqha.adapters.hosts import SWITCH
 from pytest_rmqha.errors import HarnessError, StackNotUp, ToolFailed, UserInputError
 from pytest_rmqha.expectations.line import REFERENCE
-from pytest_rmqha.stack import adaptation, bring_up
+from pytest_rmqha.stack import bring_up
 from pytest_rmqha.stack.accounts import SECRETS_FILE, Secrets
 from pytest_rmqha.stack.parts import DIGEST, Parts, digest
 from pytest_rmqha.steady import VHOST_PREFIX
@@ -116,7 +116,6 @@ def attach(stack: Parts) -> None:
             )
     with stack.timeline.waiting("steady state of the kept stack"):
         stack.enter_network()
-        adaptation.equip_clients(stack)
         # Any existing scenario vhost was left by a run that was killed.
         with contextlib.suppress(HarnessError):  # the wait below reports unresponsive brokers
             stack.cluster.delete_vhosts(VHOST_PREFIX)

@@ -13,7 +13,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import NoVerdict, StackNotUp, UserInputError
 from pytest_rmqha.rollout.state import State
 from pytest_rmqha.rollout.steps import BROKERS, Step, list_obstacles
-from pytest_rmqha.stack import bring_up, project
+from pytest_rmqha.stack import adaptation, bring_up, project
 from pytest_rmqha.stack.accounts import ADMIN
 from pytest_rmqha.stack.definitions import import_file
 from pytest_rmqha.stack.from_settings import build_members
@@ -69,6 +69,7 @@ class Rollout:
             stack.project.replace(step.member)
             stack.engine.forget()
         if step.recreates or step.phase == BROKERS or not is_installed:
+            adaptation.equip_clients(stack)
             bring_up.copy_files(stack, only=[step.member])
 
     def _replace_files(self, member: str, files: Sequence[ConfigFile], removed: Sequence[str]) -> None:

@@ -87,6 +87,10 @@ class Stack(Parts):
     def upgrade_line(self) -> Line | None:
         return self.next_version.line if self.next_version is not None else None
 
+    def enter_network(self) -> None:
+        super().enter_network()
+        adaptation.equip_clients(self)
+
     def read_state(self) -> State:
         return read_state(self.cluster, self.balancers)
 

@@ -84,6 +84,7 @@ class Workload:
     _continuous: set[str] = field(default_factory=set)
     _prepared_at: float = field(default_factory=now)
     _vhosts: dict[str, str] = field(default_factory=dict)
+    _late: dict[str, str] = field(default_factory=dict)  # streams that were published to after the last collection
     _opened: str | None = None
     _swept: frozenset[str] = frozenset()
     _earlier: list[Batch] = field(default_factory=list)
@@ -104,7 +105,8 @@ class Workload:
     def batches(self) -> tuple[Batch, ...]:
         """Return everything that the workload has published, for the safety checks of the lease."""
         current = Batch(self._history, dict(self._vhosts), self._swept)
-        return (*self._earlier, current) if current.history or current.vhosts else tuple(self._earlier)
+        late = [Batch(None, dict(self._late), frozenset())] if self._late else []
+        return (*self._earlier, *([current] if current.history or current.vhosts else []), *late)
 
     @staticmethod
     def stream_of(queue: str) -> str:
@@ -146,7 +148,7 @@ class Workload:
     def prepare(self) -> None:
         """Reset the ledger and set the endpoint. ``running`` does this itself; call it only to publish before ``running``."""
         self._earlier, self._history, self._vhosts, self._swept = [*self.batches], None, {}, frozenset()
-        self._prepared, self._was_served = True, False
+        self._prepared, self._was_served, self._late = True, False, {}
         self._prepared_at = now()
         self._continuous.clear()
         self.wire.ask("reset", within=30)
@@ -180,6 +182,8 @@ class Workload:
         self.wire.ask("publish", stream=name, queue=queue, **options)
         if options.get("confirms", True):
             self._vhosts[name] = options.get("vhost") or self._opened or self.access.vhost
+            if self._history is not None:
+                self._late[name] = self._vhosts[name]
         if options.get("limit") or not options.get("reconnect", True):
             self._continuous.discard(name)
         else:
@@ -342,6 +346,7 @@ class Workload:
         incomplete = await_outstanding(self.wire, self.timeline, self.holds, settle) if drain else ()
         self.wire.ask("stop", role="*", within=30)
         undrained = sweep(self.wire, incomplete, self.broker) if incomplete and self.broker is not None else ()
+        self._late.clear()
         self._swept = frozenset(incomplete if self.broker else ()).difference(undrained)
         history = History.from_dump(self.wire.ask("dump", within=60)["dump"]).with_more_in(undrained)
         return dataclasses.replace(history, faults=_faults_since(self._prepared_at, self.timeline.events))

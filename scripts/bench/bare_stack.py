@@ -54,8 +54,7 @@ def files_of(stack: Stack, passwd: bytes) -> dict[str, bytes]:
 
     class Recorded:
         topology, config_files, secrets, engine = stack.topology, stack.config_files, stack.secrets, files
-        configuration, tested, rolls_out = stack.configuration, stack, False
-        announce_proxy_endpoints = set[tuple[str, int]]().update
+        configuration, rolls_out = stack.configuration, False
 
     bring_up.copy_files(cast(Stack, Recorded))
     return files.archives

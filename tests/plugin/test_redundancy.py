@@ -168,8 +168,19 @@ def test_one_broker_is_not_safe_in_every_report(tmp_path, options):
     assert reason in (folder / "verdict.html").read_text()
 
 
-def test_two_sound_brokers_pass_with_a_note(tmp_path):
+def test_two_brokers_that_mirror_nothing_fail(tmp_path):
     done = run(tmp_path, "suites/test_0_redundancy.py", f"--rmq-deployment={write_deployment(tmp_path, 2, AUTOHEAL)}")
+
+    assert done.code == 1
+    assert "no policy mirrors queues" in done.out
+
+
+def test_two_sound_brokers_pass_with_a_note(tmp_path):
+    export = write_deployment(tmp_path, 2, AUTOHEAL) / "export.json"
+    policy = {"vhost": "/", "name": "ha", "pattern": "", "definition": {"ha-mode": "all"}}
+    export.write_text(json.dumps({**json.loads(export.read_text()), "policies": [policy]}))
+
+    done = run(tmp_path, "suites/test_0_redundancy.py", f"--rmq-deployment={export.parent}")
 
     assert done.code == 0
     assert "not tested: network partitions" in done.out

@@ -70,8 +70,10 @@ def _find_majority_needs(
     """Yield what stops without a majority. A queue whose type comes from a default is left to G4, which asks the broker."""
     if line.metadata_needs_majority:
         yield "but Khepri needs a majority", None
-    elif not line.has_mirrors:
+    elif not Line(line.name).has_mirrors:
         yield f"but every replicated queue of RabbitMQ {line.name} needs a majority", None
+    elif not line.has_mirrors:
+        yield "but no policy mirrors queues, and every other replicated queue needs a majority", None
     for file in files.definitions:
         for entry in read_definitions(file).get("queues", ()):
             vhost, name, arguments = str(entry.get("vhost")), str(entry.get("name")), entry.get("arguments")

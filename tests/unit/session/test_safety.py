@@ -133,6 +133,10 @@ def test_a_workload_that_is_never_collected_is_undecided(stack):
     assert run(stack, lambda stage: publish(stage, collect=False)) == [(LOSS, UNDECIDED)]
 
 
+def test_messages_published_after_the_collection_are_undecided(stack):
+    assert run(stack, lambda stage: publish(stage).publish("q", stream="late")) == [(LOSS, UNDECIDED)]
+
+
 def test_a_check_that_crashes_is_undecided(stack):
     assert run(stack, lambda stage: publish(stage, lost=1, holds=lambda _: 1 / 0)) == [(LOSS, UNDECIDED)]
 

@@ -82,6 +82,14 @@ def test_a_message_that_leaves_the_backlog_fails(stage, server):
         judge_load(stage.load, [])
 
 
+def test_the_load_is_accounted_for_when_the_experiment_has_no_verdict(stage, server):
+    with pytest.raises(NoVerdict), carry_load(stage, ASKED):
+        server.queues["rmqha-stated.backlog.a"].pop()
+        raise NoVerdict("precondition not met")
+
+    assert sum(stream.lost.count() for stream in stage.load.history.streams) == 1
+
+
 def test_a_rate_that_is_not_reached_is_undecided_unless_a_message_was_lost(stage, monkeypatch):
     monkeypatch.setattr(stated_load, "WINDOW", 1)
     with carry_load(stage, Load(rate=1000)):

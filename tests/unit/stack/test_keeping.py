@@ -73,7 +73,6 @@ def test_queues_of_a_killed_run_are_gone_before_the_kept_stack_is_looked_at(monk
     monkeypatch.setattr(kept, "kept_runs", lambda: ("r7",))
     for name, answer in {"is_dirty": False, "digest": "d", "_start_client": None}.items():
         monkeypatch.setattr(kept, name, lambda _stack, answer=answer: answer)
-    monkeypatch.setattr(kept.adaptation, "equip_clients", bool)
     more = {"run": "r7", "nodes": stack.cluster.nodes, "config_files": {}, "enter_network": bool, "connect": bool}
     more["configuration"] = SimpleNamespace(deployment=None)
     engine = SimpleNamespace(container=lambda _service: SimpleNamespace(labels={DIGEST: "d"}))

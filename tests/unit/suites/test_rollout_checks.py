@@ -155,6 +155,7 @@ def test_a_proxy_that_has_exited_gets_its_files_back_before_it_starts(experiment
     old, done = Release(Configuration.read(topology, [reference], reference), {}), world.containers.done
     stack = Mock(config_files={"lb1": []}, engine=Mock(state=world.containers.state))
     stack.project.replace.side_effect = lambda member: done.append(f"recreate {member}")
+    monkeypatch.setattr("pytest_rmqha.stack.adaptation.equip_clients", lambda _stack: None)
     monkeypatch.setattr("pytest_rmqha.stack.bring_up.copy_files", lambda _stack, only: done.append(f"copy {only[0]}"))
     monkeypatch.setattr(experiment, "_time_reaction", lambda *_: 0.0)
     stage = SimpleNamespace(

@@ -16,6 +16,7 @@ from pytest_rmqha.config.haproxy.binds import listens
 from pytest_rmqha.config.haproxy.parser import find_backup_servers, find_idle_timeouts
 from pytest_rmqha.config.keepalived.vrrp import read_vrrp
 from pytest_rmqha.config.lint.consistency import check_members
+from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.config.source.config_file import ConfigFile, join_haproxy_configs
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
 from pytest_rmqha.stack import bring_up
@@ -70,7 +71,7 @@ def test_haproxy_is_started_with_its_folder_where_there_is_one() -> None:
     members = {"lb1": haproxy("", "global"), "lb2": haproxy("")}
     topology = SimpleNamespace(members=[BalancerSpec(name, name, "192.0.2.1") for name in members])
     stack = SimpleNamespace(topology=topology, config_files=members, secrets=Secrets(), engine=engine)
-    stack.configuration = SimpleNamespace(deployment=None)
+    stack.configuration, stack.rolls_out = SimpleNamespace(deployment=None, site=SiteSettings()), False
 
     bring_up.copy_files(cast(Parts, stack))
 

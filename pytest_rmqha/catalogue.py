@@ -115,7 +115,7 @@ SHIPPED = (
              runs_with=BALANCERS, profile="gate", situation="each proxy's host killed in turn",
              title_zh="入口没有单点故障"),
     Scenario("G14", 0, "the deployment survives the loss of one broker",
-             profile="gate", situation="no fault (brokers and hosts counted)",
+             profile="gate", situation="brokers and hosts counted",
              title_zh="部署能承受失去一个节点"),
     Scenario("G15", 0, "every route works through every broker",
              profile="gate", situation="no fault",

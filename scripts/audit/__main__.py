@@ -60,7 +60,7 @@ def main(given: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("--pass", dest="only", choices=PASSES, help="run only this pass")
     parser.add_argument(
-        "--resume", action="store_true", help="keep the last results, and skip the tests that they prove"
+        "--resume", action="store_true", help="keep the last results, and repeat only the unproven tests"
     )
     parser.add_argument("--folder", type=Path, default=ROOT / "reports" / "audit", help="default: reports/audit")
     options, more = parser.parse_known_args(given)

@@ -21,12 +21,12 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.results.model import ScenarioRecord
 from pytest_rmqha.session.markers import MARKS, read
 from pytest_rmqha.session.stash import CHOSEN, LEFT_OUT
-from scripts.audit.findings import DROP, PASSES, PROVEN, UNPROVEN, Finding, PassResult, judge_drop, judge_skip
+from scripts.audit.findings import DROP, PASSES, UNPROVEN, Finding, PassResult, judge_drop, judge_skip
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--audit-defect", choices=PASSES, required=True)
-    parser.addoption("--audit-result", type=Path, required=True, help="tests that this file proves are not repeated")
+    parser.addoption("--audit-result", type=Path, required=True, help="tests that this file settles are not repeated")
     parser.addoption("--audit-after", type=Path, action="append", default=[], help="the result of an earlier stage")
 
 
@@ -38,7 +38,7 @@ class Audit:
     def __init__(self, config: pytest.Config) -> None:
         self.drops, self.file = config.getoption("audit_defect") == DROP, config.getoption("audit_result")
         earlier = PassResult.read(self.file).findings
-        self.result = PassResult({nodeid: one for nodeid, one in earlier.items() if one.state == PROVEN})
+        self.result = PassResult({nodeid: one for nodeid, one in earlier.items() if one.state != UNPROVEN})
         self.settled = {nodeid for file in config.getoption("audit_after") for nodeid in PassResult.read(file).findings}
         self.settled |= self.result.findings.keys()
         self.stages: dict[str, list[Stage]] = {}

@@ -59,7 +59,9 @@ def check_ports(seen: EntryPorts) -> Verdict:
     ]
     reason = format_list(found, SHOWN, "; ") or f"{format_list(seen.ports)} served clients while each broker was down"
     lines = dict.fromkeys(line for port in (*seen.dead, *seen.unserved) for line in port.locations)
-    return check("every_port_outlives_each_broker", not found, reason, Diagnosis(tuple(lines)), timed=True)
+    # A slow machine does not explain a port that fails beside one that served its clients throughout.
+    has_control = any(port not in seen.unserved for port in seen.ports)
+    return check("every_port_outlives_each_broker", not found, reason, Diagnosis(tuple(lines)), timed=not has_control)
 
 
 def check_certificates(ports: Sequence[TlsPort], now: datetime) -> Verdict:

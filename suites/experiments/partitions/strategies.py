@@ -95,7 +95,8 @@ def confirm_on_both_sides(stage: Stage, cut: Fault, *, loser: Node, winner: Node
     """Keep publishing to a queue on ``loser`` after the side of ``winner`` has promoted its own leader."""
     queue, load = stage.replicated("ha.pinned", home=loser), stage.replicated("ha.load", home=winner)
     workload = stage.workload(load)
-    stage.expect_loss("pinned", reason="the losing side of the partition confirms them")
+    # The balancer may route the standard publisher to either side.
+    stage.expect_loss("pinned", workload.stream_of(load), reason="the losing side of the partition confirms them")
 
     with workload.running():
         for number in range(WINNER_CLIENTS):

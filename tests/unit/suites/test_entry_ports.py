@@ -116,6 +116,15 @@ def test_port_that_leads_to_one_broker_fails(checks, host, name, broker):
     assert verdict.locations[-1].position == "lb2/haproxy.cfg:5"
 
 
+def test_starvation_excuses_a_port_only_if_no_other_served(checks):
+    one = {(VIP, 5671): BROKERS[:1]}
+    every = {(host, port): BROKERS[:1] for host in (VIP, STANDBY) for port in (5671, 5672)}
+
+    verdicts = [run(checks, Simulation(MAIN + TLS.format(""), backends=backends))[0] for backends in (one, every)]
+
+    assert [(v.outcome, v.depends_on_timing) for v in verdicts] == [(Outcome.BROKEN, False), (Outcome.BROKEN, True)]
+
+
 def test_port_that_the_standby_lacks_fails(checks):
     verdict, _ = run(checks, Simulation(MAIN + TLS.format(""), MAIN, {(STANDBY, 5671): []}))
 

@@ -1,0 +1,40 @@
+"""A stack that mirrors nothing is not judged by mirrored queues."""
+
+import json
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.session.mirroring import may_mirror
+from pytest_rmqha.session.stash import SETTINGS
+from tests.plugin.test_redundancy import MINORITY, run, write_deployment
+
+POLICY = {"vhost": "/", "name": "ha", "pattern": "", "definition": {"ha-mode": "all"}}
+
+
+@pytest.mark.parametrize("policies", [[], [POLICY]])
+def test_mirror_scenarios_need_a_mirroring_policy(tmp_path, policies):
+    export = write_deployment(tmp_path, 3, MINORITY, "quorum") / "export.json"
+    export.write_text(json.dumps({**json.loads(export.read_text()), "policies": policies}))
+
+    done = run(tmp_path, "suites/", f"--rmq-deployment={export.parent}", "--rmq-plan")
+
+    assert ("deselected S2 S10 (2 tests): requires a policy that mirrors queues" in done.out) == (not policies)
+    assert ("S10  a queue with ha-mode" in done.out) == bool(policies)
+
+
+@pytest.mark.parametrize(
+    ("is_reference", "running", "expected"),
+    [(False, [], False), (False, [POLICY], True), (False, [{**POLICY, "vhost": "rmqha.x"}], False), (True, [], True)],
+)
+def test_policies_of_the_running_brokers_count(tmp_path, is_reference, running, expected):
+    files = Configuration.of_deployment(load_deployment(write_deployment(tmp_path, 3, MINORITY, "quorum")))
+    config, stack = SimpleNamespace(stash=pytest.Stash()), Mock(line=Line("3.13"), configuration=files)
+    config.stash[SETTINGS] = SimpleNamespace(is_reference=is_reference)
+    stack.cluster.any_answering().api.get.return_value = running
+
+    assert may_mirror(config, stack) is expected

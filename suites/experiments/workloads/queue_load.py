@@ -226,7 +226,9 @@ class QueueLoad:
     def _may_hold(self, queue: Queue) -> bool:
         try:
             api = self.stage.cluster.any_answering().api
-            reported = api.queue(queue.vhost, queue.name).get("messages")
+            # The queue itself is asked for its ready messages: after a partition, its statistics can stay stale.
+            statistics = api.queue(queue.vhost, queue.name)
+            reported = (statistics.get("messages") or 0) - (statistics.get("messages_ready") or 0)
             return bool((reported and self._uses_statistics) or api.counts(queue.vhost, queue.name)[0])
         except KeyError:
             return False

@@ -187,3 +187,10 @@ def test_unsupported_overflow_in_a_policy_fails_without_a_warning_in_the_log(kin
     checks, target = prepare(queue("q", kind, max_length=10**6), policy("p", "q", overflow="reject-publish-dlx"))
 
     assert checks.check_overflow_settings([target], []).outcome is outcome
+
+
+@pytest.mark.parametrize(("ready", "holds"), [(1319, False), (1300, True)])
+def test_stale_count_of_ready_messages_does_not_hide_a_loss(ready, holds):
+    api = SimpleNamespace(queue=lambda *_: {"messages": 1319, "messages_ready": ready}, counts=lambda *_: (0, 0))
+
+    assert make_load(*prepare(queue("q")), api).workload.holds(["q"]) is holds

@@ -15,6 +15,7 @@ from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.lease import Stage
+from pytest_rmqha.node import count_unacknowledged
 from pytest_rmqha.queues.plan import MESSAGE_BYTES, Inventory, Target, make_plan
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.waiting import Budget, await_match, seconds
@@ -226,9 +227,12 @@ class QueueLoad:
     def _may_hold(self, queue: Queue) -> bool:
         try:
             api = self.stage.cluster.any_answering().api
-            # The queue itself is asked for its ready messages: after a partition, its statistics can stay stale.
+            # The queue and the channels are asked too: after a partition, a queue's statistics can stay stale.
             statistics = api.queue(queue.vhost, queue.name)
             reported = (statistics.get("messages") or 0) - (statistics.get("messages_ready") or 0)
+            unacknowledged = statistics.get("messages_unacknowledged")
+            if unacknowledged and not count_unacknowledged(self.stage.cluster.any_answering().evaluate, queue.vhost):
+                reported -= unacknowledged
             return bool((reported and self._uses_statistics) or api.counts(queue.vhost, queue.name)[0])
         except KeyError:
             return False

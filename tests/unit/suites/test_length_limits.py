@@ -194,3 +194,12 @@ def test_stale_count_of_ready_messages_does_not_hide_a_loss(ready, holds):
     api = SimpleNamespace(queue=lambda *_: {"messages": 1319, "messages_ready": ready}, counts=lambda *_: (0, 0))
 
     assert make_load(*prepare(queue("q")), api).workload.holds(["q"]) is holds
+
+
+@pytest.mark.parametrize("held", [0, 2])
+def test_stale_count_of_unacknowledged_messages_does_not_hide_a_loss(held):
+    api = SimpleNamespace(queue=lambda *_: {"messages": 2, "messages_unacknowledged": 2}, counts=lambda *_: (0, 0))
+    load = make_load(*prepare(queue("q")), api)
+    load.stage.cluster.any_answering = lambda: SimpleNamespace(api=api, evaluate=lambda _: str(held))
+
+    assert load.workload.holds(["q"]) is bool(held)

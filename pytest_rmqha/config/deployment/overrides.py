@@ -5,7 +5,7 @@ from __future__ import annotations
 import difflib
 import os.path
 import re
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Any
@@ -36,6 +36,7 @@ class Overrides:
     """The content of ``rmqha.yaml``. Paths are relative to the deployment's folder.
 
     ``compose`` lists the Compose files in merge order. ``roles`` maps a Compose service or a host to "broker", "proxy" or "ignore".
+    ``lines`` has the line of each key with a value, by its path, such as ``("hosts", "lb1", "address")``.
     """
 
     version: str = ""
@@ -45,6 +46,11 @@ class Overrides:
     definitions: str = ""
     vip: str = ""
     entry_port: int | None = None
+    lines: Mapping[tuple[str, ...], int] = field(default_factory=dict, compare=False)
+
+    def locate(self, *key: str) -> str:
+        """Return the file and the line of a key, for an error."""
+        return f"{FILE_NAME}:{self.lines[key]}" if key in self.lines else FILE_NAME
 
 
 def read_overrides(folder: Path) -> Overrides:
@@ -56,11 +62,12 @@ def read_overrides(folder: Path) -> Overrides:
         return Overrides()
     reader = _Reader(path)
     values: dict[str, Any] = {}
-    for key, node in reader.read_mapping(_parse(path), "the file", [one.name for one in fields(Overrides)]).items():
+    root, keys = _parse(path), [one.name for one in fields(Overrides) if one.name != "lines"]
+    for key, node in reader.read_mapping(root, "the file", keys).items():
         with reader.problems.collecting():
             values |= {} if _is_empty(node) else {key: reader.read_setting(key, node)}
     reader.problems.raise_if_any()
-    return Overrides(**values)
+    return Overrides(**values, lines=dict(_list_lines(root)))
 
 
 def suggest(word: str, known: Collection[str], otherwise: str) -> str:
@@ -84,6 +91,13 @@ def _parse(path: Path) -> yaml.Node | None:
         where = f"{path}:{mark.line + 1}" if mark else str(path)
         raise UserInputError(where, got, "YAML, indented with spaces", "correct the syntax") from None
     return node
+
+
+def _list_lines(node: yaml.Node | None, *above: str) -> Iterator[tuple[tuple[str, ...], int]]:
+    for key, value in node.value if isinstance(node, yaml.MappingNode) else ():
+        if not _is_empty(value) and value.value:
+            yield (*above, key.value), key.start_mark.line + 1
+            yield from _list_lines(value, *above, key.value)
 
 
 def _is_empty(node: yaml.Node) -> bool:

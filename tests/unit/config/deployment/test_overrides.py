@@ -83,3 +83,17 @@ def test_no_draft_is_written_where_it_would_not_help(tmp_path: Path, name: str, 
 
     assert main(["init", str(tmp_path)]) == 2
     assert not (tmp_path / FILE_NAME).exists()
+
+
+def test_each_key_with_a_value_has_its_line(tmp_path):
+    text = "vip:\ncompose: []\nroles: {mq1: broker}\nhosts:\n  lb1:\n    interface:\n    address: 198.18.0.5\n"
+    (tmp_path / "rmqha.yaml").write_text(text)
+    overrides = read_overrides(tmp_path)
+    assert overrides.lines == {
+        ("roles",): 3,
+        ("roles", "mq1"): 3,
+        ("hosts",): 4,
+        ("hosts", "lb1"): 5,
+        ("hosts", "lb1", "address"): 7,
+    }
+    assert overrides.locate("hosts", "lb1", "address") == "rmqha.yaml:7"

@@ -14,7 +14,9 @@ from pytest_rmqha.config.compose import reader
 from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.deployment.compose_files import read_project
 from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.config.deployment.overrides import read_overrides
 from pytest_rmqha.config.deployment.problems import Problems
+from pytest_rmqha.config.deployment.servers import ImportRefused
 from pytest_rmqha.config.lint.consistency import require_distribution_port
 from pytest_rmqha.config.lint.definitions import check_importable
 from pytest_rmqha.config.lint.logins import require_password_login
@@ -93,13 +95,24 @@ def _take_version(settings: Settings, deployment: Deployment) -> Settings:
     """Use the version that the deployment states. The default series is never assumed: behaviour differs too much."""
     series = find_series(deployment.version) if deployment.version else None
     if series is None:
-        raise UserInputError(
-            f"RabbitMQ version of {deployment.folder}",
-            deployment.version or "no version in any of its files",
-            f"one of the release series {', '.join(SERIES)}",
-            "add --rmq-version=SERIES, write 'version: SERIES' in rmqha.yaml, or add a definitions export to the folder",
+        _report_all(Problems(), deployment, needs_version=True)
+    sources = {**settings.sources, "version": f"{OF_IMAGE}the deployment"}
+    return replace(settings, version=series or settings.version, sources=sources)
+
+
+def _report_all(problems: Problems, deployment: Deployment, *, needs_version: bool) -> None:
+    """Raise the problems together with those of the later checks, so that one round of corrections is enough."""
+    if needs_version and not (deployment.version and find_series(deployment.version)):
+        stated = read_overrides(deployment.folder)
+        what = f"RabbitMQ version of {deployment.folder}" + f" in {stated.locate('version')}" * bool(stated.version)
+        got = deployment.version or "no version in any of its files"
+        remedy = (
+            "add --rmq-version=SERIES, write 'version: SERIES' in rmqha.yaml, or add a definitions export to the folder"
         )
-    return replace(settings, version=series, sources={**settings.sources, "version": f"{OF_IMAGE}the deployment"})
+        problems.add(UserInputError(what, got, f"one of the release series {', '.join(SERIES)}", remedy))
+    files = Configuration.of_deployment(deployment)
+    learn(extract_secrets([file for own in files.members.values() for file in own]))
+    validate_files(files, problems)
 
 
 def build_members(files: Configuration, images: Mapping[str, str], folder: Path) -> dict[str, str]:
@@ -197,18 +210,17 @@ def start_stack(stack: Stack, settings: Settings) -> None:
     check_running_version(stack, settings)
 
 
-def validate_files(files: Configuration) -> None:
+def validate_files(files: Configuration, problems: Problems | None = None) -> None:
     """Raise UserInputError for a configuration that cannot be tested, as far as the files alone show."""
-    problems = Problems()
+    problems = problems or Problems()
     checks: list[Callable[[], object]] = [
         lambda: allocate(files.topology),
         lambda: refuse_too_many_queues(files.queue_count),
         lambda: reject_duplicate_node_names(files.node_names),
     ]
     for broker_files in files.brokers.values():
-        checks += [
-            functools.partial(check, broker_files) for check in (require_password_login, require_management_plugin)
-        ]
+        required = (require_password_login, require_management_plugin)
+        checks += [functools.partial(check, broker_files) for check in required]
     checks.append(lambda: files.services)
     for broker_files in files.brokers.values() if files.topology.links else ():
         checks.append(functools.partial(require_distribution_port, broker_files, DISTRIBUTION_PORTS["dist"]))
@@ -237,7 +249,12 @@ def validate_machine(settings: Settings, topology: Topology) -> None:
 def declared_topology(settings: Settings, *, with_docker: bool) -> Topology:
     """Return the topology of the deployment or the Compose file. ``with_docker``, Compose itself reads and validates it."""
     if settings.deployment is not None:
-        return read_deployment(settings.deployment).topology
+        try:
+            return read_deployment(settings.deployment).topology
+        except ImportRefused as refusal:
+            needs_version = settings.sources["version"] == DEFAULT and not settings.image
+            _report_all(refusal.problems, refusal.draft, needs_version=needs_version)
+            raise
     file = settings.topology_file
     if with_docker:
         from pytest_rmqha.adapters.compose import read_config

@@ -57,8 +57,9 @@ def read_overrides(folder: Path) -> Overrides:
     """Read the folder's ``rmqha.yaml``, if it has one. Raise UserInputError with all of its mistakes."""
     path = folder / FILE_NAME
     if not path.exists() and not path.is_symlink():
-        if (folder / "rmqha.yml").exists():
-            raise UserInputError(f"file in {folder}", "rmqha.yml", FILE_NAME, "rename it")
+        for name in ("rmqha.yml", "rmqha.yaml.txt", ".rmqha.yaml", ".rmqha.yml", "RMQHA.yaml"):
+            if (folder / name).exists():
+                raise UserInputError(f"file in {folder}", name, FILE_NAME, "rename it")
         return Overrides()
     reader = _Reader(path)
     values: dict[str, Any] = {}
@@ -95,7 +96,7 @@ def _parse(path: Path) -> yaml.Node | None:
 
 def _list_lines(node: yaml.Node | None, *above: str) -> Iterator[tuple[tuple[str, ...], int]]:
     for key, value in node.value if isinstance(node, yaml.MappingNode) else ():
-        if not _is_empty(value) and value.value:
+        if len(above) == 1 or (not _is_empty(value) and value.value):
             yield (*above, key.value), key.start_mark.line + 1
             yield from _list_lines(value, *above, key.value)
 
@@ -121,10 +122,14 @@ class _Reader:
             case "compose":
                 items = node.value if isinstance(node, yaml.SequenceNode) else [node]
                 return tuple(self._read_path(item, key) for item in items)
-            case "roles":
-                roles, expected = self.read_mapping(node, key).items(), "broker, proxy or ignore"
-                return {name: self._read_text(n, f"role of {name}", ROLES.__contains__, expected) for name, n in roles}
-        return {name: self._read_host(host, name) for name, host in self.read_mapping(node, key).items()}
+        found = {}
+        for name, value in self.read_mapping(node, key).items():
+            with self.problems.collecting():
+                found[name] = self._read_role(value, name) if key == "roles" else self._read_host(value, name)
+        return found
+
+    def _read_role(self, node: yaml.Node, name: str) -> str:
+        return self._read_text(node, f"role of {name}", ROLES.__contains__, "broker, proxy or ignore")
 
     def read_mapping(self, node: yaml.Node | None, what: str, known: Collection[str] = ()) -> dict[str, yaml.Node]:
         if node is None or _is_empty(node):
@@ -149,10 +154,11 @@ class _Reader:
             "address": (is_ipv4, "an IPv4 address"),
             "interface": (INTERFACE.fullmatch, "a name such as ens192"),
         }
-        given = self.read_mapping(node, f"host {name}", rules).items()
-        return HostOverride(
-            **{k: self._read_text(n, f"{k} of {name}", *rules[k]) for k, n in given if not _is_empty(n)}
-        )
+        values: dict[str, str] = {}
+        for key, value in self.read_mapping(node, f"host {name}", rules).items():
+            with self.problems.collecting():
+                values |= {} if _is_empty(value) else {key: self._read_text(value, f"{key} of {name}", *rules[key])}
+        return HostOverride(**values)
 
     def _read_path(self, node: yaml.Node, what: str) -> str:
         folder = self.path.parent.resolve()

@@ -121,6 +121,18 @@ def read_layout(listing: Listing, ignored: Collection[str], problems: Problems) 
     return layout
 
 
+def is_backup(name: str) -> bool:
+    """Return whether a part of a path marks it as an old copy or an example."""
+    return any(_NOT_IN_USE.fullmatch(p) or _UNUSED_FOLDER.fullmatch(p) or "backup" in p for p in name.split("/"))
+
+
+def is_main_name(name: str) -> bool:
+    """Return whether a path looks like that of a main file, for a file whose content is not at hand."""
+    *parts, base = name.split("/")
+    is_unused = any(map(_UNUSED_FOLDER.fullmatch, parts)) or _NOT_IN_USE.fullmatch(base)
+    return bool(_NEEDED.search(name) or _RENAMED.fullmatch(base)) and (parts[-1:] == [DROP_IN] or not is_unused)
+
+
 def _find_copies(listing: Listing) -> tuple[str, ...]:
     found = set()
     for name in listing.files:

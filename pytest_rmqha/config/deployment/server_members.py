@@ -4,29 +4,34 @@ from __future__ import annotations
 
 import itertools
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 
 from pytest_rmqha.config.deployment.discovery import HOST_NAME, find_peers
+from pytest_rmqha.config.deployment.listing import read_head
 from pytest_rmqha.config.deployment.network import is_host_address, list_sources, read_instances
 from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import Overrides
+from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
 from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.deployment.server_files import HostFiles
 from pytest_rmqha.config.deployment.server_layout import BROKER_KINDS, HAPROXY_CFG, KEEPALIVED_CONF, NGINX_CONF, Layout
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, DEFAULT_MANAGEMENT_PORTS, FAMILY, NO_TCP_PORT
-from pytest_rmqha.config.haproxy.parser import Section, find_amqp_sections, read_sections
+from pytest_rmqha.config.haproxy.parser import Section, find_amqp_sections, find_unused_backends, read_sections
 from pytest_rmqha.config.keepalived.parser import Statement
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
-from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
+from pytest_rmqha.config.lint.peers import BACKEND, NODES
+from pytest_rmqha.config.rabbitmq.broker_environment import YES, get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
-from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, PLUGIN_PORTS, amqp_ports
+from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, PLUGIN_PORTS, amqp_ports, management_ports, plugin_ports
 from pytest_rmqha.config.source.config_file import MemberFiles, find_haproxy_config
 from pytest_rmqha.errors import UserInputError
 
-_NGINX_SERVER = re.compile(r"^[^#\n]*?\b(?:server|proxy_pass)\s+([\w.-]+):(\d+)", re.MULTILINE)
+_NGINX_SERVER = re.compile(r"#.*|\b(?:server|proxy_pass)\s+([\w.-]+):(\d+)")
+_JOIN = re.compile(r"^[^#\n]*\bjoin_cluster\s+(?:--\w+\s+)?[\"']?\w+@(\w[\w.-]*\w)(?![\w${-])", re.MULTILINE)
+DOMAIN = "example.org"
+_ONE_EACH = ("one broker on each host", "test the files of a deployment that has a host for each broker")
 
 
 @dataclass(eq=False)
@@ -57,6 +62,21 @@ class Member:
         haproxy = find_haproxy_config(self.files)
         return read_sections(haproxy, self.files.environment) if haproxy else []
 
+    def list_servers(self, section: Section, default_port: int) -> list[_Server]:
+        """Return the TCP servers of a section. An address that is not understood is kept whole, as the host."""
+        haproxy, found = find_haproxy_config(self.files), []
+        for server in (
+            one for one in section.servers if one.words[0] == "server" and not one.address.startswith((":", "[::1]"))
+        ):
+            if haproxy and not NO_TCP_PORT.match(server.address):
+                host, port = split_address(server.address)
+                host = host if host and ":" not in port else f"'{server.address}'"
+                port = port.rpartition(":")[2]
+                where = haproxy.where(next(line for line, _, words in section.lines if words is server.words))
+                number, is_off = int(port) if port.isdecimal() else default_port, "disabled" in server.options
+                found.append(_Server(server.words[1], host, number, section.name, where, is_off))
+        return found
+
     @cached_property
     def statements(self) -> list[Statement]:
         return read_instances(self.files, self.files.host)
@@ -68,6 +88,8 @@ class _Server:
     host: str
     port: int
     backend: str
+    where: str
+    is_disabled: bool = False
 
 
 def split_address(address: str) -> tuple[str, str]:
@@ -79,18 +101,34 @@ def split_address(address: str) -> tuple[str, str]:
 class Members:
     """The brokers and proxies of a folder. ``addresses`` maps the names in all hosts files to their addresses."""
 
-    def __init__(self, layout: Layout, overrides: Overrides, problems: Problems) -> None:
-        self.layout, self.overrides, self.problems = layout, overrides, problems
+    def __init__(self, layout: Layout, overrides: Overrides, problems: Problems, notes: Notes) -> None:
+        self.layout, self.overrides, self.problems, self.notes = layout, overrides, problems, notes
         self.used: set[Path] = set()
-        self.notes = Notes()
         self.addresses: dict[str, str] = {}
         self.brokers: list[Member] = []
         self.proxies: list[Member] = []
+        self._left_out = {*layout.hosts}
         self._places = {name: place for name, place in layout.hosts.items() if overrides.roles.get(name) != "ignore"}
         for name in ("", *self._places):
             self._read_hosts_file(HostFiles(layout, name, self.used))
         self._find_proxies()
         self._find_brokers()
+        self._qualify_names()
+
+    def find_stated_address(self, member: Member) -> str:
+        given = (host.address for name, host in self.overrides.hosts.items() if member.is_called(name))
+        return next(filter(is_host_address, given), "")
+
+    def is_left_out(self, name: str) -> bool:
+        """Return whether an ignored name is that of a host, or of files and folders that nothing reads."""
+        files = self.layout.listing.files.items()
+        named = [path for key, path in files if f"/{name}/" in f"/{key}/" or key.startswith(f"{name}.")]
+        return name in self._left_out or (bool(named) and self.used.isdisjoint(named))
+
+    def _leave_out(self, member: Member) -> bool:
+        names = {*filter(member.is_called, self._list_named("ignore"))}
+        self._left_out |= names
+        return bool(names)
 
     def _read_hosts_file(self, tree: HostFiles) -> None:
         file = tree.read_system_file("/etc/hosts")
@@ -107,12 +145,9 @@ class Members:
         hostname = re.sub(r"[^A-Za-z0-9_.-]+", "-", hostname).strip("-_.") or "host"
         variables = tree.read_haproxy_variables() if role == "balancer" else {}
         member = Member(name, tree, tree.select(role, hostname, variables), hostname, variables=variables)
-        given = (
-            host.address for key, host in self.overrides.hosts.items() if key in (name, hostname.partition(".")[0])
-        )
         listed = (address for known, address in self.addresses.items() if member.is_called(known))
         exact = (self.addresses.get(known, "") for known in member.names)
-        member.address = next(filter(is_host_address, (*given, name, *exact, *listed)), "")
+        member.address = next(filter(is_host_address, (self.find_stated_address(member), name, *exact, *listed)), "")
         return member
 
     def _list_named(self, role: str) -> list[str]:
@@ -137,7 +172,7 @@ class Members:
                     self.problems.add(UserInputError("proxy", got, expected, remedy), decisive=True)
                     continue
                 proxy = Member(name, proxy.tree, proxy.tree.select_nginx(), proxy.hostname, address=proxy.address)
-            self.proxies += [proxy] if proxy.files else []
+            self.proxies += [proxy] if proxy.files and not self._leave_out(proxy) else []
         if any(proxy.sections for proxy in self.proxies):
             self.used -= {file.origin for proxy in self.proxies if not proxy.sections for file in proxy.files}
             self.proxies = [proxy for proxy in self.proxies if proxy.sections]
@@ -167,9 +202,14 @@ class Members:
         peers = list(dict.fromkeys(host for files in samples for host in find_peers(files)))
         behind = {proxy.name: self._list_servers(proxy, amqp_ports(samples)) for proxy in self.proxies}
         servers = list(dict.fromkeys(server for own in behind.values() for server in own))
-        named = [*peers, *(name for server in servers for name in (server.label, server.host))]
+        others = self._list_other_servers({*DEFAULT_MANAGEMENT_PORTS})
+        if not (peers or servers or others or folders):
+            others = self._list_other_servers({*management_ports(samples), *plugin_ports(samples)})
+        joined = self._list_joined() if len(folders) == 1 else {}
+        named = [*peers, *joined, *(name for server in (*servers, *others) for name in (server.label, server.host))]
+        roles = self._list_named("broker") if {*joined} & {*self._list_named("broker")} else []
         is_anonymous = len(folders) == 1 and not any(map(self.brokers[0].is_called, named))
-        if is_anonymous and max(len(peers), len({server.host for server in servers})) > 1:
+        if is_anonymous and max(len(peers), len(roles), len({server.host for server in servers or others})) > 1:
             self.notes.assume(f"All brokers use the RabbitMQ files of {folders[0]}, which names none of them.")
             place = self._places[folders[0]]
             self.layout.shared.main |= {kind: path for kind, path in place.main.items() if kind in BROKER_KINDS}
@@ -177,15 +217,55 @@ class Members:
             self.layout.hosts[folders[0]].roots = []
             self.brokers = [self._add_broker(name) for name in self._list_named("broker")]
         self._match_peers(peers)
-        self._match_servers(servers, is_complete=len(peers) > 1)
-        ignored = self._list_named("ignore")
-        self.brokers = [broker for broker in self.brokers if not any(map(broker.is_called, ignored))]
-        self._check_ports(servers)
+        self._match_servers(servers, others, is_complete=len(peers) > 1)
+        self._match_servers(others, [], is_complete=len(peers) > 1 or bool(servers))
+        self._check_servers([*servers, *others])
+        self._check_peers(samples)
+        strangers = [f"{host} in {name}" for host, name in joined.items() if not self._find_broker(host)]
+        if strangers and len(self.brokers) == 1 and not self._list_named("broker"):
+            got = f"one broker, {folders[0]}, but join_cluster with {', '.join(strangers)}"
+            remedy = f"name all brokers in {FILE_NAME}, as in roles: {{{next(iter(joined))}: broker, OTHER: broker}}"
+            self.problems.add(UserInputError("brokers", got, "every node of the cluster", remedy))
+        self.brokers = [broker for broker in self.brokers if not self._leave_out(broker)]
+        self._check_ports(servers, is_amqp=True)
+        self._check_ports(others, is_amqp=False)
         clusters = {name: {self._find_broker(one.host) for one in own} - {None} for name, own in behind.items()}
         for (one, first), (other, second) in itertools.combinations(clusters.items(), 2):
             if not peers and min(len(first), len(second)) > 1 and first.isdisjoint(second):
                 got, remedy = f"{one} and {other}, which have no broker in common", "name the folder of one environment"
                 self.problems.add(UserInputError("proxies", got, "one cluster", remedy), decisive=True)
+
+    def _list_joined(self) -> dict[str, str]:
+        """Return the hosts that scripts join a cluster with, and the script of each."""
+        scripts = ((name, path) for name, path in self.layout.list_loose_files().items() if name.endswith(".sh"))
+        return {host: name for name, path in scripts for host in _JOIN.findall(read_head(path))}
+
+    def _check_peers(self, samples: Sequence[MemberFiles]) -> None:
+        """Report the nodes of peer discovery that got no broker of their own."""
+        for values in (read_settings(files).values for files in samples):
+            nodes: dict[Member | None, str] = {}
+            is_used = BACKEND not in values or values[BACKEND].value.endswith("classic_config")
+            for setting in (one for key, one in values.items() if is_used and key.startswith(NODES)):
+                node, what = setting.value.strip("\"'"), f"peer in {setting.file.where(setting.line)}"
+                name, _, host = node.partition("@")
+                if not HOST_NAME.fullmatch(host):
+                    self.problems.add(
+                        UserInputError(what, node, "NAME@HOST", "write the node's name, as in rabbit@mq1")
+                    )
+                elif nodes.setdefault(self._find_broker(host), name) != name:
+                    self.problems.add(UserInputError(what, f"{node}, a second node on its host", *_ONE_EACH))
+
+    def _qualify_names(self) -> None:
+        """Add a domain where long node names need one. On a server, Erlang gets it from the resolver."""
+        for broker in self.brokers:
+            node, is_long = (get_variable(name, broker.files, {})[0] for name in ("NODENAME", "USE_LONGNAME"))
+            is_fixed = "@" in node or any("." not in peer for peer in find_peers(broker.files))
+            if is_long.strip().lower() in YES and "." not in broker.hostname and not is_fixed:
+                known = (name for name in (*broker.names, *self.addresses) if name.startswith(f"{broker.hostname}."))
+                stated = next(known, "")
+                broker.hostname = stated or f"{broker.hostname}.{DOMAIN}"
+                if not stated:
+                    self.notes.assume(f"Node names are long and no file states a domain, so it is {DOMAIN}.")
 
     def _add_broker(self, name: str) -> Member:
         beside = next((proxy for proxy in self.proxies if proxy.is_called(name)), None)
@@ -212,6 +292,13 @@ class Members:
         if len(peers) == len(self.brokers) and peers and not any(map(self._find_broker, peers)):
             for broker, peer in zip(self.brokers, sorted(peers), strict=True):
                 self._pair(broker, peer, "peer discovery")
+        absent = [peer for peer in peers if not self._find_broker(peer) and peer not in self.overrides.roles]
+        listed = {*map(self._find_broker, peers)}
+        unlisted = [b.name for b in self.brokers if b not in listed and b.name not in self.overrides.roles]
+        if absent and unlisted:
+            got = f"{', '.join(absent)} without a sub-folder, and the sub-folder {', '.join(unlisted)} without a node"
+            remedy = f"correct the nodes, or rename each sub-folder after its host ({unlisted[0]} to {absent[0]})"
+            self.problems.add(UserInputError("peer discovery", got, "the same hosts in both", remedy))
         for peer in peers:
             broker = self._find_broker(peer) or self._add_broker(peer)
             broker.aliases.append(peer)
@@ -230,37 +317,65 @@ class Members:
         """Return the servers to which a proxy sends AMQP."""
         amqp, others = {*ports, *DEFAULT_AMQP_PORTS}, {*PLUGIN_PORTS, *DEFAULT_MANAGEMENT_PORTS}
         found = [
-            _Server(host, host, int(port), "")
+            _Server(host, host, int(port), "", str(file.origin))
             for file in (() if proxy.sections else proxy.files)
             for host, port in _NGINX_SERVER.findall(file.text)
-            if int(port) in amqp
+            if host and int(port) in amqp
         ]
         for section in (one for one in find_amqp_sections(proxy.sections, amqp) if not one.is_disabled):
-            here = [
-                _Server(server.words[1], host, int(port) if port.isdecimal() else ports[0], section.name)
-                for server in section.servers
-                for host, port in [split_address(server.address)]
-                if host and server.words[0] == "server"
-            ]
+            here = proxy.list_servers(section, ports[0])
             is_link = len(here) == 1 and here[0].host.startswith(LOOPBACK)  # to another section of this HAProxy
             has_other_use = section.is_http or is_link
             found += [one for one in here if one.port in amqp or not (has_other_use or one.port in others)]
         return [replace(one, host=proxy.hostname) if one.host.startswith(LOOPBACK) else one for one in found]
 
-    def _match_servers(self, servers: Sequence[_Server], *, is_complete: bool) -> None:
-        """Find each server's broker. One that contradicts the other files gets none, so that the run shows the mistake."""
+    def _list_other_servers(self, ports: Collection[int]) -> list[_Server]:
+        """Return the servers of the backends that lead to one of the brokers' other ports."""
+        found = []
+        for proxy in self.proxies:
+            idle = find_unused_backends(proxy.sections)
+            for section in (one for one in proxy.sections if one not in idle and not one.is_disabled):
+                here = [one for one in proxy.list_servers(section, 0) if not one.host.startswith(LOOPBACK)]
+                found += here if any(one.port in ports for one in here) else []
+        return found
+
+    def _check_servers(self, servers: Sequence[_Server]) -> None:
+        """Report the servers that got no broker, unless they are ignored or disabled."""
+        strangers: dict[str, str] = {}
+        for server in (one for one in servers if not self._find_broker(one.host)):
+            names = {server.host, server.label} & {*self._list_named("ignore")}
+            if names or server.is_disabled:
+                self._left_out |= names
+                self.notes.assume(f"The proxy's server {server.host} is none of the brokers, so nothing answers there.")
+            elif HOST_NAME.fullmatch(server.host):
+                strangers.setdefault(server.host, f"{server.host} ({server.where})")
+            else:
+                remedy = "write the broker's name or address, or set the variables in the host's etc/default/haproxy"
+                self.problems.add(UserInputError(f"server in {server.where}", server.host, "a name or IPv4", remedy))
+        if strangers:
+            expected = f"the brokers {', '.join(f'{one.name} {one.address}'.strip() for one in self.brokers)}"
+            roles = ", ".join(f"{host}: broker" for host in strangers)
+            remedy = (
+                f"correct each server, or add it to the cluster in {FILE_NAME}, with roles: {{{roles}}}. "
+                "With the role ignore, nothing answers there"
+            )
+            self.problems.add(UserInputError("the proxy's servers", ", ".join(strangers.values()), expected, remedy))
+
+    def _match_servers(self, servers: Sequence[_Server], others: Sequence[_Server], *, is_complete: bool) -> None:
+        """Find each server's broker. One that contradicts the other files gets none."""
+        servers = [server for server in servers if HOST_NAME.fullmatch(server.host)]
         matched = {broker for server in servers if (broker := self._match_server(server))}
         left = {server.host: server for server in servers if not self._find_broker(server.host)}
         has_address = any(is_ipv4(self.addresses.get(host, host)) for host in left)
         free = [b for b in self.brokers if b not in matched and not (b.address if has_address else matched)]
+        if len(free) != len(left):  # one that only another backend names is a further broker
+            free = [b for b in free if b.name in self._places or all(b.name != one.host for one in others)]
         for host, server in left.items():
             if self._match_server(server):
                 continue
             if free and (has_address or len(left) == len(self.brokers)):
                 self._pair(free.pop(0), host, "the proxy's servers")
-            elif is_complete or self._find_broker(server.label):
-                self.notes.assume(f"The proxy's server {host} is none of the brokers, so nothing answers there.")
-            else:
+            elif not is_complete and not self._find_broker(server.label):
                 label = server.label.partition(".")[0].replace("_", "-")
                 is_usable = is_ipv4(host) and label[:1].isalpha() and not self._find_broker(label)
                 broker = self._add_broker(label if is_usable and host not in self._places else host)
@@ -277,14 +392,13 @@ class Members:
             self._claim(broker, [address], self.brokers)
         return broker
 
-    def _check_ports(self, servers: Sequence[_Server]) -> None:
+    def _check_ports(self, servers: Sequence[_Server], *, is_amqp: bool) -> None:
         for broker in self.brokers:
             own = [server for server in servers if self._find_broker(server.host) is broker]
             ports = sorted({server.port for server in own})
             got = f"{broker.name} on port {' and '.join(map(str, ports))}"
             if len({(one.backend, one.port) for one in own}) > len({one.backend for one in own}) and own[0].backend:
-                remedy = "test the files of a deployment that has a host for each broker"
-                self.problems.add(UserInputError("AMQP servers", got, "one broker on each host", remedy), decisive=True)
-            elif ports and DEFAULT_AMQP_PORTS[0] not in ports and not read_settings(broker.files).files:
+                self.problems.add(UserInputError(f"{'AMQP ' * is_amqp}servers", got, *_ONE_EACH), decisive=True)
+            elif is_amqp and ports and DEFAULT_AMQP_PORTS[0] not in ports and not read_settings(broker.files).files:
                 expected = "port 5672, because the folder has no RabbitMQ settings for this broker"
                 self.problems.add(UserInputError("AMQP server", got, expected, "add the broker's rabbitmq.conf"))

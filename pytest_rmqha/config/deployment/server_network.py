@@ -11,7 +11,7 @@ from pytest_rmqha.config.deployment.network import (
     is_host_address,
     list_vips,
 )
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, HostOverride, suggest
+from pytest_rmqha.config.deployment.overrides import FILE_NAME, HostOverride
 from pytest_rmqha.config.deployment.server_files import NONLOCAL_BIND
 from pytest_rmqha.config.deployment.server_members import Member, Members, split_address
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, read_binds
@@ -31,6 +31,8 @@ class Network:
     def __init__(self, members: Members) -> None:
         self.members, self.problems, self.notes = members, members.problems, members.notes
         self.everyone = [*members.brokers, *members.proxies]
+        for member in self.everyone:  # it may have got further names since it was created
+            member.address = member.address or members.find_stated_address(member)
         self._vips = list_vips(one for proxy in members.proxies for one in proxy.statements)
         self.vip = self._choose_vip()
         self._locate_proxies()
@@ -50,7 +52,8 @@ class Network:
         stated, usable = self.members.overrides.vip, [vip for vip in self._vips if is_host_address(vip)]
         if stated and stated not in usable:
             expected = f"an address that keepalived manages ({', '.join(usable) or 'there is none'})"
-            self.problems.add(UserInputError(f"vip in {FILE_NAME}", stated, expected, "correct it, or remove it"))
+            what = f"vip in {self.members.overrides.locate('vip')}"
+            self.problems.add(UserInputError(what, stated, expected, "correct it, or remove it"))
         elif not usable and any(proxy.statements for proxy in self.members.proxies):
             got, remedy = ", ".join(self._vips) or "none", "write the address that the servers use"
             self.problems.add(UserInputError("virtual_ipaddress in keepalived.conf", got, "an IPv4 address", remedy))
@@ -106,11 +109,6 @@ class Network:
                 if len(names := [one.name for one in group if one.address == address]) > 1:
                     remedy = f"state their addresses under hosts in {FILE_NAME}"
                     self.problems.add(UserInputError(f"address of {' and '.join(names)}", address, "one each", remedy))
-        known = [name for member in self.everyone for name in member.names]
-        for name in self.members.overrides.hosts:
-            if not any(member.is_called(name) for member in self.everyone):
-                remedy = suggest(name, known, "remove it, or give it a role under roles")
-                self.problems.add(UserInputError(f"host in {FILE_NAME}", name, ", ".join(dict.fromkeys(known)), remedy))
         addresses = dict.fromkeys(member.address for member in self.everyone)
         strangers = {proxy: self._name_servers(proxy) for proxy in self.members.proxies}
         groups = ([one for one in self.everyone if one.address == address] for address in addresses)

@@ -12,6 +12,7 @@ from pytest_rmqha.config.deployment.manual_setup import find_setup_files
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
 from pytest_rmqha.config.deployment.problems import Problems
+from pytest_rmqha.config.deployment.server_archives import reject_archives
 from pytest_rmqha.config.deployment.server_files import (
     add_management_plugin,
     find_export,
@@ -21,26 +22,70 @@ from pytest_rmqha.config.deployment.server_files import (
 from pytest_rmqha.config.deployment.server_layout import read_layout
 from pytest_rmqha.config.deployment.server_members import Member, Members
 from pytest_rmqha.config.deployment.server_network import Network
+from pytest_rmqha.config.deployment.server_nginx import adapt_nginx_files
+from pytest_rmqha.config.deployment.server_overrides import find_ineffective_keys
 from pytest_rmqha.config.deployment.unsupported import explain_missing_brokers, reject_templates
+from pytest_rmqha.config.loading.nginx_streams import find_forwarded
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.config.source.deployment import Deployment, Service
-from pytest_rmqha.topology import AMQP, BY_DISCOVERY, BY_OPERATOR, HAPROXY, BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.topology import (
+    AMQP,
+    BY_DISCOVERY,
+    BY_OPERATOR,
+    HAPROXY,
+    BalancerSpec,
+    BrokerSpec,
+    ServiceEndpoint,
+    Topology,
+)
 
 NGINX_IMAGE = "nginx:stable"
 NGINX_NOTE = f"nginx runs from the image {NGINX_IMAGE}."
+ADVISED_ROLES = dict.fromkeys(("mq1", "mq2", "mq3"), "broker")
+
+
+class ImportRefused(UserInputError):
+    """The ``problems`` of an import, with a ``draft`` in which the caller can look for further ones."""
+
+    problems: Problems
+    draft: Deployment
 
 
 def import_servers(folder: Path, overrides: Overrides) -> Deployment:
     """Derive a deployment from server files. Raise UserInputError with everything that keeps it from being tested."""
-    folder, problems = folder.resolve(), Problems()
-    listing = list_folder(folder)
-    layout = read_layout(listing, [name for name, role in overrides.roles.items() if role == "ignore"], problems)
+    problems, notes, draft = Problems(), Notes(), None
+    ignored = [name for name, role in overrides.roles.items() if role == "ignore"]
+    layout = read_layout(list_folder(folder.resolve()), ignored, problems)
     reject_templates(layout)
-    members = Members(layout, overrides, problems)
-    if not members.brokers:
-        problems.add(explain_missing_brokers(layout))
+    with problems.collecting():
+        reject_archives(layout, ignored, notes)
+        members = Members(layout, overrides, problems, notes)
+        if not members.brokers:
+            problems.add(explain_missing_brokers(layout))
+        if not members.brokers and layout.shared.main:  # go on as if the advice had been followed
+            members = Members(layout, replace(overrides, roles={**overrides.roles, **ADVISED_ROLES}), problems, notes)
+        if members.brokers:
+            draft = _build_deployment(members)
+            for error in find_ineffective_keys(members, draft):
+                problems.add(error)
+    try:
         problems.raise_if_any()
+    except UserInputError as error:
+        if draft is None:
+            raise
+        refusal = ImportRefused(*error.args)
+        refusal.problems, refusal.draft = problems, draft
+        raise refusal from None
+    assert draft is not None
+    return draft
+
+
+def _build_deployment(members: Members) -> Deployment:
+    layout, overrides, problems = members.layout, members.overrides, members.problems
+    listing, folder = layout.listing, layout.listing.folder
     network = Network(members)
     hosts = network.build_hosts()
     export, version = None, ""
@@ -58,10 +103,10 @@ def import_servers(folder: Path, overrides: Overrides) -> Deployment:
         services[names[broker]] = _build_service(broker, Service(files=(*files, *list_broker_folders(broker.files))))
     for proxy in members.proxies:
         files = [*proxy.files, *list_haproxy_folders(proxy.sections)]
+        files = files if proxy.sections else [*adapt_nginx_files(files, members.notes)]
         services[names[proxy]] = _build_service(
             proxy, Service("" if proxy.sections else NGINX_IMAGE, files=tuple(files))
         )
-    problems.raise_if_any()
 
     is_nginx = any(not proxy.sections for proxy in members.proxies)
     hostnames = {host.address: host.name for host in hosts}
@@ -88,7 +133,7 @@ def import_servers(folder: Path, overrides: Overrides) -> Deployment:
         declared_hosts=hosts,
         other_subnets=network.pool.other_subnets,
         joined_by=BY_DISCOVERY if _has_discovery(members.brokers) else BY_OPERATOR,
-        entry_port=overrides.entry_port or AMQP.port if is_nginx else None,
+        entry_port=overrides.entry_port or _choose_nginx_port(members) if is_nginx else None,
         is_sealed=True,
     )
     notes = _complete_notes(members, topology, extended)
@@ -106,6 +151,12 @@ def import_servers(folder: Path, overrides: Overrides) -> Deployment:
         image_notes={"balancer": (NGINX_NOTE,)},
         ignored=listing.summarise_unused({*members.used, folder / FILE_NAME, *([export.origin] if export else [])}),
     )
+
+
+def _choose_nginx_port(members: Members) -> int:
+    listeners = [ServiceEndpoint(port) for port in amqp_ports(broker.files for broker in members.brokers)]
+    ways = [way for proxy in members.proxies for way in find_forwarded(proxy.files, listeners)]
+    return min(ways, key=lambda way: (way.port != AMQP.port, way.tls), default=AMQP).port
 
 
 def _name_services(members: Members) -> dict[Member, str]:

@@ -237,8 +237,10 @@ def require_distribution_port(files: Files, port: int) -> None:
     for environment in read_env_conf(files, get_member(files).environment).files.values():
         ports = ((number, _PORT_IN_ENVIRONMENT.findall(line)) for number, line in environment.bare_lines)
         configured += [(environment, number, found) for number, line_ports in ports for found in line_ports]
-    for file, number, found in configured:
-        if not found.isdecimal() or int(found) != port:
-            expected = f"the default {port}, because the proxies between brokers forward only that port and epmd's"
-            remedy = "remove the setting for this run; it does not affect the results"
-            raise UserInputError(f"distribution port in {file.where(number)}", found, expected, remedy)
+    if other := {
+        file.where(at): found for file, at, found in configured if not found.isdecimal() or int(found) != port
+    }:
+        expected = f"the default {port}, because the proxies between brokers forward only that port and epmd's"
+        got, remedy = " and ".join(dict.fromkeys(other.values())), "remove the setting for this run"
+        what = f"distribution port in {' and '.join(other)}"
+        raise UserInputError(what, got, expected, f"{remedy}; it does not affect the results")

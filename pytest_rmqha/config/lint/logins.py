@@ -18,11 +18,13 @@ def require_password_login(files: Sequence[ConfigFile]) -> None:
     backends = [one for key, one in values.items() if key.startswith("auth_backends.")]
     cached = [one.value in INTERNAL for key, one in values.items() if key.endswith(".cached_backend")]
     known = (*INTERNAL, *(CACHE if all(cached) else ()))
+    mechanisms = [one for key, one in values.items() if key.startswith("auth_mechanisms.")]
+    lacks_plain = bool(mechanisms) and not any(one.value == "PLAIN" for one in mechanisms)
     if backends and not any(all(name in known for name in names) for names in _group_backends(backends).values()):
         expected = "the internal backend, because the test clients log in as internal users"
-        _reject(backends[0], "and no internal backend", expected, "add auth_backends.9 = internal")
-    mechanisms = [one for key, one in values.items() if key.startswith("auth_mechanisms.")]
-    if mechanisms and not any(one.value == "PLAIN" for one in mechanisms):
+        remedy = "add auth_backends.9 = internal" + " and auth_mechanisms.9 = PLAIN" * lacks_plain
+        _reject(backends[0], "and no internal backend", expected, remedy)
+    if lacks_plain:
         expected = "the PLAIN mechanism, because the test clients log in with a password"
         _reject(mechanisms[0], "and no PLAIN mechanism", expected, "add auth_mechanisms.9 = PLAIN")
 

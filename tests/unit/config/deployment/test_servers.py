@@ -163,7 +163,9 @@ def test_classic_settings_with_long_names_are_shared(tmp_path: Path, place: str)
 def test_a_mistyped_server_gets_no_broker(tmp_path: Path, files: dict[str, str]) -> None:
     haproxy = make_haproxy({**BROKERS, "mq3": f"{NET}.33"})
 
-    found = load(tmp_path, {**files, "lb2/haproxy.cfg": haproxy})
+    with pytest.raises(UserInputError, match=rf"got {NET}.33 \(\S+lb2/haproxy.cfg:6\)"):
+        load(tmp_path, {**files, "lb2/haproxy.cfg": haproxy})
+    found = load(tmp_path, {"rmqha.yaml": f"roles: {{{NET}.33: ignore}}"})
 
     assert {broker.service: broker.address for broker in found.topology.brokers} == BROKERS
     assert any(f"{NET}.33 is none of the brokers" in text for text in found.assumptions)

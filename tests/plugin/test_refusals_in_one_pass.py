@@ -1,0 +1,35 @@
+"""One message names everything that keeps server files from being planned, and its advice is enough."""
+
+import re
+
+import pytest
+
+from pytest_rmqha.stack.from_settings import read_deployment
+from tests.plugin.test_config_base import written
+from tests.plugin.test_deployment import SCENARIO
+
+SETTINGS = (
+    "distribution.listener.port_range.min = 26000\ndistribution.listener.port_range.max = 26000\n"
+    "auth_backends.1 = ldap\nauth_mechanisms.1 = EXTERNAL\n"
+)
+
+
+@pytest.mark.parametrize("hosts", [[""], ["a/", "b/", "c/"]])
+@pytest.mark.parametrize("options", [(), ("--rmq-version=4.1",)])
+def test_following_the_first_message_leads_to_a_plan(pytester, session, hosts, options):
+    folder = pytester.path / "site"
+    written(folder, {"rabbitmq-env.conf": "USE_LONGNAME=true\n", **{f"{one}rabbitmq.conf": SETTINGS for one in hosts}})
+    arguments = (SCENARIO, f"--rmq-deployment={folder}", "--rmq-plan", *options)
+
+    message = session(*arguments).stderr.str()
+
+    assert ("version: SERIES" in message) == (not options)
+    advised = re.findall(r"roles: \{.*?\}|version: SERIES", message)
+    (folder / "rmqha.yaml").write_text("\n".join(advised).replace("SERIES", "4.1"))
+    removed = " ".join(re.findall(r"distribution port in (.*?): got", message)).split()
+    added = dict.fromkeys(re.findall(r"auth_\w+\.9 = \w+", message))
+    for path in folder.rglob("rabbitmq.conf"):
+        kept = [line for at, line in enumerate(SETTINGS.splitlines(), 1) if f"{path}:{at}" not in removed]
+        path.write_text("\n".join([*kept, *added]))
+    read_deployment.cache_clear()
+    assert session(*arguments).ret == 0

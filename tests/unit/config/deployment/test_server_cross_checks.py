@@ -1,0 +1,222 @@
+"""Whatever the files of servers name is a member or an error, and following an error's advice leads to a plan."""
+
+import io
+import re
+import subprocess
+import tarfile
+import zipfile
+
+import pytest
+
+from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.errors import UserInputError
+from tests.unit.config.deployment.test_servers import (
+    BROKERS,
+    DISCOVERY,
+    HOSTS,
+    NET,
+    PAIR,
+    get_addresses,
+    get_files,
+    load,
+    make_haproxy,
+    make_keepalived,
+)
+
+STREAM = (
+    "stream {\n upstream a { server mq1:5672; server mq2:5672; server mq3:5672; }\n"
+    " server { listen 5670; proxy_pass a; }\n}\n"
+)
+
+
+def make_console(servers=BROKERS, port=15672):
+    lines = "".join(f"  server {name} {address}:{port} check\n" for name, address in servers.items())
+    return f"listen console\n  mode http\n  bind :80\n{lines}"
+
+
+def refuse(folder, files):
+    with pytest.raises(UserInputError) as caught:
+        load(folder, files)
+    return str(caught.value)
+
+
+def get_brokers(deployment):
+    return {broker.service: broker.address for broker in deployment.topology.brokers}
+
+
+@pytest.mark.parametrize(
+    ("port", "files"),
+    [
+        (15672, {}),
+        (15671, {"rmqha.yaml": "roles: {mq1: broker, mq2: broker, mq3: broker}"}),
+        (15672, {"rabbitmq.conf": DISCOVERY}),
+        (15672, {"brokers/rabbitmq.conf": "heartbeat = 5"}),
+        (8080, {"rabbitmq.conf": "management.tcp.port = 8080"}),
+        (1883, {}),
+    ],
+)
+def test_brokers_behind_another_port_get_the_proxys_addresses(tmp_path, port, files):
+    assert get_brokers(load(tmp_path, {"haproxy.cfg": make_console(port=port), **files})) == BROKERS
+
+
+def test_named_brokers_are_paired_with_management_servers(tmp_path):
+    roles = "roles: {a: broker, b: broker, c: broker}"
+    found = load(tmp_path, {"haproxy.cfg": make_console(), "rmqha.yaml": roles})
+    assert get_brokers(found) == dict(zip("abc", BROKERS.values(), strict=True))
+
+
+def test_servers_of_other_services_are_not_brokers(tmp_path):
+    more = make_console({"mosquitto": f"{NET}.7"}, 1883)
+    assert get_brokers(load(tmp_path, {"haproxy.cfg": make_haproxy(more=more)})) == BROKERS
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"rabbitmq.conf": DISCOVERY, "haproxy.cfg": make_haproxy({**BROKERS, "x": f"{NET}.7", "y": "spare"})},
+        {"haproxy.cfg": make_haproxy(more=make_console({**BROKERS, "x": f"{NET}.7", "y": "spare"}))},
+    ],
+)
+@pytest.mark.parametrize(("role", "count"), [("broker", 5), ("ignore", 3)])
+def test_further_servers_are_named_with_roles_that_work(tmp_path, files, role, count):
+    message = refuse(tmp_path, files)
+    assert re.search(rf"{NET}.7 \(\S+haproxy.cfg:\d+\), spare \(", message)
+
+    roles = re.search(r"roles: \{.*?\}", message)[0].replace("broker", role)
+    brokers = get_brokers(load(tmp_path, {"rmqha.yaml": roles}))
+    assert len(brokers) == count and BROKERS.items() <= brokers.items()
+
+
+def test_a_disabled_server_needs_no_broker(tmp_path):
+    files = {"rabbitmq.conf": DISCOVERY, "haproxy.cfg": make_haproxy({**BROKERS, "x": f"{NET}.7:5672 disabled"})}
+    assert get_brokers(load(tmp_path, files)) == BROKERS
+
+
+@pytest.mark.parametrize(
+    ("files", "message"),
+    [
+        ({"haproxy.cfg": make_haproxy({**BROKERS, "x": "[::ffff:198.18.7.7]:5672"})}, r"server in \S+cfg:7"),
+        ({"haproxy.cfg": make_haproxy({**BROKERS, "x": '"${FOURTH}:5672"'})}, r"server in \S+cfg:7.*default/haproxy"),
+        ({"haproxy.cfg": make_console({"a": "mq"}) + "  server b mq:15673\n"}, "one broker on each host"),
+        ({"rabbitmq.conf": DISCOVERY.replace("rabbit@mq3", "mq3")}, "conf:3: got mq3; expected NAME@HOST"),
+        ({"rabbitmq.conf": DISCOVERY.replace("mq3", "$(THIRD)")}, r"conf:3: got rabbit@\$"),
+        ({"rabbitmq.conf": DISCOVERY.replace("rabbit@mq3", "hare@mq2")}, "conf:3: got hare@mq2, a second node"),
+        ({f"{name}/rabbitmq.conf": DISCOVERY for name in ("mq1", "mq2", "third")}, r"\(third to mq3\)"),
+    ],
+)
+def test_peers_and_servers_without_a_member_are_named(tmp_path, files, message):
+    assert re.search(message, refuse(tmp_path, files))
+
+
+def test_a_cluster_that_a_script_joins_is_not_one_broker(tmp_path):
+    files = {"vm/rabbitmq.conf": "heartbeat = 5", "up.sh": "rabbitmqctl join_cluster rabbit@first\n"}
+    roles = re.search(r"first in up.sh.*(roles: \{.*?\})", refuse(tmp_path, files))[1]
+
+    found = load(tmp_path, {"rmqha.yaml": roles.replace("OTHER", "second")})
+    assert [*found.services] == ["first", "second"]
+    assert get_files(found, "second")["/etc/rabbitmq/rabbitmq.conf"].text == "heartbeat = 5"
+
+
+@pytest.mark.parametrize(
+    ("hosts", "domain"), [(HOSTS, "example.org"), (re.sub(r"mq\d", r"\g<0>.corp.test", HOSTS), "corp.test")]
+)
+def test_long_node_names_get_a_domain(tmp_path, hosts, domain):
+    found = load(tmp_path, {**PAIR, "hosts": hosts, "rabbitmq-env.conf": "USE_LONGNAME=true"})
+
+    assert [broker.hostname for broker in found.topology.brokers] == [f"{name}.{domain}" for name in BROKERS]
+    assert any("no file states a domain" in text for text in found.assumptions) == (domain == "example.org")
+
+
+@pytest.mark.parametrize(
+    ("files", "text", "message"),
+    [
+        (PAIR, "roles:\n  mq03: ignore", "rmqha.yaml:2: got mq03.*write mq3"),
+        ({"rabbitmq.conf": DISCOVERY}, "roles:\n  edge: proxy", "rmqha.yaml:2: got edge: proxy"),
+        ({f"site/{name}": text for name, text in PAIR.items()}, "roles: {site: ignore}", "rmqha.yaml:1: got site"),
+        (PAIR, "hosts:\n  mq11:", "rmqha.yaml:2: got mq11"),
+        (PAIR, "hosts:\n  lb1:\n    address: 127.0.0.1", "address of lb1 in rmqha.yaml:3"),
+        (PAIR, "hosts:\n  mq1: {interface: a}\n  MQ1: {interface: b}", "interface of MQ1 in rmqha.yaml:3"),
+        (PAIR, f"\nvip: {NET}.7", "vip in rmqha.yaml:2"),
+        (PAIR, "\nentry_port: 5672", "entry_port in rmqha.yaml:2: got 5672; expected 5670"),
+        ({"rabbitmq.conf": DISCOVERY}, "entry_port: 5670", "rmqha.yaml:1: got 5670; expected 5672"),
+        ({"nginx.conf": STREAM}, "entry_port: 5000", "rmqha.yaml:1: got 5000; expected 5670"),
+        (PAIR, "roles: {a: x, b: y}\nhosts: {c: {address: v, interface: w w}}", "(?s)got x.*got y.*got v.*got w w"),
+    ],
+)
+def test_a_key_without_effect_is_an_error_with_its_line(tmp_path, files, text, message):
+    assert re.search(message, refuse(tmp_path, {**files, "rmqha.yaml": text}))
+
+
+@pytest.mark.parametrize("text", ["entry_port: 5670", "roles: {old: ignore}", "roles: {lb1: proxy, mq1: broker}"])
+def test_a_key_may_repeat_what_is_derived(tmp_path, text):
+    derived = load(tmp_path, {**PAIR, "old/haproxy.cfg": make_haproxy()})
+    assert get_addresses(load(tmp_path, {"rmqha.yaml": text})) == get_addresses(derived)
+
+
+def test_keys_apply_under_any_name_of_a_host(tmp_path):
+    files = {**PAIR, "haproxy.cfg": make_haproxy({name: name for name in BROKERS}), "lb2/etc/hostname": "edge"}
+    text = f"roles: {{edge: ignore}}\nhosts: {{MQ1.corp.test: {{address: {NET}.8}}}}"
+
+    addresses = get_addresses(load(tmp_path, {**files, "lb3/keepalived.conf": make_keepalived(), "rmqha.yaml": text}))
+    assert (addresses["mq1"], [*addresses][3:]) == (f"{NET}.8", ["lb1", "lb3"])
+
+
+def pack(path, files):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    if path.suffix == ".zip":
+        with zipfile.ZipFile(path, "w") as archive:
+            for name, text in files.items():
+                archive.writestr(name, text)
+        return
+    with tarfile.open(path, "w" if path.suffix == ".tar" else "w:gz") as archive:
+        for name, text in files.items():
+            entry = tarfile.TarInfo(name)
+            entry.size = len(text)
+            archive.addfile(entry, io.BytesIO(text.encode()))
+
+
+@pytest.mark.parametrize(
+    ("archive", "inside"),
+    [
+        ("{}.tgz", "etc/rabbitmq/rabbitmq.conf"),
+        ("{}-etc.tar.gz", "./etc/rabbitmq/conf.d/10.conf"),
+        ("{}/etc.tar", "etc/rabbitmq/rabbitmq.conf"),
+        ("{}/rabbitmq.tgz", "rabbitmq.conf"),
+        ("files of {}.tgz", "{}/etc/rabbitmq/rabbitmq.conf"),
+    ],
+)
+@pytest.mark.parametrize("others", [{}, PAIR])
+def test_archives_are_named_with_a_command_that_leads_to_a_plan(tmp_path, archive, inside, others):
+    for name in BROKERS:
+        pack(tmp_path / archive.format(name), {inside.format(name): f"# {name}\n{DISCOVERY}"})
+
+    command = re.search(r"unpack them (\(.*\))", refuse(tmp_path, others))[1]
+    subprocess.run(["sh", "-c", command], check=True)
+
+    found = load_deployment(tmp_path)
+    assert [*get_brokers(found)] == [*BROKERS]
+    assert any(file.text.startswith("# mq2") for file in found.services["mq2"].files)
+
+
+def test_other_archives_are_named_or_passed_over(tmp_path):
+    pack(tmp_path / "app.zip", {"src/main.py": "", "examples/haproxy.cfg": ""})
+    pack(tmp_path / "backup-2020.tgz", {"etc/haproxy/haproxy.cfg": ""})
+    pack(tmp_path / "lb3.zip", {"keepalived.conf": make_keepalived()})
+
+    assert re.search(r"got archives \(lb3.zip\).*unzip", refuse(tmp_path, {**PAIR, "lb4.7z": "7z"}))
+    found = load(tmp_path, {"rmqha.yaml": "roles: {lb3: ignore}"})
+    assert re.findall(r"The archive (\S+) is not read", " ".join(found.assumptions)) == ["backup-2020.tgz", "lb4.7z"]
+
+
+def test_nginx_gets_files_that_the_official_image_can_load(tmp_path):
+    modules = "load_module modules/ngx_stream_module.so;\nload_module /usr/lib64/ngx_stream_js_module.so; # js\n"
+    main = f"user http;\nload_module ngx_mail_module.so; events {{}}\n# load_module a.so;\n{STREAM}js_import a.js;\n"
+
+    found = load(tmp_path, {"a/etc/nginx/nginx.conf": main, "a/etc/nginx/modules-enabled/50.conf": modules})
+
+    assert {file.name: file.lines[:3] for file in found.services["a"].files} == {
+        "nginx.conf": ["", " events {}", "# load_module a.so;"],
+        "50.conf": ["", "load_module modules/ngx_stream_js_module.so; # js"],
+    }
+    assert any("without 'load_module modules/ngx_stream_module.so;'" in text for text in found.substitutions)
+    assert ([*get_brokers(found)], found.topology.entry_port) == ([*BROKERS], 5670)

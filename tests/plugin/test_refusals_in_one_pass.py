@@ -4,7 +4,6 @@ import re
 
 import pytest
 
-from pytest_rmqha.stack.from_settings import read_deployment
 from tests.plugin.test_config_base import written
 from tests.plugin.test_deployment import SCENARIO
 
@@ -17,6 +16,7 @@ SETTINGS = (
 @pytest.mark.parametrize("hosts", [[""], ["a/", "b/", "c/"]])
 @pytest.mark.parametrize("options", [(), ("--rmq-version=4.1",)])
 def test_following_the_first_message_leads_to_a_plan(pytester, session, hosts, options):
+    pytester.makeconftest("")  # the default one replaces the topology
     folder = pytester.path / "site"
     written(folder, {"rabbitmq-env.conf": "USE_LONGNAME=true\n", **{f"{one}rabbitmq.conf": SETTINGS for one in hosts}})
     arguments = (SCENARIO, f"--rmq-deployment={folder}", "--rmq-plan", *options)
@@ -31,5 +31,4 @@ def test_following_the_first_message_leads_to_a_plan(pytester, session, hosts, o
     for path in folder.rglob("rabbitmq.conf"):
         kept = [line for at, line in enumerate(SETTINGS.splitlines(), 1) if f"{path}:{at}" not in removed]
         path.write_text("\n".join([*kept, *added]))
-    read_deployment.cache_clear()
     assert session(*arguments).ret == 0

@@ -18,7 +18,7 @@ from pytest_rmqha.errors import UserInputError
 
 MAX_BYTES = 100_000_000
 _ARCHIVE = re.compile(r"(.+?)\.(tar(?:\.\w{1,4})?|t[gx]z|tbz2?|tzst|zip|7z|rar)", re.IGNORECASE)
-_COMMANDS = {"zip": "unzip -qn {} -d {}", "7z": "7z x {} -o{}", "rar": "unrar x {} {}/"}
+_COMMANDS = {".zip": "unzip -qn {} -d {}", ".7z": "7z x {} -o{}", ".rar": "unrar x {} {}/"}
 _AFFIX = re.compile(r"^(?:etc|configs?|conf)(?:[-_.]|$)|[-_.](?:etc|configs?|conf)$", re.IGNORECASE)
 
 
@@ -36,8 +36,7 @@ def reject_archives(layout: Layout, ignored: Collection[str], notes: Notes) -> N
         is_unpacked = target != parent and layout.listing.select_below(str(target))
         if entries == [] or is_unpacked or any(str(target / one) in layout.listing.files for one in entries or ()):
             continue
-        source, into = (shlex.quote(str(layout.listing.folder / one)) for one in (name, target))
-        command = f"mkdir -p {into} && {_COMMANDS.get(match[2].lower(), 'tar -xf {} -C {}').format(source, into)}"
+        command = format_unpack_command(layout.listing.folder / name, layout.listing.folder / target)
         if has_files and (entries is None or is_backup(f"{parent}/{match[1]}")):
             notes.assume(f"The archive {name} is not read. If it holds a host's current files, unpack it ({command}).")
         else:
@@ -45,6 +44,13 @@ def reject_archives(layout: Layout, ignored: Collection[str], notes: Notes) -> N
     if commands:
         got, remedy = f"archives ({', '.join(commands)})", f"unpack them ({' && '.join(commands.values())})"
         raise UserInputError(f"deployment {layout.listing.folder}", got, "unpacked files", remedy)
+
+
+def format_unpack_command(archive: Path, target: Path) -> str:
+    """Return the shell command, or nothing if the file is not an archive."""
+    source, into = shlex.quote(str(archive)), shlex.quote(str(target))
+    command = _COMMANDS.get(archive.suffix.lower(), "tar -xf {} -C {}").format(source, into)
+    return f"mkdir -p {into} && {command}" if _ARCHIVE.fullmatch(archive.name) else ""
 
 
 def _list_main_files(path: Path) -> list[str] | None:

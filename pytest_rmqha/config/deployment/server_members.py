@@ -10,7 +10,6 @@ from functools import cached_property
 from pathlib import Path
 
 from pytest_rmqha.config.deployment.discovery import HOST_NAME, find_peers
-from pytest_rmqha.config.deployment.listing import read_head
 from pytest_rmqha.config.deployment.network import is_host_address, list_sources, read_instances
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
@@ -29,7 +28,6 @@ from pytest_rmqha.config.source.config_file import MemberFiles, find_haproxy_con
 from pytest_rmqha.errors import UserInputError
 
 _NGINX_SERVER = re.compile(r"#.*|\b(?:server|proxy_pass)\s+([\w.-]+):(\d+)")
-_JOIN = re.compile(r"^[^#\n]*\bjoin_cluster\s+(?:--\w+\s+)?[\"']?\w+@(\w[\w.-]*\w)(?![\w${-])", re.MULTILINE)
 DOMAIN = "example.org"
 _ONE_EACH = ("one broker on each host", "test the files of a deployment that has a host for each broker")
 
@@ -205,11 +203,9 @@ class Members:
         others = self._list_other_servers({*DEFAULT_MANAGEMENT_PORTS})
         if not (peers or servers or others or folders):
             others = self._list_other_servers({*management_ports(samples), *plugin_ports(samples)})
-        joined = self._list_joined() if len(folders) == 1 else {}
-        named = [*peers, *joined, *(name for server in (*servers, *others) for name in (server.label, server.host))]
-        roles = self._list_named("broker") if {*joined} & {*self._list_named("broker")} else []
+        named = [*peers, *(name for server in (*servers, *others) for name in (server.label, server.host))]
         is_anonymous = len(folders) == 1 and not any(map(self.brokers[0].is_called, named))
-        if is_anonymous and max(len(peers), len(roles), len({server.host for server in servers or others})) > 1:
+        if is_anonymous and max(len(peers), len({server.host for server in servers or others})) > 1:
             self.notes.assume(f"All brokers use the RabbitMQ files of {folders[0]}, which names none of them.")
             place = self._places[folders[0]]
             self.layout.shared.main |= {kind: path for kind, path in place.main.items() if kind in BROKER_KINDS}
@@ -221,11 +217,6 @@ class Members:
         self._match_servers(others, [], is_complete=len(peers) > 1 or bool(servers))
         self._check_servers([*servers, *others])
         self._check_peers(samples)
-        strangers = [f"{host} in {name}" for host, name in joined.items() if not self._find_broker(host)]
-        if strangers and len(self.brokers) == 1 and not self._list_named("broker"):
-            got = f"one broker, {folders[0]}, but join_cluster with {', '.join(strangers)}"
-            remedy = f"name all brokers in {FILE_NAME}, as in roles: {{{next(iter(joined))}: broker, OTHER: broker}}"
-            self.problems.add(UserInputError("brokers", got, "every node of the cluster", remedy))
         self.brokers = [broker for broker in self.brokers if not self._leave_out(broker)]
         self._check_ports(servers, is_amqp=True)
         self._check_ports(others, is_amqp=False)
@@ -234,11 +225,6 @@ class Members:
             if not peers and min(len(first), len(second)) > 1 and first.isdisjoint(second):
                 got, remedy = f"{one} and {other}, which have no broker in common", "name the folder of one environment"
                 self.problems.add(UserInputError("proxies", got, "one cluster", remedy), decisive=True)
-
-    def _list_joined(self) -> dict[str, str]:
-        """Return the hosts that scripts join a cluster with, and the script of each."""
-        scripts = ((name, path) for name, path in self.layout.list_loose_files().items() if name.endswith(".sh"))
-        return {host: name for name, path in scripts for host in _JOIN.findall(read_head(path))}
 
     def _check_peers(self, samples: Sequence[MemberFiles]) -> None:
         """Report the nodes of peer discovery that got no broker of their own."""

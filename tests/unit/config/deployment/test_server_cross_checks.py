@@ -108,15 +108,6 @@ def test_peers_and_servers_without_a_member_are_named(tmp_path, files, message):
     assert re.search(message, refuse(tmp_path, files))
 
 
-def test_a_cluster_that_a_script_joins_is_not_one_broker(tmp_path):
-    files = {"vm/rabbitmq.conf": "heartbeat = 5", "up.sh": "rabbitmqctl join_cluster rabbit@first\n"}
-    roles = re.search(r"first in up.sh.*(roles: \{.*?\})", refuse(tmp_path, files))[1]
-
-    found = load(tmp_path, {"rmqha.yaml": roles.replace("OTHER", "second")})
-    assert [*found.services] == ["first", "second"]
-    assert get_files(found, "second")["/etc/rabbitmq/rabbitmq.conf"].text == "heartbeat = 5"
-
-
 @pytest.mark.parametrize(
     ("hosts", "domain"), [(HOSTS, "example.org"), (re.sub(r"mq\d", r"\g<0>.corp.test", HOSTS), "corp.test")]
 )

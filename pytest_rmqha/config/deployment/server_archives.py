@@ -23,7 +23,10 @@ _AFFIX = re.compile(r"^(?:etc|configs?|conf)(?:[-_.]|$)|[-_.](?:etc|configs?|con
 
 
 def reject_archives(layout: Layout, ignored: Collection[str], notes: Notes) -> None:
-    """Raise UserInputError for archives with main files. Beside other files, a backup or an unreadable one gets a note."""
+    """Raise UserInputError for archives with main files.
+
+    Beside other files, one that is a backup, unreadable or partly unpacked only gets a note.
+    """
     commands, has_files = {}, any(place.main for place in (layout.shared, *layout.hosts.values()))
     for name, path in layout.list_loose_files().items():
         match = _ARCHIVE.fullmatch(PurePosixPath(name).name)
@@ -34,10 +37,11 @@ def reject_archives(layout: Layout, ignored: Collection[str], notes: Notes) -> N
         has_folders = any("/" in one and one.split("/")[0] not in ("etc", "usr", *PROGRAMS) for one in entries or ())
         target = parent if has_folders or host == parent.name else parent / host
         is_unpacked = target != parent and layout.listing.select_below(str(target))
-        if entries == [] or is_unpacked or any(str(target / one) in layout.listing.files for one in entries or ()):
+        present = [one for one in entries or () if str(target / one) in layout.listing.files]
+        if is_unpacked or present == entries:
             continue
         command = format_unpack_command(layout.listing.folder / name, layout.listing.folder / target)
-        if has_files and (entries is None or is_backup(f"{parent}/{match[1]}")):
+        if has_files and (entries is None or present or is_backup(f"{parent}/{match[1]}")):
             notes.assume(f"The archive {name} is not read. If it holds a host's current files, unpack it ({command}).")
         else:
             commands[name] = command
@@ -62,6 +66,6 @@ def _list_main_files(path: Path) -> list[str] | None:
                     names = [name.replace("\\", "/") for name in zipped.namelist()]
             else:
                 with tarfile.open(path) as tar:
-                    names = [one.name for one in itertools.islice(tar, MAX_ENTRIES)]
-            return [name for one in names if is_main_name(name := one.lstrip("./"))]
+                    names = [one.name for one in itertools.islice(tar, MAX_ENTRIES) if not one.isdir()]
+            return [n for one in names if is_main_name(n := re.sub(r"^\.?/", "", one)) and "/." not in f"/{n}"]
     return None

@@ -17,7 +17,6 @@ from tests.unit.config.deployment.test_servers import (
     NET,
     PAIR,
     get_addresses,
-    get_files,
     load,
     make_haproxy,
     make_keepalived,
@@ -192,11 +191,17 @@ def test_archives_are_named_with_a_command_that_leads_to_a_plan(tmp_path, archiv
 def test_other_archives_are_named_or_passed_over(tmp_path):
     pack(tmp_path / "app.zip", {"src/main.py": "", "examples/haproxy.cfg": ""})
     pack(tmp_path / "backup-2020.tgz", {"etc/haproxy/haproxy.cfg": ""})
+    pack(tmp_path / "config.tgz", {"haproxy.cfg": "", "rabbitmq.conf": ""})
+    pack(tmp_path / "tools.tgz", {"a/.cache/haproxy.cfg": ""})
     pack(tmp_path / "lb3.zip", {"keepalived.conf": make_keepalived()})
 
     assert re.search(r"got archives \(lb3.zip\).*unzip", refuse(tmp_path, {**PAIR, "lb4.7z": "7z"}))
     found = load(tmp_path, {"rmqha.yaml": "roles: {lb3: ignore}"})
-    assert re.findall(r"The archive (\S+) is not read", " ".join(found.assumptions)) == ["backup-2020.tgz", "lb4.7z"]
+    assert re.findall(r"The archive (\S+) is not read", " ".join(found.assumptions)) == [
+        "backup-2020.tgz",
+        "config.tgz",
+        "lb4.7z",
+    ]
 
 
 def test_nginx_gets_files_that_the_official_image_can_load(tmp_path):

@@ -6,6 +6,7 @@ quotes, and ``NAME: value`` is also an assignment.
 
 from __future__ import annotations
 
+import json
 import os
 import re
 from collections.abc import Mapping
@@ -45,11 +46,14 @@ def read_env_file(file: Path, before: Mapping[str, str], environment: Mapping[st
     """Return ``before`` plus the file's assignments, whose values may use ``environment`` and then ``before``."""
     known = dict(before)
     try:
-        text = file.read_bytes().decode("utf-8-sig", "surrogateescape")
+        content = file.read_bytes()
     except OSError as error:
         remedy = f"correct {FILES}, or make it readable ({error.strerror})"
         raise UserInputError("Compose env file", file, "a readable file", remedy) from None
-    _parse_assignments(text, known, environment, file)
+    if not (encoding := json.detect_encoding(content).upper()).startswith("UTF-8"):
+        remedy = "save it as UTF-8; in Windows PowerShell, '>' writes UTF-16"
+        raise UserInputError(f"env file {file}", f"{encoding} text", "UTF-8, which Compose requires", remedy)
+    _parse_assignments(content.decode("utf-8-sig", "surrogateescape"), known, environment, file)
     return known
 
 

@@ -77,7 +77,7 @@ def read_project(files: Sequence[Path], variables: Mapping[str, str] = {}, *, st
         register_project_secrets(file)
     given = {**os.environ, "PWD": str(folder), **variables}
     known = load_variables(files[0], given, Path.cwd())
-    if example := None if strict or find_env_files(files[0], given, Path.cwd()) else _find_example(folder / ".env"):
+    if example := None if strict or find_env_files(files[0], given, Path.cwd()) else find_example(folder / ".env"):
         known = {**read_env_file(example, {}, given), **known}
     name = interpolate_tree(load_file(files[0])[0].get("name"), known, files[0], "name")
     known.setdefault(PROJECT, derive_project_name(files[0], name))
@@ -92,9 +92,12 @@ def read_project(files: Sequence[Path], variables: Mapping[str, str] = {}, *, st
     return {"name": known[PROJECT], **project, FOLDER: str(folder), UNSET: sorted(reader.unset)}
 
 
-def _find_example(path: Path) -> Path | None:
-    names = (f"{path}{sign}{word}" for word in ("example", "sample", "dist", "template") for sign in ".-_")
-    return next(filter(Path.is_file, map(Path, names)), None)
+def find_example(path: Path) -> Path | None:
+    """Return the file that a project ships in place of one that each user creates, such as ``.env.example``."""
+    forms = ["{0}{1}{2}{3}", "{0}{2}{3}{1}", *(["{3}{0}", "env{2}{3}"] if path.name == ".env" else [])]
+    words = ("example", "sample", "dist", "template")
+    names = (form.format(path.stem, path.suffix, sign, word) for form in forms for word in words for sign in ".-_")
+    return next(filter(os.path.isfile, (path.parent / name for name in names)), None)
 
 
 def _replace_missing_env_files(body: Tree, examples: list[str]) -> None:
@@ -103,7 +106,7 @@ def _replace_missing_env_files(body: Tree, examples: list[str]) -> None:
     for one in declared:
         if one.get("required") is False or Path(one["path"]).is_file():
             body["env_file"].append(one)
-        elif example := _find_example(Path(one["path"])):
+        elif example := find_example(Path(one["path"])):
             body["env_file"].append({"path": str(example)})
             examples.append(str(example))
         else:

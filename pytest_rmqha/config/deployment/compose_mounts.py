@@ -12,6 +12,7 @@ from typing import Any
 from pytest_rmqha.config.compose.container_settings import ENGINE_SOCKETS
 from pytest_rmqha.config.deployment.compose_files import FOLDER
 from pytest_rmqha.config.deployment.generated import make_file
+from pytest_rmqha.config.deployment.listing import is_report
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile, read_file
 from pytest_rmqha.errors import UserInputError
@@ -62,7 +63,7 @@ class Copier:
             yield ConfigFile(posixpath.basename(target), path, target, file.content, file.mode)
         elif real.is_dir() and real not in above:
             self._count(path, 0)
-            entries = sorted(one for one in path.iterdir() if one.name != ".git")
+            entries = sorted(one for one in path.iterdir() if one.name != ".git" and not is_report(one))
             if not entries:
                 yield ConfigFile("", path, f"{target}/", b"", 0o755)
             for one in entries:

@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
-from pytest_rmqha.config.compose.container_settings import read_container_settings
 from pytest_rmqha.config.deployment.compose_roles import Candidate, mentions
 from pytest_rmqha.config.deployment.compose_service import get_nested
 from pytest_rmqha.config.deployment.network import (
@@ -74,9 +73,8 @@ def plan_network(
         sysctls = tuple(
             (key, str(value)) for key, value in one.body.get("sysctls", {}).items() if key.startswith("net.")
         )
-        extra = read_container_settings({"services": {one.name: one.body}}, one.name)[2]
         own = "".join(f"{file.text}\n" for file in one.files if file.target == "/etc/hosts")
-        hosts_file = own + "".join(f"{address} {name}\n" for name, address in extra)
+        hosts_file = own + "".join(f"{address} {name}\n" for name, address in one.extra_hosts)
         aliases = tuple(name for name in (*one.aliases, *_list_default_names(one, members)) if name != one.hostname)
         hosts[one.name] = HostSpec(one.hostname, addresses[one.name], interface, aliases, hosts_file, sysctls)
     _require_unique("host name", {name: host.name for name, host in hosts.items()})
@@ -91,9 +89,12 @@ def _find_stated_addresses(
     notes: Notes,
 ) -> dict[str, str]:
     usage = Counter(network for one in members for network in one.addresses)
+    mapped = {pair for one in members for pair in one.extra_hosts if is_host_address(pair[1])}
     found = {}
     for one in members:
         own = [one.addresses[network] for network, _ in usage.most_common() if network in one.addresses]
+        shared = {address for name, address in mapped if name not in one.names}
+        own += sorted({address for _, address in mapped} - shared)
         source = next(iter(list_sources(instances.get(one.name, ()))), "")
         if address := stated[one.name].address or source or next(iter(own), ""):
             if not is_host_address(address):
@@ -106,8 +107,7 @@ def _find_stated_addresses(
 
 def _list_default_names(one: Candidate, members: Sequence[Candidate]) -> list[str]:
     """Return the names that Compose makes up for the container, if a member's files use them."""
-    names = (sign.join([str(one.project["name"]), one.name, "1"]) for sign in "-_")
-    return [name for name in names if any(mentions(other.configuration, [name]) for other in members)]
+    return [name for name in one.default_names if any(mentions(other.configuration, [name]) for other in members)]
 
 
 def _list_pools(project: Mapping[str, Any]) -> dict[IPv4Network, str]:
@@ -149,8 +149,7 @@ def _require_unique(what: str, values: Mapping[str, str]) -> None:
 
 def reject_replicas(one: Candidate) -> None:
     """Raise UserInputError if the service stands for several containers."""
-    deploy = one.body.get("deploy", {})
-    count = str(one.body.get("scale", deploy.get("replicas", 1)))
+    deploy, count = one.body.get("deploy", {}), one.replicas
     if count != "1" or deploy.get("mode") == "global" or re.search(r"\{\{", one.hostname):
         got = f"{count} replicas" if count != "1" else "a service that Swarm replicates"
         remedy = "define a separate service with its own host name for each container, and mount the same files"

@@ -1,4 +1,4 @@
-"""Finds the Compose project in a folder, and imports its brokers and proxies as a deployment."""
+"""Imports the brokers and proxies of a Compose project as a deployment."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from pytest_rmqha.config.compose.container_settings import ENGINE_SOCKETS
-from pytest_rmqha.config.compose.env_files import load_variables
 from pytest_rmqha.config.compose.reader import read_nofile
 from pytest_rmqha.config.deployment import compose_brokers as brokers_of
+from pytest_rmqha.config.deployment import compose_peers as peers
 from pytest_rmqha.config.deployment import compose_proxies as proxies_of
 from pytest_rmqha.config.deployment import compose_roles as roles
 from pytest_rmqha.config.deployment.compose_files import (
@@ -21,21 +21,20 @@ from pytest_rmqha.config.deployment.compose_files import (
     INACTIVE,
     INHERITED,
     READ,
-    STANDARD_NAMES,
     UNSET,
-    add_override_file,
-    load_file,
+    find_example,
     read_project,
 )
 from pytest_rmqha.config.deployment.compose_network import plan_network, reject_replicas, require_common_networks
-from pytest_rmqha.config.deployment.compose_roles import BROKER, PROXY, Candidate
+from pytest_rmqha.config.deployment.compose_roles import IGNORE, PROXY, Candidate
+from pytest_rmqha.config.deployment.compose_search import find_compose_files as find_compose_files
 from pytest_rmqha.config.deployment.compose_service import copy_service, get_nested
 from pytest_rmqha.config.deployment.dockerfile import replace_base
-from pytest_rmqha.config.deployment.listing import list_near_top, read_head
+from pytest_rmqha.config.deployment.listing import list_near_top
 from pytest_rmqha.config.deployment.manual_setup import find_setup_files, is_export, sets_up
 from pytest_rmqha.config.deployment.network import read_instances
 from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
+from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides, suggest
 from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
@@ -44,75 +43,31 @@ from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import AMQP, HAPROXY, BalancerSpec, BrokerSpec, Topology
 
-FILE_SUFFIXES = (".conf", ".config", ".cfg", ".json", ".sh", ".pem", ".crt", ".key", ".yaml", ".yml", ".ez")
 
-
-def find_compose_files(folder: Path, overrides: Overrides) -> tuple[Path, ...]:
-    """Return the files of the folder's Compose project in merge order, or nothing if it has none with RabbitMQ."""
-    if overrides.compose:
-        return tuple(folder / name for name in overrides.compose)
-    if standard := next((folder / name for name in STANDARD_NAMES if (folder / name).is_file()), None):
-        listed = load_variables(standard, {}, folder).get("COMPOSE_FILE")
-        files = tuple(folder / name for name in re.split("[:;]", listed)) if listed else add_override_file(standard)
-        if _has_broker(files, overrides):
-            return files
-    others = (
-        path for path in list_near_top(folder) if path.suffix in (".yml", ".yaml") and ".override." not in path.name
-    )
-    projects = (add_override_file(path) for path in others if path != standard and _is_compose_file(path))
-    found = [files for files in projects if _has_broker(files, overrides)]
-    if len(found) > 1:
-        names = [str(files[0].relative_to(folder)) for files in found]
-        remedy = f"name the files in merge order in {FILE_NAME}, for example 'compose: [{names[0]}]'"
-        raise UserInputError(f"Compose files with RabbitMQ in {folder}", ", ".join(names), "one project", remedy)
-    return found[0] if found else ()
-
-
-def _is_compose_file(path: Path) -> bool:
-    try:
-        config = load_file(path)[0]
-    except UserInputError:
-        return "compose" in path.name and "{%" not in read_head(path)
-    is_named = "compose" in path.name or re.search(r"^(?:services|include):", read_head(path), re.MULTILINE)
-    return bool(is_named) and (isinstance(config.get("services"), dict) or "include" in config)
-
-
-def _has_broker(files: Sequence[Path], overrides: Overrides) -> bool:
-    """Return whether the project has a broker. One that cannot be read counts if it mentions RabbitMQ."""
-    try:
-        return bool(_find_brokers(_list_candidates(read_project(files, strict=False)), overrides))
-    except UserInputError:
-        return any(not os.access(file, os.R_OK) or "rabbit" in read_head(file).lower() for file in files)
-
-
-def _list_candidates(project: Mapping[str, Any]) -> list[Candidate]:
-    return [Candidate(name, body, project) for name, body in project["services"].items()]
-
-
-def _find_brokers(candidates: Sequence[Candidate], overrides: Overrides) -> list[Candidate]:
-    stated = ((one, roles.read_stated_role(one, overrides.roles)) for one in candidates)
-    return [one for one, role in stated if role == BROKER or (not role and roles.is_broker(one))]
-
-
-def import_compose(folder: Path, files: Sequence[Path], overrides: Overrides) -> Deployment:
+def import_compose(folder: Path, files: Sequence[Path], overrides: Overrides, notes: Notes | None = None) -> Deployment:
     """Return the private copy of the project's brokers and proxies. Raise UserInputError with all problems."""
     project = {**read_project(files, strict=False), FOLDER: os.path.normpath(folder.absolute())}
-    return _Importer(folder, project, overrides).run()
+    return _Importer(folder, project, overrides, notes or Notes()).run()
 
 
 class _Importer:
-    def __init__(self, folder: Path, project: Mapping[str, Any], overrides: Overrides) -> None:
+    def __init__(self, folder: Path, project: Mapping[str, Any], overrides: Overrides, notes: Notes) -> None:
         self.folder, self.project, self.overrides = folder, project, overrides
-        self.notes, self.problems = Notes(), Problems()
+        self.notes, self.problems = notes, Problems()
         self.paths = list(list_near_top(Path(project[FOLDER])))
-        self.candidates = [self._add_local_build(one) for one in _list_candidates(project)]
+        self.stand_ins: list[tuple[str, str]] = []
+        self.candidates = [self._add_local_build(self._mend_mounts(one)) for one in roles.list_candidates(project)]
+        self.inactive = roles.list_inactive(project)
+        self.references: list[peers.Reference] = []
         self.services: dict[str, Service] = {}
         self.programs: dict[str, str] = {}
         self.sidecars: list[str] = []
+        self.proxies: list[Candidate] = []
 
     def run(self) -> Deployment:
         notes, overrides, services = self.notes, self.overrides, self.services
         brokers = self._select_brokers()
+        addresses = [host.address for host in overrides.hosts.values()]
         image = version = joined_by = proxy_image = ""
         of_image = Notes()
         with self.problems.collecting():
@@ -134,12 +89,16 @@ class _Importer:
                 for one in proxies
                 if find_file(files := services[one.name].files, "keepalived.conf")
             }
-            vip = proxies_of.find_vip(instances, overrides.vip)
+            vip = proxies_of.find_vip(instances, overrides)
             network = plan_network(members, vip, instances, overrides.hosts, notes)
+            addresses += [vip or "", *(host.address for host in network.hosts.values())]
         with self.problems.collecting():
             imported = self._read_definitions()
-        self.problems.raise_if_any()
         opaque = [one for one in proxies if self.programs[one.name] != HAPROXY]
+        with self.problems.collecting():
+            self._check_references(brokers, addresses)
+        self._check_keys(brokers)
+        self.problems.raise_if_any()
         variables = {
             one.name: tuple({**one.environment, **services[one.name].settings.get("environment", {})}.items())
             for one in members
@@ -180,6 +139,20 @@ class _Importer:
             skipped_setup=() if imported else tuple(self._list_skipped_setup(brokers, ignored)),
         )
 
+    def _mend_mounts(self, one: Candidate) -> Candidate:
+        """Replace a missing file with its example, and a path of the author's machine with the project's own file."""
+        folder, mounts = Path(self.project[FOLDER]), list(one.body.get("volumes", ()))
+        for mount in one.missing_mounts:
+            source = Path(mount["source"])
+            tails = () if source.is_relative_to(folder) else range(1, len(source.parts))
+            own = (folder.joinpath(*source.parts[at:]) for at in tails)
+            if found := find_example(source) or next(filter(os.path.isfile, own), None):
+                mounts[mounts.index(mount)] = {**mount, "source": str(found)}
+                self.stand_ins.append(
+                    (f"{os.path.relpath(found, folder)} stands in for {source}, which is missing.", one.name)
+                )
+        return replace(one, body={**one.body, "volumes": mounts}) if one.missing_mounts else one
+
     def _add_local_build(self, one: Candidate) -> Candidate:
         if build := roles.find_local_build(one, [path for path in self.paths if path.name == "Dockerfile"]):
             place = Path(build["context"], "Dockerfile").relative_to(self.project[FOLDER])
@@ -190,34 +163,69 @@ class _Importer:
     def _select_brokers(self) -> list[Candidate]:
         """Return the brokers. Raise at once if they cannot be tested, because other problems are then moot."""
         names = ", ".join(self.project["services"]) or "no services"
-        for name in self.overrides.roles.keys() - self.project["services"].keys():
-            self.problems.add(
-                UserInputError(f"service under 'roles:' in {FILE_NAME}", name, f"one of {names}", "correct the name")
-            )
-        brokers = _find_brokers(self.candidates, self.overrides)
+        brokers = roles.find_brokers(self.candidates, self.overrides.roles)
+        if len(brokers) < 2 and (waiting := roles.find_brokers(self.inactive, self.overrides.roles)):
+            got = f"{', '.join(one.name for one in waiting)} in inactive profiles"
+            remedy = f"set {peers.format_profiles(waiting)}, or set their role to ignore under 'roles:' in {FILE_NAME}"
+            self.problems.add(UserInputError("brokers", got, "active services", remedy), decisive=True)
+            brokers = brokers or waiting
         if not brokers:
-            remedy = f"name the brokers in {FILE_NAME}, for example 'roles: {{mq1: broker}}', or activate their profile with COMPOSE_PROFILES"
+            remedy = f"name the brokers in {FILE_NAME}, for example 'roles: {{mq1: broker}}'"
             error = UserInputError(
                 f"brokers in {self.folder}", f"none among {names}", "a service that runs RabbitMQ", remedy
             )
             self.problems.add(error, decisive=True)
-            self.problems.raise_if_any()
-        brokers_of.reject_bitnami(brokers)
+        unsupported = Problems()
+        with unsupported.collecting():
+            brokers_of.reject_bitnami(brokers)
         for one in brokers:
-            reject_replicas(one)
+            with unsupported.collecting():
+                reject_replicas(one)
+        unsupported.raise_if_any()
+        if not any(one in self.candidates for one in brokers):
+            self._check_keys(brokers)
+            self.problems.raise_if_any()
         return brokers
 
+    def _check_references(self, brokers: Sequence[Candidate], addresses: Sequence[str]) -> None:
+        """Raise UserInputError if a peer or a proxy's server is neither a member nor stated to be absent."""
+        self.references += [peer for one in brokers for peer in peers.list_peers(one)]
+        members = [*brokers, *self.proxies]
+        others = [one for one in (*self.candidates, *self.inactive) if all(one.name != m.name for m in members)]
+        ignored = [name for name, role in self.overrides.roles.items() if role == IGNORE]
+        ignored += [name for one in others if one.name in ignored for name in one.names]
+        strangers = peers.find_strangers(self.references, members, addresses)
+        for host in [host for host in strangers if peers.is_called(host, ignored)]:
+            self.notes.assume(f"{host} ({strangers.pop(host)}) is not run, so nothing answers there.")
+        if strangers:
+            raise peers.explain_strangers(strangers, brokers, others)
+
+    def _check_keys(self, brokers: Sequence[Candidate]) -> None:
+        """Report the keys of rmqha.yaml that have no effect."""
+
+        def reject(key: tuple[str, ...], got: object, expected: str, remedy: str) -> None:
+            self.problems.add(UserInputError(f"{key[0]} in {self.overrides.locate(*key)}", got, expected, remedy))
+
+        names = [one.name for one in self.candidates]
+        absent = [*self.project[INACTIVE], *(host for host, _ in self.references)]
+        for name, role in self.overrides.roles.items():
+            if name not in names and not (role == IGNORE and name in absent):
+                remedy = "activate its profile" if name in self.project[INACTIVE] else suggest(name, names, "remove it")
+                reject(("roles", name), name, f"one of the services {', '.join(names)}", remedy)
+        hosts = [one.name if one.name in self.overrides.hosts else one.hostname for one in (*brokers, *self.proxies)]
+        for name in (name for name in self.overrides.hosts if name not in hosts):
+            reject(("hosts", name), name, f"one entry each for {', '.join(hosts)}", suggest(name, hosts, "remove it"))
+        if self.overrides.entry_port and all(self.programs.get(one.name) == HAPROXY for one in self.proxies):
+            expected = "none, because the port is read from the files unless the proxy is opaque"
+            reject(("entry_port",), self.overrides.entry_port, expected, "remove the key")
+
     def _copy(self, one: Candidate) -> Service:
-        service = copy_service(one.name, one.body, self.project, self.notes)
-        for mount in one.body.get("volumes", ()):
-            target = PurePosixPath(mount["target"])
-            is_file = target.suffix in FILE_SUFFIXES or target.name in BROKER_TARGETS
-            if is_file and mount.get("type") == "bind" and not os.path.isfile(mount["source"]):  # noqa: PTH113
-                what = f"mount at {target} of service {one.name}"
-                unset = ", ".join(self.project[UNSET])
-                remedy = "create it, or remove the mount" + (f"; these variables are not set: {unset}" if unset else "")
-                raise UserInputError(what, f"no file {mount['source']}", "a file", remedy)
-        return service
+        unset = ", ".join(self.project[UNSET])
+        remedy = "create it, or remove the mount" + (f"; these variables are not set: {unset}" if unset else "")
+        for mount in one.missing_mounts:
+            what = f"mount at {mount['target']} of service {one.name}"
+            self.problems.add(UserInputError(what, f"no file {mount['source']}", "a file", remedy))
+        return copy_service(one.name, one.body, self.project, self.notes)
 
     def _add_broker(self, one: Candidate, image: str, count: int) -> None:
         if count > 1 and (mode := one.body.get("network_mode", "bridge")) not in ("bridge", "default"):
@@ -243,12 +251,15 @@ class _Importer:
         for one in others:
             with self.problems.collecting():
                 if stated[one.name] == PROXY or roles.is_proxy(one, brokers, ports):
+                    servers = list(peers.list_servers(one, ports))
+                    self.references += servers
+                    self.proxies.append(one)
                     beside = [other for other in others if roles.is_keepalived(other) and _share_network(one, other)]
-                    proxies.append(self._add_proxy(one, beside, brokers, is_stated=bool(stated[one.name])))
+                    proxies.append(self._add_proxy(one, beside, brokers, is_checked=bool(stated[one.name] or servers)))
         return proxies
 
     def _add_proxy(
-        self, one: Candidate, beside: Sequence[Candidate], brokers: Sequence[Candidate], *, is_stated: bool
+        self, one: Candidate, beside: Sequence[Candidate], brokers: Sequence[Candidate], *, is_checked: bool
     ) -> Candidate:
         """Add a proxy, and return it with the networking of the keepalived service whose network it shares."""
         reject_replicas(one)
@@ -259,6 +270,9 @@ class _Importer:
             remedy = f"mount such a file, or test the brokers alone with 'roles: {{{one.name}: ignore}}' in {FILE_NAME}"
             raise UserInputError(f"proxy {one.name}", got, expected, remedy)
         service, program = self._copy(one), HAPROXY
+        if one.missing_mounts:  # already reported, and the cause of whatever else is missing
+            self.services[one.name], self.programs[one.name] = service, program
+            return one
         if beside or roles.is_keepalived(one):
             service = proxies_of.combine_with_keepalived(
                 one, service, [self._copy(other) for other in beside], self.notes
@@ -271,7 +285,7 @@ class _Importer:
             self.sidecars += [other.name for other in beside]
         else:
             service, program = proxies_of.prepare_proxy(one, service, self.notes)
-        if not is_stated and one.files and not roles.names_a_broker(one, brokers):
+        if not is_checked and one.files and not roles.names_a_broker(one, brokers):
             expected = "the names or addresses of the brokers, because no port is published during a run"
             remedy = f"name the brokers' services there, or state the service's role under 'roles:' in {FILE_NAME}"
             raise UserInputError(f"servers of proxy {one.name}", "no broker of this project", expected, remedy)
@@ -289,6 +303,8 @@ class _Importer:
 
     def _note_omissions(self, ignored: Sequence[Candidate]) -> None:
         """Name what would change the stack but is not part of the run."""
+        for text, name in (pair for pair in self.stand_ins if all(pair[1] != one.name for one in ignored)):
+            self.notes.assume(text, name)
         if unset := self.project[UNSET]:
             self.notes.assume(f"These variables are not set, and are empty: {', '.join(unset)}.")
         if inherited := self.project[INHERITED]:
@@ -310,8 +326,7 @@ class _Importer:
 
     def _list_skipped_setup(self, brokers: Sequence[Candidate], ignored: Sequence[Candidate]) -> Iterator[str]:
         """Yield the jobs, hooks, scripts and exports whose policies or definitions no broker applies by itself."""
-        inactive = [Candidate(name, body, self.project) for name, body in self.project[INACTIVE].items()]
-        for one in (*ignored, *inactive):
+        for one in (*ignored, *self.inactive):
             with contextlib.suppress(UserInputError):
                 configs = (
                     get_nested(self.project, "configs", entry["source"], "content")

@@ -12,6 +12,7 @@ from pytest_rmqha.config.compose.reader import SHIPPED_IMAGE_PREFIX
 from pytest_rmqha.config.deployment.compose_roles import Candidate, rename_files, split_image
 from pytest_rmqha.config.deployment.network import is_host_address, list_vips
 from pytest_rmqha.config.deployment.notes import Notes
+from pytest_rmqha.config.deployment.overrides import Overrides
 from pytest_rmqha.config.keepalived.parser import Statement
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, ConfigFile, find_file
 from pytest_rmqha.config.source.deployment import Service
@@ -79,17 +80,21 @@ def combine_with_keepalived(one: Candidate, service: Service, beside: Sequence[S
     return Service(settings=settings, files=tuple(copies.values()), restart=service.restart)
 
 
-def find_vip(instances: Mapping[str, Sequence[Statement]], stated: str) -> str | None:
+def find_vip(instances: Mapping[str, Sequence[Statement]], overrides: Overrides) -> str | None:
     """Return the VIP, if there is one. ``instances`` holds the VRRP statements of each proxy with keepalived."""
+    stated = overrides.vip
     statements = [one for own in instances.values() for one in own]
     vips = sorted(filter(is_host_address, list_vips(statements)))
     if not instances and not stated:
         return None
     vip = stated or (vips[0] if len(vips) == 1 else "")
+    if stated and vip not in vips:
+        expected = f"a virtual address in a proxy's keepalived.conf ({', '.join(vips) or 'there is none'})"
+        raise UserInputError(f"vip in {overrides.locate('vip')}", stated, expected, "correct or remove the key")
     if vip not in vips:
         remedy = "name the one that clients use with 'vip:' in rmqha.yaml" if vips else "write it in keepalived.conf"
         got = ", ".join(vips) or "none"
-        raise UserInputError("virtual addresses in keepalived.conf", got, vip or "one IPv4 address", remedy)
+        raise UserInputError("virtual addresses in keepalived.conf", got, "one IPv4 address", remedy)
     return vip
 
 

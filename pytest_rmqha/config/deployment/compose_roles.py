@@ -4,25 +4,28 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import os
 import posixpath
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Any
 
-from pytest_rmqha.config.deployment.compose_files import MISSING
+from pytest_rmqha.config.compose.container_settings import read_container_settings
+from pytest_rmqha.config.deployment.compose_files import INACTIVE, MISSING
 from pytest_rmqha.config.deployment.compose_mounts import is_within
 from pytest_rmqha.config.deployment.compose_service import copy_service, read_build, split_command
 from pytest_rmqha.config.deployment.dockerfile import Stage
 from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile
 from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.errors import UserInputError
 
 BROKER, PROXY, KEEPALIVED, IGNORE = "broker", "proxy", "keepalived", "ignore"
 LABELS = {"broker": BROKER, "balancer": PROXY, "proxy": PROXY, "client": IGNORE, "toxiproxy": IGNORE, "ignore": IGNORE}
+FILE_SUFFIXES = (".conf", ".config", ".cfg", ".json", ".sh", ".pem", ".crt", ".key", ".yaml", ".yml", ".ez")
 _TOOL = re.compile(r"exporter|perf-?test|consumer|producer|publisher|client|admin|operator|scout")
 _PROXY = re.compile(r"nginx|openresty|envoy|traefik|caddy|socat|proxy|balancer|gobetween")
 _JOB = re.compile(
@@ -84,6 +87,15 @@ class Candidate:
         return [*mounts, *(target for _, target in (self.stage.copies if self.stage else ()))]
 
     @property
+    def missing_mounts(self) -> list[Mapping[str, Any]]:
+        """Return the mounts of files that do not exist."""
+        binds = (
+            (one, PurePosixPath(one["target"])) for one in self.body.get("volumes", ()) if one.get("type") == "bind"
+        )
+        files = (one for one, target in binds if target.suffix in FILE_SUFFIXES or target.name in BROKER_TARGETS)
+        return [one for one in files if not os.path.isfile(one["source"])]  # noqa: PTH113 - never raises
+
+    @property
     def ports(self) -> list[int]:
         """Return the container's published ports, then its exposed ones."""
         declared = (
@@ -131,6 +143,25 @@ class Candidate:
         return tuple(dict.fromkeys(str(name) for name in names if name))
 
     @property
+    def default_names(self) -> list[str]:
+        """Return the names that Compose makes up for the container."""
+        return [sign.join([str(self.project["name"]), self.name, "1"]) for sign in "-_"]
+
+    @property
+    def names(self) -> list[str]:
+        """Return every name and address by which other files may refer to the service."""
+        node = self.environment.get("RABBITMQ_NODENAME", "").partition("@")[2]
+        return list(filter(None, (self.hostname, node, *self.aliases, *self.default_names, *self.addresses.values())))
+
+    @property
+    def extra_hosts(self) -> Sequence[tuple[str, str]]:
+        return read_container_settings({"services": {self.name: self.body}}, self.name)[2]
+
+    @property
+    def replicas(self) -> str:
+        return str(self.body.get("scale", self.body.get("deploy", {}).get("replicas", 1)))
+
+    @property
     def addresses(self) -> dict[str, str]:
         """Return the stated address in each network."""
         networks = self.body.get("networks", {})
@@ -147,6 +178,20 @@ class Candidate:
         is_image = "haproxy" in self.program and not _TOOL.search(self.program)
         is_installed = mentions(self.build_steps, ["haproxy"]) or self.image.startswith("rmqha/balancer")
         return is_image or is_installed or any(target.endswith("/haproxy.cfg") for target in self.targets)
+
+
+def list_candidates(project: Mapping[str, Any]) -> list[Candidate]:
+    return [Candidate(name, body, project) for name, body in project["services"].items()]
+
+
+def list_inactive(project: Mapping[str, Any]) -> list[Candidate]:
+    """Return the services of the profiles that are not active."""
+    return [Candidate(name, body, project) for name, body in project[INACTIVE].items()]
+
+
+def find_brokers(candidates: Sequence[Candidate], roles: Mapping[str, str]) -> list[Candidate]:
+    stated = ((one, read_stated_role(one, roles)) for one in candidates)
+    return [one for one, role in stated if role == BROKER or (not role and is_broker(one))]
 
 
 def split_image(image: str) -> tuple[str, str]:
@@ -179,7 +224,7 @@ def rename_files(service: Service, names: Mapping[str, str], unused: Iterable[st
 
 def find_local_build(one: Candidate, dockerfiles: Sequence[Path]) -> dict[str, str] | None:
     """Return the build of an image that is in no registry, such as ``our-haproxy``, if one Dockerfile fits it."""
-    program = re.search("haproxy|nginx|rabbit", one.program)
+    program = re.search("haproxy|nginx", one.program) or re.search("rabbit", one.program)
     if one.stage or "/" in one.image or not program or one.program in ("haproxy", "nginx", "rabbitmq"):
         return None
     builds = ({"context": str(path.parent)} for path in dockerfiles)
@@ -211,7 +256,8 @@ def is_broker(one: Candidate) -> bool:
     if not (is_image or has_paths or "rabbitmq-server" in one.build_steps):
         return False
     script = re.sub(r"\becho\s[^;&|\n]*", "", one.start_script)
-    return not _JOB.search(script) or bool(_SERVER.search(script))
+    is_published = re.search(r"\b1?5672\b", str(one.body.get("ports")))  # a broker, even if its command is wrong
+    return not _JOB.search(script) or bool(_SERVER.search(script) or is_published)
 
 
 def is_proxy(one: Candidate, brokers: Sequence[Candidate], ports: Collection[int]) -> bool:
@@ -220,7 +266,11 @@ def is_proxy(one: Candidate, brokers: Sequence[Candidate], ports: Collection[int
         return mentions(one.configuration, ports) or not {*one.ports}.isdisjoint(ports) or not one.files
     is_known = _PROXY.search(one.program) or mentions(one.build_steps, ["nginx"])
     is_known = is_known and not _TOOL.search(one.program)
-    return bool(is_known) and mentions(one.configuration, ports) and names_a_broker(one, brokers)
+    if not is_known:
+        return False
+    is_unread = any(mount["target"].endswith("/nginx.conf") for mount in one.missing_mounts)
+    is_stream = re.search(r"\bstream\s*\{", one.configuration)
+    return is_unread or (mentions(one.configuration, ports) and bool(is_stream or names_a_broker(one, brokers)))
 
 
 def names_a_broker(proxy: Candidate, brokers: Sequence[Candidate]) -> bool:

@@ -13,12 +13,18 @@ HOST_NAME = re.compile(r"[A-Za-z0-9][\w.-]*", re.ASCII)
 
 def find_peers(files: MemberFiles) -> list[str]:
     """Return the hosts of the nodes that peer discovery lists."""
+    return [host for host, _ in locate_peers(files)]
+
+
+def locate_peers(files: MemberFiles) -> list[tuple[str, str]]:
+    """Return each host that peer discovery lists, with its file and line."""
     values = read_settings(files).values
     backend = values.get("cluster_formation.peer_discovery_backend")
     if backend is not None and not backend.value.endswith("classic_config"):
         return []
-    nodes = (one.value for key, one in values.items() if key.startswith("cluster_formation.classic_config.nodes."))
-    return [host for node in nodes if HOST_NAME.fullmatch(host := node.strip("\"'").partition("@")[2])]
+    nodes = (one for key, one in values.items() if key.startswith("cluster_formation.classic_config.nodes."))
+    hosts = ((one.value.strip("\"'").partition("@")[2], one.file.where(one.line)) for one in nodes)
+    return [(host, place) for host, place in hosts if HOST_NAME.fullmatch(host)]
 
 
 def reject_external_discovery(files: MemberFiles) -> None:

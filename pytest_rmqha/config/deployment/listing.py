@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
+import re
+import subprocess
 from collections import defaultdict
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
@@ -18,6 +21,9 @@ MAX_NAMED = 3
 HEAD_BYTES = 200_000
 NEAR_DEPTH, NEAR_ENTRIES = 3, 20_000
 SKIPPED_FOLDERS = ("node_modules", "vendor", "venv", "mnesia")
+TOOL_FOLDERS = (".git", ".hg", ".svn", ".venv", ".tox", ".nox", ".cache", ".terraform", "site-packages")
+GIT_SECONDS = 20
+_RUN_PARTS = ("manifest.json", "timeline.jsonl", "verdict.html", "configuration", "scenarios")
 
 
 @dataclass
@@ -45,11 +51,26 @@ class Listing:
         return tuple(found)
 
 
+def is_report(folder: Path) -> bool:
+    """Return whether the folder holds the results of a run, which include copies of the configuration."""
+    try:
+        names = {path.name for path in folder.iterdir()}
+    except OSError:
+        return False
+    parts = names.intersection(_RUN_PARTS)
+    if len(parts) > 1 and (
+        parts & {*_RUN_PARTS[1:3]} or re.search(r'"format":\s*\d', read_head(folder / _RUN_PARTS[0]))
+    ):
+        return True
+    is_named = re.fullmatch(r"\d{8}-\d{6}-[0-9a-f]{4}", folder.name)  # a run that was killed has no manifest
+    return bool(parts and is_named) or any(re.fullmatch(r"[0-9a-f-]{36}-result\.json", name) for name in names)
+
+
 def list_folder(folder: Path) -> Listing:
-    """List all files that are not hidden. Raise UserInputError if there are too many."""
+    """List all files that are neither hidden nor in a report. Raise UserInputError if there are too many."""
     listing, links, count = Listing(folder), [], 0
     for place, folders, files in os.walk(folder):
-        folders[:] = sorted(name for name in folders if not name.startswith("."))
+        folders[:] = sorted(name for name in folders if name[0] != "." and not is_report(Path(place, name)))
         for path in (Path(place, name) for name in (*folders, *sorted(files)) if not name.startswith(".")):
             count += 1
             with contextlib.suppress(OSError):  # a folder may be listable but not searchable
@@ -77,11 +98,54 @@ def list_near_top(folder: Path) -> Iterator[Path]:
     budget = NEAR_ENTRIES
     for place, folders, names in os.walk(folder):
         is_deep = len(Path(place).relative_to(folder).parts) >= NEAR_DEPTH
-        folders[:] = sorted(one for one in folders if not is_deep and one[0] != "." and one not in SKIPPED_FOLDERS)
+        folders[:] = sorted(one for one in folders if not is_deep and one[0] != "." and _is_searched(Path(place, one)))
         if (budget := budget - len(names) - 1) < 0:
             return
         paths = (Path(place, name) for name in sorted(names))
         yield from (path for path in paths if os.access(path, os.R_OK) and path.is_file())
+
+
+def search_folder(folder: Path) -> tuple[list[Path], bool]:
+    """Return the files at any depth, also hidden ones, and whether these are all.
+
+    Below the top level, the files that Git ignores are left out.
+    """
+    listed = _list_git_files(folder)
+    paths = _walk(folder)
+    if listed:
+        below = {place for path in listed for place in path.parents if folder in place.parents}
+        skipped = {place for place in below if not _is_searched(place)}
+        kept = (path for path in listed if skipped.isdisjoint(path.parents))
+        nested = (_walk(path) if _is_nested(path) else [path] for path in kept)
+        paths = itertools.chain(sorted(folder.iterdir()), itertools.chain.from_iterable(nested))
+    found = list(itertools.islice(paths, MAX_ENTRIES + 1))
+    return list(filter(os.path.isfile, dict.fromkeys(found))), len(found) <= MAX_ENTRIES
+
+
+def _is_searched(folder: Path) -> bool:
+    return folder.name not in (*SKIPPED_FOLDERS, *TOOL_FOLDERS) and not is_report(folder)
+
+
+def _is_nested(path: Path) -> bool:
+    """Return whether an entry of Git's list is a repository of its own."""
+    return os.path.lexists(path / ".git") and not path.is_symlink() and _is_searched(path)
+
+
+def _walk(folder: Path) -> Iterator[Path]:
+    for place, folders, names in os.walk(folder):
+        folders[:] = sorted(one for one in folders if _is_searched(Path(place, one)))
+        yield from (Path(place, name) for name in sorted(names))
+
+
+def _list_git_files(folder: Path) -> list[Path]:
+    """Return the tracked and the new files, or nothing outside a repository. A submodule is one entry."""
+    command = ["git", "-c", "core.fsmonitor=false", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+    own = {key: value for key, value in os.environ.items() if not key.startswith("GIT_")}  # as set in a hook
+    try:
+        done = subprocess.run(command, cwd=folder, env=own, capture_output=True, timeout=GIT_SECONDS, check=True)
+    except (OSError, subprocess.SubprocessError):
+        return []
+    return [folder / os.fsdecode(name) for name in done.stdout.split(b"\0") if name not in (b"", b"./")]
 
 
 def read_head(path: Path) -> str:

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 
-from pytest_rmqha.config.deployment.compose_project import find_compose_files, import_compose
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, read_overrides
+from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.config.deployment.compose_project import import_compose
+from pytest_rmqha.config.deployment.compose_search import add_base_file, find_compose_files, format_command
+from pytest_rmqha.config.deployment.listing import search_folder
+from pytest_rmqha.config.deployment.notes import Notes
+from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides, read_overrides
 from pytest_rmqha.config.deployment.servers import import_servers
+from pytest_rmqha.config.deployment.unsupported import explain_cluster
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.errors import UserInputError
 
@@ -19,6 +25,38 @@ def load_deployment(folder: Path) -> Deployment:
         got = f"{folder}, which {'is another kind of file' if path.exists() else 'does not exist'}"
         raise UserInputError("deployment", got, "a folder or a Compose file", "name the folder that holds the files")
     folder = (path.parent if is_compose_file else path).resolve()
-    overrides = read_overrides(folder)
-    files = (folder / path.name,) if is_compose_file else find_compose_files(folder, overrides)
-    return import_compose(folder, files, overrides) if files else import_servers(folder, overrides)
+    overrides, notes = read_overrides(folder), Notes()
+    if is_compose_file:
+        return import_compose(folder, _complete(folder / path.name, overrides, notes), overrides, notes)
+    files = find_compose_files(folder, overrides, notes)
+    found = import_compose(folder, files, overrides, notes) if files else import_servers(folder, overrides)
+    if (
+        len(found.topology.brokers) == 1
+        and not overrides.compose
+        and not {"broker", "ignore"} & {*overrides.roles.values()}
+    ):
+        _reject_overlooked_cluster(found, files)
+    return found
+
+
+def _complete(file: Path, overrides: Overrides, notes: Notes) -> tuple[Path, ...]:
+    """Return the files of the project that one Compose file stands for."""
+    if listed := tuple(file.parent / name for name in overrides.compose):
+        if file not in listed:
+            what, got = f"compose in {overrides.locate('compose')}", format_list(overrides.compose)
+            raise UserInputError(what, got, f"a list with {file.name}", "name the folder instead, or remove the key")
+        return listed
+    files = add_base_file(file, overrides)
+    if len(files) > 1:
+        notes.assume(f"{file.name} is an overlay, and is merged into {files[0].name}.")
+    return files
+
+
+def _reject_overlooked_cluster(found: Deployment, files: Sequence[Path]) -> None:
+    """Raise UserInputError if the folder describes a cluster besides the single broker that was found."""
+    names = {str(path.relative_to(found.folder)): path for path in search_folder(found.folder)[0]}
+    if error := explain_cluster(found.folder, names):
+        name = found.topology.brokers[0].service
+        step = f"run: {format_command(files[-1])}" if files else f"state 'roles: {{{name}: broker}}' in {FILE_NAME}"
+        remedy = f"{error.remedy}.\nTo test the single broker {name} instead, {step}\nA single broker is never SAFE"
+        raise UserInputError(error.what, f"one broker that can be tested, and {error.got}", error.allowed, remedy)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from pathlib import Path
 
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.deployment.listing import read_head
@@ -19,6 +20,14 @@ _PLACEHOLDER = re.compile(
 _KUBERNETES = re.compile(
     r"^kind:\s*[\"']?(?:RabbitmqCluster|StatefulSet|Deployment|HelmRelease|Kustomization)\b", re.MULTILINE
 )
+_CLUSTER_FILE = re.compile(
+    r"(?i)[^.]*|.*\.(?:ya?ml|conf|config|env|(?:ba)?sh|ps1|bat|cmd|tf|pp|rb|sls|md|adoc|rst|j2|erb|tpl)"
+)
+_CLUSTER = re.compile(
+    r"^[^#%\n]*?(?:join_cluster|classic_config\.nodes\.\w+\s*=|peer_discovery_backend\s*=|cluster_nodes\W+\w+@|CLUSTER_WITH"
+    r"|--scale[ =]\S*(?:rabbit|mq)|kind:\s*RabbitmqCluster)",
+    re.MULTILINE,
+)
 _FETCH = (
     "rsync -aLR --mkpath --ignore-missing-args HOST:/etc/{rabbitmq,haproxy,keepalived,hosts,hostname} rendered/HOST/"
 )
@@ -33,30 +42,35 @@ def reject_templates(layout: Layout) -> None:
     found += [str(path.relative_to(folder)) for _, path in main if _PLACEHOLDER.search(read_head(path))]
     if found:
         is_chart = any(name.endswith("Chart.yaml") for name in layout.listing.files)
-        raise (_explain_kubernetes(layout) if is_chart else None) or _explain_templates(layout, found)
+        raise (_explain_kubernetes(folder, layout.list_loose_files()) if is_chart else None) or _explain_templates(
+            folder, found
+        )
 
 
-def _explain_templates(layout: Layout, names: Sequence[str]) -> UserInputError:
+def _explain_templates(folder: Path, names: Sequence[str]) -> UserInputError:
     remedy = f"render them into a folder per host, and name that folder. Copy the results from each server ({_FETCH})"
     if jinja := next((name for name in names if name.endswith(".j2")), None):
         target = f"rendered/{{{{ inventory_hostname }}}}/{jinja.rpartition('/')[2].removesuffix('.j2')}"
         command = f"ansible GROUP -i INVENTORY -c local -m template -a 'src={jinja} dest=\"{target}\"'"
         remedy += f", or create the folders and render each template ({command})"
     got = f"templates ({format_list(names)})"
-    return UserInputError(f"deployment {layout.listing.folder}", got, "rendered files", remedy)
+    return UserInputError(f"deployment {folder}", got, "rendered files", remedy)
 
 
 def explain_missing_brokers(layout: Layout) -> UserInputError:
     """Return the error for a folder in which no broker was found."""
-    what = f"deployment {layout.listing.folder}"
-    if error := _explain_kubernetes(layout):
+    folder, files = layout.listing.folder, layout.list_loose_files()
+    what = f"deployment {folder}"
+    if error := _explain_kubernetes(folder, files):
         return error
-    if templates := [name for name in layout.list_loose_files() if _ANY_TEMPLATE.search(name)]:
-        return _explain_templates(layout, templates)
+    if templates := [name for name in files if _ANY_TEMPLATE.search(name)]:
+        return _explain_templates(folder, templates)
     if kinds := sorted({kind for place in (layout.shared, *layout.hosts.values()) for kind in place.main}):
         expected = "a sub-folder per broker, nodes for peer discovery, or a proxy with servers on the AMQP port"
         remedy = "name the brokers in rmqha.yaml, as in roles: {mq1: broker, mq2: broker, mq3: broker}"
         return UserInputError(what, f"{', '.join(kinds)}, but no file that names a broker", expected, remedy)
+    if error := explain_cluster(folder, files):
+        return error
     names = sorted({name.partition("/")[0] for name in layout.listing.files})
     got = f"nothing recognisable ({format_list(names, 5)})" if names else "an empty folder"
     expected = (
@@ -67,8 +81,25 @@ def explain_missing_brokers(layout: Layout) -> UserInputError:
     )
 
 
-def _explain_kubernetes(layout: Layout) -> UserInputError | None:
-    heads = ((n, read_head(path)) for n, path in layout.list_loose_files().items() if n.endswith((".yaml", ".yml")))
+def explain_cluster(folder: Path, files: Mapping[str, Path]) -> UserInputError | None:
+    """Return the error for files that describe a cluster in a form that no importer reads, if there are any."""
+    names = [
+        name for name, path in files.items() if _CLUSTER_FILE.fullmatch(path.name) and _CLUSTER.search(read_head(path))
+    ]
+    if error := _explain_kubernetes(folder, files):
+        return error
+    if templates := [name for name in names if re.search(f"{_ENDING}$", name)]:
+        return _explain_templates(folder, templates)
+    got = f"scripts, settings or instructions that form a cluster ({format_list(names)})"
+    expected = "a Compose service or a folder of files for each broker, because scripts and playbooks are not run"
+    remedy = (
+        f"define one Compose service per broker, or copy the files from each server ({_FETCH}) and name that folder"
+    )
+    return UserInputError(f"deployment {folder}", got, expected, remedy) if names else None
+
+
+def _explain_kubernetes(folder: Path, files: Mapping[str, Path]) -> UserInputError | None:
+    heads = ((n, read_head(path)) for n, path in files.items() if n.endswith((".yaml", ".yml")))
     found = [
         n for n, head in heads if n.endswith("Chart.yaml") or (_KUBERNETES.search(head) and "rabbit" in head.lower())
     ]
@@ -81,4 +112,4 @@ def _explain_kubernetes(layout: Layout) -> UserInputError | None:
         "the version and roles: {mq1: broker, mq2: broker, mq3: broker}, and name that folder"
     )
     got = f"Kubernetes resources ({format_list(found)})"
-    return UserInputError(f"deployment {layout.listing.folder}", got, expected, remedy)
+    return UserInputError(f"deployment {folder}", got, expected, remedy)

@@ -68,7 +68,7 @@ def test_the_project_is_found(tmp_path: Path, files: dict[str, str], expected: l
 
 def test_several_projects_need_a_choice(tmp_path: Path) -> None:
     write(tmp_path, {"a/compose.yml": ONE_BROKER, "b.yml": ONE_BROKER})
-    with pytest.raises(UserInputError, match=r"got b.yml, a/compose.yml;.*rmqha.yaml.*compose:"):
+    with pytest.raises(UserInputError, match=r"(?s)b.yml: 1 broker.*a/compose.yml: 1 broker.*rmqha.yaml.*compose:"):
         find_compose_files(tmp_path, Overrides())
     assert find_compose_files(tmp_path, Overrides(compose=("b.yml",))) == (tmp_path / "b.yml",)
 

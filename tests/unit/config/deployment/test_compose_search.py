@@ -1,0 +1,231 @@
+"""All candidates in a folder are considered, the result is cross-checked, and the advice of each error leads to a plan."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+from pytest_rmqha.config.deployment import listing
+from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.errors import UserInputError
+
+IMAGE = "rabbitmq:4.1-management"
+CONF = ["./rabbitmq.conf:/etc/rabbitmq/rabbitmq.conf"]
+PEERS = "".join(f"cluster_formation.classic_config.nodes.{n} = rabbit@{host}\n" for n, host in enumerate("abc", 1))
+LB = {"image": "haproxy:2.8", "volumes": ["./lb.cfg:/usr/local/etc/haproxy/haproxy.cfg"]}
+NGINX = {"image": "nginx", "volumes": ["./nginx.conf:/etc/nginx/nginx.conf"]}
+
+
+def compose(names="", more=None, **body):
+    return yaml.dump({"services": {**{n: {"image": IMAGE, "hostname": n, **body} for n in names}, **(more or {})}})
+
+
+def backend(*hosts, port=5672):
+    return f"listen p{port}\n  bind :{port}\n" + "".join(f"  server s{n} {h}:{port}\n" for n, h in enumerate(hosts))
+
+
+def write(folder, files):
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+    return folder
+
+
+def plan(path):
+    return [member.service for member in load_deployment(path).topology.members]
+
+
+def refuse(path):
+    with pytest.raises(UserInputError) as caught:
+        load_deployment(path)
+    return str(caught.value)
+
+
+def follow_commands(message):
+    return [plan(Path(shlex.split(line)[0])) for line in re.findall(r"rmqha verify (.*)", message)]
+
+
+def follow_key(folder, message, key):
+    (folder / "rmqha.yaml").write_text(re.search(rf"'({key}: .*?)'", message)[1])
+    return load_deployment(folder)
+
+
+JOINS = {"environment": {"CLUSTER_WITH": "a"}}
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        ({"compose.yaml": compose("x"), "my cluster.yaml": compose("abc")}, ["a b c", "x"]),
+        ({"compose.yaml": compose("x"), ".ci/a/b/c/d/compose.yaml": compose("abc")}, ["a b c", "x"]),
+        ({"compose.yaml": compose("a"), "compose.ha.yaml": compose("bc", **JOINS)}, ["a b c", "a"]),
+        ({"compose.yaml": compose("ab"), "compose.lb.yaml": compose("", {"lb": LB})}, ["a b lb", "a b"]),
+        (
+            {"compose.yaml": compose("ab"), "compose.new.yaml": compose("", {"a": {"image": "rabbitmq:4.1"}})},
+            ["a b"] * 2,
+        ),
+        (
+            {"compose.yml": compose("a"), "compose.override.yml": compose("b"), "big.yml": compose("xyz")},
+            ["x y z", "a b"],
+        ),
+    ],
+)
+def test_each_candidate_has_a_command_that_plans_it(tmp_path, files, expected):
+    message = refuse(write(tmp_path, {"lb.cfg": backend("a", "b"), **files}))
+    assert follow_commands(message) == [names.split() for names in expected]
+    assert [one.service for one in follow_key(tmp_path, message, "compose").topology.members] == expected[0].split()
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {".ci/trio/compose.yaml": compose("abc"), "kube/rabbit.yaml": "kind: RabbitmqCluster\n"},
+        {"compose.yaml": compose("abc"), ".devcontainer/compose.yaml": compose("x")},
+        {"compose.yaml": compose("abc"), "compose.graphs.yaml": compose("", {"graphs": {"image": "grafana"}})},
+        {"compose.yaml": compose("abc"), "compose.ports.yaml": compose("", {"a": {"ports": ["5672:5672"]}})},
+        {"x/all.yml": "include: [one.yml]\n" + compose("bc"), "x/one.yml": compose("a")},
+    ],
+)
+def test_an_obvious_choice_is_made(tmp_path, files):
+    assert plan(write(tmp_path, files)) == ["a", "b", "c"]
+
+
+def test_the_plan_names_the_projects_that_were_not_chosen(tmp_path):
+    write(tmp_path, {"compose.yaml": compose("abc"), "dev/compose.yaml": compose("x")})
+    assert "Not tested: dev/compose.yaml: 1 broker (x)" in " ".join(load_deployment(tmp_path).assumptions)
+
+
+def test_ignored_files_are_no_candidates_but_are_read(tmp_path, monkeypatch):
+    for name in ("GIT_DIR", "GIT_INDEX_FILE"):
+        monkeypatch.delenv(name, raising=False)
+    files = {".gitignore": "build\n.env\n", "build/compose.yaml": compose("wxyz"), "mq/.env": "TAG=3.12"}
+    write(tmp_path, {**files, "mq/compose.yaml": compose("abc", image="rabbitmq:${TAG}")})
+    assert len(follow_commands(refuse(tmp_path))) == 2
+    subprocess.run(["git", "init", "-q"], cwd=tmp_path, check=True)
+    assert load_deployment(tmp_path).version == "3.12"
+    assert plan(tmp_path / "build") == list("wxyz")
+    (tmp_path / "mq/compose.yaml").unlink()
+    assert plan(tmp_path) == list("wxyz")
+
+
+def test_a_search_that_gives_up_says_so(tmp_path, monkeypatch):
+    monkeypatch.setattr(listing, "MAX_ENTRIES", 2)
+    write(tmp_path, {"a/compose.yaml": compose("ab"), "b/1": "", "b/2": "", "b/3": ""})
+    assert "a search that stopped" in refuse(tmp_path)
+    write(tmp_path, {"compose.yaml": compose("ab")})
+    assert "search for other Compose files stopped" in " ".join(load_deployment(tmp_path).assumptions)
+
+
+@pytest.mark.parametrize(
+    "marker", [{"out/x/manifest.json": '{"format": 3}'}, {"out/x/timeline.jsonl": ""}], ids=["complete", "killed"]
+)
+def test_reports_are_never_read(tmp_path, marker):
+    write(tmp_path, {"compose.yaml": compose("ab", volumes=["./out:/extra"]), "out/manifest.json": '{"format": 3}'})
+    write(tmp_path, {**marker, "out/x/configuration/compose.yaml": compose("xyz")})
+    own = ["compose.yaml", "out/manifest.json"]
+    assert list(listing.list_folder(tmp_path).files) == own
+    assert list(listing.list_near_top(tmp_path)) == [tmp_path / name for name in own]
+    assert [file.target for file in load_deployment(tmp_path).services["a"].files] == ["/extra/manifest.json"]
+
+
+@pytest.mark.parametrize(
+    ("files", "named"),
+    [
+        ({"k8s/mq.yaml": "kind: RabbitmqCluster\n"}, "Kubernetes resources (k8s/mq.yaml)"),
+        ({"up.sh": "docker exec b rabbitmqctl join_cluster rabbit@a\n"}, "form a cluster (up.sh)"),
+        ({"roles/rabbitmq.conf.j2": PEERS}, "templates (roles/rabbitmq.conf.j2)"),
+    ],
+)
+def test_one_broker_does_not_stand_for_a_cluster(tmp_path, files, named):
+    assert plan(write(tmp_path, {"compose.yaml": compose("a")})) == ["a"]
+    message = refuse(write(tmp_path, files))
+    assert named in message and follow_commands(message) == [["a"]]
+
+
+def test_brokers_in_a_profile_are_not_overlooked(tmp_path, monkeypatch):
+    write(tmp_path, {"compose.yaml": compose("bc", {"a": {"image": IMAGE}}, profiles=["ha"])})
+    monkeypatch.setenv("COMPOSE_PROFILES", re.search(r"COMPOSE_PROFILES=(\w+)", refuse(tmp_path))[1])
+    assert plan(tmp_path) == ["a", "b", "c"]
+
+
+def test_the_advice_for_one_file_per_server_gives_the_cluster(tmp_path):
+    hosts = ["b:198.18.7.12", "c:198.18.7.13"]
+    write(tmp_path, {"compose.yaml": compose("a", volumes=CONF, extra_hosts=hosts), "rabbitmq.conf": PEERS})
+    message = refuse(tmp_path)
+    assert re.search(r"got b \(\S+rabbitmq.conf:2\), c \(\S+rabbitmq.conf:3\)", message)
+    added = yaml.safe_load("{" + re.search("add the services '(.*?)'", message)[1] + "}")
+    write(tmp_path, {"compose.yaml": compose("a", added, volumes=CONF, extra_hosts=hosts)})
+    assert [one.address for one in load_deployment(tmp_path).topology.brokers][1:] == ["198.18.7.12", "198.18.7.13"]
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"compose.yaml": compose("ab", volumes=CONF), "rabbitmq.conf": PEERS},
+        {"compose.yaml": compose("ab", environment={"CLUSTER_WITH": "c"})},
+        {"compose.yaml": compose("ab", environment={"TO": "c"}, command="rabbitmq-server & x join_cluster r@$$TO")},
+        {"compose.yaml": compose("ab", {"lb": LB}), "lb.cfg": backend("a", "b", "c")},
+        {"compose.yaml": compose("ab", {"lb": LB}), "lb.cfg": backend("a", "b") + backend("c", port=15672)},
+        {"compose.yaml": compose("ab", {"lb": NGINX}), "nginx.conf": "stream { server a:5672; server c:5672; }"},
+    ],
+)
+def test_a_host_that_is_no_member_is_named(tmp_path, files):
+    message = refuse(write(tmp_path, files))
+    assert "got c (" in message
+    assert "is not run, so nothing answers there" in " ".join(follow_key(tmp_path, message, "roles").assumptions)
+
+
+def test_an_unrecognised_broker_and_unknown_addresses_get_their_keys(tmp_path):
+    write(tmp_path, {"compose.yaml": compose("ab", {"c": {"image": "ours"}}, image="ours", volumes=CONF)})
+    assert len(follow_key(tmp_path, refuse(write(tmp_path, {"rabbitmq.conf": PEERS})), "roles").topology.brokers) == 3
+    addresses = ["198.18.7.1", "198.18.7.2"]
+    write(tmp_path, {"compose.yaml": compose("ab", {"lb": LB}), "lb.cfg": backend(*addresses), "rmqha.yaml": ""})
+    assert [one.address for one in follow_key(tmp_path, refuse(tmp_path), "hosts").topology.brokers] == addresses
+
+
+def test_keys_without_effect_and_other_problems_are_reported_together(tmp_path):
+    keys = "roles: {lbb: proxy}\nhosts: {z: {address: 198.18.7.1}}\nvip: 198.18.7.9\nentry_port: 5675\n"
+    services = compose("ab", {"lb": LB}, volumes=["./1.sh:/1.sh", "./2.sh:/2.sh"])
+    message = refuse(write(tmp_path, {"compose.yaml": services, "lb.cfg": backend("a", "c"), "rmqha.yaml": keys}))
+    for line, key in enumerate(("roles", "hosts", "vip", "entry_port"), 1):
+        assert f"{key} in rmqha.yaml:{line}" in message
+    assert all(text in message for text in ("/1.sh of service a", "/2.sh of service b", "got c (lb.cfg)", "write lb"))
+
+
+def test_a_named_file_must_agree_with_the_compose_key(tmp_path):
+    write(tmp_path, {"a.yml": compose("a"), "b.yml": compose("b"), "c.yml": compose("c")})
+    write(tmp_path, {"rmqha.yaml": "compose: [a.yml, b.yml]"})
+    assert plan(tmp_path / "a.yml") == ["a", "b"]
+    assert "compose in rmqha.yaml:1" in refuse(tmp_path / "c.yml")
+
+
+def test_the_projects_files_stand_in_for_missing_ones(tmp_path):
+    services = compose("abc", {"lb": LB}, image="rabbitmq:${TAG}", volumes=[f"/absent/mq/{CONF[0][2:]}"])
+    files = {"rabbitmq.conf": PEERS, "lb.cfg.dist": backend("a"), "example.env": "TAG=3.12"}
+    found = load_deployment(write(tmp_path, {"compose.yaml": services, **files}))
+    assert found.version == "3.12" and found.services["lb"].files[0].origin.name == "lb.cfg.dist"
+    assert "a, b, c: rabbitmq.conf stands in for /absent/mq/rabbitmq.conf, which is missing." in found.assumptions
+
+
+def test_a_proxy_without_its_file_is_not_left_out(tmp_path):
+    assert "nginx.conf of service lb" in refuse(write(tmp_path, {"compose.yaml": compose("ab", {"lb": NGINX})}))
+
+
+def test_a_broker_with_a_wrong_command_is_a_member_and_a_proxy_named_after_rabbit_is_no_broker(tmp_path):
+    more = {
+        "b": {"image": IMAGE, "command": "rabbitmqctl start_app", "ports": [5672]},
+        "lb": {"image": "rabbit-haproxy"},
+    }
+    found = load_deployment(write(tmp_path, {"compose.yaml": compose("a", more), "mq/Dockerfile": f"FROM {IMAGE}"}))
+    assert [one.service for one in found.topology.brokers] == ["a", "b"]
+
+
+def test_the_encoding_of_an_env_file_is_named(tmp_path):
+    write(tmp_path, {"compose.yaml": compose("ab")})
+    (tmp_path / ".env").write_text("TAG=4.1\n", encoding="utf-16")
+    assert "got UTF-16 text; expected UTF-8" in refuse(tmp_path)

@@ -94,7 +94,7 @@ def _find_stated_addresses(
     for one in members:
         own = [one.addresses[network] for network, _ in usage.most_common() if network in one.addresses]
         shared = {address for name, address in mapped if name not in one.names}
-        own += sorted({address for _, address in mapped} - shared)
+        own += [*sorted({address for _, address in mapped} - shared), *filter(is_host_address, one.names)]
         source = next(iter(list_sources(instances.get(one.name, ()))), "")
         if address := stated[one.name].address or source or next(iter(own), ""):
             if not is_host_address(address):
@@ -125,7 +125,8 @@ def require_common_networks(brokers: Sequence[Candidate], proxies: Sequence[Cand
     """Raise UserInputError if a member cannot reach a broker, which the one network of the copy would conceal."""
     for one, other in (*itertools.combinations(brokers, 2), *itertools.product(proxies, brokers)):
         own, theirs = _list_networks(one), _list_networks(other)
-        if "network_mode" not in {**one.body, **other.body} and {*own}.isdisjoint(theirs):
+        is_remote = other.body.get("ports") and any(name in other.names for name, _ in one.extra_hosts)
+        if not is_remote and "network_mode" not in {**one.body, **other.body} and {*own}.isdisjoint(theirs):
             what, got = f"networks of {one.name} and {other.name}", f"{', '.join(own)} and {', '.join(theirs)}"
             remedy = "attach both to one network, or set the role of one to ignore under 'roles:' in rmqha.yaml"
             raise UserInputError(what, got, "a network in common, so that they reach each other", remedy)

@@ -256,8 +256,12 @@ def is_broker(one: Candidate) -> bool:
     if not (is_image or has_paths or "rabbitmq-server" in one.build_steps):
         return False
     script = re.sub(r"\becho\s[^;&|\n]*", "", one.start_script)
-    is_published = re.search(r"\b1?5672\b", str(one.body.get("ports")))  # a broker, even if its command is wrong
-    return not _JOB.search(script) or bool(_SERVER.search(script) or is_published)
+    # A service that publishes a broker's port, or joins its own node, is a broker even if its command is wrong.
+    joins_itself = (
+        "hostname" in one.body and "rabbitmqctl join_cluster" in script and not mentions(script, ["-n", "--node"])
+    )
+    is_meant = joins_itself or re.search(r"\b1?5672\b", str(one.body.get("ports")))
+    return not _JOB.search(script) or bool(_SERVER.search(script) or is_meant)
 
 
 def is_proxy(one: Candidate, brokers: Sequence[Candidate], ports: Collection[int]) -> bool:

@@ -85,8 +85,10 @@ def format_command(path: Path) -> str:
     return f"rmqha verify {shlex.quote(shown)}"
 
 
-def add_base_file(file: Path, overrides: Overrides) -> tuple[Path, ...]:
-    """Return the file, after the files beside it that it builds on if it is an overlay."""
+def add_related_files(file: Path, overrides: Overrides) -> tuple[Path, ...]:
+    """Return the file, after its base if it is an overlay, or among the other servers' if it is one server's."""
+    if servers := _list_server_files(file, overrides):
+        return servers
     stem = re.sub(r"[._-][^._-]+$", "", file.stem)
     stems = (stem, *(f"{stem}{sign}{word}" for word in ("base", "common") for sign in ".-"))
     names = (*(f"{one}{suffix}" for one in stems for suffix in (".yml", ".yaml")), *STANDARD_NAMES)
@@ -96,6 +98,15 @@ def add_base_file(file: Path, overrides: Overrides) -> tuple[Path, ...]:
             if file.stem == f"{base.stem}.override" or _is_overlay(file, base, overrides):
                 return base, file
     return (file,)
+
+
+def _list_server_files(file: Path, overrides: Overrides) -> tuple[Path, ...]:
+    """Return the files whose names differ only in a number, if each holds another broker or none."""
+    pattern = re.sub(r"\d+", r"\\d+", re.escape(file.name))
+    files = tuple(sorted(path for path in file.parent.glob("*.y*ml") if re.fullmatch(pattern, path.name)))
+    each = [_read((path,), overrides).brokers for path in files] if len(files) > 1 else []
+    names = [one.name for brokers in each for one in brokers]
+    return files if 1 < len(names) == len({*names}) == sum(map(bool, each)) else ()
 
 
 def _is_overlay(file: Path, base: Path, overrides: Overrides) -> bool:
@@ -146,7 +157,7 @@ def find_compose_files(folder: Path, overrides: Overrides, notes: Notes | None =
         raise _ask(found, folder)
     if chosen and (len(found) > 1 or chosen.files[0] != standard):
         others = format_list([one.describe(folder) for one in found if one is not chosen])
-        name = chosen.files[0].relative_to(folder)
+        name = " + ".join(os.path.relpath(file, folder) for file in chosen.files)
         notes.assume(f"The project is {name}." + (f" Not tested: {others}." if len(found) > 1 else ""))
     return chosen.files if chosen else ()
 
@@ -155,7 +166,7 @@ def _list_projects(paths: Iterable[Path], overrides: Overrides) -> list[_Project
     """Return the projects with a broker, except parts of another and overlays that change no member."""
     rank = {name: at - len(STANDARD_NAMES) for at, name in enumerate(STANDARD_NAMES)}
     files = sorted(filter(_is_compose_file, paths), key=lambda path: (len(path.parts), rank.get(path.name, 0), path))
-    groups = (add_override_file(file) if file.name in rank else add_base_file(file, overrides) for file in files)
+    groups = (add_override_file(file) if file.name in rank else add_related_files(file, overrides) for file in files)
     found = [one for group in dict.fromkeys(groups) if (one := _read(group, overrides)).has_broker]
     parts = {path for one in found if one.brokers for path in {*map(Path, one.brokers[0].project[READ])} - {*one.files}}
 
@@ -178,7 +189,11 @@ def _is_compose_file(path: Path) -> bool:
         config = load_file(path)[0]
     except UserInputError:
         return is_named and "{%" not in head
-    return isinstance(config.get("services"), dict) or (is_named and "include" in config) or path.name in STANDARD_NAMES
+    return (
+        isinstance(config.get("services"), dict)
+        or ("include" in config and (is_named or path.name[0] != "."))
+        or path.name in STANDARD_NAMES
+    )
 
 
 def _choose(found: Sequence[_Project]) -> _Project | None:
@@ -198,12 +213,23 @@ def _choose(found: Sequence[_Project]) -> _Project | None:
 
 
 def _ask(found: Sequence[_Project], folder: Path) -> UserInputError:
-    ranked = sorted(found, key=lambda one: (bool(one.absent), -one.size, -len(one.proxies)))
-    lines = [f"  {one.describe(folder)}\n    {format_command(one.files[-1])}" for one in ranked]
-    names = ", ".join(os.path.relpath(file, folder) for file in ranked[0].files)
-    keep = f"To keep a choice, or to merge other files, list them in {FILE_NAME}, as in 'compose: [{names}]'"
-    lines += [f"{PER_SERVER}; define all brokers in one project."] * any(
-        len(one.brokers) == 1 and bool(one.absent) for one in found
+    """Return the error that offers each project, except those that are one server of a cluster."""
+    absent = [host for one in found if len(one.brokers) == 1 for host in one.absent]
+    singles = (one for one in found if len(one.brokers) == 1)
+    servers = [one for one in singles if one.absent or any(is_called(host, one.brokers[0].names) for host in absent)]
+    ranked = sorted(
+        (one for one in found if one not in servers), key=lambda one: (bool(one.absent), -one.size, -len(one.proxies))
     )
-    remedy = "\n".join(["choose one:", *lines, keep])
+    lines = [f"  {one.describe(folder)}\n    {format_command(one.files[-1])}" for one in ranked]
+    if ranked:
+        names = ", ".join(os.path.relpath(file, folder) for file in ranked[0].files)
+        lines = [
+            "choose one:",
+            *lines,
+            f"To keep a choice, or to merge other files, list them in {FILE_NAME}, as in 'compose: [{names}]'",
+        ]
+    if servers:
+        each = "; ".join(one.describe(folder) for one in servers)
+        lines += [f"{PER_SERVER} ({each}): combine them in a new Compose file with 'include', and name that file"]
+    remedy = "\n".join(lines)
     return UserInputError(f"Compose projects with RabbitMQ in {folder}", len(found), "one", remedy)

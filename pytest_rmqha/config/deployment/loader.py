@@ -7,7 +7,7 @@ from pathlib import Path
 
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.deployment.compose_project import import_compose
-from pytest_rmqha.config.deployment.compose_search import add_base_file, find_compose_files, format_command
+from pytest_rmqha.config.deployment.compose_search import add_related_files, find_compose_files, format_command
 from pytest_rmqha.config.deployment.listing import search_folder
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides, read_overrides
@@ -46,9 +46,9 @@ def _complete(file: Path, overrides: Overrides, notes: Notes) -> tuple[Path, ...
             what, got = f"compose in {overrides.locate('compose')}", format_list(overrides.compose)
             raise UserInputError(what, got, f"a list with {file.name}", "name the folder instead, or remove the key")
         return listed
-    files = add_base_file(file, overrides)
+    files = add_related_files(file, overrides)
     if len(files) > 1:
-        notes.assume(f"{file.name} is an overlay, and is merged into {files[0].name}.")
+        notes.assume(f"{file.name} is incomplete, so the project is {' + '.join(one.name for one in files)}.")
     return files
 
 

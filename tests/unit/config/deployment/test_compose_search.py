@@ -88,6 +88,7 @@ def test_each_candidate_has_a_command_that_plans_it(tmp_path, files, expected):
         {"compose.yaml": compose("abc"), ".devcontainer/compose.yaml": compose("x")},
         {"compose.yaml": compose("abc"), "compose.graphs.yaml": compose("", {"graphs": {"image": "grafana"}})},
         {"compose.yaml": compose("abc"), "compose.ports.yaml": compose("", {"a": {"ports": ["5672:5672"]}})},
+        {"mq-1.yml": compose("a"), "mq-2.yml": compose("b", **JOINS), "mq-3.yml": compose("c", **JOINS)},
         {"x/all.yml": "include: [one.yml]\n" + compose("bc"), "x/one.yml": compose("a")},
     ],
 )
@@ -178,6 +179,21 @@ def test_a_host_that_is_no_member_is_named(tmp_path, files):
     message = refuse(write(tmp_path, files))
     assert "got c (" in message
     assert "is not run, so nothing answers there" in " ".join(follow_key(tmp_path, message, "roles").assumptions)
+
+
+def test_one_server_of_a_cluster_is_not_offered(tmp_path):
+    message = refuse(write(tmp_path, {"one/compose.yaml": compose("a"), "two/compose.yaml": compose("b", **JOINS)}))
+    assert "per server is not supported" in message and not follow_commands(message)
+    write(tmp_path, {"all.yaml": "include: [one/compose.yaml, two/compose.yaml]"})
+    assert sorted(plan(tmp_path / "all.yaml")) == sorted(plan(tmp_path)) == ["a", "b"]
+
+
+def test_servers_that_reach_each_other_by_published_ports_need_no_common_network(tmp_path):
+    body = {"ports": [25672], "extra_hosts": ["a:198.18.7.1", "b:198.18.7.2"]}
+    joins = {"command": "rabbitmqctl join_cluster rabbit@a", "extra_hosts": body["extra_hosts"]}
+    write(tmp_path, {"vm1.yml": compose("a", networks=["x"], **body), "vm2.yml": compose("b", **body)})
+    write(tmp_path, {"vm0.yml": compose("c", networks=["x", "default"], **joins)})
+    assert plan(tmp_path / "vm1.yml") == ["c", "a", "b"]
 
 
 def test_an_unrecognised_broker_and_unknown_addresses_get_their_keys(tmp_path):

@@ -13,6 +13,8 @@ from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides, read_overrides
 from pytest_rmqha.config.deployment.servers import import_servers
 from pytest_rmqha.config.deployment.unsupported import explain_cluster
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.errors import UserInputError
 
@@ -54,9 +56,12 @@ def _complete(file: Path, overrides: Overrides, notes: Notes) -> tuple[Path, ...
 
 def _reject_overlooked_cluster(found: Deployment, files: Sequence[Path]) -> None:
     """Raise UserInputError if the folder describes a cluster besides the single broker that was found."""
-    names = {str(path.relative_to(found.folder)): path for path in search_folder(found.folder)[0]}
-    if error := explain_cluster(found.folder, names):
-        name = found.topology.brokers[0].service
+    name = found.topology.brokers[0].service
+    settings = read_settings(MemberFiles(found.services[name].files))
+    is_dynamic = any(key.startswith("cluster_formation.dns") for key in settings.values)
+    checked = () if is_dynamic else [file.origin for file in settings.files]  # the importer has matched their peers
+    paths = (path for path in search_folder(found.folder)[0] if path not in checked)
+    if error := explain_cluster(found.folder, {str(path.relative_to(found.folder)): path for path in paths}):
         step = f"run: {format_command(files[-1])}" if files else f"state 'roles: {{{name}: broker}}' in {FILE_NAME}"
         remedy = f"{error.remedy}.\nTo test the single broker {name} instead, {step}\nA single broker is never SAFE"
         raise UserInputError(error.what, f"one broker that can be tested, and {error.got}", error.allowed, remedy)

@@ -30,6 +30,10 @@ from pytest_rmqha.masking.words import find_secrets_in_data
 LIMIT = 30.0
 UP_LIMIT = 180.0
 BUILD_LIMIT = 1800.0
+OVERRIDES = {
+    "DOCKER_DEFAULT_PLATFORM": "",  # the SDK pulls and builds for the engine's platform; empty also overrides .env
+    "BUILDX_NO_DEFAULT_ATTESTATIONS": "1",  # with the containerd image store, they give a cached build a new ID
+}
 
 
 def image_variables(images: Mapping[str, str]) -> dict[str, str]:
@@ -117,7 +121,12 @@ class ComposeProject:
     def __init__(self, name: str, folder: Path, render: Callable[[], Mapping[str, Any]]) -> None:
         self.name, self._folder, self._render = name, folder, render
         self._compose = _BoundedCompose(context=str(folder), compose_file_name=["-"])
-        self._compose.run = lambda command: self._run_bounded(command, "up", within=UP_LIMIT)
+        self._compose.run = self._run_up
+
+    def _run_up(self, command: Sequence[str]) -> str:
+        """Never recreate a container, which would lose its files. Compose does so if another run has moved its tag."""
+        at = command.index("up") + 1
+        return self._run_bounded([*command[:at], "--no-recreate", *command[at:]], "up", within=UP_LIMIT)
 
     def _run(self, *arguments: str, within: float) -> str:
         return self._run_bounded(["docker", "compose", "-f", "-", *arguments], " ".join(arguments), within=within)
@@ -135,7 +144,7 @@ class ComposeProject:
                 encoding="utf-8",
                 errors="replace",
                 cwd=self._folder,
-                env={**endpoint.cli_environment(), "COMPOSE_PROJECT_NAME": self.name},
+                env={**endpoint.cli_environment(), **OVERRIDES, "COMPOSE_PROJECT_NAME": self.name},
                 start_new_session=True,  # Ctrl-C must reach only pytest, which then tears the stack down
             ) as process,
         ):
@@ -158,7 +167,7 @@ class ComposeProject:
 
     def replace(self, *services: str) -> None:
         """Recreate stopped containers from the current document, with the same volumes; do not start them."""
-        self._run("create", "--pull", "never", "--force-recreate", *services, within=60)
+        self._run("up", "--no-start", "--no-deps", "--pull", "never", "--force-recreate", *services, within=60)
 
     def build(self) -> None:
         self._run("build", within=BUILD_LIMIT)

@@ -30,8 +30,7 @@ CHECK_TIMEOUT = 10.0
 def require_engine() -> None:
     """Check the client, its Compose plug-in and the engine. This takes about 0.25 s."""
     require_compose()
-    engine_id = str(client(CHECK_TIMEOUT).info().get("ID", ""))
-    _require_same_engine(engine_id)
+    _require_same_engine(client(CHECK_TIMEOUT))
 
 
 def require_client() -> None:
@@ -130,20 +129,23 @@ def _read_version(timeout: float) -> dict[str, Any]:
     return info if isinstance(info, dict) else {}
 
 
-def _require_same_engine(engine_id: str) -> None:
+def _require_same_engine(engine: docker.DockerClient) -> None:
     """Check that the client reaches the selected engine: ``docker`` may be a wrapper that ignores its environment."""
-    code, output = _run_docker("info", "--format", "{{.ID}}")
+    info = engine.info()
+    # Podman invents an ID for each request (pkg/api/handlers/compat/info.go).
+    fields = ("ID",) if info.get("ID") == engine.info().get("ID") else ("Name", "DockerRootDir")
+    code, output = _run_docker("info", "--format", " ".join(f"{{{{.{name}}}}}" for name in fields))
     if code != 0:
         raise UserInputError(
             "docker client",
             f"an error from 'docker info' ({output[-160:]})",
             f"a client that reaches the engine at {engine_address()}",
-            "run 'docker info', then install a client that matches the engine or correct its context",
+            "run 'docker info', then install Docker's own client in a version that matches the engine, or correct its context",
         )
-    if output != engine_id:
+    if output.split() != " ".join(str(info.get(name, "")) for name in fields).split():
         raise UserInputError(
             "docker client",
-            f"another engine (ID {output})",
+            f"another engine ({' and '.join(fields)} {output})",
             f"the engine that the Docker SDK uses, {engine_address()}",
             "set DOCKER_HOST to the intended engine",
         )

@@ -29,7 +29,9 @@ GO_FALLBACK = "/usr/local/go/bin/go"
 def build(
     client: docker.DockerClient, spec: ImageSpec, more: Mapping[str, bytes], arguments: Mapping[str, str], say: Log
 ) -> None:
-    """Build one image, reusing cached layers and reporting progress."""
+    """Build one image, reusing cached layers and reporting progress. Its base must be on the engine."""
+    # The SDK would run every credential helper of the user, and fail if one does. It has no option to prevent that.
+    client.api._set_auth_headers = lambda _headers: None  # type: ignore[attr-defined]
     output: list[str] = []
     last = time.monotonic()
     try:

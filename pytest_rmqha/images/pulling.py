@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, MutableMapping
 from typing import Any
 
 import docker
+import docker.auth
 import docker.errors
 import requests
 import urllib3
@@ -18,7 +19,15 @@ STALL_TIMEOUT = 20.0
 PROGRESS_INTERVAL = 5.0
 _failed_registries: dict[str, str] = {}
 DEFAULT_REGISTRY = "docker.io"
-IMAGE_ERRORS = ("not found", "manifest unknown", "denied", "unauthorized", "name unknown", "no basic auth")
+IMAGE_ERRORS = (
+    "not found",
+    "manifest unknown",
+    "denied",
+    "unauthorized",
+    "name unknown",
+    "no basic auth",
+    "no matching manifest",
+)
 CONNECTION_ERRORS = ("no such host", "lookup ", "connection refused", "timeout", "unreachable")
 
 
@@ -115,19 +124,33 @@ class Puller:
             raise PullFailed(str(error)) from None
         reported_at = time.monotonic()
         try:
-            for event in self._watch_progress(client.pull(repository, tag=tag, stream=True, decode=True)):
+            login = self._find_credentials(parse_registry(name))
+            events = client.pull(repository, tag=tag, stream=True, decode=True, auth_config=login)
+            for event in self._watch_progress(events):
                 if time.monotonic() - reported_at > PROGRESS_INTERVAL:
                     reported_at = time.monotonic()
                     self.say(f"pulling {name}: {event.get('status', '')} {event.get('progress', '')}".rstrip())
             client.inspect_image(name)  # type: ignore[no-untyped-call]
         except docker.errors.APIError as error:
             raise PullFailed(str(error.explanation or error)) from None
+        except docker.errors.DockerException as error:
+            raise PullFailed(str(error)) from None
         except (requests.exceptions.RequestException, urllib3.exceptions.HTTPError, OSError) as error:
             if "timed out" in str(error).lower() or isinstance(error, TimeoutError):
                 raise PullFailed(f"timeout: no progress for {self.stall_timeout:.0f} s") from None
             raise PullFailed(str(error)) from None
         finally:
             client.close()  # the engine cancels a pull when its client disconnects
+
+    def _find_credentials(self, registry: str) -> dict[str, Any]:
+        """Return the user's login. If its helper fails, return none, as the docker CLI does: most images are public."""
+        config = docker.auth.load_config()
+        try:
+            return dict(config.resolve_authconfig(registry) or {})
+        except (docker.errors.DockerException, ValueError, KeyError, TypeError):  # its output may hold a secret
+            helper = f"docker-credential-{config.get_credential_store(registry)}"
+            self.say(f"{helper} failed, so {registry} is used without a login; for a private image, run 'docker login'")
+            return {}
 
     def _watch_progress(self, events: Iterator[dict[str, Any]]) -> Iterator[dict[str, Any]]:
         """Yield the events, and raise PullFailed if progress stalls. Waits and retries do not count as progress."""

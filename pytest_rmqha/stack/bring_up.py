@@ -32,7 +32,8 @@ from pytest_rmqha.stack import adaptation
 from pytest_rmqha.stack.accounts import ADMIN, CHECK_USER, SECRETS_FILE
 from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS
 from pytest_rmqha.stack.definitions import import_file
-from pytest_rmqha.stack.member_setup import Member, generate_certificates
+from pytest_rmqha.stack.member_setup import Member, generate_certificates, list_copies, read_owner, read_user_ids
+from pytest_rmqha.stack.member_setup import parse_user_ids as parse_user_ids  # public name
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.stack.project import COOKIE, DATA, TOXIPROXY
 from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, Topology
@@ -119,21 +120,16 @@ def copy_broker_files(stack: Parts, service: str, files: Sequence[ConfigFile]) -
 
 
 def read_broker_ids(stack: Parts, service: str) -> tuple[int, int]:
-    return parse_user_ids(BROKER_USER, stack.engine.read(service, "/etc/passwd").decode(errors="replace"))
-
-
-def parse_user_ids(user: str, passwd: str) -> tuple[int, int]:
-    """Return a user's UID and GID, or root's if it is missing; the entrypoint must then fix the cookie's owner."""
-    for line in passwd.splitlines():
-        name, *fields = line.split(":")
-        if name == user and len(fields) >= 3 and fields[1].isdigit() and fields[2].isdigit():
-            return int(fields[1]), int(fields[2])
-    return 0, 0
+    """Return the UID and GID of the broker's process. An entrypoint that starts as root switches to rabbitmq."""
+    owner = read_owner(stack.engine, service)
+    return owner if owner[0] else read_user_ids(stack.engine, service, BROKER_USER)
 
 
 def _copy(stack: Parts, member: Member, secrets: Sequence[FileToPut], files: Sequence[ConfigFile]) -> None:
     service, engine = member.service, stack.engine
-    copies = [FileToPut(f.target, f.content, f.mode) for f in files if not isinstance(f, ImageFile)]
+    owner = read_owner(engine, service)
+    deployment = stack.configuration.deployment if owner[0] else None
+    copies = list_copies(files, owner, deployment.services[service].hidden if deployment else ())
     engine.put(service, [*secrets, *copies])  # the user's files win
     generate_certificates(
         member, files, lambda path: engine.holds(service, path), lambda more: engine.put(service, more)

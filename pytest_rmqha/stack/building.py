@@ -6,6 +6,7 @@ import contextlib
 import fcntl
 import hashlib
 import os
+import tempfile
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
@@ -16,23 +17,40 @@ from pytest_rmqha.runs.identity import USER_BUILD
 from pytest_rmqha.stack.project import escape
 
 
-def build_images(builds: Mapping[str, Build], bases: Mapping[str, str], folder: Path) -> dict[str, str]:
-    """Build each service's image, on the base in ``bases`` if there is one, and return the tags by service."""
+def build_images(builds: Mapping[str, Build], bases: Mapping[str, str], folder: Path) -> dict[str, str]:  # noqa: ARG001
+    """Build each service's image, on the base in ``bases`` if there is one, and return the tags by service.
+
+    ``folder`` has no effect, because every build names its context.
+    """
     sections = {name: _render(build, bases.get(name, build.base)) for name, build in builds.items()}
     tags = {
         name: f"{USER_BUILD}{hashlib.sha256(repr(one).encode()).hexdigest()[:16]}" for name, one in sections.items()
     }
     distinct = {tag: name for name, tag in tags.items()}
-    services = {name: {"image": tag, "build": escape(sections[name])} for tag, name in distinct.items()}
+    services = {name: (tag, sections[name]) for tag, name in distinct.items()}
     if services:
         try:
             with _lock(min(build.context for build in builds.values())):
-                ComposeProject("rmqha-build", folder, lambda: {"services": services}).build()
+                _build(services)
         except StackNotUp as error:
             expected = "a Dockerfile that builds on this engine"
             remedy = "correct it, or build the image yourself and name it in the Compose file"
             raise UserInputError(f"build of {', '.join(services)}", str(error), expected, remedy) from None
     return tags
+
+
+def _build(builds: Mapping[str, tuple[str, Mapping[str, object]]]) -> None:
+    """Build from saved Dockerfiles: the classic builder ignores an inline one, and bake expands ``%{`` in it.
+
+    Compose runs in their folder, because bake reads only the context and its working directory without asking.
+    """
+    services = {}
+    with tempfile.TemporaryDirectory(prefix="rmqha-build-") as folder:
+        for number, (name, (tag, section)) in enumerate(builds.items()):
+            file = Path(folder).resolve() / f"{number}.Dockerfile"
+            file.write_text(str(section["dockerfile"]), encoding="utf-8")
+            services[name] = {"image": tag, "build": escape({**section, "dockerfile": str(file)})}
+        ComposeProject("rmqha-build", Path(folder), lambda: {"services": services}).build()
 
 
 @contextlib.contextmanager
@@ -50,4 +68,4 @@ def _render(build: Build, base: str) -> dict[str, object]:
     start, end = build.base_span
     text = build.dockerfile if base == build.base else build.dockerfile[:start] + base + build.dockerfile[end:]
     target = {"target": build.target} if build.target else {}
-    return {"context": str(build.context), "dockerfile_inline": text, "args": dict(build.arguments), **target}
+    return {"context": str(build.context), "dockerfile": text, "args": dict(build.arguments), **target}

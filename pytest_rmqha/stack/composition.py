@@ -73,6 +73,7 @@ class Composition:
             for member in members:
                 body = document["services"][member.service]
                 body["image"] = self.image_of(member.service)
+                body.pop("platform", None)  # the image was pulled or built for the engine's
                 if self.open_files:
                     limit = dict.fromkeys(("soft", "hard"), self.open_files[role])
                     body["ulimits"] = {"nofile": limit, **(body.get("ulimits") or {})}
@@ -98,6 +99,8 @@ class Composition:
             restarts = deployment is None or deployment.services[service].restart != "no"
             script = restart_loop.render_script(restarts=restarts, has_start_script=self.has_start_script(service))
             body["entrypoint"] = restart_loop.wrap_entrypoint(body, image, script)
+        else:
+            body.pop("user", None)  # our entrypoint needs root, and drops its privileges itself
 
     def _complete_proxy(self, body: dict[str, Any], program: str) -> None:
         if self.topology.vip:

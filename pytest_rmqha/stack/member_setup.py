@@ -13,11 +13,12 @@ import requests
 
 from pytest_rmqha.adapters.archives import FileToPut, pack_files
 from pytest_rmqha.adapters.certificate import generate_pem
-from pytest_rmqha.adapters.engine import has_file
+from pytest_rmqha.adapters.engine import Engine, has_file
 from pytest_rmqha.adapters.open_files import granted_limits
 from pytest_rmqha.config.loading.certificates import MissingCertificate, find_missing_certificates
 from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_names
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.deployment import ImageFile
 from pytest_rmqha.stack.addresses import list_names, render_hosts_file
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
 
@@ -35,6 +36,36 @@ def generate_certificates(
     if missing:
         put([FileToPut(one.place, generate_pem()) for one in missing])
     return missing
+
+
+def parse_user_ids(user: str, passwd: str) -> tuple[int, int]:
+    """Return a user's UID and GID, or root's if it is missing; the entrypoint must then fix the cookie's owner."""
+    for line in passwd.splitlines():
+        name, *fields = line.split(":")
+        if name == user and len(fields) >= 3 and fields[1].isdigit() and fields[2].isdigit():
+            return int(fields[1]), int(fields[2])
+    return 0, 0
+
+
+def read_user_ids(engine: Engine, service: str, user: str) -> tuple[int, int]:
+    """Return the UID and GID of ``USER[:GROUP]`` in a container. A group counts only if it is a number."""
+    name, _, group = user.partition(":")
+    if name.isdigit() or not name:
+        uid, gid = int(name or 0), 0
+    else:
+        uid, gid = parse_user_ids(name, engine.read(service, "/etc/passwd").decode(errors="replace"))
+    return uid, int(group) if group.isdigit() else gid
+
+
+def read_owner(engine: Engine, service: str) -> tuple[int, int]:
+    """Return the UID and GID with which a container starts, as its service or its image states them."""
+    return read_user_ids(engine, service, engine.container(service).attrs["Config"].get("User") or "")
+
+
+def list_copies(files: Sequence[ConfigFile], owner: tuple[int, int], folders: Sequence[str] = ()) -> list[FileToPut]:
+    """Return the files to copy. They and the volumes that replace mounted ``folders`` belong to the container's user."""
+    handed_over = [FileToPut(f"{folder}/", b"", 0o755, *owner) for folder in folders if owner[0]]
+    return handed_over + [FileToPut(f.target, f.content, f.mode, *owner) for f in files if not isinstance(f, ImageFile)]
 
 
 def hosts_file(topology: Topology, files: Mapping[str, Sequence[ConfigFile]]) -> str:

@@ -14,7 +14,7 @@ from pytest_rmqha.adapters import own_container, tunnel
 from pytest_rmqha.adapters.archives import FileToPut
 from pytest_rmqha.adapters.certificate import Certificates
 from pytest_rmqha.adapters.compose import ComposeProject, hash_services, image_variables, read_config
-from pytest_rmqha.adapters.engine import Engine
+from pytest_rmqha.adapters.engine import Engine, as_tool_failure
 from pytest_rmqha.adapters.haproxy import STATS_PORT, STATS_URI, StatisticsPage
 from pytest_rmqha.adapters.hosts import SWITCH
 from pytest_rmqha.adapters.load_client import LoadClient
@@ -268,12 +268,18 @@ class Parts:
 
 
 def digest(stack: Parts) -> str:
-    """Return a SHA-256 that identifies the stack by its Compose file, image IDs and configuration files."""
+    """Return a SHA-256 that identifies the stack by its Compose file, images and configuration files."""
     inputs: list[object] = [stack.topology, stack.compose_digest]
-    inputs += [
-        (role, stack.engine.image_id(tag)) for role, tag in sorted({**stack.images, **stack.built_images}.items())
-    ]
+    inputs += [(role, stack.engine.image_id(tag)) for role, tag in sorted(stack.images.items())]
+    inputs += [(name, _read_content(stack.engine, tag)) for name, tag in sorted(stack.built_images.items())]
     inputs += [] if stack.line.store_is_by_default else [("store", stack.line.store)]
     inputs += [(stack.imported.name, stack.imported.sha256)] if stack.imported is not None else []
     inputs += [(m, f.target, f.mode, f.sha256) for m, files in sorted(stack.config_files.items()) for f in files]
     return hashlib.sha256(repr(inputs).encode()).hexdigest()
+
+
+def _read_content(engine: Engine, tag: str) -> str:
+    """Return an image's layers and settings. Unlike its ID, they stay the same when a cached build is attested again."""
+    with as_tool_failure(f"could not inspect image {tag}"):
+        image = engine.client.images.get(tag).attrs
+    return json.dumps([image["RootFS"], image["Config"]], sort_keys=True)

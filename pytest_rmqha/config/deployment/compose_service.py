@@ -49,6 +49,8 @@ def copy_service(name: str, body: Mapping[str, Any], project: Mapping[str, Any],
         settings["tmpfs"] = [*settings.get("tmpfs", ()), *mounts.tmpfs]
     if dropped := [key for key in MENTIONED if body.get(key)]:
         notes.substitute(f"the copy runs without {', '.join(dropped)}.", name)
+    if platform := body.get("platform"):
+        notes.substitute(f"the copy runs on the engine's own platform, whether or not that is {platform}.", name)
     if body.get("ports"):
         notes.substitute("no port is published.", name)
     built = _list_built_files(name, stage, Path(project[FOLDER]), notes) if stage else []

@@ -123,7 +123,7 @@ def another_cookie(cluster: Cluster, node: Node) -> Fault:
 
     def inject() -> None:
         script = f"cp -p {COOKIE} {BACKUP} && tr 0-9a-f g-v <{BACKUP} >{COOKIE} && ! cmp -s {COOKIE} {BACKUP}"
-        node.containers.must(node.service, "sh", "-ec", script)
+        node.containers.must(node.service, "sh", "-ec", script, user="root")
         node.stop()
         node.start()
 
@@ -138,7 +138,7 @@ def another_cookie(cluster: Cluster, node: Node) -> Fault:
         if node.state() != "running":
             node.start()
         if is_exchanged():
-            node.containers.must(node.service, "sh", "-ec", f"cp -p {BACKUP} {COOKIE} && rm {BACKUP}")
+            node.containers.must(node.service, "sh", "-ec", f"cp -p {BACKUP} {COOKIE} && rm {BACKUP}", user="root")
             node.kill()
             node.start()
 

@@ -129,7 +129,7 @@ def _copy(stack: Parts, member: Member, secrets: Sequence[FileToPut], files: Seq
     service, engine = member.service, stack.engine
     owner = read_owner(engine, service)
     deployment = stack.configuration.deployment if owner[0] else None
-    copies = list_copies(files, owner, deployment.services[service].hidden if deployment else ())
+    copies = list_copies(files, owner, deployment.services[service].volumes if deployment else ())
     engine.put(service, [*secrets, *copies])  # the user's files win
     generate_certificates(
         member, files, lambda path: engine.holds(service, path), lambda more: engine.put(service, more)

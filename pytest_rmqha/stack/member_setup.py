@@ -63,7 +63,7 @@ def read_owner(engine: Engine, service: str) -> tuple[int, int]:
 
 
 def list_copies(files: Sequence[ConfigFile], owner: tuple[int, int], folders: Sequence[str] = ()) -> list[FileToPut]:
-    """Return the files to copy. They and the volumes that replace mounted ``folders`` belong to the container's user."""
+    """Return the files to copy. They and the volumes at ``folders`` belong to the container's user, as on a host."""
     handed_over = [FileToPut(f"{folder}/", b"", 0o755, *owner) for folder in folders if owner[0]]
     return handed_over + [FileToPut(f.target, f.content, f.mode, *owner) for f in files if not isinstance(f, ImageFile)]
 

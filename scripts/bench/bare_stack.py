@@ -14,6 +14,7 @@ import tarfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from types import SimpleNamespace
 from typing import Any, cast
 
 import requests
@@ -37,6 +38,9 @@ class Files:
     def read(self, _service: str, path: str) -> bytes:
         assert path == "/etc/passwd", path
         return self.passwd
+
+    def container(self, _service: str) -> SimpleNamespace:
+        return SimpleNamespace(attrs={"Config": {}})
 
     def put(self, service: str, files: list[FileToPut]) -> None:
         buffer = io.BytesIO()

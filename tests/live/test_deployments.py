@@ -134,6 +134,21 @@ def test_keepalived_beside_each_proxy_moves_the_vip(tmp_path, broker_image):
     assert list_outcomes(records) == dict.fromkeys(("G3", "G6", "V2"), "passed")
 
 
+def test_brokers_with_a_user_and_a_proxy_with_an_official_error_page(tmp_path, broker_image):
+    own = '  user: "1000:1000"\n  platform: linux/s390x\n  volumes: [./rabbitmq:/etc/rabbitmq, ./data:/var/lib/rabbitmq/mnesia]'
+    page = "  mode tcp\n  errorfile 503 /usr/local/etc/haproxy/errors/503.http\n"
+    files = {
+        **SIDECARS,
+        "compose.yaml": SIDECARS["compose.yaml"].replace("  volumes: [./rabbitmq:/etc/rabbitmq]", own),
+        "haproxy.cfg": SIDECARS["haproxy.cfg"].replace("  mode tcp\n", page),
+    }
+    (write(tmp_path / "shop", files) / "rabbitmq/rabbitmq.conf").chmod(0o600)
+
+    records = verify(tmp_path, files, broker_image, "-k", SERVED)
+
+    assert list_outcomes(records) == {"G3": "passed", "G6": "passed"}
+
+
 def test_a_flat_folder_with_one_proxy(tmp_path):
     records = verify(tmp_path, FLAT, "-k", f"{SERVED} or single_point")
 

@@ -66,7 +66,9 @@ def a_broker_starts_with_a_cookie_file_that_others_may_read(stage: Stage) -> Ref
             workload.await_progress(within=seconds(15))
         admitted = victim.containers.exec(victim.service, "rabbitmqctl", "--node", keeper.name, "status")
         refused = keeper.containers.exec(keeper.service, "rabbitmqctl", "--erlang-cookie", WRONG_COOKIE, "status")
-        misdirected = victim.containers.exec(victim.service, "sh", "-c", MISDIRECTED, "sh", keeper.name, third.hostname)
+        misdirected = victim.containers.exec(
+            victim.service, "sh", "-c", MISDIRECTED, "sh", keeper.name, third.hostname, user="root"
+        )
         began = clock.now()
         with stage.chaos.inject(_expose_cookie_file(stage.cluster, victim)):
             too_open = _await_cookie_error(victim, began, TOO_OPEN)
@@ -112,7 +114,7 @@ def _await_cookie_error(node: Node, since: float, why: str) -> str:
 def _set_cookie_permissions(node: Node, owner: str, mode: str) -> None:
     """Set the cookie file's owner and mode. It is restricted first, so both owners never have access at once."""
     node.containers.must(
-        node.service, "sh", "-ec", f"chmod 400 {COOKIE}; chown {owner} {COOKIE}; chmod {mode} {COOKIE}"
+        node.service, "sh", "-ec", f"chmod 400 {COOKIE}; chown {owner} {COOKIE}; chmod {mode} {COOKIE}", user="root"
     )
 
 
@@ -120,7 +122,7 @@ def _expose_cookie_file(cluster: Cluster, node: Node) -> Fault:
     """Make the cookie file readable by other users and kill the broker, so that it cannot restart."""
 
     def state() -> list[str]:
-        return node.containers.must(node.service, "stat", "-c", "%U %a", COOKIE).split()
+        return node.containers.must(node.service, "stat", "-c", "%u %a", COOKIE).split()
 
     owner, _ = state()
 

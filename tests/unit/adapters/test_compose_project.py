@@ -49,7 +49,7 @@ def test_the_start_names_its_services_and_is_in_a_session_of_its_own(
     project.start("rmqha-toxiproxy")
     words, session, names = told.read_text().splitlines()
     assert words.startswith("compose -f - ")
-    assert words.endswith(" up --detach rmqha-toxiproxy")
+    assert words.endswith(" up --no-recreate --detach rmqha-toxiproxy")
     assert len(set(session.split())) == 1
     assert names == 'rmqha-it {"services": {}}'
 
@@ -66,7 +66,7 @@ def test_the_project_is_rendered_for_each_command_and_never_saved(docker: Path, 
 
     assert (tmp_path / "told").read_text().splitlines() == [
         'compose -f - create --pull never {"cookie": "first"} ',
-        'compose -f - create --pull never --force-recreate rmq1 {"cookie": "second"} ',
+        'compose -f - up --no-start --no-deps --pull never --force-recreate rmq1 {"cookie": "second"} ',
     ]
 
 

@@ -114,6 +114,9 @@ class Engine:
         self.numbers = [before, after]
         self.done: list[str] = []
 
+    def container(self, _service):
+        return SimpleNamespace(attrs={"Config": {"User": ""}})
+
     def read(self, _service: str, path: str) -> bytes:
         assert path == "/etc/passwd"
         return f"rabbitmq:x:{self.numbers[0]}:{self.numbers[0]}::/:/bin/sh\n".encode()

@@ -68,6 +68,7 @@ def test_where_a_haproxy_cfg_is_cut_in_two_changes_nothing(data: st.DataObject) 
 def test_haproxy_is_started_with_its_folder_where_there_is_one() -> None:
     put: dict[str, list[FileToPut]] = {}
     engine = SimpleNamespace(put=put.__setitem__, holds=lambda *_: True)
+    engine.container = lambda _: SimpleNamespace(attrs={"Config": {}})
     members = {"lb1": haproxy("", "global"), "lb2": haproxy("")}
     topology = SimpleNamespace(members=[BalancerSpec(name, name, "192.0.2.1") for name in members])
     stack = SimpleNamespace(topology=topology, config_files=members, secrets=Secrets(), engine=engine)

@@ -21,7 +21,7 @@ from pytest_rmqha.adapters.archives import FileToPut as FileToPut  # public name
 from pytest_rmqha.adapters.archives import contains_file, extract_file, pack_files
 from pytest_rmqha.adapters.bounded import ExecResult, default_timeout, run_in_container
 from pytest_rmqha.adapters.persistent_shell import PersistentShell
-from pytest_rmqha.clock import now
+from pytest_rmqha.clock import RemoteClock, now
 from pytest_rmqha.errors import ToolFailed
 
 RUN_LABEL = "rmqha.run"
@@ -55,6 +55,7 @@ class Engine:
     def __init__(self, run: str, timeout: float = 60) -> None:
         self.run = run
         self.client = endpoint.connect(timeout)
+        self.clock = RemoteClock()
         self._by_service: dict[str, str] = {}
         self._shells: dict[tuple[str, ...], PersistentShell] = {}
         self.helper_labels: Mapping[str, str] = {RUN_LABEL: run}

@@ -1,4 +1,7 @@
-"""Connects to the load client's container: requests, responses and the events that it reports."""
+"""Connects to the load client's container: requests, responses and the events that it reports.
+
+The client's times are converted to the run's clock here, and nowhere else.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +17,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from pytest_rmqha.adapters.engine import Engine
+from pytest_rmqha.clock import RemoteClock, now
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.workload.load import PREFIX
@@ -22,6 +26,7 @@ STOP_TIME, RESPONSE_TIME = 10.0, 2.0  # seconds for the client to close its conn
 RESERVED = {"stop": STOP_TIME + RESPONSE_TIME, "republish": RESPONSE_TIME, "get": STOP_TIME + RESPONSE_TIME}
 
 SERVICE = "rmqha-client"
+READINGS = 5  # of the client's clocks in a row; the quickest exchange decides the accuracy
 
 
 @dataclass
@@ -38,8 +43,18 @@ class LoadClient:
 
     def attach(self) -> None:
         """Attach to the running container. Raise ToolFailed if the client does not respond within 20 s."""
-        self.wire = Wire(self.engine.attach(SERVICE), self._dispatch)
+        self.wire = Wire(self.engine.attach(SERVICE), self._dispatch, self.engine.clock)
         self.wire.ask("hello", within=20)
+        self.engine.clock.synchronise = self._read_clocks
+        self._read_clocks()
+        if offset := self.engine.clock.monotonic.seconds:
+            self.timeline.add("note", "clock", f"the engine's clock differs by {offset:+.3f} s", offset=offset)
+
+    def _read_clocks(self) -> None:
+        with contextlib.suppress(ToolFailed):  # the next request reports a client that is gone
+            for _ in range(READINGS):
+                if self.wire is not None:
+                    self.wire.ask("hello", within=RESPONSE_TIME)
 
     def end(self) -> None:
         """Close the stream, which ends the client's process whether or not it responds."""
@@ -65,12 +80,15 @@ class Wire:
     """The JSON-lines protocol over an attached socket or SocketIO. ``on_event`` is called in the reader thread.
 
     Request ids are unique within the process, so a late response never matches another request, even on another wire.
+    Each response carries a reading for ``clock``.
     """
 
     _ids = itertools.count(1)
 
-    def __init__(self, raw: Any, on_event: Callable[[Mapping[str, Any]], None]) -> None:
-        self._raw = raw
+    def __init__(
+        self, raw: Any, on_event: Callable[[Mapping[str, Any]], None], clock: RemoteClock | None = None
+    ) -> None:
+        self._raw, self._clock = raw, clock or RemoteClock()
         self._socket: socket.socket = getattr(raw, "_sock", raw)
         self._socket.settimeout(None)
         self._on_event = on_event
@@ -88,7 +106,7 @@ class Wire:
         would otherwise delay the next one.
         """
         __tracebackhide__ = True  # arguments may hold a password; pytest would print them
-        request_id = next(self._ids)
+        request_id, sent = next(self._ids), now()
         if verb in RESERVED:
             arguments["within"] = max(1.0, within - RESERVED[verb])
         future: Future[Mapping[str, Any]] = Future()
@@ -109,8 +127,13 @@ class Wire:
         finally:
             with self._lock:
                 self._waiting.pop(request_id, None)
+        if "clocks" in response:
+            with self._lock:
+                self._clock.add(sent, response["clocks"], now())
         if not response.get("ok"):
             raise ToolFailed(f"the load client refused {verb!r}: {response.get('error')}")
+        if "dump" in response:
+            return {**response, "dump": convert_times(response["dump"], self._clock.to_local)}
         return response
 
     def close(self) -> None:
@@ -157,9 +180,23 @@ class Wire:
 
     def _dispatch(self, message: Mapping[str, Any]) -> None:
         if "event" in message:
-            self._on_event(message)
+            # After a step that no response has revealed yet, an event would land in a later scenario.
+            at = {"at": min(self._clock.to_local(message["at"]), now())} if "at" in message else {}
+            self._on_event({**message, **at})
             return
         with self._lock:
             future = self._waiting.get(int(message["id"]))
         if future is not None and not future.done():
             future.set_result(message)
+
+
+def convert_times(dump: Mapping[str, Any], convert: Callable[[float], float]) -> dict[str, Any]:
+    """Return a dump with each time of ``Meter.dump`` converted. The window of a workload that never began stays 0."""
+    found = dict(dump)
+    for key in ("gaps", "activity"):
+        found[key] = [[role, kind, convert(start), convert(end)] for role, kind, start, end in dump[key]]
+    for key in ("rates", "latencies"):
+        found[key] = {kind: [[convert(at), value] for at, value in rows] for kind, rows in dump[key].items()}
+    found["connects"] = [{**one, "at": convert(one["at"])} for one in dump["connects"]]
+    found["window"] = [at and convert(at) for at in dump["window"]]
+    return found

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import sys
+import time
 from typing import Any
 
 from . import progress
@@ -23,8 +24,13 @@ def main() -> None:
             os._exit(0)
         if (name := str(request.get("session", ""))) not in sessions:
             sessions[name] = Session()
-        send({"id": request["id"], **_answer(sessions[name], request)})
+        send({"id": request["id"], **_answer(sessions[name], request), "clocks": _read_clocks()})
     os._exit(0)
+
+
+def _read_clocks() -> tuple[float, float, float]:
+    """Return the monotonic time, Unix time and uptime, from which the caller derives its offsets."""
+    return time.monotonic(), time.time(), time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
 def _answer(session: Session, request: dict[str, Any]) -> dict[str, Any]:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from pytest_rmqha.adapters import leftovers
 from pytest_rmqha.checkers.logs import AllowedLog
+from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.errors import StackNotUp
@@ -34,6 +35,10 @@ class Stack(Parts):
     """
 
     tested_state: State | None = None
+
+    @property
+    def engine_clock(self) -> RemoteClock:
+        return self.engine.clock
 
     def dump(self, name: str, error: str = "", *, logs_only: bool = False) -> None:
         """Save the stack's logs and state in the run's folder, with secrets masked, as ``--rmq-dump`` allows."""

@@ -143,7 +143,7 @@ class History:
     connects_unwritten: int = 0
     rates: Mapping[str, tuple[tuple[float, int], ...]] = field(default_factory=dict)
     window: tuple[float, float] = (0.0, 0.0)
-    latencies: Mapping[str, tuple[tuple[int, tuple[tuple[int, int], ...]], ...]] = field(default_factory=dict)
+    latencies: Mapping[str, tuple[tuple[float, tuple[tuple[int, int], ...]], ...]] = field(default_factory=dict)
     is_broken_off: bool = False
     """Whether the workload was aborted, so that the queues were not searched for missing messages."""
     activity: tuple[Interval, ...] = ()
@@ -174,7 +174,7 @@ class History:
             rates={kind: tuple((float(b), int(n)) for b, n in buckets) for kind, buckets in dump["rates"].items()},
             window=(float(dump["window"][0]), float(dump["window"][1])),
             latencies={
-                kind: tuple((int(second), tuple((int(us), int(n)) for us, n in steps)) for second, steps in found)
+                kind: tuple((float(second), tuple((int(us), int(n)) for us, n in steps)) for second, steps in found)
                 for kind, found in dump.get("latencies", {}).items()
             },
         )

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from pytest_rmqha import clock
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.outside import BackendStates, Containers, Filter, Hosts
@@ -77,7 +76,7 @@ class Balancer:
             # Otherwise keepalived's VRRP process may get a SIGTERM when its parent dies, and release the VIP cleanly.
             self.containers.must(self.service, "pkill", "-STOP", "-x", program)
         uptime = self.containers.must(self.service, "sh", "-c", SIGNAL_SCRIPT, "sh", f"-{signal}", "-x", program)
-        return clock.uptime_to_monotonic(float(uptime.split()[0])) if uptime.strip() else None
+        return self.containers.clock.from_uptime(float(uptime.split()[0])) if uptime.strip() else None
 
     def runs(self, program: str) -> bool:
         """Return whether a process named ``program`` exists and is neither stopped nor a zombie."""

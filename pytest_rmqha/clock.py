@@ -61,7 +61,7 @@ class Offset:
             low, high = max(low, self._low - drift), min(high, self._high + drift)
         if not low - RESOLUTION <= self.seconds <= high + RESOLUTION:
             is_first = self._read_at == -math.inf
-            self._changes.append((-math.inf if is_first else sent, (low + high) / 2))
+            self._changes.append((-math.inf if is_first else sent, min(max(self.seconds, low), high)))
         self._low, self._high, self._read_at = low, high, received
         return step
 
@@ -99,6 +99,9 @@ class RemoteClock:
     def from_utc(self, moment: datetime) -> float:
         """Convert a time stamp of the machine, as in a log, to the run's monotonic time."""
         return self.wall.to_local(moment.timestamp())
+
+    def from_uptime(self, seconds: float) -> float:
+        return self.uptime.to_local(seconds)
 
     def to_utc(self, at: float) -> datetime:
         """Return what the machine's wall clock showed at a monotonic time of the run."""

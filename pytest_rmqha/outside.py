@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Protocol
 
+from pytest_rmqha.clock import RemoteClock
+
 
 class CommandResult(Protocol):
     """The exit code, standard output and standard error of a command."""
@@ -18,7 +20,9 @@ class CommandResult(Protocol):
 
 
 class Containers(Protocol):
-    """The containers of a run, addressed by Compose service name."""
+    """The containers of a run, addressed by Compose service name. ``clock`` converts the times that they report."""
+
+    clock: RemoteClock
 
     def state(self, service: str) -> str: ...
     def kill(self, service: str, signal: str = "SIGKILL") -> None: ...

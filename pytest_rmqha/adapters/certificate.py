@@ -11,11 +11,15 @@ from typing import NamedTuple
 
 from pytest_rmqha.errors import UserInputError
 
+_START = "200101000000Z"  # long ago, because the engine's clock may be behind this machine's
+_SIGN = f"ca -config ca.cnf -name ca -batch -notext -preserveDN -keyfile ca.key -md sha256 -startdate {_START} -days 30"
+_REVOKE = "ca -config ca.cnf -name ca -gencrl -cert ca.pem -keyfile ca.key -md sha256 -crldays 30 -out crl.pem"
 _COMMANDS = (
-    "req -x509 -config ca.cnf -newkey rsa:2048 -nodes -subj /OU=CA/CN=rmqha -days 30 -keyout ca.key -out ca.pem",
+    "req -new -config ca.cnf -newkey rsa:2048 -nodes -subj /OU=CA/CN=rmqha -keyout ca.key -out request.pem",
+    f"{_SIGN} -selfsign -extensions authority -in request.pem -out ca.pem",
     "req -new -config ca.cnf -newkey rsa:2048 -nodes -subj /CN=rmqha -keyout key.pem -out request.pem",
-    "x509 -req -in request.pem -CA ca.pem -CAkey ca.key -set_serial 1 -sha256 -days 30 -extfile leaf.cnf -out leaf.pem",
-    "ca -config ca.cnf -name ca -gencrl -cert ca.pem -keyfile ca.key -md sha256 -crldays 30 -out crl.pem",
+    f"{_SIGN} -cert ca.pem -extfile leaf.cnf -in request.pem -out leaf.pem",
+    _REVOKE,
 )
 _CONFIGURATION = """\
 [req]
@@ -25,6 +29,12 @@ x509_extensions = authority
 basicConstraints = critical, CA:TRUE
 [ca]
 database = index
+serial = serial
+new_certs_dir = .
+policy = names
+[names]
+organizationalUnitName = optional
+commonName = supplied
 """
 
 
@@ -58,9 +68,12 @@ def generate_certificates() -> Certificates:
         (folder / "ca.cnf").write_text(_CONFIGURATION, encoding="utf-8")
         (folder / "leaf.cnf").write_text("basicConstraints = CA:FALSE\n", encoding="utf-8")
         (folder / "index").touch()
+        (folder / "serial").write_text("01\n", encoding="utf-8")
         try:
             for command in _COMMANDS:
                 subprocess.run(["openssl", *command.split()], cwd=folder, check=True, capture_output=True, timeout=30)
+            backdate = ["openssl", *_REVOKE.split(), "-crl_lastupdate", _START]  # only OpenSSL 3 has this option
+            subprocess.run(backdate, cwd=folder, check=False, capture_output=True, timeout=30)
         except (OSError, subprocess.SubprocessError) as error:
             raise UserInputError(
                 "certificates",

@@ -12,6 +12,7 @@ from pytest_rmqha.campaign.schedule import BALANCER, FAULTS, Repertoire, Step
 from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.checkers.timers import excuse_slow_return
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.clock import TOLERANCE
 from pytest_rmqha.waiting import Budget
 from pytest_rmqha.workload.history import History
 
@@ -101,7 +102,8 @@ def get_total_limit(steps: Sequence[Step], budgets: Budgets, metric: str) -> Bud
 def check_availability(history: History, periods: Sequence[Period], budgets: Budgets, metric: str) -> Verdict | None:
     """Check that no client waits longer than the limit of ``metric`` within a period, or the total limit across periods.
 
-    Return None if the periods were shorter than these limits, because the check could then not have failed.
+    Return None if the periods were shorter than these limits, because the check could then not have failed. A pass
+    requires that the workload ran throughout the periods.
     """
     kind, noun = METRICS[metric]
     gaps = gaps_under_load(history, kind)
@@ -115,6 +117,10 @@ def check_availability(history: History, periods: Sequence[Period], budgets: Bud
     if not waits:
         return None
     wait, limit, period = max(waits, key=lambda one: (one[0] > one[1].seconds, one[0]))
+    start, end = (at - periods[0].start for at in history.window)
+    if wait <= limit.seconds and (start > TOLERANCE or history.window[1] < periods[-1].end - TOLERANCE):
+        reason = f"not measured: the workload ran from {start:+.1f} s to {end:+.1f} s after the first fault, and missed faults"
+        return Verdict(Outcome.UNDECIDED, f"{SERVED}({metric})", reason)
     faults = ", ".join(dict.fromkeys(f"{step.fault} of {' and '.join(step.targets)}" for step in period.steps))
     reason = f"the longest wait for a {noun} with a majority and an entry point was {wait:.1f} s (limit {limit}), after {faults}"
     outcome = Outcome.BROKEN if wait > limit.seconds else Outcome.HELD

@@ -1,18 +1,19 @@
 """Distinguishes a machine that is too slow from a configuration that is too slow.
 
-All members share this machine's cores. A time limit that is missed while they are starved of CPU says nothing about the
+All members share the cores of the engine's machine. A time limit that is missed while they are starved of CPU says nothing about the
 user's servers, so it is undecided. A lost message or a split brain fails regardless.
+
+If that machine's clock has stepped, no time can be trusted, so a pass is undecided too.
 """
 
 from __future__ import annotations
 
 import contextlib
-import os
-import time
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
-from pathlib import Path
 
+from pytest_rmqha import clock
+from pytest_rmqha.adapters import engine_machine
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.lease import Stage
@@ -24,21 +25,33 @@ STARVED = 0.85
 """The share of time in which tasks waited for a core, or the hypervisor withheld it. Usual values: docs/performance.md."""
 SATURATED, EXHAUSTED = 0.85, 0.97
 """The share of busy time that counts with many queues or a stated load, and on a kernel that does not report pressure."""
+CLOCKS = "the_clocks_agree"
 
 
 class CpuMonitor:
-    """Measures the machine's CPU use and pressure from its creation on."""
+    """Measures the CPU use and pressure of the engine's machine, and watches its clock, from its creation on."""
 
     def __init__(self, queues: int, is_loaded: bool = False) -> None:
         self._queues, self._is_loaded = queues, is_loaded
-        self._start, self._pressure = read_cpu_times(), read_pressure()
+        self._begin()
+        engine_machine.defer_until_readable(self._begin)
+
+    def _begin(self) -> None:
+        engine_machine.get_clock().synchronise()  # an earlier step does not count
+        self._began, self._start, self._pressure = clock.now(), read_cpu_times(), read_pressure()
+
+    def describe_clock_doubt(self) -> str:
+        return engine_machine.get_clock().describe_doubt(self._began)
 
     def describe_overload(self) -> str:
         """Return why time limits cannot be judged, or an empty string."""
+        return self.describe_clock_doubt() or self._describe_starvation()
+
+    def _describe_starvation(self) -> str:
         busy, stolen, total = (now - then for now, then in zip(read_cpu_times(), self._start, strict=True))
-        if not total:
+        if total <= 0:
             return ""
-        cores = f"its {os.cpu_count()} cores"
+        cores = f"its {engine_machine.count_cores()} cores"
         if (self._queues > MANY_QUEUES or self._is_loaded) and busy / total >= SATURATED:
             burden = "the stated load" if self._is_loaded else f"{self._queues} queues"
             return (
@@ -56,9 +69,8 @@ class CpuMonitor:
 
 def read_cpu_times() -> tuple[int, int, int]:
     """Return the busy, stolen and total clock ticks since boot; zeros without /proc. Busy includes stolen."""
-    try:
-        ticks = [int(word) for word in Path("/proc/stat").read_text().split()[1:9]]
-    except (OSError, ValueError):
+    ticks = [int(word) for word in engine_machine.read_proc("stat").split()[1:9] if word.isdigit()]
+    if len(ticks) < 8:
         return 0, 0, 0
     return sum(ticks) - ticks[3] - ticks[4], ticks[7], sum(ticks)
 
@@ -66,9 +78,9 @@ def read_cpu_times() -> tuple[int, int, int]:
 def read_pressure() -> tuple[float, float] | None:
     """Return the seconds in which some task has waited for a core, and the current time. Return None without PSI."""
     try:
-        microseconds = Path("/proc/pressure/cpu").read_text().splitlines()[0].partition("total=")[2]
-        return int(microseconds) / 1e6, time.monotonic()
-    except (OSError, ValueError, IndexError):
+        microseconds = engine_machine.read_proc("pressure/cpu").splitlines()[0].partition("total=")[2]
+        return int(microseconds) / 1e6, clock.now()
+    except (ValueError, IndexError):
         return None
 
 
@@ -89,6 +101,8 @@ def watch_for_overload(
     finally:
         if stage is not None:
             stage.overload = monitor.describe_overload()
+            if doubt := monitor.describe_clock_doubt():
+                stage.safety += (Verdict(Outcome.UNDECIDED, CLOCKS, f"not measured: {doubt}"),)
 
 
 def has_lost(histories: Iterable[History]) -> bool:

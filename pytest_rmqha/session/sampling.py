@@ -6,11 +6,11 @@ simultaneous elections take longer than the election time-out, and the elections
 
 from __future__ import annotations
 
-import os
 from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.adapters import engine_machine
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_count
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.outside import BrokerApi
@@ -32,7 +32,7 @@ def reduce_queues(item: pytest.Item, stack: Stack) -> None:
 
     A stack that outlives the run keeps all queues, or the next run would miss them.
     """
-    cores = os.cpu_count() or 1
+    cores = engine_machine.count_cores()
     limit, settings = MANY_QUEUES * cores, item.config.stash[SETTINGS]
     if stack.steady.queue_count <= limit or stack.leases or settings.reuse or settings.keep != "never":
         return

@@ -8,7 +8,6 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from pytest_rmqha import clock
 from pytest_rmqha.config.diagnosis.differences import Difference, compare, find_outlier
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
@@ -96,7 +95,7 @@ class _Case:
 
     def _read_log(self, host: str, since: float) -> str:
         try:
-            return self.stack.engine.logs(host, since=clock.utc(since))
+            return self.stack.engine.logs(host, since=self.stack.engine.clock.to_utc(since))
         except HarnessError:
             return ""
 

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from datetime import datetime
 
-from pytest_rmqha import clock
 from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.checkers.logs import AllowedLog, find_known_bugs, find_unexpected_lines, format_log_lines
 from pytest_rmqha.timeline import Timeline
@@ -44,14 +42,13 @@ class MemberLogs:
 
     def keep(self, service: str) -> None:
         """Save a service's log before its container is replaced, which discards it."""
-        self.earlier[service] = self.earlier.get(service, "") + self.engine.logs(service, since=clock.utc(0))
+        log = self.engine.logs(service, since=self.engine.clock.to_utc(0))
+        self.earlier[service] = self.earlier.get(service, "") + log
 
     def unexplained(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]:
         """Return a message for each member that has logged unexpected lines."""
-        # Use the current wall clock, which may have been adjusted since the run began.
-        began = datetime.fromtimestamp(time.time() - (clock.now() - since), tz=UTC)
         roles = [(b, "broker") for b in self.topology.brokers] + [(b, "balancer") for b in self.topology.balancers]
-        logs = self._read([member.service for member, _ in roles], began)
+        logs = self._read([member.service for member, _ in roles], since)
         self.audited.clear()
         self.audited[since] = {broker.service: logs[broker.service] for broker in self.topology.brokers}
         unexplained = {m.service: find_unexpected_lines(role, logs[m.service], allowed) for m, role in roles}
@@ -59,24 +56,24 @@ class MemberLogs:
 
     def diagnosed(self, since: float, until: float | None = None) -> tuple[str, ...]:
         """Return a message for each broker whose log shows a known problem in that period."""
-        end = clock.utc(until) if until is not None else None
-        logs = self._read([broker.service for broker in self.topology.brokers], clock.utc(since), end)
+        logs = self._read([broker.service for broker in self.topology.brokers], since, until)
         known = {service: find_known_bugs(log) for service, log in logs.items()}
         return tuple(f"{service}: {'; '.join(found)}" for service, found in known.items() if found)
 
     def record_changes(self, since: float, vhost: str) -> None:
         """Add the peer changes, and the leader changes in ``vhost``, from the brokers' logs to the timeline."""
         leaders: list[LeaderChange] = []
-        logs = self.audited.pop(since, None) or self._read([b.service for b in self.topology.brokers], clock.utc(since))
+        logs = self.audited.pop(since, None) or self._read([b.service for b in self.topology.brokers], since)
         for service, log in logs.items():
             for at, peer, state in peer_changes(log):
-                self.timeline.add("peer", f"{service}/{peer}", state, _monotonic(at), state=state)
+                self.timeline.add("peer", f"{service}/{peer}", state, self.engine.clock.from_utc(at), state=state)
             leaders += leader_changes(log)
         for change in deduplicate_changes(leaders, vhost):
-            self.timeline.add("leader", change.queue, change.node, _monotonic(change.at))
+            self.timeline.add("leader", change.queue, change.node, self.engine.clock.from_utc(change.at))
 
-    def _read(self, services: Sequence[str], since: datetime, until: datetime | None = None) -> Mapping[str, str]:
+    def _read(self, services: Sequence[str], start: float, end: float | None = None) -> Mapping[str, str]:
         """Return the log of each service. They are read in parallel, since every experiment waits for them."""
+        since, until = self.engine.clock.to_utc(start), None if end is None else self.engine.clock.to_utc(end)
         with ThreadPoolExecutor(max_workers=max(1, len(services))) as pool:
             logs = list(pool.map(lambda service: self.engine.logs(service, since=since, until=until), services))
         earlier = (between(self.earlier.get(service, ""), since, until) for service in services)
@@ -87,10 +84,6 @@ def between(log: str, since: datetime, until: datetime | None = None) -> str:
     """Return the lines of a timestamped log that fall in this period, to the second."""
     first, last = (moment.isoformat()[:SECOND] if moment else "9" for moment in (since, until))
     return "".join(line for line in log.splitlines(keepends=True) if first <= line[:SECOND] <= last)
-
-
-def _monotonic(at: datetime) -> float:
-    return (at - clock.utc(0)).total_seconds()
 
 
 @dataclass(frozen=True)

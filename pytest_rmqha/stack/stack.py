@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from pytest_rmqha.adapters import leftovers
+from pytest_rmqha.adapters import engine_machine, leftovers
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
@@ -94,7 +94,12 @@ class Stack(Parts):
 
     def enter_network(self) -> None:
         super().enter_network()
+        engine_machine.use_engine(self.engine)
         adaptation.equip_clients(self)
+
+    def disconnect(self) -> None:
+        engine_machine.use_engine(None)
+        super().disconnect()
 
     def read_state(self) -> State:
         return read_state(self.cluster, self.balancers)

@@ -1,4 +1,7 @@
-"""One inner run on a real stack: ordinary scenarios, each with a defect planted below the checkers, and its twin without."""
+"""One inner run on a real stack: ordinary scenarios, each with a defect planted below the checkers, and its twin without.
+
+Its clocks differ from the engine's.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,8 @@ class Inner:
 def inner(tmp_path_factory: pytest.TempPathFactory) -> Inner:
     place = tmp_path_factory.mktemp("planted")
     command = [
-        sys.executable, "-m", "pytest", str(HERE / "planted"), "--rmq-topology=3node", f"--rmq-reports={place}/reports",
+        sys.executable, "-m", "tests.sabotage.shifted_clock", str(HERE / "planted"), "--rmq-topology=3node",
+        f"--rmq-reports={place}/reports",
         f"--junitxml={place}/junit.xml", "-p", "no:cacheprovider", "-q", "--tb=short", "--rmq-dump=never",
     ]  # fmt: skip
     done = ended(command, cwd=HERE.parents[1], output=place / "output.txt", within=1200)

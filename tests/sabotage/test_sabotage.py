@@ -29,6 +29,7 @@ PLANTED = {
         r"unexpected log messages.*rmq3's log.*the broker ended with 137 by itself",
     ),
     "test_a_watcher_that_died": ("HarnessError", r"the watcher of lb1 stopped"),
+    "test_a_clock_that_steps": ("NoVerdict", r"the engine's clock stepped by -[12]\.\d s"),
     "test_a_client_that_dies": ("ToolFailed", r"the load client is gone"),
     "test_an_application_without_confirms": (
         "InvariantNotUpheld",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.errors import ToolFailed
 
 
@@ -28,6 +29,7 @@ class FakeContainers:
     def __init__(self, *services: str) -> None:
         self.states = dict.fromkeys(services, "running")
         self.says: Callable[[str, tuple[str, ...]], Answer] = lambda _service, _command: Answer()
+        self.clock = RemoteClock()
         self.done: list[str] = []
         self.lines: dict[str, list[str]] = {}
         self.deaf: set[str] = set()

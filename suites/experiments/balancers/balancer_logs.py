@@ -18,6 +18,7 @@ from experiments.probes.logs import lines_since
 from experiments.probes.polling import poll_until
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.history import PROBER, Connect, History
@@ -27,7 +28,7 @@ NOTICE = re.compile(r"(?P<at>\S+Z) INSTANCE \S+ (?P<state>MASTER|BACKUP|FAULT|ST
 TRANSITION = re.compile(r"Server (?P<server>\S+/\S+) is (?P<state>UP|DOWN)\b")
 SESSION = re.compile(r"\S+:\d+ \[(?P<accepted>[^\]]+)\] \S+ amqp_brokers/\S+ \d+/\d+/(?P<lasted>\d+) ")
 ACCEPT_DATE_FORMAT = "%d/%b/%Y:%H:%M:%S.%f"
-SLACK = 0.5  # between the log's wall clock and the harness's clock, which is anchored once
+SLACK = 0.5  # between the log's converted wall clock and the harness's clock
 ORDER_TOLERANCE = 0.5  # HAProxy's threads may log out of order on a busy host
 WRITTEN_WITHIN = seconds(10)
 
@@ -36,19 +37,19 @@ WRITTEN_WITHIN = seconds(10)
 class Notice:
     """A line of the notify log."""
 
-    at: datetime  # UTC
+    at: datetime  # UTC, on the run's clock
     state: str  # empty if the line is not in the notify script's format
     line: str
 
 
 def read_notices(balancer: Balancer, since: float) -> tuple[Notice, ...]:
     """Return the lines of the notify log since ``since``, in file order."""
-    begin, found = clock.utc(since), []
+    from_utc, found = balancer.containers.clock.from_utc, []
     for line in balancer.containers.must(balancer.service, "cat", NOTIFY_LOG).splitlines():
         match = NOTICE.fullmatch(line.strip())
-        at = datetime.fromisoformat(match["at"]) if match else clock.utc(clock.now())
-        if at >= begin:
-            found.append(Notice(at, match["state"] if match else "", line))
+        at = from_utc(datetime.fromisoformat(match["at"])) if match else clock.now()
+        if at >= since:
+            found.append(Notice(clock.utc(at), match["state"] if match else "", line))
     return tuple(found)
 
 
@@ -121,7 +122,7 @@ def check_session_log(balancer: Balancer, sessions: Sequence[Connect], since: fl
     """Compare ``sessions`` with the balancer's log, waiting for lines that are written late."""
 
     def ask() -> SessionLogCheck:
-        lines = parse_sessions(lines_since(balancer.containers, balancer.service, since))
+        lines = parse_sessions(lines_since(balancer.containers, balancer.service, since), balancer.containers.clock)
         missing = (f"{c.role} at +{c.at - since:.1f} s" for c in find_unmatched(sessions, lines))
         return SessionLogCheck(len(sessions), tuple(missing), find_out_of_order(lines, since))
 
@@ -130,13 +131,12 @@ def check_session_log(balancer: Balancer, sessions: Sequence[Connect], since: fl
     )
 
 
-def parse_sessions(lines: Sequence[str]) -> tuple[LoggedSession, ...]:
+def parse_sessions(lines: Sequence[str], engine_clock: RemoteClock | None = None) -> tuple[LoggedSession, ...]:
     """Return the sessions that reached a broker, from a log in ``option tcplog`` format."""
-    zero = clock.utc(0).timestamp()
-    found = []
+    from_utc, found = (engine_clock or RemoteClock()).from_utc, []
     for match in filter(None, map(SESSION.match, lines)):
         with contextlib.suppress(ValueError):
-            accepted = datetime.strptime(match["accepted"], ACCEPT_DATE_FORMAT).replace(tzinfo=UTC).timestamp() - zero
+            accepted = from_utc(datetime.strptime(match["accepted"], ACCEPT_DATE_FORMAT).replace(tzinfo=UTC))
             found.append(LoggedSession(accepted, accepted + int(match["lasted"]) / 1000))
     return tuple(found)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -13,6 +14,7 @@ from conftest import replaced
 from pytest_rmqha import clock
 from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.adapters.toxiproxy import Proxies
+from pytest_rmqha.checkers.availability import publishing_stalls_for_at_most
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
 from pytest_rmqha.checkers.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import judge, verify
@@ -51,7 +53,8 @@ def ordinary_kill(stage: Stage) -> None:
     with workload.running(), stage.chaos.inject(fault):
         stage.cluster.await_leader("ha.load", other_than=victim, within=seconds(15))
 
-    verify(workload.history, nothing_confirmed_is_lost)
+    # Undecided unless the client's times overlap the fault on pytest's shifted clock.
+    verify(workload.history, nothing_confirmed_is_lost, publishing_stalls_for_at_most(seconds(60)))
 
 
 def ordinary_cut(stage: Stage) -> None:
@@ -203,6 +206,15 @@ def test_a_watcher_that_died(rmq_stage: Stage, rmq_stack: Any) -> None:
     with replaced(watch, "_probe", ends_its_thread):
         await_match(lambda: watch.is_stalled, bool, what="the watcher dead", within=seconds(5))
     ordinary_load(rmq_stage)
+
+
+def test_a_clock_that_steps(rmq_stage: Stage) -> None:
+    def step() -> bool:
+        before = time.monotonic
+        time.monotonic = lambda: before() + 2  # for good: a monotonic clock never goes back
+        return True
+
+    ordinary_load(rmq_stage, until=step)
 
 
 def test_a_client_that_dies(rmq_stage: Stage, in_the_client: Any) -> None:

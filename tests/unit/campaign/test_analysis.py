@@ -60,7 +60,7 @@ def test_availability_is_judged_only_where_it_is_owed_and_could_fail(injections,
     periods = list(list_periods(injections, 36, THREE))
 
     metric = "publishing" if gap.kind == "publish" else "delivery"
-    verdict = check_availability(History((), gaps=(gap,)), periods, Budgets(), metric)
+    verdict = check_availability(History((), gaps=(gap,), window=(-1, 1000)), periods, Budgets(), metric)
 
     assert (verdict and verdict.outcome) == outcome
 
@@ -68,7 +68,7 @@ def test_availability_is_judged_only_where_it_is_owed_and_could_fail(injections,
 def judge_outage(injections, start, end, metric="publishing"):
     periods = list(list_periods(injections, max(end, injections[-1].healed) + 2, THREE, rejoin=60))
     gap = Gap("client", "publish" if metric == "publishing" else "deliver", start, end)
-    return check_availability(History((), gaps=(gap,)), periods, Budgets(), metric)
+    return check_availability(History((), gaps=(gap,), window=(-1, 1000)), periods, Budgets(), metric)
 
 
 THREE_KILLS = [Injection(KILL, at, at + 10) for at in (0, 20, 40)]
@@ -104,3 +104,16 @@ def test_a_broker_counts_again_when_its_time_to_rejoin_is_over(second, outcome):
     injections = [THREE_KILLS[0], Injection(step("kill", "follower-1"), second, second + 30)]
 
     assert judge_outage(injections, second, second + 30).outcome is outcome
+
+
+@pytest.mark.parametrize(
+    ("shift", "outcome"),
+    [(0, Outcome.BROKEN), (5000, Outcome.UNDECIDED), (-5000, Outcome.UNDECIDED), (30, Outcome.UNDECIDED)],
+)
+def test_outage_on_another_clock_never_passes(shift, outcome):
+    periods = list(list_periods([Injection(KILL, 0, 34)], 36, THREE))
+    history = History((), gaps=(Gap("client", "publish", 1 + shift, 33 + shift),), window=(shift - 2, shift + 38))
+
+    verdict = check_availability(history, periods, Budgets(), "publishing")
+
+    assert (verdict.outcome, verdict.measured) == (outcome, None if shift else 32)

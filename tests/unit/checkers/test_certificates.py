@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import time
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -54,3 +56,11 @@ def test_generated_certificate_is_recognised(certificate):
 def test_truncated_certificate_is_rejected(certificate, length):
     with pytest.raises(ValueError, match=r"."):
         Certificate.from_der(certificate.der[:length])
+
+
+def test_generated_certificates_are_valid_on_a_clock_that_is_behind(tmp_path):
+    (tmp_path / "all.pem").write_bytes(generate_certificates().pem)
+    (tmp_path / "ca.pem").write_bytes(generate_certificates().authority)
+    command = ["openssl", "verify", "-attime", f"{time.time() - 86400:.0f}", "-CAfile", "ca.pem", "all.pem"]
+
+    assert subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stdout == "all.pem: OK\n"

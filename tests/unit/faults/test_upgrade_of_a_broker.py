@@ -8,6 +8,7 @@ from typing import Any, cast
 
 import pytest
 
+from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
@@ -112,6 +113,7 @@ class Engine:
 
     def __init__(self, before: int, after: int) -> None:
         self.numbers = [before, after]
+        self.clock = RemoteClock()
         self.done: list[str] = []
 
     def container(self, _service):

@@ -70,7 +70,8 @@ def explain(world, configure):
         files = configure(*edits)
         stack = SimpleNamespace(
             config_files=files.members, imported=files.imported, topology=files.topology, services=files.services,
-            line=Line("4.3"), nodes=world.nodes, balancers=world.balancers, engine=SimpleNamespace(logs=logs),
+            line=Line("4.3"), nodes=world.nodes, balancers=world.balancers,
+            engine=SimpleNamespace(logs=logs, clock=world.containers.clock),
         )  # fmt: skip
         found = diagnose(stack, measures, hosts, clean)
         return "".join(f"; {finding}" for finding in found.findings), tuple(map(str, found.locations))

@@ -1,0 +1,11 @@
+"""Runs pytest with other clocks than the engine's, as with Docker Desktop. Unlike a time namespace, this needs no privileges."""
+
+import runpy
+import time
+
+if __name__ == "__main__":
+    monotonic, wall, clock_gettime = time.monotonic, time.time, time.clock_gettime
+    time.monotonic = lambda: monotonic() + 5000
+    time.time = lambda: wall() + 3600  # unconverted, this hides every log line from the audit
+    time.clock_gettime = lambda which: clock_gettime(which) + 7000
+    runpy.run_module("pytest", run_name="__main__", alter_sys=True)

@@ -1,0 +1,59 @@
+"""The load client's times are on the run's clock when they leave the adapter."""
+
+import json
+import socket
+import threading
+import time
+
+import pytest
+
+from pytest_rmqha.adapters.load_client import Wire, convert_times
+from pytest_rmqha.client.meter import Meter
+from pytest_rmqha.clock import now
+
+
+def list_numbers(value):
+    if isinstance(value, dict):
+        value = list(value.values())
+    if isinstance(value, list | tuple):
+        return [number for item in value for number in list_numbers(item)]
+    return [value] if isinstance(value, int | float) else []
+
+
+def test_no_time_of_a_dump_is_left_unconverted(monkeypatch):
+    ticks = iter(range(10**8, 10**9))
+    with monkeypatch.context() as patch:
+        patch.setattr(time, "monotonic", lambda: next(ticks))
+        meter = Meter()
+        meter.begin("p", "publish")
+        meter.connected("p", 10**8, True, "", "")
+        meter.moved("p", "publish", waits=[0.01])
+        dump = meter.dump()
+
+    assert all(dump[key] for key in dump.keys() - {"connects_unwritten"})
+    assert max(list_numbers(convert_times(dump, lambda at: at - 10**8))) < 10**5
+
+
+@pytest.mark.parametrize("shift", [5000, -5000])
+def test_events_and_dumps_arrive_on_the_local_clock(shift):
+    ours, theirs = socket.socketpair()
+    events = []
+
+    def serve():
+        for request in map(json.loads, ours.makefile("rb")):
+            at = now() + shift
+            response = {"id": request["id"], "ok": True, "clocks": [at, time.time(), at]}
+            response["dump"] = {**Meter().dump(), "window": [at - 32, at]}
+            body = f"{json.dumps({'event': 'lost', 'at': at - 9})}\n{json.dumps(response)}\n".encode()
+            ours.sendall(b"\1\0\0\0" + len(body).to_bytes(4, "big") + body)
+
+    server = threading.Thread(target=serve, daemon=True)
+    server.start()
+    wire = Wire(theirs, events.append)
+    wire.ask("hello")
+    window = wire.ask("dump")["dump"]["window"]
+    wire.close()
+    server.join(5)
+    ours.close()
+
+    assert [*window, events[-1]["at"]] == pytest.approx([now() - 32, now(), now() - 9], abs=3)

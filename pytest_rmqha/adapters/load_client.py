@@ -130,10 +130,10 @@ class Wire:
         if "clocks" in response:
             with self._lock:
                 self._clock.add(sent, response["clocks"], now())
+            if "dump" in response:
+                response = {**response, "dump": convert_times(response["dump"], self._clock.to_local)}
         if not response.get("ok"):
             raise ToolFailed(f"the load client refused {verb!r}: {response.get('error')}")
-        if "dump" in response:
-            return {**response, "dump": convert_times(response["dump"], self._clock.to_local)}
         return response
 
     def close(self) -> None:

@@ -31,7 +31,7 @@ from route_checks import check_certificates, check_exchange_types, check_ports, 
 
 from pytest_rmqha.checkers.notes import ASSUMPTION, Note, format_count, format_list
 from pytest_rmqha.checkers.observed import format_names, observed
-from pytest_rmqha.checkers.patience import idle_client_survives, silent_client_is_noticed
+from pytest_rmqha.checkers.patience import idle_client_survives
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.expectations.problems import Symptom
@@ -286,9 +286,9 @@ def test_an_idle_client_survives_ninety_seconds(idle_clients, blamed):
 
 
 @pytest.mark.rmq_scenario("G2")
-@experiment(seconds=1, symptoms=[Symptom.SILENT_CLIENT])
+@experiment(seconds=4, symptoms=[Symptom.SILENT_CLIENT])
 def test_a_client_that_falls_silent_is_noticed(idle_clients, budget, blamed):
-    verdict = idle_clients.await_verdict(silent_client_is_noticed, budget.of(SILENT_CLIENT, "noticed"))
+    verdict = idle_clients.measure_detection(budget.of(SILENT_CLIENT, "noticed"))
     judge(blame(verdict, blamed(Symptom.SILENT_CLIENT)))
 
 

@@ -23,7 +23,10 @@ FaultInterval = tuple[float, float]
 
 @dataclass(frozen=True)
 class Wait:
-    """One connection. An ``idle`` client sends heartbeats; a ``silent`` one sends nothing. ``cut`` is None while it is open."""
+    """One connection. An ``idle`` client sends heartbeats; a ``silent`` one sends nothing. ``cut`` is None while it is open.
+
+    ``heartbeat`` is the timeout in force, and ``proposed`` the one that the broker offered.
+    """
 
     kind: str
     name: str
@@ -31,6 +34,7 @@ class Wait:
     cut: float | None
     heartbeat: int
     why: str = ""
+    proposed: int = 0
 
     def lasted(self, now: float) -> float:
         return (now if self.cut is None else self.cut) - self.opened
@@ -103,6 +107,27 @@ def silent_client_is_noticed(
     slowest = max(wait.lasted(now) for wait in noticed)
     reason = f"a client that stopped sending heartbeats was disconnected after {slowest:.1f} s (limit {budget}, heartbeat {noticed[0].heartbeat} s)"
     return Verdict(Outcome.HELD, NOTICED, reason, (), round(slowest, 1), budget.seconds, unit="s")
+
+
+def scale_heartbeat_timeout(short: Sequence[Wait], others: Sequence[Wait], budget: Budget) -> Verdict:
+    """Check a silent client's limit with clients that asked for a short heartbeat timeout, which takes only seconds.
+
+    Brokers apply the same rule to every timeout, so each second that they propose adds three (rabbit_heartbeat.erl).
+    This never fails: a proxy may disconnect a client that the broker would keep, which only a full wait can show.
+    """
+    proposed = [wait.proposed for wait in (*short, *others)]
+    lasted = [w.cut - w.opened for w in short if w.cut is not None and w.why != GAVE_UP]
+    if not short or len(lasted) < len(short) or not all(map(_matches_heartbeat, short, lasted)):
+        return Verdict(Outcome.UNDECIDED, NOTICED, "the brokers did not enforce a short heartbeat timeout")
+    heartbeat = min(wait.heartbeat for wait in short)
+    scaled = 3 * max(proposed) + max(0.0, max(lasted) - 3 * heartbeat)
+    if min(proposed) == 0 or scaled > budget.seconds:
+        return Verdict(Outcome.UNDECIDED, NOTICED, "a broker's heartbeat timeout does not ensure the limit")
+    reason = (
+        f"a client that stops sending heartbeats is disconnected within {scaled:.1f} s (limit {budget}): the brokers "
+        f"propose a timeout of {max(proposed)} s, and enforced one of {heartbeat} s after {max(lasted):.1f} s"
+    )
+    return Verdict(Outcome.HELD, NOTICED, reason, (), round(scaled, 1), budget.seconds, unit="s")
 
 
 def _closed_in_time(wait: Wait, budget: Budget, faults: Sequence[FaultInterval]) -> bool:

@@ -2,7 +2,8 @@
 
 Run it as ``python3 -m rmqha_client.patience SETTINGS LOG``. SETTINGS is a JSON file with host, port, tls, user, password,
 vhost, the numbers of ``idle`` and ``silent`` clients, and ``give_up``, the seconds after which a silent client disconnects.
-LOG receives JSON lines with kind, name, opened, cut (monotonic seconds, or null while open), heartbeat and why.
+With ``heartbeat``, the clients ask for that timeout instead of the broker's, connect only once, and the process then ends.
+LOG receives JSON lines with kind, name, opened, cut (monotonic seconds, or null while open), heartbeat, proposed and why.
 
 An idle client accepts the broker's heartbeat timeout and sends heartbeats at half that interval. A silent client sends
 nothing after the handshake, like a host that has lost power. Both reconnect when they are disconnected. AMQP is implemented
@@ -80,7 +81,7 @@ def read_method(wire: socket.socket, wanted: int) -> bytes:
 
 
 def opened(settings: dict[str, Any], name: str) -> tuple[socket.socket, int]:
-    """Open a connection, and return it with the heartbeat timeout. Comma-separated hosts are used in turn."""
+    """Open a connection, and return it with the broker's heartbeat timeout. Comma-separated hosts are used in turn."""
     hosts = settings["host"].split(",")
     wire = proxy_header.connect(hosts[next(TURNS) % len(hosts)], settings["port"], HANDSHAKE)
     try:
@@ -90,7 +91,7 @@ def opened(settings: dict[str, Any], name: str) -> tuple[socket.socket, int]:
         read_method(wire, START)
         wire.sendall(frame(START_OK, start_ok(name, settings["user"], settings["password"])))
         channels, size, heartbeat = struct.unpack(">HIH", read_method(wire, TUNE)[:8])
-        wire.sendall(frame(TUNE_OK, struct.pack(">HIH", channels, size, heartbeat)))
+        wire.sendall(frame(TUNE_OK, struct.pack(">HIH", channels, size, settings.get("heartbeat", heartbeat))))
         wire.sendall(frame(OPEN, short(settings["vhost"]) + b"\0\0"))
         read_method(wire, OPEN_OK)
     except BaseException:
@@ -138,22 +139,25 @@ class Log:
 
 def wait(kind: str, number: int, settings: dict[str, Any], log: Log) -> None:
     """Run one client, reconnecting until the process is terminated."""
-    generation = 0
-    while True:
-        name = f"patience.{kind}.{number}.{generation}"
-        try:
-            wire, heartbeat = opened(settings, name)
-        except (OSError, HandshakeFailed, struct.error):
-            time.sleep(BACK_OFF)
-            continue
-        generation += 1
-        began = time.monotonic()
-        about = {"kind": kind, "name": name, "opened": began, "heartbeat": heartbeat}
-        log.write(**about, cut=None, why="")
-        every = heartbeat / 2 if kind == "idle" and heartbeat else None
-        why = read_until_closed(wire, every, float(settings["give_up"]) if kind == "silent" else None)
-        log.write(**about, cut=time.monotonic(), why=why)
+    for generation in itertools.count():
+        hold(kind, f"patience.{kind}.{number}.{generation}", settings, log)
+        if "heartbeat" in settings:
+            return
         time.sleep(BACK_OFF)
+
+
+def hold(kind: str, name: str, settings: dict[str, Any], log: Log) -> None:
+    """Keep one connection until it ends. A connection that cannot be opened is not logged."""
+    try:
+        wire, proposed = opened(settings, name)
+    except (OSError, HandshakeFailed, struct.error):
+        return
+    heartbeat = settings.get("heartbeat", proposed)
+    about = {"kind": kind, "name": name, "opened": time.monotonic(), "heartbeat": heartbeat, "proposed": proposed}
+    log.write(**about, cut=None, why="")
+    every = heartbeat / 2 if kind == "idle" and heartbeat else None
+    why = read_until_closed(wire, every, float(settings["give_up"]) if kind == "silent" else None)
+    log.write(**about, cut=time.monotonic(), why=why)
 
 
 def main(settings_path: str, log_path: str) -> None:
@@ -163,9 +167,7 @@ def main(settings_path: str, log_path: str) -> None:
     log = Log(Path(log_path))
     for kind in ("idle", "silent"):
         for number in range(int(settings[kind])):
-            threading.Thread(target=wait, args=(kind, number, settings, log), daemon=True).start()
-    while True:
-        time.sleep(60)
+            threading.Thread(target=wait, args=(kind, number, settings, log)).start()
 
 
 if __name__ == "__main__":

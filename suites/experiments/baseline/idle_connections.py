@@ -4,12 +4,19 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any
 
 from experiments.probes.polling import poll_until
 from pytest_rmqha import clock
 from pytest_rmqha.adapters.engine import FileToPut
-from pytest_rmqha.checkers.patience import FaultInterval, Wait, find_fault_intervals
+from pytest_rmqha.checkers.patience import (
+    FaultInterval,
+    Wait,
+    find_fault_intervals,
+    scale_heartbeat_timeout,
+    silent_client_is_noticed,
+)
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.lease import LOAD_USER
@@ -19,7 +26,8 @@ VHOST, CLIENT = "rmqha.patience", "rmqha-client"
 REQUEST_FILE, RESULT_FILE = "/run/rmqha/patience.json", "/run/rmqha/patience.jsonl"
 IDLE, SILENT = 3, 1  # one idle client per broker; few, because autoheal counts connections
 GRACE = 20.0  # seconds that a silent client waits beyond its limit
-PROGRAM = f"python3 -m rmqha_client.patience {REQUEST_FILE} {RESULT_FILE} </dev/null >/dev/null 2>&1 &"
+PROGRAM = f"python3 -m rmqha_client.patience {REQUEST_FILE}"
+SHORT_HEARTBEAT, SHORT_RESULT_FILE = 1, "/run/rmqha/patience-short.jsonl"
 Check = Callable[[Sequence[Wait], Sequence[FaultInterval], float, Budget], Verdict]
 
 
@@ -36,6 +44,10 @@ class IdleClients:
         api.put_vhost(VHOST)
         for user in ("rmqha-admin", LOAD_USER):
             api.put_permissions(VHOST, user)
+        self._write_request(idle=IDLE, silent=SILENT, give_up=self._give_up.seconds)
+        self._stack.engine.must(CLIENT, "sh", "-c", f"{PROGRAM} {RESULT_FILE} </dev/null >/dev/null 2>&1 &")
+
+    def _write_request(self, **clients: float) -> None:
         endpoint = self._stack.services.front
         request = {
             "host": self._stack.front,
@@ -44,12 +56,9 @@ class IdleClients:
             "user": LOAD_USER,
             "password": self._stack.load_password,
             "vhost": VHOST,
-            "idle": IDLE,
-            "silent": SILENT,
-            "give_up": self._give_up.seconds,
+            **clients,
         }
         self._stack.engine.put(CLIENT, [FileToPut(REQUEST_FILE, json.dumps(request).encode(), 0o600)])
-        self._stack.engine.must(CLIENT, "sh", "-c", PROGRAM)
 
     def end(self) -> None:
         """Stop the clients and delete their vhost."""
@@ -61,18 +70,34 @@ class IdleClients:
         if self._stack.engine.exec(CLIENT, "pgrep", "-f", "rmqha_client.patience").code != 0:
             self.begin()
             raise HarnessError("the idle clients were no longer running and have been restarted")
-        output = self._stack.engine.exec(CLIENT, "cat", RESULT_FILE)
+        return self._read(RESULT_FILE)
+
+    def _read(self, path: str) -> tuple[Wait, ...]:
+        output = self._stack.engine.exec(CLIENT, "cat", path)
         last = {line["name"]: Wait(**line) for line in map(json.loads, output.out.splitlines()) if line}
         return tuple(last.values())
 
+    def _evaluate(self, check: Check, budget: Budget) -> Verdict:
+        return check(self.waits(), find_fault_intervals(self._stack.timeline.events), clock.now(), budget)
+
+    def measure_detection(self, budget: Budget) -> Verdict:
+        """Judge how soon a silent client is disconnected. Wait for a full timeout only if nothing else decides it."""
+        with suppress(HarnessError):
+            if (verdict := self._evaluate(silent_client_is_noticed, budget)).outcome is not Outcome.UNDECIDED:
+                return verdict
+            count = len(self._stack.cluster.nodes)
+            self._write_request(idle=0, silent=count, give_up=3 * SHORT_HEARTBEAT + 5, heartbeat=SHORT_HEARTBEAT)
+            self._stack.engine.must(CLIENT, "sh", "-c", f"{PROGRAM} {SHORT_RESULT_FILE}")
+            short = self._read(SHORT_RESULT_FILE)
+            verdict = scale_heartbeat_timeout(short, self.waits(), budget)
+            if len(short) == count and verdict.outcome is Outcome.HELD:
+                return verdict
+        return self.await_verdict(silent_client_is_noticed, budget)
+
     def await_verdict(self, check: Check, budget: Budget) -> Verdict:
         """Return the verdict of ``check``, waiting if no connection has yet lasted long enough without a fault."""
-
-        def ask() -> Verdict:
-            return check(self.waits(), find_fault_intervals(self._stack.timeline.events), clock.now(), budget)
-
         return poll_until(
-            ask,
+            lambda: self._evaluate(check, budget),
             lambda verdict: verdict.outcome is not Outcome.UNDECIDED,
             what=f"an idle client to last {budget} without a fault",
             within=seconds(2 * budget.stated + 45),  # a connection affected by a fault must end first

@@ -16,7 +16,7 @@ from pytest_rmqha.errors import UserInputError
 
 PROMISE, DEMONSTRATION = KINDS = ("promise", "demonstration")
 PROFILES = ("gate", "nightly", "weekly")
-PARTITIONS, BALANCERS, CLIENTS, AT_THE_END = 3, 7, 8, 10  # values of Scenario.turn
+PARTITIONS, WHOLE_CLUSTER, BALANCERS, CLIENTS, AT_THE_END = 3, 4, 7, 8, 10  # values of Scenario.turn
 
 
 @dataclass(frozen=True)

@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from pytest_rmqha.results.model import PASSED, Manifest
 
 BRING_UP = 32.0
+FACTOR_FROM_4 = 0.75
+"""The shipped durations were measured on 3.10. From 4.0 on, brokers boot and rejoin sooner."""
 REQUESTED = "requested"
 BY_PROFILE: Mapping[str, float] = {"gate": 40, "nightly": 75, "weekly": 100}
 
@@ -30,6 +32,7 @@ class Estimates:
 
     def __init__(self, manifests: Sequence[Manifest], *, topology: str, version: str) -> None:
         self._runs = [m for m in manifests if (m.subject, m.setting("version")) == (topology, version)]
+        self._factor = 1.0 if version.startswith("3.") else FACTOR_FROM_4
 
     def of(self, nodeids: Sequence[str], fallback: Estimate) -> Estimate:
         """Return the duration of an experiment in the newest run in which its tests passed.
@@ -45,13 +48,14 @@ class Estimates:
             if records[0] in matching:  # the first test of a session includes the start-up of the stack
                 spent -= manifest.bring_up_seconds
             return Estimate(max(spent, 1.0), f"measured in {manifest.run}")
-        return fallback
+        is_shipped = fallback.source == "declared" and all(nodeid.startswith("suites/") for nodeid in nodeids)
+        return Estimate(fallback.seconds * self._factor, fallback.source) if is_shipped else fallback
 
     def bring_up(self) -> Estimate:
         for manifest in self._runs:
             if manifest.bring_up_seconds:
                 return Estimate(manifest.bring_up_seconds, f"measured in {manifest.run}")
-        return Estimate(BRING_UP, "default")
+        return Estimate(BRING_UP * self._factor, "default")
 
 
 def minutes(seconds: float) -> str:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.catalogue import AT_THE_END, BALANCERS
+from pytest_rmqha.catalogue import AT_THE_END, BALANCERS, WHOLE_CLUSTER
 from pytest_rmqha.session.config_base import Relevance, record_changes
 from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
 from pytest_rmqha.session.markers import MARKS
@@ -38,10 +38,10 @@ def of_session(config: pytest.Config, items: Sequence[pytest.Item]) -> list[pyte
 def short_ones_first(items: Sequence[pytest.Item], rank: Rank, direction: int = 0) -> list[pytest.Item]:
     """Reorder the result of ``selection.in_order``: G10 first, then by ``rank``, with short experiments first in each rank.
 
-    Variants, fresh clusters and the promises about the entire run stay at the end. Short balancer experiments come
-    first because they disconnect every client. The idle clients of G1 can then complete their 90 s during the broker
-    faults, instead of delaying the end of the run. With a ``direction`` of 1 or -1, the faults of each rank run in
-    ascending or descending chapter order instead.
+    Variants, fresh clusters and the promises about the entire run stay at the end. Short balancer and whole-cluster
+    experiments come first because they disconnect every client. The idle clients of G1 can then complete their 90 s
+    during the faults of single brokers, instead of delaying the end of the run. With a ``direction`` of 1 or -1, the
+    faults of each rank run in ascending or descending chapter order instead.
     """
     position = {item: number for number, item in enumerate(items)}
 
@@ -57,7 +57,7 @@ def short_ones_first(items: Sequence[pytest.Item], rank: Rank, direction: int = 
         seconds = experiment.estimate.seconds
         if seconds > SHORT:
             return BETWEEN, rank(experiment), True, first
-        is_balancer_test = experiment.turn == BALANCERS
-        return BETWEEN, rank(experiment), False, bool(experiment.faults), not is_balancer_test, seconds, first
+        disconnects_all = experiment.turn in (BALANCERS, WHOLE_CLUSTER)
+        return BETWEEN, rank(experiment), False, bool(experiment.faults), not disconnects_all, seconds, first
 
     return [item for experiment in sorted(group_by_experiment(items), key=key) for item in experiment.items]

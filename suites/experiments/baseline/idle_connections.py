@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
 from experiments.probes.polling import poll_until
@@ -73,9 +74,15 @@ class IdleClients:
         return self._read(RESULT_FILE)
 
     def _read(self, path: str) -> tuple[Wait, ...]:
+        """Return the connections on the run's clock, without those whose times a step of a clock may have changed."""
         output = self._stack.engine.exec(CLIENT, "cat", path)
         last = {line["name"]: Wait(**line) for line in map(json.loads, output.out.splitlines()) if line}
-        return tuple(last.values())
+        remote = self._stack.engine_clock
+        return tuple(
+            replace(wait, opened=remote.to_local(wait.opened), cut=wait.cut and remote.to_local(wait.cut))
+            for wait in last.values()
+            if not remote.describe_doubt(remote.to_local(wait.opened))
+        )
 
     def _evaluate(self, check: Check, budget: Budget) -> Verdict:
         return check(self.waits(), find_fault_intervals(self._stack.timeline.events), clock.now(), budget)

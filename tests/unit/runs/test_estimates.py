@@ -56,3 +56,12 @@ def test_the_decorator_declares_a_duration_on_the_same_function() -> None:
 
 def test_minutes_are_said_alike() -> None:
     assert [minutes(33), minutes(541)] == ["0.6 min", "9.0 min"]
+
+
+def test_only_shipped_durations_are_shorter_from_4_0_on():
+    declared = estimate_without_history(40, "gate")
+    on_3, on_4 = (Estimates([], topology="3node", version=version) for version in ("3.13", "4.3"))
+
+    assert on_3.of(["suites/test_1.py::test_a"], declared).seconds == 40
+    assert on_4.of(["suites/test_1.py::test_a"], declared).seconds == 30
+    assert on_4.of(["tests/test_mine.py::test_a"], declared).seconds == 40

@@ -508,7 +508,7 @@ def find(name: str, more: Mapping[str, Scenario] | None = None) -> Scenario:
     raise UserInputError(
         "marker rmq_scenario: id",
         repr(name),
-        "an id of the catalogue, G1 to L11",
+        "an id of the catalogue, such as G4",
         f"write {' or '.join(similar)}" if similar else "add your own ids with the hook pytest_rmqha_scenarios",
     )
 

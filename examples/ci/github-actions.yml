@@ -9,7 +9,8 @@ on:
 permissions:
   contents: read
 env:
-  RMQHA: git+https://git.example.org/pytest-rmqha # replace with the URL of the pytest-rmqha repository
+  # Replace the URL and COMMIT, and copy requirements.lock of that commit to rmqha.lock in your repository.
+  RMQHA: git+https://git.example.org/pytest-rmqha@COMMIT
   RMQ_DEPLOYMENT: config
   RMQ_SEED: ${{ github.run_id }} # all shards need the same seed
 
@@ -19,13 +20,14 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v6 # the deployment names the images
-      - uses: actions/setup-python@v6
+      # The deployment names the images.
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+      - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with:
           python-version: "3.13"
-      - run: pip install "$RMQHA"
+      - run: pip install --constraint rmqha.lock "$RMQHA"
       - run: rmqha images list | awk '{ print $4 }' > images.txt
-      - uses: actions/cache@v5
+      - uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
         with:
           path: images.tar
           key: rmqha-${{ hashFiles('images.txt') }}
@@ -42,14 +44,14 @@ jobs:
     outputs:
       changed: ${{ steps.diff.outputs.changed }}
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
           fetch-depth: 2 # the merge commit and its parents; the first is the base branch
       - id: diff
         run: |
           test -d "$RMQ_DEPLOYMENT" || { echo "::error::RMQ_DEPLOYMENT=$RMQ_DEPLOYMENT is not a folder: correct it"; exit 1; }
           changed=false
-          git diff --quiet HEAD^ HEAD -- "$RMQ_DEPLOYMENT" .github/workflows/rabbitmq.yml || changed=true
+          git diff --quiet HEAD^ HEAD -- "$RMQ_DEPLOYMENT" rmqha.lock .github/workflows/rabbitmq.yml || changed=true
           echo "changed=$changed" >> "$GITHUB_OUTPUT"
 
   verify:
@@ -62,17 +64,18 @@ jobs:
       matrix:
         shard: [1, 2, 3]
     steps:
-      - uses: actions/checkout@v6
-      - uses: actions/checkout@v6 # the deployed configuration, from which the change is rolled out
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+      # The deployed configuration, from which the change is rolled out.
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
           ref: ${{ github.base_ref }}
           path: deployed
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with:
           python-version: "3.13"
-      - run: pip install "$RMQHA"
+      - run: pip install --constraint rmqha.lock "$RMQHA"
       - run: rmqha images list | awk '{ print $4 }' > images.txt
-      - uses: actions/cache/restore@v5
+      - uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
         with:
           path: images.tar
           key: rmqha-${{ hashFiles('images.txt') }}
@@ -80,8 +83,9 @@ jobs:
       - run: rmqha verify --rmq-shard=${{ matrix.shard }}/${{ strategy.job-total }}
         env:
           RMQ_CONFIG_BASE: ${{ hashFiles('deployed/config/**') && 'deployed/config' }}
+          # With a new image or member, the gate alone decides, and the summary lists the rollout as not tested.
           RMQ_ROLLOUT: ${{ hashFiles('deployed/config/**') && '1' }}
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
         if: ${{ !cancelled() }}
         with:
           name: shard-${{ matrix.shard }}
@@ -93,12 +97,12 @@ jobs:
     if: ${{ always() && github.event_name == 'pull_request' && needs.changes.outputs.changed != 'false' }}
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v6
-      - uses: actions/setup-python@v6
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+      - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with:
           python-version: "3.13"
-      - run: pip install "$RMQHA"
-      - uses: actions/download-artifact@v7
+      - run: pip install --constraint rmqha.lock "$RMQHA"
+      - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
         with:
           pattern: shard-*
           path: shards
@@ -108,7 +112,7 @@ jobs:
         run: |
           rmqha report annotations ./verdict
           rmqha report summary ./verdict >> "$GITHUB_STEP_SUMMARY"
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
         if: ${{ !cancelled() }}
         with:
           name: verdict

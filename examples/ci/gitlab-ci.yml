@@ -1,7 +1,8 @@
 # .gitlab-ci.yml: verifies the deployment in config/, in three parallel shards. Each runner needs a Docker engine that
 # keeps its images, the shell executor, the tag docker-host and concurrent = 1.
 variables:
-  RMQHA: git+https://git.example.org/pytest-rmqha # replace with the URL of the pytest-rmqha repository
+  # Replace the URL and COMMIT, and copy requirements.lock of that commit to rmqha.lock in your repository.
+  RMQHA: git+https://git.example.org/pytest-rmqha@COMMIT
   RMQ_DEPLOYMENT: config
   RMQ_SEED: $CI_PIPELINE_ID # all shards need the same seed
 
@@ -10,19 +11,20 @@ default:
   before_script:
     - python3 -m venv .venv
     - source .venv/bin/activate
-    - pip install --quiet "$RMQHA"
+    - pip install --quiet --constraint rmqha.lock "$RMQHA"
 
 workflow:
   rules:
     - if: $CI_PIPELINE_SOURCE == "merge_request_event"
-      changes: [config/**/*, .gitlab-ci.yml]
+      changes: [config/**/*, rmqha.lock, .gitlab-ci.yml]
 
 verify:
   stage: test
   parallel: 3
   timeout: 40 minutes
   script:
-    # Fetch the deployed configuration, from which the change is rolled out.
+    # Fetch the deployed configuration, from which the change is rolled out. With a new image or member, the
+    # gate alone decides, and the summary lists the rollout as not tested.
     - git fetch --quiet --depth=1 origin "$CI_MERGE_REQUEST_TARGET_BRANCH_NAME"
     - mkdir deployed
     - if git archive FETCH_HEAD "$RMQ_DEPLOYMENT" | tar -x -C deployed; then export RMQ_CONFIG_BASE="deployed/$RMQ_DEPLOYMENT" RMQ_ROLLOUT=1; fi

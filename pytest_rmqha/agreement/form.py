@@ -31,10 +31,10 @@ FIELDS: Mapping[str, Mapping[str, str]] = {
         "reason": "why they may lose messages",
     },
 }
-LOAD = "load"
+LOAD, SIZE = "load", "message_size"
 LOAD_FIELDS: Mapping[str, tuple[str, int, int]] = {  # description, minimum and maximum
     "rate": ("messages per second", 20, 20_000),
-    "message_size": ("bytes per message", 64, 262_144),
+    SIZE: ("bytes per message", 64, 262_144),
     "backlog": ("messages that wait in queues", 0, 500_000),
     "connections": ("idle client connections", 0, 2000),
 }
@@ -47,10 +47,12 @@ LISTS: Mapping[str, str] = {
     DEVIATIONS: f"failures that are accepted for a limited time; {SAFETY}",
     LOSSY_QUEUES: "queues that lose messages by design; the report lists them, but they are not tested",
 }
+WITH_UNIT = r"^([0-9][0-9. _]*[A-Za-z]+ ?)+$"
 SHAPES: Mapping[str, Mapping[str, Any]] = {
     "situation": {"enum": [*SITUATIONS]},
     "measure": {"enum": [*BUDGETS]},
-    "seconds": {"type": "number", "exclusiveMinimum": 0},
+    "seconds": {"type": ["number", "string"], "exclusiveMinimum": 0, "pattern": WITH_UNIT},
+    SIZE: {"type": ["integer", "string"], "pattern": WITH_UNIT},
     "expires": {"type": "string", "format": "date"},
 }
 TEXT: Mapping[str, Any] = {"type": "string", "minLength": 1}
@@ -75,7 +77,7 @@ def _build_load_schema() -> dict[str, Any]:
         "additionalProperties": False,
         "minProperties": 1,
         "properties": {
-            field: {"description": text, "type": "integer", "minimum": least, "maximum": most}
+            field: {"description": text, "type": "integer", "minimum": least, "maximum": most, **SHAPES.get(field, {})}
             for field, (text, least, most) in LOAD_FIELDS.items()
         },
     }

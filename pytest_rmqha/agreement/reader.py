@@ -23,10 +23,12 @@ from pytest_rmqha.agreement.form import (
     OBJECTIVES,
     OPTIONAL,
     SAFETY,
+    SIZE,
 )
 from pytest_rmqha.agreement.terms import Agreement, Deviation
 from pytest_rmqha.budgets import BUDGETS
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
+from pytest_rmqha.config.source.quantities import advise_on_comma, parse_bytes, parse_seconds
 from pytest_rmqha.config.source.yaml_reader import YamlReader, describe_node, get_line, is_null
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.objectives import SITUATIONS, list_metrics
@@ -96,7 +98,7 @@ class _Reader(YamlReader):
 
     def _read_deviation(self, entry: Mapping[str, yaml.Node]) -> Deviation:
         return Deviation(
-            self._read_choice(entry["scenario"], self.scenarios, "scenario", "a scenario id from G1 to L11"),
+            self._read_choice(entry["scenario"], self.scenarios, "scenario", "a scenario id such as G4"),
             self._read_metric(entry["measure"], BUDGETS),
             self._read_seconds(entry["seconds"]),
             self._read_text(entry["owner"], "owner"),
@@ -130,11 +132,16 @@ class _Reader(YamlReader):
         meaning, least, most = LOAD_FIELDS[field]
         text = node.value.strip() if isinstance(node, yaml.ScalarNode) else ""
         is_number = re.fullmatch(r"[0-9]{1,12}|[0-9]{1,3}([ ,_][0-9]{3}){1,3}", text)
-        if is_number and least <= (count := int(re.sub(r"\D", "", text))) <= most:
-            return count
-        remedy = "write a whole number without a unit"
-        if is_number:
-            remedy = f"write {least}" if count < least else f"write {most} or less, as all brokers share this machine"
+        count = int(re.sub(r"\D", "", text)) if is_number else None
+        remedy = f"write a whole number of {meaning}"
+        if field == SIZE and count is None:
+            count = parse_bytes(text) if not text[-1:].isdigit() else None  # 1.000 may mean a thousand
+            remedy = advise_on_comma(text) or f"{remedy}, or a size with the unit kB or KiB"
+        if count is not None:
+            if least <= count <= most:
+                return count
+            too_many = f"write {most} or less, as all brokers share this machine"
+            remedy = f"write {least} or more" if count < least else too_many
         raise self._make_error(get_line(node), field, describe_node(node), f"{least} to {most} {meaning}", remedy)
 
     def _read_metric(self, node: yaml.Node, known: Collection[str], suffix: str = "") -> str:
@@ -142,14 +149,11 @@ class _Reader(YamlReader):
 
     def _read_seconds(self, node: yaml.Node) -> float:
         text = self._read_text(node, "seconds")
-        if re.fullmatch(r"\d{1,6}(\.\d+)?", text) and float(text) > 0:
-            return float(text)
-        number = re.match(r"(\d+)(?:[.,](\d+))?\s*(s|sec|secs|seconds?)?$", text, re.IGNORECASE)
-        suggestion = f"{number[1]}.{number[2]}" if number and number[2] else number[1] if number else ""
-        remedy = f"write {suggestion}" if suggestion.strip("0.") else "write, for example, 90 for a minute and a half"
-        raise self._make_error(
-            get_line(node), "seconds", f"'{text}'", "a number above 0, up to 999999, without a unit", remedy
-        )
+        if (seconds := parse_seconds(text)) and seconds < 1_000_000:
+            return seconds
+        expected = "a number above 0, up to 999999, or a duration such as 30s or 2m"
+        remedy = advise_on_comma(text) or "write it in seconds, or with the unit ms, s, m or h"
+        raise self._make_error(get_line(node), "seconds", f"'{text}'", expected, remedy)
 
     def _read_date(self, node: yaml.Node) -> date:
         text = self._read_text(node, "expires")

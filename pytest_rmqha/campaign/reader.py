@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
 import yaml
 
 from pytest_rmqha.campaign.schedule import FAULTS, PAIR, Repertoire, Schedule, Step
+from pytest_rmqha.config.source.quantities import advise_on_comma, parse_seconds
 from pytest_rmqha.config.source.yaml_reader import YamlReader, describe_node, get_line, is_null
 from pytest_rmqha.errors import UserInputError
 
@@ -19,8 +21,8 @@ REQUIRED = ("at", "fault", "target", "for")
 EXAMPLE = "- {at: 0, fault: kill, target: leader, for: 5}"
 
 
-def read_schedule(file: Path, repertoire: Repertoire) -> Schedule:
-    """Read a schedule, and check that the stack has its faults and roles."""
+def read_schedule(file: Path, repertoire: Repertoire, checks: Collection[str] | None = None) -> Schedule:
+    """Read a schedule, and check that the stack has its faults and roles. Its ``check`` must be in ``checks``, if given."""
     try:
         with file.open("rb") as stream:
             raw = stream.read(MAX_BYTES + 1)
@@ -28,12 +30,13 @@ def read_schedule(file: Path, repertoire: Repertoire) -> Schedule:
         raise UserInputError("schedule", file, "a readable file", f"make it readable ({error.strerror})") from None
     if len(raw) > MAX_BYTES:
         raise UserInputError(f"schedule {file.name}", "a larger file", f"at most {MAX_BYTES} bytes", "check the path")
-    return _Reader(f"schedule {file.name}", repertoire).read(raw)
+    return _Reader(f"schedule {file.name}", repertoire, checks).read(raw)
 
 
 @dataclass(frozen=True)
 class _Reader(YamlReader):
     repertoire: Repertoire
+    checks: Collection[str] | None
 
     def read(self, raw: bytes) -> Schedule:
         root = self._parse_yaml(self._decode(raw))
@@ -53,8 +56,14 @@ class _Reader(YamlReader):
                 remedy = "begin one step after the other has ended"
                 raise self._make_error(get_line(entry), "step", got, "one such fault per member at a time", remedy)
             steps.append((get_line(entry), step))
-        check = "" if "check" not in keys or is_null(keys["check"]) else self._read_text(keys["check"], "check")
-        return Schedule((), check.casefold()).with_steps([step for _, step in steps])
+        return Schedule((), self._read_check(keys.get("check"))).with_steps([step for _, step in steps])
+
+    def _read_check(self, node: yaml.Node | None) -> str:
+        if node is None or is_null(node):
+            return ""
+        if self.checks is None:
+            return self._read_text(node, "check").casefold()
+        return self._read_choice(node, self.checks, "check")
 
     def _read_step(self, node: yaml.Node) -> Step:
         entry = self._read_mapping(node, (*REQUIRED, "repeat"), "step")
@@ -84,11 +93,11 @@ class _Reader(YamlReader):
 
     def _read_seconds(self, node: yaml.Node, key: str, least: float) -> float:
         text = self._read_text(node, key)
-        number = re.fullmatch(r"([0-9]{1,6}(?:\.[0-9]{1,3})?) ?s?", text, re.IGNORECASE)
-        if number is None or float(number[1]) < least:
-            expected = f"a number of seconds, {least:g} or more"
-            raise self._make_error(get_line(node), key, f"'{text}'", expected, "write, for example, 2.5")
-        return float(number[1])
+        if (seconds := parse_seconds(text)) is None or seconds < least:
+            expected = f"a number of seconds, {least:g} or more, or a duration such as 30s or 2m"
+            remedy = advise_on_comma(text) or "write it in seconds, or with the unit ms, s or m"
+            raise self._make_error(get_line(node), key, f"'{text}'", expected, remedy)
+        return round(seconds, 3)
 
     def _read_repeat(self, node: yaml.Node) -> int:
         text = self._read_text(node, "repeat")

@@ -16,6 +16,13 @@ from pytest_rmqha.topology import HAPROXY, Topology
 
 BROKER, LINKS, PAIR, BALANCER = "broker", "links", "pair", "balancer"
 LEADER, VIP_HOLDER, STANDBY = "leader", "vip-holder", "standby"
+CHECKS = (
+    *("nothing_confirmed_is_lost", "nothing_comes_from_nowhere", "repeats_say_so", "order_is_kept"),
+    *("clients_are_served_by_a_majority", "one_holder_outside_transitions", "the_stack_recovers", "the_logs_are_clean"),
+    *("application_is_running", "application_publishes_again", "application_consumes_again"),
+    *("application_leaks_no_connections", "application_loses_nothing"),
+)
+"""The checks that the shipped episode can fail, and so those that its schedules can name."""
 
 
 @dataclass(frozen=True)

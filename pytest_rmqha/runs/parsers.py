@@ -14,6 +14,7 @@ from pathlib import Path
 from pytest_rmqha.config.loading.folder import find_unused_files, list_config_files
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS
+from pytest_rmqha.config.source.quantities import parse_seconds
 from pytest_rmqha.errors import UserInputError
 
 ALLOWED = "the name of a run in the reports folder, or the path of a run's folder, with its manifest.json"
@@ -90,9 +91,9 @@ def minutes(text: str, _base: Path) -> float | None:
     try:
         value = float(text or "1")
     except ValueError:
-        value = 0.0
+        value = (parse_seconds(text) or 0.0) / 60 if text[-1].isalpha() else 0.0
     if not 0 < value <= 10080:
-        raise BadValue("a number of minutes above 0, up to 10080 (a week)", "write e.g. 90, or omit the option")
+        raise BadValue("a number of minutes above 0, up to 10080 (a week)", "write e.g. 90 or 2h, or omit the option")
     return value if text else None
 
 

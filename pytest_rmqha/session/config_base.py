@@ -8,7 +8,7 @@ from dataclasses import asdict, replace
 import pytest
 
 from pytest_rmqha.catalogue import BALANCERS
-from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_count, summarise_notes
 from pytest_rmqha.config.diagnosis.suspects import find_symptoms
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
@@ -81,6 +81,21 @@ def has_nothing_to_roll_out(settings: Settings, files: Configuration) -> bool:
         return False
 
 
+def explain_untested_rollout(settings: Settings, files: Configuration) -> str:
+    """Return why a running test stack cannot follow the change, or "" if it can or no rollout was requested."""
+    try:
+        obstacles = list_obstacles(read_deployed(settings, files), files) if settings.rollout else []
+    except UserInputError:
+        return ""
+    return f"a running test stack cannot follow a change of {'; '.join(obstacles)}" if obstacles else ""
+
+
+def list_rollout_notes(settings: Settings, files: Configuration) -> list[Note]:
+    reason = explain_untested_rollout(settings, files)
+    text = f"the rollout and the rollback, because {reason}. The result covers only a fresh boot of the new files"
+    return [Note(NOT_TESTED, text)] if reason else []
+
+
 def _find_changes(settings: Settings, files: Configuration) -> list[FileChange]:
     if settings.deployment is None or files.deployment is None:
         return deployed_changes(read_deployed(settings, files), files, clean)
@@ -116,12 +131,13 @@ def _find_chapters(change: FileChange, balancers: Mapping[str, object]) -> froze
 
 
 def format_header(config: pytest.Config) -> list[str]:
-    """Return the header line that lists the changed files."""
+    """Return the header lines that list the changed files, and say if their rollout is not tested."""
     if CHANGES not in config.stash:
         return []
     found, base = config.stash[CHANGES], config.stash[SETTINGS].config_base
+    untested = summarise_notes(list_rollout_notes(config.stash[SETTINGS], config.stash[CONFIGURATION]))
     if not found:
-        return [f"nothing has changed in {base}"]
+        return untested or [f"nothing has changed in {base}"]
     files = "; ".join(f"{change.name} of {', '.join(change.members)}" for change in found)
     unreadable = [change.note for change in found if change.name == EVERYTHING]
-    return [f"changed in {base}: {files}. The affected scenarios run first", *unreadable]
+    return [f"changed in {base}: {files}. The affected scenarios run first", *unreadable, *untested]

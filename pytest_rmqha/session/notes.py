@@ -12,6 +12,7 @@ from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.queues.queue import describe
 from pytest_rmqha.results.model import CampaignResult, RunbookStep
+from pytest_rmqha.session.config_base import list_rollout_notes
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
 
 _NOTES: pytest.StashKey[list[Note]] = pytest.StashKey()
@@ -32,10 +33,11 @@ def add_runbook(item: pytest.Item, *steps: RunbookStep) -> None:
 
 
 def collect_notes(item: pytest.Item) -> tuple[Note, ...]:
-    """Return the test's notes. Each record carries the known risks, so that no selection, shard or merge drops them."""
+    """Return the test's notes. Each record carries those of the whole run, so that no selection, shard or merge drops them."""
     stash = item.config.stash
     if _NOTES not in stash and CONFIGURATION in stash:
         stash[_NOTES] = known_risks(stash[CONFIGURATION], stash[SETTINGS].line)
+        stash[_NOTES] += list_rollout_notes(stash[SETTINGS], stash[CONFIGURATION])
     return tuple(merge_notes([*stash.get(_NOTES, []), *item.stash.get(_NOTES, [])]))
 
 

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import itertools
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.config.deployment.compose_files import read_project
-from pytest_rmqha.config.deployment.compose_roles import split_image
-from pytest_rmqha.config.deployment.compose_service import copy_service
+from pytest_rmqha.config.deployment.compose_files import INACTIVE, READ, STANDARD_NAMES, read_project
+from pytest_rmqha.config.deployment.compose_roles import Candidate, is_broker, split_image
+from pytest_rmqha.config.deployment.compose_service import KEPT, MENTIONED, copy_service, get_nested
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.source.deployment import Service
@@ -19,6 +20,24 @@ from pytest_rmqha.errors import UserInputError
 ROLE, VHOST = "rmqha.role", "rmqha.vhost"
 PATTERN_LABELS = {"rmqha.sent": "sent", "rmqha.received": "received"}
 MAX_SERVICES = 20
+HANDLED = frozenset(
+    (
+        *KEPT,
+        *MENTIONED,
+        "image",
+        "build",
+        "pull_policy",
+        "env_file",
+        "volumes",
+        "configs",
+        "secrets",
+        "restart",
+        "deploy",
+    )
+) | {"scale", "profiles", "labels", "hostname", "container_name", "networks", "links", "ports", "expose", "logging"}
+"""The keys of a service that are applied, have a note of their own, or do not affect its behaviour."""
+HANDLED_IN_DEPLOY = ("replicas", "mode", "labels", "restart_policy.condition", "resources.limits.memory")
+_CERTIFICATES = re.compile(r"cert|ssl|tls|\.pem$")
 EXAMPLE_VARIABLES = {
     "AMQP_URL": "amqp://user@localhost:5672/vhost",
     **{f"AMQP_{part}": part.lower() for part in ("HOST", "HOSTS", "USER", "VHOST")},
@@ -29,7 +48,7 @@ EXAMPLE_VARIABLES = {
 
 @dataclass(frozen=True)
 class ApplicationFile:
-    """The private copies of an application's services.
+    """The private copies of an application's services. A service with several replicas has one for each.
 
     ``names`` are the host names of each. ``broker_names`` are those of the file's own RabbitMQ services, which do not start:
     they lead to the stack instead. ``vhost`` is the vhost of the stack whose definitions the application expects.
@@ -48,46 +67,98 @@ def read_application(
     file: Path, variables: Callable[[str], Mapping[str, str]] = lambda _: EXAMPLE_VARIABLES
 ) -> ApplicationFile:
     """Read the file, with each service's own ``variables``. Raise one UserInputError for all problems."""
-    bodies = read_project([file], EXAMPLE_VARIABLES, strict=False)["services"]
-    if len(bodies) > MAX_SERVICES:
-        raise UserInputError(f"services of {file}", len(bodies), f"at most {MAX_SERVICES}", "test a part at a time")
-    problems, notes = Problems(), Notes()
+    declared = read_project([file], EXAMPLE_VARIABLES, strict=False)
+    bodies, problems, notes = declared["services"], Problems(), Notes()
+    every = {name: Candidate(name, body, declared) for name, body in {**bodies, **declared[INACTIVE]}.items()}
+    brokers = [name for name, one in every.items() if _get_role(one.body) != "app" and _is_rabbitmq(one)]
+    replicas = {
+        name: _name_replicas(name, body, every, problems) for name, body in bodies.items() if name not in brokers
+    }
+    if (count := sum(map(len, replicas.values()))) > MAX_SERVICES:
+        expected, remedy = f"at most {MAX_SERVICES}, counting each replica", "test a part at a time, or fewer replicas"
+        raise UserInputError(f"services of {file}", count, expected, remedy)
+    _note_left_out(file, declared, replicas, brokers, notes)
     labels = {name: _read_labels(name, body, problems) for name, body in bodies.items()}
-    judged = tuple(name for name in bodies if labels[name].get(ROLE) == "app")
-    if not judged:
-        expected, remedy = (
-            f"at least one service with the label {ROLE}: app",
-            "add it to each service that uses RabbitMQ",
-        )
-        problems.add(
-            UserInputError(f"application {file}", ", ".join(bodies) or "no services", expected, remedy), decisive=True
-        )
-    brokers = [name for name, body in bodies.items() if name not in judged and _is_rabbitmq(body)]
-    services, patterns = {}, {}
-    for name in (name for name in bodies if name not in brokers):
+    labelled = [name for name in replicas if replicas[name] and labels[name].get(ROLE) == "app"]
+    if not labelled:
+        got = ", ".join(name for name in bodies if name in brokers or replicas[name]) or "no services"
+        remedy = "add it to each service that uses RabbitMQ"
+        remedy += "".join(f"; {note.rstrip('.')}" for note in notes.assumptions)
+        expected = f"at least one service with the label {ROLE}: app"
+        problems.add(UserInputError(f"application {file}", got, expected, remedy), decisive=True)
+    services, patterns, names = {}, {}, {}
+    for name, copies in replicas.items():
         with problems.collecting():
-            project = read_project([file], variables(name), strict=False)
-            services[name] = _connect(
-                copy_service(name, project["services"][name], project, notes), variables(name), brokers
-            )
+            for copy in copies:
+                project = read_project([file], variables(copy), strict=False)
+                service = copy_service(name, project["services"][name], project, notes)
+                services[copy] = _connect(service, variables(copy), replicas)
+                names[copy] = _list_names(every[name]) if copy == name else (copy, *_list_names(every[name]))
         for label in labels[name].keys() & PATTERN_LABELS.keys():
             with problems.collecting():
-                patterns[name, PATTERN_LABELS[label]] = _compile(name, label, labels[name][label])
+                pattern = _compile(name, label, labels[name][label])
+                patterns |= {(copy, PATTERN_LABELS[label]): pattern for copy in copies}
     if len(kinds := {kind for _, kind in patterns}) == 1:
         notes.assume(f"message loss is not measured, because only rmqha.{kinds.pop()} is set.")
-    for name in brokers:
-        notes.substitute("not started; its name leads to the entry point of the stack.", name)
     problems.raise_if_any()
-    names = {name: _list_names(name, body) for name, body in bodies.items()}
     return ApplicationFile(
         services,
-        judged,
+        tuple(copy for name in labelled for copy in replicas[name]),
         patterns,
-        {name: names[name] for name in services},
-        tuple(alias for name in brokers for alias in names[name]),
-        next((labels[name][VHOST] for name in judged if VHOST in labels[name]), ""),
+        names,
+        tuple(alias for name in brokers for alias in _list_names(every[name])),
+        next((labels[name][VHOST] for name in labelled if VHOST in labels[name]), ""),
         (*notes.assumptions, *notes.substitutions),
     )
+
+
+def _name_replicas(name: str, body: Mapping[str, Any], taken: Collection[str], problems: Problems) -> list[str]:
+    """Return the service's own name, or a numbered one for each of its replicas."""
+    stated = {str(one) for one in (get_nested(body, "deploy", "replicas"), body.get("scale")) if one is not None}
+    count = " and ".join(sorted(stated)) if stated else "1"
+    if not re.fullmatch(r"[0-9]{1,4}", count):
+        expected, remedy = "one whole number up to 9999", "correct deploy.replicas or scale"
+        problems.add(UserInputError(f"replicas of service {name}", count or "nothing", expected, remedy))
+        return [name]
+    numbered = (f"{name}-{number}" for number in itertools.count(1) if f"{name}-{number}" not in taken)
+    return [name] if int(count) == 1 else list(itertools.islice(numbered, int(count)))
+
+
+def _note_left_out(
+    file: Path, project: Mapping[str, Any], replicas: Mapping[str, Sequence[str]], brokers: Sequence[str], notes: Notes
+) -> None:
+    """Note the files, services and keys that the run does not use."""
+    stems = {Path(name).stem for name in STANDARD_NAMES} if file.name in STANDARD_NAMES else {file.stem}
+    for other in sorted(file.parent.glob("*.override.y*ml")):
+        if other.name.rpartition(".override.")[0] in stems and not any(map(other.samefile, project[READ])):
+            both = f"include: [{{path: [{file.name}, {other.name}]}}]"
+            notes.assume(f"{other.name} is not read; to apply it, pass a file beside it that contains '{both}'.")
+    for name, body in project[INACTIVE].items():
+        if name not in brokers:
+            state = "neither started nor judged" if _get_role(body) == "app" else "not started"
+            notes.assume(f"{state}, because its profile is inactive; set COMPOSE_PROFILES={body['profiles'][0]}.", name)
+    for name in brokers:
+        notes.substitute("not started, nor is its setup applied; its name leads to the entry point of the stack.", name)
+    for name, copies in replicas.items():
+        body = project["services"][name]
+        unused = [key for key in body if body[key] and key not in HANDLED and not key.startswith("x-")]
+        unused += [f"deploy.{key}" for key in _list_unused(body.get("deploy", {}))]
+        if not copies:
+            notes.assume("not started, because it has 0 replicas.", name)
+        elif unused:
+            notes.substitute(f"the copy ignores {', '.join(unused)}.", name)
+
+
+def _list_unused(deploy: Mapping[str, Any], prefix: str = "") -> Iterator[str]:
+    for key, value in deploy.items():
+        if isinstance(value, Mapping) and any(one.startswith(f"{prefix}{key}.") for one in HANDLED_IN_DEPLOY):
+            yield from _list_unused(value, f"{prefix}{key}.")
+        elif value and prefix + key not in HANDLED_IN_DEPLOY:
+            yield prefix + key
+
+
+def _get_role(body: Mapping[str, Any]) -> object:
+    return get_nested(body, "labels", ROLE)
 
 
 def _read_labels(name: str, body: Mapping[str, Any], problems: Problems) -> dict[str, str]:
@@ -115,20 +186,22 @@ def _compile(name: str, label: str, text: str) -> re.Pattern[str]:
     return pattern
 
 
-def _is_rabbitmq(body: Mapping[str, Any]) -> bool:
-    return split_image(str(body.get("image") or ""))[0].rpartition("/")[2] == "rabbitmq"
+def _is_rabbitmq(one: Candidate) -> bool:
+    """Return whether the service is a broker, a job with its image, or anything else that offers its port."""
+    programs = (one.program, split_image(str(one.body.get("image") or ""))[0].rpartition("/")[2])
+    # A client may keep its certificates in RabbitMQ's folder.
+    mounts = [mount for mount in one.body.get("volumes", ()) if not _CERTIFICATES.search(mount["target"])]
+    return "rabbitmq" in programs or 5672 in one.ports or is_broker(replace(one, body={**one.body, "volumes": mounts}))
 
 
-def _connect(service: Service, variables: Mapping[str, str], absent: list[str]) -> Service:
+def _connect(service: Service, variables: Mapping[str, str], replicas: Mapping[str, Sequence[str]]) -> Service:
     """Add the variables, which replace any of the same name: those would lead to another broker."""
     settings = dict(service.settings)
     settings["environment"] = {"PYTHONUNBUFFERED": "1", **settings.get("environment", {}), **variables}
-    settings["depends_on"] = {name: one for name, one in settings.get("depends_on", {}).items() if name not in absent}
+    awaited = settings.get("depends_on", {})
+    settings["depends_on"] = {copy: one for name, one in awaited.items() for copy in replicas.get(name, ())}
     return replace(service, settings=settings)
 
 
-def _list_names(name: str, body: Mapping[str, Any]) -> tuple[str, ...]:
-    aliases = (alias for network in body.get("networks", {}).values() for alias in (network or {}).get("aliases", ()))
-    return tuple(
-        dict.fromkeys(map(str, filter(None, (body.get("hostname"), name, body.get("container_name"), *aliases))))
-    )
+def _list_names(one: Candidate) -> tuple[str, ...]:
+    return tuple(dict.fromkeys((one.hostname, *one.aliases)))

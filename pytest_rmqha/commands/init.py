@@ -60,6 +60,7 @@ def format_draft(deployment: Deployment | None) -> str:
         "# What rmqha cannot derive from this folder. Uncomment a setting only to state or correct it.",
         "",
         f"# The RabbitMQ version{'' if version else ', which rmqha has not found (rabbitmqctl version prints it)'}.",
+        "# It overrides the tag of an official image, so leave it out if a change of that tag is to be tested.",
         f'# version: "{version or "3.13"}"',
         "",
         "# The address and the interface of a host.",

@@ -184,3 +184,11 @@ def test_gitlab_ci(checkout: Path) -> None:
     assert issue["location"] == {"path": "config/rabbitmq.conf", "lines": {"begin": 2}}
     artifacts = pipeline["verdict"]["artifacts"]
     assert all((checkout / path).exists() for path in (*artifacts["paths"], *artifacts["reports"].values()))
+
+
+@pytest.mark.parametrize("name", ["github-actions.yml", "gitlab-ci.yml"])
+def test_what_a_pipeline_installs_is_pinned(name: str) -> None:
+    text = (EXAMPLES / name).read_text()
+    assert re.search(r"RMQHA: git\+\S+@COMMIT\n", text)
+    assert {"--constraint rmqha.lock" in line for line in re.findall("pip install.*", text)} == {True}
+    assert not re.findall(r"uses: \S+@(?![0-9a-f]{40} # v).*", text)

@@ -86,7 +86,7 @@ def read_application(
         remedy += "".join(f"; {note.rstrip('.')}" for note in notes.assumptions)
         expected = f"at least one service with the label {ROLE}: app"
         problems.add(UserInputError(f"application {file}", got, expected, remedy), decisive=True)
-    services, patterns, names = {}, {}, {}
+    services, patterns, names = {}, dict[tuple[str, str], re.Pattern[str]](), {}
     for name, copies in replicas.items():
         with problems.collecting():
             for copy in copies:

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 import yaml
 
+from pytest_rmqha.config.source.quantities import advise_on_comma
 from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
 from pytest_rmqha.errors import UserInputError
 
@@ -71,6 +72,10 @@ class YamlReader:
             raise self._make_error(get_line(node), what, describe_node(node), ", ".join(known), remedy)
         found: dict[str, yaml.Node] = {}
         for key, value in node.value:
+            if node.flow_style and found and is_null(value):  # between braces, a comma ends the value before it
+                last, before = [*found.items()][-1]
+                if advice := advise_on_comma(text := f"{before.value},{key.value}"):
+                    raise self._make_error(get_line(key), last, f"'{text}'", "a number without a comma", advice)
             name = self._read_choice(key, known, "key")
             if name in found:
                 raise self._make_error(get_line(key), "key", f"{name} twice", "no duplicates", "merge the two")

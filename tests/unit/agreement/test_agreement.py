@@ -71,7 +71,7 @@ def test_a_file_as_people_save_it_reads_like_a_clean_one(read: Read, saved: byte
 @pytest.mark.parametrize(
     ("old", "new", "said"),
     [
-        ("P2", "P22", r":6: scenario: got 'P22'; expected a scenario id from G1 to L11. To do: write P2\."),
+        ("P2", "P22", r":6: scenario: got 'P22'; expected a scenario id such as G4. To do: write P2\."),
         ("silent_partition", "silent_partitoin", r":2: situation: got 'silent_partitoin'; .*write silent_partition\."),
         (
             "measure: publishing\n    seconds: 80",
@@ -85,7 +85,8 @@ def test_a_file_as_people_save_it_reads_like_a_clean_one(read: Read, saved: byte
         ),
         ("measure: publishing\n    seconds: 40", "measure: boot\n    seconds: 40", r":3: .*of silent_partition; "),
         ("    owner: Müller", "\towner: Müller", ":9: indentation: got a tab; expected spaces"),
-        ("seconds: 80", "seconds: 80 s", r":8: seconds: got '80 s'; .*write 80\."),
+        ("seconds: 80", "seconds: 80 d", r":8: seconds: got '80 d'; .*with the unit ms, s, m or h\."),
+        ("seconds: 80", "seconds: 1,000", r":8: .*write 1000 if the comma separates thousands, or else 1\.$"),
         ("seconds: 80", "seconds: 80,5", r":8: seconds: got '80,5'; .*write 80\.5\."),
         ("seconds: 80", "seconds: 0", ":8: seconds: got '0'; expected a number above 0"),
         ("seconds: 80", "seconds: .inf", ":8: seconds: got '.inf'; expected a number above 0"),

@@ -33,6 +33,7 @@ def read(tmp_path):
             Load(1000, 2048, 20000, 0),
         ),
         ("load: {backlog: 100_000}", Load(backlog=100_000)),
+        ("load: {message_size: 4KB}", Load(message_size=4000)),
         ("load:\n", None),
         ("objectives: []", None),
     ],
@@ -46,7 +47,11 @@ def test_a_load_is_read(read, text, load):
     [
         ("rate: 0", "expected 20 to 20000 messages per second. To do: write 20"),
         ("connections: 2001", "write 2000 or less"),
-        ("message_size: 2 kB", "without a unit"),
+        ("message_size: 2 kbit", "with the unit kB or KiB"),
+        ("message_size: 1.000", "a whole number of bytes"),
+        ("message_size: 1,5 kB", "write 1.5 kB"),
+        ("message_size: 1MB", "write 262144 or less"),
+        ("backlog: 20kB", "a whole number of messages"),
         ("rate: 1.500", "a whole number"),
         ("backlog: -1", "got '-1'"),
         ("backlog:", "got nothing"),
@@ -90,3 +95,10 @@ def test_the_sign_off_document_shows_both_loads(read, tmp_path, language, rate):
     text = (folder / "verdict.html").read_text()
     assert rate.format("2,000") in text
     assert rate.format("1,234") in text
+
+
+@pytest.mark.parametrize(("text", "seconds"), [("30s", 30), ("2m", 120), ("1.000", 1), ("010", 10), ("0.25", 0.25)])
+def test_an_objective_is_in_seconds_unless_it_has_a_unit(read, text, seconds):
+    found = read(f"objectives: [{{situation: cold_start, measure: boot, seconds: {text}}}]")
+
+    assert found.objectives == {("cold_start", "boot"): seconds}

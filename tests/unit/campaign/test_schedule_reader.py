@@ -2,6 +2,7 @@
 
 import itertools
 import random
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -9,9 +10,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from pytest_rmqha.campaign import analysis
 from pytest_rmqha.campaign.draw import draw_schedules
 from pytest_rmqha.campaign.reader import read_schedule
+from pytest_rmqha.campaign.schedule import CHECKS
+from pytest_rmqha.checkers import delivery, ordering, vip
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.session import episodes
 from tests.support.schedules import THREE, schedule, step
 
 GOOD = "steps:\n  - {at: 0, fault: kill, target: leader, for: 5}\n"
@@ -58,7 +63,9 @@ def test_the_examples_are_valid():
         ("{at: 9, fault: kill, target: leader, for: 5, fro: 1}", "write for"),
         ("{at: -1, fault: kill, target: leader, for: 5}", "a number of seconds, 0 or more"),
         ("{at: 9, fault: kill, target: leader, for: 0}", "0.1 or more"),
-        ("{at: 9, fault: kill, target: leader, for: 5m}", "got '5m'"),
+        ("{at: 9, fault: kill, target: leader, for: 5d}", "got '5d'"),
+        ("{at: 9, fault: kill, target: leader, for: 10m}", "an end at 609 s"),
+        ("{at: 9, fault: kill, target: leader, for: 1,5m}", "write 1.5m"),
         ("{at: 9, fault: cut, target: leader, for: 5}", "two different brokers"),
         ("{at: 9, fault: cut, target: [leader, leader], for: 5}", "two different brokers"),
         ("{at: 9, fault: kill, target: [], for: 5}", "one role"),
@@ -106,3 +113,27 @@ def test_a_damaged_file_is_read_or_refused(tmp_path_factory, at, length, text):
         found = error
 
     assert "s.yaml:" in str(found) if isinstance(found, UserInputError) else found.steps
+
+
+def test_times_may_have_units(tmp_path):
+    found = read(tmp_path, f"{GOOD}  - {{at: 2m, fault: kill, target: leader, for: 500 ms}}\n").steps[1]
+
+    assert (found.at, found.seconds) == (120, 0.5)
+
+
+def test_a_misspelt_check_is_refused_if_the_checks_are_known(tmp_path):
+    assert read(tmp_path, f"{GOOD}check: nothing_is_lost\n").check == "nothing_is_lost"
+    with pytest.raises(UserInputError, match=r"s\.yaml:3: check: .*write nothing_confirmed_is_lost"):
+        read_schedule(tmp_path / "s.yaml", THREE, CHECKS)
+
+
+def test_the_known_checks_are_those_that_an_episode_makes():
+    package = Path(__file__).parents[3] / "pytest_rmqha"
+    application = "".join(file.read_text() for file in package.glob("applications/*.py"))
+    made = {
+        *re.findall(r'"(application_\w+)"', application),
+        *(delivery.LOSS, delivery.PHANTOM, delivery.REPEAT, delivery.APPLICATION_LOSS, ordering.ORDER, vip.ONE_HOLDER),
+        *(analysis.SERVED, episodes.RECOVERS, episodes.LOGS),
+    }
+
+    assert {*CHECKS} == made

@@ -39,11 +39,15 @@ class Location:
 
 @dataclass(frozen=True)
 class Diagnosis:
-    """``str()`` is the end of a one-line failure message. ``cleared`` has the paths of files that only healthy hosts use."""
+    """``str()`` is the end of a one-line failure message. ``cleared`` has the paths of files that only healthy hosts use.
+
+    ``symptoms`` are those that were diagnosed.
+    """
 
     locations: tuple[Location, ...] = ()
     findings: tuple[str, ...] = ()
     cleared: frozenset[str] = frozenset()
+    symptoms: tuple[str, ...] = ()
 
     def __str__(self) -> str:
         return "".join(f"; {finding}" for finding in self.findings) + format_locations(self.locations)

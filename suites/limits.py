@@ -15,6 +15,8 @@ from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.checkers.timers import excuse_slow_return
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
 from pytest_rmqha.config.diagnosis.differences import find_outlier
+from pytest_rmqha.config.diagnosis.fallback import locate_files
+from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.location import Diagnosis
@@ -46,11 +48,17 @@ def blamed(rmq_stack: Any) -> Blamed:
 
     def diagnose(symptom: Symptom, host: str | Iterable[str] | None = None) -> Diagnosis:
         if host:
-            return rmq_stack.diagnose([symptom], [host] if isinstance(host, str) else host)
+            found: Diagnosis = rmq_stack.diagnose([symptom], [host] if isinstance(host, str) else host)
+            if symptom == Symptom.TAKE_OVER and not any(one.rule for one in found.locations):
+                # A check that both balancers share is no difference between them, and no rule knows every faulty one.
+                scripts = locate_files([CHECK_SCRIPTS], list(rmq_stack.config_files.values()))
+                if {one.file for one in found.locations}.isdisjoint(one.file for one in scripts):
+                    found = replace(found, locations=(*found.locations, *dict.fromkeys(scripts)))
+            return replace(found, symptoms=(symptom,))
         locations = rmq_stack.suspects([symptom])
         if not locations and any(rule.file in ("rabbitmq.conf", "definitions.json") for rule in RULES[symptom]):
             locations = [difference.location for difference in find_outlier(rmq_stack.config_files)]
-        return Diagnosis(tuple(locations))
+        return Diagnosis(tuple(locations), symptoms=(symptom,))
 
     return diagnose
 
@@ -115,7 +123,7 @@ def blame(verdict: Verdict, diagnosis: Diagnosis | None) -> Verdict:
     """Attach the diagnosis if the check failed."""
     if diagnosis is None or verdict.outcome is not Outcome.BROKEN:
         return verdict
-    return replace(verdict, locations=diagnosis.locations, findings=diagnosis.findings)
+    return replace(verdict, locations=diagnosis.locations, findings=diagnosis.findings, symptoms=diagnosis.symptoms)
 
 
 def attach_diagnosis(checker: Checker, blamed: Blamed, symptom: Symptom) -> Checker:

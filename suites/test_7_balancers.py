@@ -19,7 +19,7 @@ from experiments.balancers.preemption import (
 )
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from formatting import format_groups, format_seconds
-from limits import Count, blame, check, check_time
+from limits import Count, attach_diagnosis, blame, check, check_time
 from oracle import build_checkers, build_safety_checkers, require
 
 from pytest_rmqha.checkers.availability import new_connections_are_served_within
@@ -61,6 +61,7 @@ def judge_failover(seen, budget, blamed, moves_within=None):
         ),
     )
     served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
+    served = attach_diagnosis(served, blamed, Symptom.CONNECTIONS_SERVED)
     verify(seen.history, *build_checkers(budget, BALANCER_FAILOVER, blamed), served)
 
 

@@ -39,7 +39,7 @@ class Verdict:
     the outcome. Only ``judge`` sets ``is_accepted``. ``locations`` are the suspect lines, and ``findings`` what the misbehaving
     hosts reported; neither is part of ``reason``. ``depends_on_timing`` marks a check that is not measured in seconds, but
     that a sound stack can fail on a starved machine. ``is_safety`` marks a failure that no starvation excuses, although it
-    is measured in seconds.
+    is measured in seconds. ``fix`` is the change to make, where the check itself knows it. ``symptoms`` were diagnosed.
     """
 
     outcome: Outcome
@@ -58,12 +58,15 @@ class Verdict:
     findings: tuple[str, ...] = ()
     depends_on_timing: bool = False
     is_safety: bool = False
+    fix: str = ""
+    symptoms: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "evidence", truncate_lines(self.evidence))
 
     def __str__(self) -> str:
-        head = f"{self.word} {self.checker}: {self.reason}{Diagnosis(self.locations, self.findings)}"
+        reason = f"{self.reason}. {self.fix.rstrip('.')}" if self.fix else self.reason
+        head = f"{self.word} {self.checker}: {reason}{Diagnosis(self.locations, self.findings)}"
         return "\n".join((head, *(f"    {line}" for line in self.evidence)))
 
     @property

@@ -10,6 +10,7 @@ from pathlib import Path
 from pytest_rmqha import catalogue
 from pytest_rmqha.checkers.notes import Note, merge_notes
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
+from pytest_rmqha.results.causes import Change, list_changes
 from pytest_rmqha.results.caveats import describe_caveats
 from pytest_rmqha.results.evidence import Evidence, read_evidence
 from pytest_rmqha.results.experiments import Impact
@@ -108,6 +109,9 @@ class Document:
                 key = (record.outcome, record.measured.play, record.problems, record.locations)
                 groups.setdefault(key, []).append(record)
         return list(groups.values())
+
+    def list_changes(self) -> list[Change]:
+        return list_changes(record for record in self.promises if self.result(record) != ACCEPTED)
 
     def describe_caveats(self) -> list[str]:
         return describe_caveats(self.words, self.manifest)

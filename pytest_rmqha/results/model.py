@@ -58,7 +58,8 @@ class Check:
 
     ``value`` and ``limit`` are in ``unit``. The limit is an upper bound unless ``is_minimum`` is set. ``total`` is the population
     that ``value`` was counted in. ``metric`` names the service level, if any. An ``accepted`` check has failed, but a deviation in
-    the agreement covers it. ``locations`` are the suspect lines, and ``findings`` what the hosts reported.
+    the agreement covers it. ``locations`` are the suspect lines, and ``findings`` what the hosts reported. ``fix`` is the change to
+    make, where the check itself knows it.
     """
 
     checker: str
@@ -73,6 +74,7 @@ class Check:
     accepted: bool = False
     locations: tuple[Location, ...] = ()
     findings: tuple[str, ...] = ()
+    fix: str = ""
 
     @property
     def name(self) -> str:
@@ -86,7 +88,8 @@ class Check:
 
     @property
     def summary(self) -> str:
-        return "; ".join((self.message, *self.findings))
+        message = f"{self.message}. {self.fix.rstrip('.')}" if self.fix else self.message
+        return "; ".join((message, *self.findings))
 
 
 @dataclass(frozen=True)

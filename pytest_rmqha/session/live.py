@@ -14,6 +14,7 @@ import pytest
 from pytest_rmqha.clock import now
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs.estimates import Estimates
+from pytest_rmqha.session.causes import CausePrinter
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.status import Status, Step, WorkersStatus
@@ -68,6 +69,8 @@ def _is_wanted(config: pytest.Config) -> bool:
 def _start(config: pytest.Config, display: Display) -> None:
     config.stash[LIVE] = display
     config.pluginmanager.register(display, "rmqha-display")
+    if not isinstance(display, Relay):
+        config.pluginmanager.register(CausePrinter(config, display.hidden), "rmqha-causes")
     display.start()
 
 

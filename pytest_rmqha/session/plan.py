@@ -1,4 +1,4 @@
-"""The output of ``--rmq-plan``: each experiment in running order, with its faults, scenarios and duration."""
+"""The output of ``--rmq-plan``: the scenarios in running order and their duration. ``-v`` adds each experiment."""
 
 from __future__ import annotations
 
@@ -8,24 +8,41 @@ from pathlib import Path
 
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.config.deployment.application import read_application
+from pytest_rmqha.config.lint.whole_stack import check_stack
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.findings import format_findings
 from pytest_rmqha.expectations.scenarios import describe_expectations
+from pytest_rmqha.report.terminal.layout import get_width, wrap
+from pytest_rmqha.report.terminal.summary import MAX_PREFLIGHT
 from pytest_rmqha.runs.estimates import Estimate, Estimates, minutes
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.experiments import ExperimentGroup
 from pytest_rmqha.session.markers import MARKS
 
 
-def plan_lines(experiments: Sequence[ExperimentGroup], settings: Settings, estimates: Estimates) -> list[str]:
+def plan_lines(
+    experiments: Sequence[ExperimentGroup], settings: Settings, estimates: Estimates, *, verbose: bool = True
+) -> list[str]:
     """Format the plan, without the deselected tests."""
     if not experiments:
         return []
     durations = [estimates.of(experiment.nodeids, experiment.estimate) for experiment in experiments]
     tests_per_id = Counter(name for one in experiments for item in one.items for name in item.stash[MARKS].ids)
     lines = list(_format_application(settings.app)) if settings.app else []
-    for number, (experiment, duration) in enumerate(zip(experiments, durations, strict=True), 1):
-        lines += _format_heading(number, experiment, duration)
-        lines += _format_scenarios(experiment, settings, tests_per_id)
+    if verbose:
+        for number, (experiment, duration) in enumerate(zip(experiments, durations, strict=True), 1):
+            lines += _format_heading(number, experiment, duration)
+            lines += _format_scenarios(experiment, settings, tests_per_id)
+    else:
+        lines += wrap(f"scenarios (see -v for their faults and tests): {' '.join(tests_per_id)}", get_width())
     return [*lines, _format_total(experiments, durations, estimates.bring_up())]
+
+
+def format_problems(files: Configuration, settings: Settings, *, verbose: bool) -> list[str]:
+    """Format the findings of the static checks on the user's files. The programs' own checks need Docker."""
+    found = check_stack(files.topology, files.members, settings.version, files.imported) if files.own else []
+    texts = format_findings(found, len(found) if verbose else MAX_PREFLIGHT)
+    return [line for text in texts for line in wrap(f"preflight: {text}", get_width())]
 
 
 def _format_application(file: Path) -> Iterator[str]:

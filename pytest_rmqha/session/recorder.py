@@ -5,12 +5,14 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Literal, SupportsFloat
 
 import pytest
 
+from pytest_rmqha.catalogue import BALANCERS
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
+from pytest_rmqha.config.diagnosis.fallback import BALANCER_FILES, BROKER_FILES, locate_concerned
 from pytest_rmqha.errors import DiagnosedError, HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.location import format_locations
 from pytest_rmqha.masking.known import clean
@@ -34,7 +36,7 @@ from pytest_rmqha.session import inapplicable
 from pytest_rmqha.session.agreement import accept_deviations
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.notes import CAMPAIGN, RUNBOOK, collect_notes
-from pytest_rmqha.session.stash import CHOSEN, LEFT_OUT, MEASURED, RECORDS, RUN, SETTINGS
+from pytest_rmqha.session.stash import CHOSEN, CONFIGURATION, LEFT_OUT, MEASURED, RECORDS, RUN, SETTINGS
 
 MAX_MESSAGE = 2000
 """Characters of an error message that are stored. The first line of an arbitrary exception can be of any length."""
@@ -54,6 +56,7 @@ class Phases:
     error: Error | None = None
     verdicts: tuple[Verdict, ...] = ()
     watched: bool = False
+    symptoms: tuple[str, ...] = ()  # of the error
 
 
 PHASES: pytest.StashKey[Phases] = pytest.StashKey()
@@ -77,6 +80,7 @@ def to_check(verdict: Verdict) -> Check:
         accepted=verdict.is_accepted,
         locations=tuple(verdict.locations),
         findings=tuple(verdict.findings),
+        fix=verdict.fix,
     )
 
 
@@ -161,6 +165,7 @@ def record_phase(item: pytest.Item, call: pytest.CallInfo[None]) -> ScenarioReco
     is_deselection = inapplicable.REASON in item.stash and phases.outcomes[-1] == SKIPPED
     if error is not None and phases.error is None and not is_deselection:
         phases.error = to_error(error)
+        phases.symptoms = error.measures if isinstance(error, DiagnosedError) else ()
     if call.when == "teardown" and not inapplicable.list_as_deselected(item, build_record(item)):
         item.user_properties += properties(found := build_record(item))
         return found
@@ -187,7 +192,7 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
     """Return the record so far. A failure is recorded at once, because the session can end before teardown does."""
     phases = phases or item.stash[PHASES]
     marks = item.stash[MARKS]
-    return ScenarioRecord(
+    record = ScenarioRecord(
         ids=marks.ids,
         nodeid=item.nodeid,
         kind=marks.kind,
@@ -204,6 +209,30 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
         runbook=item.stash.get(RUNBOOK, ()),
         campaign=item.stash.get(CAMPAIGN, None),
     )
+    with contextlib.suppress(Exception):  # the record stands without a diagnosis
+        return _add_fallback(item, record, phases)
+    return record
+
+
+def _add_fallback(item: pytest.Item, record: ScenarioRecord, phases: Phases) -> ScenarioRecord:
+    """Give a failure without suspects or advice the files that it concerns.
+
+    This comes last, because a failure is attributed to a known RabbitMQ bug only if it has no suspects.
+    """
+    error, marks = record.exception, item.stash[MARKS]
+    if record.outcome != FAILED or error is None or error.known_defects or "app" in marks.requires:
+        return record
+    if record.locations or any(check.fix for check in record.checks) or item.config.stash[SETTINGS].own_files is None:
+        return record
+    symptoms = [*phases.symptoms, *(name for verdict in phases.verdicts for name in verdict.symptoms)]
+    is_balancers = any(scenario.chapter == BALANCERS for scenario in marks.scenarios)
+    default = BALANCER_FILES if is_balancers else (*BROKER_FILES, *BALANCER_FILES)
+    locations = locate_concerned(item.config.stash[CONFIGURATION], symptoms, default)
+    checks = [
+        replace(one, locations=locations) if one.outcome == FAILED and not one.accepted else one
+        for one in record.checks
+    ]
+    return replace(record, checks=tuple(checks), exception=replace(error, locations=locations))
 
 
 def properties(record: ScenarioRecord) -> list[tuple[str, object]]:

@@ -28,5 +28,7 @@ def predict_failure(config: pytest.Config) -> str:
     if CONFIGURATION not in config.stash or config.stash[SETTINGS].subject == SINGLE_BROKER:
         return ""
     verdict = check_session(config)
-    text = f"This stack is NOT SAFE ({REDUNDANCY}): {verdict.reason}{format_locations(verdict.locations)}."
+    text = (
+        f"This stack is NOT SAFE ({REDUNDANCY}): {verdict.reason}{format_locations(verdict.locations)}. {verdict.fix}"
+    )
     return text if verdict.outcome is Outcome.BROKEN else ""

@@ -10,15 +10,16 @@ from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.layout import get_width
-from pytest_rmqha.report.terminal.summary import format_deselected, format_summary
+from pytest_rmqha.report.terminal.summary import count_deselected, format_deselected, format_summary
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.overall import overall_result
 from pytest_rmqha.runs.manifest import DOCUMENT
-from pytest_rmqha.session import ending, plan, redundancy, resumed_run
+from pytest_rmqha.session import ending, inapplicable, plan, redundancy, resumed_run
+from pytest_rmqha.session.causes import attach_causes
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.recorder import PHASES, to_error
-from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, LEFT_OUT, MANIFEST, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.session.recorder import PHASES, build_record, is_unsuccessful, to_error
+from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, CONFIGURATION, LEFT_OUT, MANIFEST, RUN, SETTINGS, is_dry_run
 
 COLOURS = {"safe": "green", "conditions": "green", "not_safe": "red", "undecided": "red", "incomplete": "yellow"}
 EXPLAINED = "rmqha_is_explained"
@@ -29,8 +30,13 @@ EXPLAINED = "rmqha_is_explained"
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Note a verdict that ends a scenario. The record has one line of a test's first error; any more needs the traceback."""
+    """Attach the causes of a failure, and note a verdict that ends a scenario.
+
+    The record has one line of a test's first error; any more needs the traceback.
+    """
     report = yield
+    if PHASES in item.stash and is_unsuccessful(item) and inapplicable.REASON not in item.stash:
+        attach_causes(report, build_record(item))
     error = call.excinfo.value if call.excinfo and PHASES in item.stash else None
     if isinstance(error, InvariantNotUpheld | NoVerdict):
         has_more = hasattr(error, "__notes__") or (not error.verdicts and "\n" in str(error).strip())
@@ -72,8 +78,11 @@ def _write(reporter: pytest.TerminalReporter, config: pytest.Config) -> None:
             markup = {"bold": True, COLOURS[overall_result(manifest).verdict]: True}
     else:
         planned = group_by_experiment(chosen) if is_dry_run(config) else []
-        lines[:0] = plan.plan_lines(planned, config.stash[SETTINGS], ending.estimates(config))
-        lines += format_deselected(left_out)
+        verbose = config.get_verbosity() > 0
+        lines[:0] = plan.plan_lines(planned, config.stash[SETTINGS], ending.estimates(config), verbose=verbose)
+        if planned and CONFIGURATION in config.stash:
+            lines[:0] = plan.format_problems(config.stash[CONFIGURATION], config.stash[SETTINGS], verbose=verbose)
+        lines += format_deselected(left_out) if verbose or not planned else count_deselected(left_out)
         if is_dry_run(config) and (failure := redundancy.predict_failure(config)):
             lines, markup = [*lines, failure], {"bold": True, COLOURS["not_safe"]: True}
     for number, line in enumerate(lines, 1):

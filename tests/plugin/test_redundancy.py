@@ -69,7 +69,7 @@ def test_too_few_brokers_fail_with_a_remedy(tmp_path, brokers, settings, queue_t
 
     assert verdict.outcome is Outcome.BROKEN
     assert reason in verdict.reason
-    assert verdict.reason.endswith(REMEDY)
+    assert verdict.fix == f"{REMEDY}."
     assert {Path(one.file).name for one in verdict.locations} == ({file} - {""})
     for one in verdict.locations:
         assert one.text in next(folder.rglob(file)).read_text().splitlines()[one.line - 1]
@@ -80,7 +80,7 @@ def test_a_majority_fails_if_it_depends_on_one_listed_node(tmp_path):
 
     assert verdict.outcome is Outcome.BROKEN
     assert verdict.reason.startswith("losing mq3 leaves 2 of 3 brokers, none of which pause_if_all_down lists")
-    assert verdict.reason.endswith("List nodes of two or more hosts")
+    assert verdict.fix == "List nodes of two or more hosts."
 
 
 @pytest.mark.parametrize(

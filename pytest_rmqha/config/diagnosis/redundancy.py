@@ -16,7 +16,7 @@ from pytest_rmqha.location import Location
 from pytest_rmqha.queues.queue import LossyQueues, describe
 
 CHECKER = "enough_brokers_remain"
-ADD_BROKERS = "Run at least three brokers, each on its own host"
+ADD_BROKERS = "Run at least three brokers, each on its own host."
 
 
 def check_redundancy(files: Configuration, line: Line, lossy: Sequence[LossyQueues] = ()) -> Verdict:
@@ -25,7 +25,7 @@ def check_redundancy(files: Configuration, line: Line, lossy: Sequence[LossyQueu
     hosts = [host for host in files.topology.hosts if any(broker.address == host.address for broker in brokers)]
     if len(hosts) == 1:
         found = "the deployment has only one broker" if len(brokers) == 1 else f"all brokers run on {hosts[0].name}"
-        return _fail(f"{found}, whose loss stops every client. {ADD_BROKERS}")
+        return _fail(f"{found}, whose loss stops every client", ADD_BROKERS)
     for host in hosts:
         remaining = [broker.service for broker in brokers if broker.address != host.address]
         has_majority = 2 * len(remaining) > len(brokers)
@@ -35,14 +35,14 @@ def check_redundancy(files: Configuration, line: Line, lossy: Sequence[LossyQueu
             causes[:0] = filter(None, pauses)
         if causes:
             left = f"losing {host.name} leaves {len(remaining)} of {len(brokers)} brokers"
-            remedy = "List nodes of two or more hosts" if has_majority else ADD_BROKERS
-            return _fail(f"{left}, {causes[0][0]}. {remedy}", *dict.fromkeys(one for _, one in causes if one))
+            remedy = "List nodes of two or more hosts." if has_majority else ADD_BROKERS
+            return _fail(f"{left}, {causes[0][0]}", remedy, *dict.fromkeys(one for _, one in causes if one))
     found = f"{format_count(len(brokers), 'broker')} on {len(hosts)} hosts"
     return Verdict(Outcome.HELD, CHECKER, f"{found}; enough of them remain when any one host is lost")
 
 
-def _fail(reason: str, *locations: Location) -> Verdict:
-    return Verdict(Outcome.BROKEN, CHECKER, reason, locations=locations)
+def _fail(reason: str, fix: str, *locations: Location) -> Verdict:
+    return Verdict(Outcome.BROKEN, CHECKER, reason, locations=locations, fix=fix)
 
 
 def _find_pause(

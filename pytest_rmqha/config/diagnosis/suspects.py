@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
 
@@ -58,6 +58,12 @@ def find_suspects(
     for location in (one for rule in rules for context in contexts for one in _apply(rule, context)):
         found.setdefault((location.position, location.text), location)
     return list(found.values())
+
+
+def find_searched_files(kind: str, members: Sequence[Files]) -> list[ConfigFile]:
+    """Return the files that a rule with this ``file`` searches."""
+    stack, rule = StackContext(members), Rule(id="", symptoms=(), message="", fix="", file=kind)
+    return [file for files in members for file in _lines_of(rule, Context(stack, files))]
 
 
 def _lines_of(rule: Rule, context: Context) -> Mapping[ConfigFile, Lines]:

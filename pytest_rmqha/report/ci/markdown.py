@@ -28,6 +28,7 @@ def format_markdown(doc: Document) -> str:
         doc.describe_counts(),
         *(f"- {_format_code(line)}" for line in doc.manifest.refused),
         *_format_failures(doc),
+        *_format_fixes(doc),
         *(f"- {_escape(line)}" for line in notes),
         *_format_changes(doc),
         f"{words('run_again')}: {_format_code(doc.manifest.again)}",
@@ -47,12 +48,21 @@ def _format_code(words: str) -> str:
     return f"{fence} {content} {fence}" if "`" in content else f"`{content}`"
 
 
+def _format_fixes(doc: Document) -> Iterator[str]:
+    items = [
+        " ".join((f"{number}. **{_escape(' '.join(one.ids))}**: {_escape(one.fix)}", *map(_format_code, one.positions)))
+        for number, one in enumerate(doc.list_changes(), 1)
+    ]
+    if items:
+        yield "\n".join((f"### {doc.words('what_to_change')}", "", *items))
+
+
 def _format_failures(doc: Document) -> Iterator[str]:
     """Yield the table of the promises that did not pass. Those with the same result and message share a row."""
     records = sorted((r for r in doc.promises if r.outcome != PASSED), key=lambda record: doc.result(record) != FAILED)
     rows: dict[tuple[str, str, str], list[str]] = {}
     for record in records:
-        rows.setdefault((doc.words(doc.result(record)), *_describe(doc, record)), []).extend(record.ids)
+        rows.setdefault((doc.words(doc.result(record)), *_describe(record)), []).extend(record.ids)
     if rows:
         heads = " | ".join(doc.words(key) for key in ("promise", "result", "what_happened", "where_to_look"))
         content = [f"| {_format_titles(doc, ids)} | {' | '.join(cells)} |" for cells, ids in rows.items()]
@@ -63,13 +73,10 @@ def _format_titles(doc: Document, ids: Sequence[str]) -> str:
     return "<br>".join(f"**{_escape(name)}** {_escape(doc.title(name))}" for name in dict.fromkeys(ids))
 
 
-def _describe(doc: Document, record: ScenarioRecord) -> tuple[str, str]:
+def _describe(record: ScenarioRecord) -> tuple[str, str]:
     """Return the cells for what happened and where to look."""
     messages = dict.fromkeys(_escape(problem.summary) for problem in record.problems)
-    places = []
-    for one in record.locations:
-        places.append(_format_code(str(one)).replace("|", "\\|"))
-        places += [_escape(doc.words("fix", text=one.fix))] if one.fix else []
+    places = (_format_code(str(one)).replace("|", "\\|") for one in record.locations)
     return "<br>".join(messages), "<br>".join(places)
 
 

@@ -74,6 +74,7 @@ TEXTS: Mapping[str, str] = {
     "findings": "What the hosts reported",
     "where_to_look": "Where to look",
     "why": "Why: {text}",
+    "what_to_change": "What to change, most serious first",
     "fix": "Fix: {text}",
     "no_suspect": "No line of the configuration was identified as the cause.",
     "outage_was": "The outage lasted {outage}. Its longest phase: {phase}, {part}.",

@@ -74,6 +74,7 @@ TEXTS: Mapping[str, str] = {
     "findings": "各主机报告的情况",
     "where_to_look": "从哪里查起",
     "why": "原因：{text}",
+    "what_to_change": "需要修改的内容（按严重程度排序）",
     "fix": "修复：{text}",
     "no_suspect": "没有发现可疑的配置行。",
     "outage_was": "中断持续 {outage}。最长的阶段：{phase}，{part}。",

@@ -1,13 +1,17 @@
-"""Formats the final line of a run: its result in one word, the main reason, and where to look."""
+"""Formats the final line of a run: its result in one word, the most serious cause, where to look, and what was tested."""
 
 from __future__ import annotations
 
+import textwrap
 from collections.abc import Sequence
+from pathlib import PurePath
 
 from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE
 from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
 from pytest_rmqha.checkers.notes import format_count, format_list
+from pytest_rmqha.masking.known import clean
 from pytest_rmqha.report.locales.translator import LANGUAGES
+from pytest_rmqha.results.causes import Severity, rank_causes
 from pytest_rmqha.results.caveats import describe_caveats
 from pytest_rmqha.results.exit_code import WRONG_USE
 from pytest_rmqha.results.experiments import Impact, list_ids
@@ -15,8 +19,8 @@ from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, Manifest, Scena
 from pytest_rmqha.results.overall import CONDITIONS, OpenItem, OverallResult, overall_result
 
 MAX_IDS = 8
-MAX_REASON = 120
-"""A longer failure message is left to the list of failures, which wraps it."""
+MAX_REASON = 140
+"""A longer failure message is shortened. The list of failures has all of it."""
 
 
 def name_result(result: OverallResult) -> str:
@@ -34,7 +38,19 @@ def format_final_lines(manifest: Manifest, result: OverallResult | None = None) 
     if not (records or is_partial or any(one.is_settled for one in left_out)):
         return []
     *lines, last = _format_result(manifest, result or overall_result(manifest))
-    return [*lines, " ".join((last, *describe_caveats(LANGUAGES["en"], manifest)))]
+    return [*lines, " ".join((last, *_describe_subject(manifest), *describe_caveats(LANGUAGES["en"], manifest)))]
+
+
+def _describe_subject(manifest: Manifest) -> list[str]:
+    """Return the sentence that names what was tested, if the run recorded it."""
+    topology, config = manifest.setting("topology"), manifest.setting("config")
+    if deployment := manifest.setting("deployment") or (manifest.deployment and manifest.deployment.folder):
+        return [f"Tested: the deployment {deployment}."]
+    if config:
+        return [f"Tested: the configuration folder {config}, on the topology {topology}."]
+    if topology and PurePath(topology).name != topology:
+        return [f"Tested: the reference configuration, on the topology {topology}."]
+    return [f"Tested: the reference stack ({topology})."] if topology else []
 
 
 def _format_result(manifest: Manifest, result: OverallResult) -> list[str]:
@@ -125,7 +141,7 @@ def _describe_impact(impact: Impact) -> str:
 
 
 def _describe_failure(failed: Sequence[ScenarioRecord], impact: Impact) -> str:
-    """Describe the worst failure and its first suspect line. A known RabbitMQ bug is not blamed on the configuration."""
+    """Describe the most serious failure and its first suspect line. A known RabbitMQ bug is not blamed on the configuration."""
     ids = list_ids(failed)
     count = f"{format_count(len(ids), 'promise')} failed ({_list_ids(ids)})"
     blamed = [record for record in failed if not (record.exception and record.exception.known_defects)]
@@ -136,23 +152,26 @@ def _describe_failure(failed: Sequence[ScenarioRecord], impact: Impact) -> str:
     affected = [one for one in impact.experiments if any(record.nodeid in nodeids for record in one.records)]
     losing = [one for one in affected if one.lost]
     worst = max(losing, key=lambda one: one.lost or 0, default=affected[0])
-    blamed.sort(key=lambda record: all(record.nodeid != other.nodeid for other in worst.records))
+    causes = rank_causes(blamed)
     if losing:
+        causes.sort(key=lambda cause: all(cause.record.nodeid != other.nodeid for other in worst.records))
         when = f"({worst.title})" if len(losing) == 1 else f"in {len(losing)} experiments"
         # An application may log a message as sent that no broker has confirmed.
         noun = (
             "message" if any(c.checker == APPLICATION_LOSS for r in blamed for c in r.checks) else "confirmed message"
         )
         text = f"{count}: {_describe_loss(sum(one.lost or 0 for one in losing), noun)} {when}."
-    elif any(record.exception and record.exception.stack_not_up for record in blamed):
+    elif causes[0].severity is Severity.NO_START:
         text = "the stack did not start with this configuration."
     else:
-        checks = (check for check in blamed[0].checks if check.outcome == FAILED and not check.accepted)
-        problem = next(checks, blamed[0].exception)
-        text = f"{count}{_format_reason(problem.message if problem else '')}."
-    return text + next((f" See {one.position}." for record in blamed for one in record.locations), "")
+        first = causes[0]
+        which = f"; the most serious is {' '.join(first.record.ids)}" if len(ids) > len(first.record.ids) else ""
+        text = f"{count}{which}{_format_reason(first.problem.message)}."
+    # The suspects of another failure would not explain this one.
+    locations = causes[0].problem.locations or causes[0].record.locations
+    return f"{text} See {locations[0].position}." if locations else text
 
 
 def _format_reason(message: str) -> str:
-    reason = message.partition("\n")[0].rstrip(". ")
-    return f": {reason}" if 0 < len(reason) <= MAX_REASON else ""
+    reason = textwrap.shorten(clean(message).partition("\n")[0].rstrip(". "), MAX_REASON, placeholder=" [...]")
+    return f": {reason}" if reason else ""

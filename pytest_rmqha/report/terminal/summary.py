@@ -1,14 +1,13 @@
-"""Formats the summary of a run: the table of faults, the failures, the notes and the final line."""
+"""Formats the summary of a run: the table of faults, the failures, the notes, what to change and the final line."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from pathlib import Path
 
 from pytest_rmqha.catalogue import CATALOGUE, CHAPTERS
-from pytest_rmqha.checkers.notes import format_count, summarise_notes
+from pytest_rmqha.checkers.notes import format_count, format_list, summarise_notes
 from pytest_rmqha.expectations.scenarios import describe_test
 from pytest_rmqha.location import MAX_SHOWN, Diagnosis
 from pytest_rmqha.masking.known import clean
@@ -17,10 +16,11 @@ from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.layout import format_table, wrap
 from pytest_rmqha.results.campaign import sum_coverage
+from pytest_rmqha.results.causes import list_changes, list_problems
 from pytest_rmqha.results.document import describe_counts, name_outcome
 from pytest_rmqha.results.experiments import Experiment, chapter, group_experiments, is_demonstration, list_ids, place
 from pytest_rmqha.results.load import list_load_rows
-from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, Deselected, Manifest, ScenarioRecord, worst
+from pytest_rmqha.results.model import FAILED, SUCCESSFUL, Check, Deselected, Error, Manifest, ScenarioRecord, worst
 
 WITHOUT_FAULT = frozenset(CATALOGUE[name].situation for name in ("G3", "G10", "G11"))
 VERDICT_ERRORS = ("InvariantNotUpheld", "NoVerdict", "UnsupportedSetting", "")
@@ -53,6 +53,7 @@ def format_summary(manifest: Manifest, document: Path | None, width: int = 100, 
         *_format_failures(manifest, width, verbose),
         *(_format_details(records, experiments, width) if verbose and records else ()),
         [*(line for note in notes for line in wrap(note, width)), *(kept if manifest.kept else ()), *repeat],
+        _format_changes(records, width),
         final,
     ]
     return [clean(line) for block in blocks if block for line in ("", *block)][1:]
@@ -114,7 +115,8 @@ def _format_failures(manifest: Manifest, width: int, verbose: bool) -> Iterator[
     tests: dict[tuple[str, str, Diagnosis], list[ScenarioRecord]] = {}
     unsuccessful = (record for record in manifest.scenarios if record.outcome not in SUCCESSFUL)
     for record in sorted(unsuccessful, key=lambda one: (one.outcome != FAILED, place(list_ids([one])[0]))):
-        for message, diagnosis in dict.fromkeys(_find_problems(record)):
+        problems = ((describe_problem(one), Diagnosis(one.locations, one.findings)) for one in list_problems(record))
+        for message, diagnosis in dict.fromkeys(problems):
             tests.setdefault((name_outcome(record.outcome), message, diagnosis), []).append(record)
     tests_per_id = Counter(name for record in manifest.scenarios for name in record.ids)
     for (result, message, diagnosis), records in tests.items():
@@ -124,7 +126,7 @@ def _format_failures(manifest: Manifest, width: int, verbose: bool) -> Iterator[
         for one in locations:
             lines += wrap(one.text, width, sanitise(f"  {one.position}: "), "      ")
             lines += wrap(one.why, width, "    Why: ", "      ") if one.why else []
-            lines += wrap(one.fix, width, "    Fix: ", "      ") if one.fix else []
+            lines += wrap(one.fix, width, "    Fix: ", "      ") if one.fix and verbose else []
         if hidden := len(diagnosis.locations) - len(locations):
             lines.append(f"  and {format_count(hidden, 'more suspect line')} (-v)")
         # An id that several tests share does not say which of them failed.
@@ -133,20 +135,20 @@ def _format_failures(manifest: Manifest, width: int, verbose: bool) -> Iterator[
         yield lines
 
 
-def _find_problems(record: ScenarioRecord) -> list[tuple[str, Diagnosis]]:
-    """Return the checks that did not pass, and the exception unless it only repeats one of them."""
-    checks = [check for check in record.checks if check.outcome != PASSED and not check.accepted]
-    found = [(check.message, Diagnosis(check.locations, check.findings)) for check in checks]
-    if (error := record.exception) is None:
-        return found or [("no reason was recorded", Diagnosis())]
-    if not (found and any(clean(line).startswith(error.message) for line in record.verdicts)):
-        message = error.message if error.type in VERDICT_ERRORS else f"{error.type}: {error.message}"
-        return [*found, (message, Diagnosis(error.locations, error.findings))]
-    # A diagnosis that was made after the checks is attached to the exception only.
-    message, diagnosis = found[0]
-    if not any(check.locations for check in checks):
-        diagnosis = replace(diagnosis, locations=error.locations, findings=diagnosis.findings or error.findings)
-    return [(message, diagnosis), *found[1:]]
+def describe_problem(problem: Check | Error) -> str:
+    """Return the message, after the type of an exception that is not a verdict."""
+    if isinstance(problem, Error) and problem.type not in VERDICT_ERRORS:
+        return f"{problem.type}: {problem.message}"
+    return problem.message
+
+
+def _format_changes(records: Sequence[ScenarioRecord], width: int) -> list[str]:
+    lines = []
+    for number, change in enumerate(list_changes(records), 1):
+        lines += wrap(change.fix, width, f"{number:>3}. ", "     ")
+        where = f"in {format_list(change.positions, MAX_SHOWN)}; " if change.positions else ""
+        lines += wrap(f"{where}affects {' '.join(change.ids)}", width, "     ", "     ")
+    return ["what to change, most serious first:", *lines] if lines else []
 
 
 def _list_headings(records: Sequence[ScenarioRecord], result: str, manifest: Manifest) -> Iterator[str]:
@@ -202,13 +204,16 @@ def _list_notes(manifest: Manifest, experiments: Sequence[Experiment], verbose: 
 
 
 def _list_counts(manifest: Manifest, verbose: bool) -> Iterator[str]:
-    if verbose:
-        yield from format_deselected(manifest.left_out)
-    elif reasons := Counter(DESELECTED.get(one.code, "not applicable") for one in manifest.left_out):
-        parts = ", ".join(f"{number} {reason}" for reason, number in reasons.most_common())
-        yield f"{format_count(reasons.total(), 'test')} deselected (see -v): {parts}"
+    yield from format_deselected(manifest.left_out) if verbose else count_deselected(manifest.left_out)
     if manifest.scenarios:
         yield describe_counts(LANGUAGES["en"], manifest.scenarios)
+
+
+def count_deselected(left_out: Sequence[Deselected]) -> list[str]:
+    """Return one line that counts the tests by the kind of reason, or none without such tests."""
+    reasons = Counter(DESELECTED.get(one.code, "not applicable") for one in left_out)
+    parts = ", ".join(f"{number} {reason}" for reason, number in reasons.most_common())
+    return [f"{format_count(reasons.total(), 'test')} deselected (see -v): {parts}"] if reasons else []
 
 
 def format_deselected(left_out: Sequence[Deselected]) -> list[str]:

@@ -69,7 +69,7 @@ def test_an_unsupported_setting_is_undecided_and_named_once(status):
     assert get_exit_code(run) == NO_VERDICT
     assert format_final_lines(run)[-1] == (
         "UNDECIDED: no promise failed, but this configuration prevents a verdict: no virtual host can be added. "
-        "See shop/rabbitmq.conf:7."
+        "See shop/rabbitmq.conf:7. Tested: the reference stack (3node)."
     )
 
 

@@ -82,4 +82,6 @@ def test_a_check_with_a_limit_does_not_hide_the_other_checks(tmp_path: Path) -> 
 
 def test_the_markdown_summary_shows_the_fix(tmp_path: Path) -> None:
     manifest = Manifest(run="r", settings={}, scenarios=[failed("G4", LOSS)], left_out=[])
-    assert "<br>Fix: remove it |" in format_markdown(build_document(manifest, tmp_path, "en"))
+    assert "\n1. **G4**: remove it `my stack/topology.json:21`\n" in format_markdown(
+        build_document(manifest, tmp_path, "en")
+    )

@@ -45,7 +45,7 @@ def run_of(*records: ScenarioRecord, left_out: tuple[Deselected, ...] = (), **mo
 
 
 def said(*records: ScenarioRecord, **more: Any) -> str:
-    return "\n".join(format_final_lines(run_of(*records, **more)))
+    return "\n".join(format_final_lines(run_of(*records, **more))).replace(" Tested: the reference stack (3node).", "")
 
 
 def test_a_green_run_is_safe_and_says_what_the_worst_was() -> None:
@@ -116,8 +116,8 @@ def test_what_was_not_asked_is_named_and_the_run_is_not_safe(left_out: tuple[Des
     assert last == "NOT SAFE: 1 promise failed (N1): x."
 
 
-def test_a_long_reason_is_left_out_rather_than_cut() -> None:
-    assert said(record("N1", FAILED, says="word " * 40)) == "NOT SAFE: 1 promise failed (N1)."
+def test_a_long_reason_is_shortened_between_words() -> None:
+    assert said(record("N1", FAILED, says="word " * 40)) == f"NOT SAFE: 1 promise failed (N1): {'word ' * 27}[...]."
 
 
 def test_what_the_stack_cannot_have_and_the_profile_does_not_ask_is_no_gap() -> None:

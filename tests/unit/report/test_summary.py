@@ -63,14 +63,13 @@ def test_tests_with_the_same_problem_are_shown_once() -> None:
     lines = summarise(*(failed(name, LOSS, play="kill", lost=54) for name in ("G4", "G5")))
 
     assert lines[1].split()[-3:] == ["54", "-", "FAILED"]
-    assert lines[3:11] == [
+    assert lines[3:10] == [
         "G4 failed: each durable queue survives the loss of its home node",
         "G5 failed: the remaining brokers can serve all clients when one is down",
         "  54 were lost",
         "  rmq1 logged x",
         '  my stack/topology.json:21: "x-delivery-limit": 0',
         "    Why: a redelivery drops the message",
-        "    Fix: remove it",
         "",
     ]
 

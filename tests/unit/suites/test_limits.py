@@ -19,7 +19,9 @@ from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.session.overload import excuse_time_limit
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.waiting import seconds
+from tests.mutation.mutant import base
 from tests.mutation.scenarios import SUITES
+from tests.support.read_folders import read
 
 LINES = Diagnosis((Location("haproxy.cfg", 3, "check"),), ("on lb1, nothing listens",))
 
@@ -86,9 +88,9 @@ def test_only_what_the_line_under_test_has_is_blamed(limits: Any, line: str, is_
 
 
 def test_a_named_host_is_diagnosed(limits: Any) -> None:
-    stack = SimpleNamespace(config_files={}, imported=None, diagnose=lambda measures, hosts: f"{measures} {hosts}")
+    stack = SimpleNamespace(config_files={}, imported=None, diagnose=lambda *given: Diagnosis(findings=given))
 
-    assert limits.blamed.__wrapped__(stack)("take-over", host="lb2") == "['take-over'] ['lb2']"
+    assert limits.blamed.__wrapped__(stack)("take-over", host="lb2").findings == (["take-over"], ["lb2"])
 
 
 def test_a_timed_count_keeps_its_value_and_unit(limits: Any) -> None:
@@ -148,3 +150,21 @@ def test_a_missing_cluster_name_depends_on_timing_and_a_wrong_one_does_not(
     verdict = importlib.import_module("test_5_membership").check_cluster_name(seen)
 
     assert (verdict.outcome, verdict.depends_on_timing) == (Outcome.BROKEN, is_timed)
+
+
+@pytest.mark.parametrize(
+    ("found", "added"),
+    [
+        ((), ["config/check_haproxy.sh"]),
+        ((Location("lb1/keepalived.conf", 3, "interface eth1"),), ["config/check_haproxy.sh"]),
+        ((Location("lb1/keepalived.conf", 3, "weight 1", rule="keepalived.small-weight"),), []),
+        ((Location("config/check_haproxy.sh", 3, "exit 0"),), []),
+    ],
+)
+def test_failed_takeover_names_the_check_script_unless_a_rule_explains_it(limits, tmp_path, found, added):
+    files = read(base("4.3", tmp_path / "config"), line="4.3")[1]
+    stack = SimpleNamespace(config_files=files.members, diagnose=lambda *_: Diagnosis(found))
+
+    locations = limits.blamed.__wrapped__(stack)("take-over", host="lb1").locations
+
+    assert [one.position for one in locations] == [*(one.position for one in found), *added]

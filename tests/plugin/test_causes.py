@@ -1,0 +1,112 @@
+"""A failure's cause is printed before the next test runs, and a failure without suspects names the files it concerns."""
+
+import pytest
+
+from pytest_rmqha.config.diagnosis.fallback import COMPARE, FIX_CHECK, REVIEW
+from pytest_rmqha.results.causes import list_changes
+from pytest_rmqha.runs.manifest import read_manifest
+from tests.mutation.edits import OwnCopy, Replaced
+from tests.mutation.mutant import base
+from tests.plugin.conftest import HEAD, in_session
+
+FAILS = """
+from pytest_rmqha.location import Location
+from pytest_rmqha.masking.known import learn_environment
+
+def fail():
+    learn_environment({"BROKER_PASSWORD": "tulip-9-orchard"}, [])
+    suspects = (Location("a.cfg", 3, "retries 0"),)
+    judge(Verdict(Outcome.BROKEN, "served", "tulip-9-orchard was refused", locations=suspects, findings=("lb2 is down",)))
+
+@pytest.mark.rmq_scenario("N1")
+def test_first(): fail()
+
+@pytest.mark.rmq_scenario("N2")
+def test_second(): fail()
+
+@pytest.mark.rmq_scenario("N5")
+def test_third(): holds()
+"""
+KILLED = """
+@pytest.mark.rmq_scenario("N1")
+def test_first(): broken()
+
+@pytest.mark.rmq_scenario("N2")
+def test_second():
+    import os
+    os._exit(9)
+"""
+
+
+@pytest.mark.parametrize("options", [(), ("-q",), ("-n", "2", "--rmq-topology=3node")])
+def test_each_cause_is_printed_once_and_masked(session, options):
+    output = session(FAILS, *options).stdout.str()
+
+    live = output.partition("RabbitMQ HA verdict")[0].splitlines()
+    [first, second] = [number for number, line in enumerate(live) if line.startswith(("N1 failed", "N2 failed"))]
+    assert live[first].endswith(" was refused")
+    assert live[first + 1 : first + 3] == ["  lb2 is down", "  see a.cfg:3: retries 0"]
+    assert live[second].endswith(f"failed: same cause as {live[first][:2]}")
+    assert "tulip-9-orchard" not in output
+
+
+def test_cause_is_in_the_log_of_a_session_that_is_killed_later(session):
+    result = session(KILLED)
+
+    assert result.ret == 9
+    assert "N1 failed: 3 confirmed messages were never delivered" in result.outlines
+
+
+UNEXPLAINED = """
+from pytest_rmqha.errors import InvariantNotUpheld
+
+@pytest.mark.rmq_scenario("V4")
+def test_it():
+    {}
+"""
+STALLED = "raise InvariantNotUpheld('clients are not served')"
+KEPT = "judge(Verdict(Outcome.BROKEN, 'moves', 'it stayed', symptoms=('take-over',)))"
+
+
+@pytest.fixture
+def advise(session, pytester):
+    """Run one failing test on a configuration folder, and return each fix with its positions."""
+
+    def run(statement, *edits):
+        pytester.makeconftest("")
+        pytester.makepyfile(test_scenarios=HEAD + UNEXPLAINED.format(statement))
+        folder = base("4.3", pytester.path / "config")
+        for edit in edits:
+            edit.apply(folder)
+        in_session("--rmq-config=config", "--rmq-version=4.3", "-p", "tests.plugin.without_engine")
+        [reports] = (pytester.path / "reports").glob("*/")
+        return {one.fix: one.positions for one in list_changes(read_manifest(reports, asked_by="a test").scenarios)}
+
+    return run
+
+
+def test_difference_between_the_balancers_comes_first(advise):
+    changes = advise(
+        STALLED, OwnCopy("lb2", "haproxy.cfg"), Replaced("lb2/haproxy.cfg", "0.0.0.0:5672", "0.0.0.0:5673")
+    )
+
+    assert next(iter(changes.items())) == (COMPARE, ("config/haproxy.cfg:24", "lb2/haproxy.cfg:24"))
+
+
+def test_without_evidence_the_files_of_the_symptom_are_named_but_no_line(advise):
+    assert advise(KEPT) == {
+        FIX_CHECK: ("config/check_haproxy.sh",),
+        REVIEW: ("lb1/keepalived.conf", "lb2/keepalived.conf"),
+    }
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "judge(Verdict(Outcome.BROKEN, 'alone', 'one proxy', fix='Add a proxy.'))",
+        "error = InvariantNotUpheld('hangs'); error.known_defects = ('a bug',); raise error",
+        "raise NotHealed('still down')",
+    ],
+)
+def test_no_file_is_named_if_the_cause_is_known_or_the_harness_failed(advise, statement):
+    assert not any(advise(statement).values())

@@ -80,7 +80,7 @@ def run(session: Session, *options: str) -> tuple[Manifest, Path]:
 
 
 def plan(*options: str) -> str:
-    result = in_session(str(shipped.suites_folder()), "--rmq-plan", *options)
+    result = in_session(str(shipped.suites_folder()), "--rmq-plan", "-v", *options)
     assert result.ret == 0, result.stderr.str()
     return result.stdout.str()
 

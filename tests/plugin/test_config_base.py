@@ -64,13 +64,13 @@ def change(pytester: pytest.Pytester) -> Change:
 def test_what_the_change_touches_runs_first(
     session: Session, change: Change, name: str, text: str, order: list[str]
 ) -> None:
-    result = session(MEASURED, *change(name, text), "--rmq-plan")
+    result = session(MEASURED, *change(name, text), "--rmq-plan", "-v")
     assert planned(result) == order
     result.stdout.fnmatch_lines([f"changed in */deployed: {Path(name).name} of *. The affected scenarios run first"])
 
 
 def test_the_ends_of_a_run_stay_where_they_are(session: Session, change: Change) -> None:
-    order = planned(session(SCENARIOS, *change("haproxy.cfg", "defaults\n  timeout client 1s\n"), "--rmq-plan"))
+    order = planned(session(SCENARIOS, *change("haproxy.cfg", "defaults\n  timeout client 1s\n"), "--rmq-plan", "-v"))
     assert order == ["G10", "V4 K1", "V1", "G3", "N2", "B1", "G11", "G1", "N3"]
 
 
@@ -111,7 +111,7 @@ def test_what_is_wrong_in_the_deployed_files_stops_nothing(
     options = change("haproxy.cfg", "defaults\n")
     (pytester.path / "deployed" / "rmq9").mkdir()
     (pytester.path / "deployed" / "keepalive.conf").write_text("a name that nobody reads")
-    result = session(MEASURED, *options, "--rmq-plan")
+    result = session(MEASURED, *options, "--rmq-plan", "-v")
     assert (result.ret, planned(result)[0]) == (pytest.ExitCode.OK, "V4")
 
 

@@ -56,12 +56,12 @@ def test_every_scenario_of_the_page_is_collected_and_planned(written: Blocks) ->
 
 
 def test_two_ids_of_one_play_are_planned_together(written: Blocks) -> None:
-    said = run("--rmq-plan").stdout.str()
+    said = run("--rmq-plan", "-v").stdout.str()
     assert re.search(r"kill_the_vip_holder.*X2,? X3|X2,? X3.*kill_the_vip_holder", said), said
 
 
 def test_the_variant_and_the_demonstration_are_left_out_of_somebodys_own_stack(written: Blocks) -> None:
-    own = ("--rmq-topology=stack/compose.yaml", "--rmq-plan", "--rmq-profile=nightly")
+    own = ("--rmq-topology=stack/compose.yaml", "--rmq-plan", "-v", "--rmq-profile=nightly")
     assert re.search(r"deselected X4: ", run(*own).stdout.str())
 
 

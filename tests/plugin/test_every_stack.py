@@ -78,7 +78,7 @@ def test_they_do_not_fill_a_shard(session: Session) -> None:
 
 
 def test_who_is_asked_elsewhere_is_said(session: Session) -> None:
-    results = [session(KILL + ASKED + FIRST + PEACE, "--rmq-plan", f"--rmq-shard={n}/2") for n in (1, 2)]
+    results = [session(KILL + ASKED + FIRST + PEACE, "--rmq-plan", "-v", f"--rmq-shard={n}/2") for n in (1, 2)]
     said = [line for result in results for line in result.outlines if line.startswith("deselected ") and "G11" in line]
 
     assert len(said) == 1

@@ -21,7 +21,7 @@ def test_mirror_scenarios_need_a_mirroring_policy(tmp_path, policies):
     export = write_deployment(tmp_path, 3, MINORITY, "quorum") / "export.json"
     export.write_text(json.dumps({**json.loads(export.read_text()), "policies": policies}))
 
-    done = run(tmp_path, "suites/", f"--rmq-deployment={export.parent}", "--rmq-plan")
+    done = run(tmp_path, "suites/", f"--rmq-deployment={export.parent}", "--rmq-plan", "-v")
 
     assert ("deselected S2 S10 (2 tests): requires a policy that mirrors queues" in done.out) == (not policies)
     assert ("S10  a queue with ha-mode" in done.out) == bool(policies)

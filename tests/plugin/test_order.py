@@ -66,8 +66,8 @@ def planned(result: pytest.RunResult) -> list[str]:
 def test_short_plays_first_with_the_balancers_before_the_brokers(session: Session, pytester: pytest.Pytester) -> None:
     pytester.mkdir("theirs").joinpath("haproxy.cfg").write_text("global\n")
 
-    own = planned(session(SCENARIOS, "--rmq-config=theirs", "--rmq-plan"))
-    reference = planned(session(SCENARIOS, "--rmq-plan"))
+    own = planned(session(SCENARIOS, "--rmq-config=theirs", "--rmq-plan", "-v"))
+    reference = planned(session(SCENARIOS, "--rmq-plan", "-v"))
 
     assert own == ["G10", "G3", "V4 K1", "V1", "N2", "B1", "G11", "G1", "N3"]
     assert reference == ["G3", "G10", "N2", "B1", "V1", "V4 K1", "G11", "G1", "N3"]
@@ -75,7 +75,7 @@ def test_short_plays_first_with_the_balancers_before_the_brokers(session: Sessio
 
 def test_the_idle_clients_share_a_shard_with_faults_that_leave_them_connected(session: Session) -> None:
     def plan(shard: str) -> set[str]:
-        return set(planned(session(SCENARIOS, "--rmq-plan", "--rmq-seed=1", f"--rmq-shard={shard}")))
+        return set(planned(session(SCENARIOS, "--rmq-plan", "-v", "--rmq-seed=1", f"--rmq-shard={shard}")))
 
     assert plan("1/4") - {"G10", "G11"} == {"G1", "G3", "N2"}
     assert plan("7/7") - {"G10", "G11"}

@@ -49,7 +49,7 @@ def test_who_keeps_the_management_off_the_vip_is_not_asked_for_it(
     (folder / "haproxy.cfg").write_text(f"frontend f\n    bind *:5672,*:{port}\n")
     needs = '@pytest.mark.rmq_requires("vip_management")\n@pytest.mark.rmq_scenario("V19")\ndef test_login(): holds()\n'
 
-    result = session(f"{SCENARIO}\n\n{needs}", "--rmq-config=theirs", "--rmq-plan")
+    result = session(f"{SCENARIO}\n\n{needs}", "--rmq-config=theirs", "--rmq-plan", "-v")
 
     text = result.stdout.str()
     assert ("requires the management API behind the VIP, which no haproxy.cfg provides" in text) is not runs, text
@@ -61,7 +61,7 @@ def test_clients_of_a_vip_that_does_not_lead_to_amqp_are_not_asked_for(
     (pytester.mkdir("theirs") / "haproxy.cfg").write_text("frontend f\n    bind *:15672\n")
     needs = '@pytest.mark.rmq_requires("vip_amqp")\n@pytest.mark.rmq_scenario("V18")\ndef test_spread(): holds()\n'
 
-    result = session(f"{SCENARIO}\n\n{needs}", "--rmq-config=theirs", "--rmq-plan")
+    result = session(f"{SCENARIO}\n\n{needs}", "--rmq-config=theirs", "--rmq-plan", "-v")
 
     result.stdout.fnmatch_lines(
         [

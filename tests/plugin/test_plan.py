@@ -6,7 +6,9 @@ import json
 
 import pytest
 
-from tests.plugin.conftest import Session
+from tests.mutation.edits import Replaced
+from tests.mutation.mutant import base
+from tests.plugin.conftest import HEAD, Session, in_session
 from tests.support.manifests import manifest, scenario
 
 SCENARIOS = """
@@ -29,7 +31,7 @@ def test_what_a_client_believes(rmq_observe): rmq_observe(the_node_is_killed)
 
 
 def test_each_play_once_with_its_fault_ids_and_minutes(session: Session, pytester: pytest.Pytester) -> None:
-    result = session(SCENARIOS, "--rmq-plan", "--rmq-version=4.3")
+    result = session(SCENARIOS, "--rmq-plan", "-v", "--rmq-version=4.3")
 
     result.stdout.fnmatch_lines(
         [
@@ -47,7 +49,7 @@ def test_each_play_once_with_its_fault_ids_and_minutes(session: Session, pyteste
 
 
 def test_tests_of_one_id_are_told_apart_by_name(session: Session) -> None:
-    result = session(SCENARIOS.replace('"K1"', '"N1"'), "--rmq-plan")
+    result = session(SCENARIOS.replace('"K1"', '"N1"'), "--rmq-plan", "-v")
     result.stdout.fnmatch_lines(["* test: test_killing_promotes_a_mirror", "* test: test_what_a_client_believes"])
     result.stdout.no_fnmatch_line("* test: test_alone")
 
@@ -59,7 +61,7 @@ def test_what_was_measured_here_is_better(session: Session, pytester: pytest.Pyt
     (pytester.mkdir("reports") / "run-1").mkdir()
     (pytester.path / "reports" / "run-1" / "manifest.json").write_text(json.dumps(earlier))
 
-    result = session(SCENARIOS, "--rmq-plan")
+    result = session(SCENARIOS, "--rmq-plan", "-v")
 
     result.stdout.fnmatch_lines(
         [
@@ -73,7 +75,7 @@ def test_of_somebodys_own_stack_nothing_is_foretold_that_is_read_from_it(
     session: Session, pytester: pytest.Pytester
 ) -> None:
     pytester.mkdir("theirs").joinpath("haproxy.cfg").write_text("global\n")
-    result = session(SCENARIOS, "--rmq-plan", "--rmq-config=theirs")
+    result = session(SCENARIOS, "--rmq-plan", "-v", "--rmq-config=theirs")
     result.stdout.fnmatch_lines(["    N1   a synchronised replica takes over from a killed queue leader"])
     result.stdout.no_fnmatch_line("*on 3.10, *")
 
@@ -86,7 +88,7 @@ def test_of_somebodys_own_stack_nothing_is_foretold_that_is_read_from_it(
     ],
 )
 def test_what_is_refused_has_no_plan(session: Session, options: list[str], said: str) -> None:
-    result = session(SCENARIOS, "--rmq-plan", *options)
+    result = session(SCENARIOS, "--rmq-plan", "-v", *options)
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines([said])
@@ -102,7 +104,32 @@ def test_upgrade(): holds()
 
 def test_an_upgrade_is_planned_where_somebody_names_a_version(session: Session) -> None:
     left_out = "deselected R9: requires --rmq-upgrade-to"
-    session(UPGRADE, "--rmq-plan", "--rmq-version=4.2").stdout.fnmatch_lines([left_out])
+    session(UPGRADE, "--rmq-plan", "-v", "--rmq-version=4.2").stdout.fnmatch_lines([left_out])
 
-    result = session(UPGRADE, "--rmq-plan", "--rmq-version=4.2", "--rmq-upgrade-to=rabbitmq:4.3-management")
+    result = session(UPGRADE, "--rmq-plan", "-v", "--rmq-version=4.2", "--rmq-upgrade-to=rabbitmq:4.3-management")
     result.stdout.fnmatch_lines(["  1 R9  promise; *"])
+
+
+def test_tests_and_deselections_are_left_to_verbose(session):
+    result = session(SCENARIOS + UPGRADE, "--rmq-plan")
+
+    assert result.outlines[-4:-1] == [
+        "scenarios (see -v for their faults and tests): N1 K1 V1",
+        "estimated total 1.9 min: 3 tests in 2 experiments, start-up 0.5 min (default); durations: 2 default",
+        "1 test deselected (see -v): 1 not applicable",
+    ]
+    assert "RabbitMQ HA plan" in result.outlines[-5]
+
+
+def test_problems_that_the_files_show_are_listed(session, pytester):
+    pytester.makeconftest("")
+    Replaced("lb1/keepalived.conf", "    rise 2\n", "    rise 2\n    weight -20\n").apply(
+        base("3.10", pytester.path / "theirs")
+    )
+    pytester.makepyfile(test_scenarios=HEAD + SCENARIOS)
+
+    result = in_session("--rmq-plan", "--rmq-config=theirs")
+
+    result.stdout.fnmatch_lines(
+        ["*RabbitMQ HA plan*", "preflight: *keepalived.conf:15: warning: weight -20 *", "scenarios *"]
+    )

@@ -20,7 +20,7 @@ WITH_A_MAJORITY = {"P7", "B1", "B3", "B7", "C9", "C14"}
 def planned(compose: Path, *options: str) -> tuple[set[str], str]:
     """The ids that run, and all that is said."""
     nobodys = {name: value for name, value in os.environ.items() if not name.startswith(("RMQ_", "PYTEST_"))}
-    arguments = ["suites/", "-p", "no:cacheprovider", f"--rmq-topology={compose}", "--rmq-plan", *options]
+    arguments = ["suites/", "-p", "no:cacheprovider", f"--rmq-topology={compose}", "--rmq-plan", "-v", *options]
     done = machine.run("session", arguments, ROOT, nobodys)
     assert done.code == 0, done.text
     return {name for names in PLAYED.findall(done.out) for name in names.split()}, done.out

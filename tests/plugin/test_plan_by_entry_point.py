@@ -44,7 +44,7 @@ def plan(entry: str) -> tuple[frozenset[str], str]:
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("RMQ_", "PYTEST_"))}
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, "entry_point.py").write_text(PLUGIN.format(changes=CHANGES[entry]), encoding="utf-8")
-        options = ["--rmq-version=4.3", "--rmq-profile=weekly", "--rmq-plan", "-o", f"pythonpath={folder}"]
+        options = ["--rmq-version=4.3", "--rmq-profile=weekly", "--rmq-plan", "-v", "-o", f"pythonpath={folder}"]
         arguments = ["suites/", "-p", "no:cacheprovider", "-p", "entry_point", *options]
         done = machine.run("session", arguments, ROOT, environment)
     assert done.code == 0, done.text

@@ -137,14 +137,14 @@ def test_the_plan_predicts_the_failure_whatever_is_selected(tmp_path, options):
 
 
 def test_the_plan_of_a_sound_deployment_predicts_no_failure(tmp_path):
-    done = run(tmp_path, "suites/", f"--rmq-deployment={write_deployment(tmp_path, 3, MINORITY)}", "--rmq-plan")
+    done = run(tmp_path, "suites/", f"--rmq-deployment={write_deployment(tmp_path, 3, MINORITY)}", "--rmq-plan", "-v")
 
     assert "G14  the deployment survives" in done.out
     assert "NOT SAFE" not in done.out
 
 
 def test_the_shipped_single_broker_is_not_failed(tmp_path):
-    done = run(tmp_path, "suites/", "--rmq-topology=1node", "--rmq-plan")
+    done = run(tmp_path, "suites/", "--rmq-topology=1node", "--rmq-plan", "-v")
 
     assert "deselected G14: the topology 1node has one broker by design, so high availability is not" in done.out
     assert "NOT SAFE" not in done.out
@@ -160,9 +160,11 @@ def test_one_broker_is_not_safe_in_every_report(tmp_path, options):
     [folder] = (tmp_path / "reports").glob("*/")
     [record] = read_manifest(folder, asked_by="test").scenarios
     [allure] = (tmp_path / "allure").glob("*-result.json")
-    reason = f"the deployment has only one broker, whose loss stops every client. {REMEDY}"
+    reason = "the deployment has only one broker, whose loss stops every client"
     assert done.code == 1
-    assert f"\nNOT SAFE: 1 promise failed (G14): {reason}. The report lists" in done.out
+    assert f"\nNOT SAFE: 1 promise failed (G14): {reason}. Tested: the deployment {deployment}. The" in done.out
+    assert f"  1. {REMEDY}.\n     affects G14\n" in done.out
+    assert REMEDY in junit.read_text()
     assert (record.ids, record.outcome, json.loads(allure.read_text())["status"]) == (("G14",), "failed", "failed")
     assert "<failure" in junit.read_text()
     assert reason in (folder / "verdict.html").read_text()

@@ -34,12 +34,12 @@ def folders(pytester):
 
 
 def test_it_runs_last_and_only_on_request(session):
-    assert planned(session(SCENARIOS, *FOLDERS, "--rmq-plan", "--rmq-rollout")) == ["G11", "R7"]
-    assert planned(session(SCENARIOS, *FOLDERS, "--rmq-plan")) == ["G11"]
+    assert planned(session(SCENARIOS, *FOLDERS, "--rmq-plan", "-v", "--rmq-rollout")) == ["G11", "R7"]
+    assert planned(session(SCENARIOS, *FOLDERS, "--rmq-plan", "-v")) == ["G11"]
 
 
 def test_it_is_deselected_without_a_change(session):
-    result = session(SCENARIOS, "--rmq-config=deployed", FOLDERS[1], "--rmq-rollout", "--rmq-plan")
+    result = session(SCENARIOS, "--rmq-config=deployed", FOLDERS[1], "--rmq-rollout", "--rmq-plan", "-v")
 
     result.stdout.fnmatch_lines(["*R7*the tested files equal the deployed ones*"])
 

@@ -65,7 +65,7 @@ def test_shards_are_a_partition_and_a_play_stays_together(session: Session, pyte
 
 def test_a_measured_run_does_not_move_the_cuts(session: Session, pytester: pytest.Pytester) -> None:
     """Another machine has measured other times, or none."""
-    plan = ("--rmq-shard=1/3", "--rmq-plan", "--rmq-seed=1")
+    plan = ("--rmq-shard=1/3", "--rmq-plan", "-v", "--rmq-seed=1")
     before = session(SCENARIOS, *plan)
     (pytester.path / "reports" / "slow").mkdir(parents=True)
     slow = manifest("slow", scenario("test_scenarios.py::test_b", seconds=900))

@@ -92,7 +92,7 @@ def test_text_is_wrapped_without_breaking_a_path() -> None:
     location = replace(LIMIT, file="a folder with a long name/" * 3 + "x.cfg")
     lines = summarise(failed("P3", replace(LOSS, message="word " * 50, locations=(location,))), width=60)
 
-    assert " ".join(lines).count("word") == 50
+    assert " ".join(lines[:-1]).count("word") == 50
     assert all(len(line) <= 60 or location.position in line for line in lines)
     assert any(line.startswith(f"  {location.position}: ") for line in lines)
     assert lines[-1].startswith("NOT SAFE: ")

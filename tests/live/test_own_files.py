@@ -56,7 +56,7 @@ def test_demonstrations_do_not_run_on_them() -> None:
         "suites/",
         f"--rmq-config={OWN}",
         "--rmq-plan",
-        "-q",
+        "-v",
         "-p",
         "no:cacheprovider",
     ]

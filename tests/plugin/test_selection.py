@@ -174,7 +174,7 @@ def test_the_plan_runs_nothing_and_needs_no_docker(
     (pytester.path / "conftest.py").write_text("")
     monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:1")
 
-    result = session(SCENARIOS, look, "--rmq-topology=3node", "--rmq-version=4.3")
+    result = session(SCENARIOS, look, "-v", "--rmq-topology=3node", "--rmq-version=4.3")
 
     assert result.ret == pytest.ExitCode.OK
     result.stdout.fnmatch_lines(

@@ -14,7 +14,7 @@ def test_a_failed_promise_has_no_traceback_except_in_junit(session: Session, pyt
     result = session(FAILS, "-ra", "--junitxml=junit.xml")
 
     result.assert_outcomes(failed=1)
-    assert [line for line in result.outlines[:-2] if MESSAGE in line] == [f"  {MESSAGE}"]
+    assert [line for line in result.outlines[:-2] if MESSAGE in line] == [f"N1 failed: {MESSAGE}", f"  {MESSAGE}"]
     assert result.outlines[-2].startswith("NOT SAFE: ")
     assert not any(word in result.stdout.str() for word in ("FAILURES", "verdict.py", "short test summary"))
     junit = (pytester.path / "junit.xml").read_text()

@@ -61,12 +61,12 @@ def test_scenarios_are_collected_from_an_installed_wheel(fresh: Path, tmp_path: 
     assert all(place.startswith(str(fresh.parent)) and Path(place).exists() for place in places[:3]), places
     assert places[3].split() == ["1node", "2disc1ram", "3node", "3node-ram"]
 
-    plan = said(fresh / "python", "-m", "pytest", places[1], "--rmq-plan", "-p", "no:cacheprovider", cwd=tmp_path)
+    plan = said(fresh / "python", "-m", "pytest", places[1], "--rmq-plan", "-v", "-p", "no:cacheprovider", cwd=tmp_path)
     assert [name for name in SCENARIOS if name not in plan] == []
 
 
 def test_the_installed_command_plans_from_an_empty_folder(fresh: Path, tmp_path: Path) -> None:
-    plan = said(fresh / "rmqha", "verify", "--rmq-plan", "-p", "no:cacheprovider", cwd=tmp_path)
+    plan = said(fresh / "rmqha", "verify", "--rmq-plan", "-v", "-p", "no:cacheprovider", cwd=tmp_path)
     assert [name for name in SCENARIOS if name not in plan] == []
     assert list(tmp_path.iterdir()) == []
 
@@ -75,7 +75,7 @@ def test_somebodys_own_project_in_the_folder_does_not_count(fresh: Path, tmp_pat
     (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = --of-another-plugin\nrmq_profile = none\ntestpaths = x\n")
     for name in ("conftest", "yaml", "docker", "test_theirs"):
         (tmp_path / f"{name}.py").write_text("raise SystemExit('this file is not ours')\n")
-    plan = said(fresh / "rmqha", "verify", "--rmq-plan", "-k", "not test_theirs", cwd=tmp_path)
+    plan = said(fresh / "rmqha", "verify", "--rmq-plan", "-v", "-k", "not test_theirs", cwd=tmp_path)
     assert [name for name in SCENARIOS if name not in plan] == []
 
 

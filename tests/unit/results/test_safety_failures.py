@@ -93,6 +93,8 @@ def test_a_demonstration_that_fails_a_safety_check_prevents_a_verdict_for_good(t
     for one in (run, merged):
         assert get_exit_code(one) == NO_VERDICT
         assert format_final_lines(one) == [
-            "UNDECIDED: no promise failed, but a demonstration failed a safety check (N13): it was observed. "
-            "Tested: the reference stack (3node)."
+            (
+                "UNDECIDED: no promise failed, but a demonstration failed a safety check (N13): it was observed. "
+                "Tested: the reference stack (3node)."
+            )
         ]

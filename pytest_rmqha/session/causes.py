@@ -58,5 +58,5 @@ class CausePrinter:
             if writer.width_of_current_line:  # progress characters without a file name, as with -q or -n
                 writer.line()
             for line in lines:
-                writer.line(line, red=not line.startswith(" "))
+                writer.line(line)
             writer.flush()

@@ -8,21 +8,42 @@ import sys
 from collections.abc import Sequence
 from importlib import import_module
 
+from pytest_rmqha.commands.words import expand_short_options
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.masking.known import learn_environment
 
 COMMANDS = ("verify", "shrink", "init", "doctor", "images", "config", "run", "up", "report", "clean")
+SUMMARIES = {
+    "verify": "test a deployment, or the reference stack",
+    "shrink": "reduce a failing schedule to the steps that matter",
+    "init": "draft the rmqha.yaml of a deployment",
+    "doctor": "check that this machine meets the requirements of a run",
+    "images": "list, build or verify the images",
+    "config": "export the reference configuration, or check a folder of your own",
+    "run": "run pytest in a container beside the stack",
+    "up": "start a stack, print how to connect to it, and leave it running",
+    "down": "remove a stack that was left running",
+    "report": "merge, render and compare finished runs",
+    "clean": "remove the containers, networks and volumes of dead runs",
+}
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    argv = sys.argv[1:] if arguments is None else arguments
+    argv = list(sys.argv[1:] if arguments is None else arguments)
     learn_environment(os.environ, argv)
     parser = argparse.ArgumentParser(prog="rmqha", description="Verify a RabbitMQ high-availability stack.")
     subparsers = parser.add_subparsers(required=True, metavar="COMMAND")
-    selected = [name for name in COMMANDS if name in argv[:1]]  # importing all is slower than most commands
-    for name in selected or COMMANDS:
-        import_module(f"pytest_rmqha.commands.{name}").add(subparsers)
-    parsed = parser.parse_args(argv)
+    if argv and argv[0] in SUMMARIES:  # importing every command takes longer than most of them run
+        import_module(f"pytest_rmqha.commands.{'up' if argv[0] == 'down' else argv[0]}").add(subparsers)
+    else:
+        parser.add_argument("--version", action="version", version=f"rmqha {_read_version()}")
+        for name, summary in SUMMARIES.items():
+            subparsers.add_parser(name, help=summary)
+    parsed, unknown = parser.parse_known_args(expand_short_options(argv) if argv[:1] == ["run"] else argv)
+    if argv[:1] == ["run"] and all(word.startswith("--rmq-") for word in unknown):
+        parsed.settings = unknown  # as options of its parser, they would make pytest's --co an ambiguous abbreviation
+    elif unknown:
+        parser.error(f"unrecognized arguments: {' '.join(unknown)}")
     try:
         return int(parsed.run(parsed))
     except (UserInputError, HarnessError) as error:
@@ -31,6 +52,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except KeyboardInterrupt as stop:
         print(f"rmqha: stopped by {stop or 'an interrupt'}", file=sys.stderr)
         return 130
+
+
+def _read_version() -> str:
+    from importlib import metadata
+
+    try:
+        return metadata.version("pytest-rmqha")
+    except metadata.PackageNotFoundError:
+        return "(not installed)"
 
 
 if __name__ == "__main__":

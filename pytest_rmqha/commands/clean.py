@@ -11,7 +11,7 @@ from pytest_rmqha.errors import UserInputError
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    parser = subparsers.add_parser("clean", help="remove the containers, networks and volumes of dead runs")
+    parser = subparsers.add_parser("clean")
     parser.add_argument("--run", dest="name", help="remove this run, even if it is still running or was kept")
     parser.add_argument("--all", action="store_true", help="remove all rmqha runs, including running and kept ones")
     parser.set_defaults(run=run)

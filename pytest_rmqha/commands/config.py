@@ -36,7 +36,7 @@ ROLES = ("broker", "balancer")
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    parser = subparsers.add_parser("config", help="export the reference configuration, or check a folder of your own")
+    parser = subparsers.add_parser("config")
     actions = parser.add_subparsers(required=True, metavar="ACTION")
     export = actions.add_parser("export", help="write the reference configuration into a new or empty folder")
     export.add_argument("folder", metavar="DIR")
@@ -45,8 +45,9 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     check.add_argument("folder", metavar="DIR", nargs="?", help="a folder for --rmq-config")
     check.add_argument("--deployment", "--rmq-deployment", metavar="DIR", help="a deployment (default: RMQ_DEPLOYMENT)")
     check.add_argument("--topology", "--rmq-topology", metavar="NAME|FILE", help="shipped topology or Compose file")
-    for role, alias in (("broker", "--rmq-image"), ("balancer", "--rmq-balancer-image")):
-        check.add_argument(f"--{role}-image", alias, metavar="IMAGE", help=f"{role} image instead of the default")
+    check.add_argument("--config", "--rmq-config", metavar="DIR", help="the same as DIR")
+    for role, *aliases in (("broker", "--image", "--rmq-image"), ("balancer", "--rmq-balancer-image")):
+        check.add_argument(f"--{role}-image", *aliases, metavar="IMAGE", help=f"{role} image instead of the default")
     check.set_defaults(run=run_check)
     for action in (export, check):
         series = f"RabbitMQ release series: {', '.join(SERIES)} (default: RMQ_VERSION or {REFERENCE})"
@@ -96,7 +97,10 @@ def plan_export(files: Configuration) -> dict[str, Path]:
 def run_check(arguments: argparse.Namespace) -> int:
     """Check a folder. Return 1 if there are errors, 2 if something could not be checked, and otherwise 0."""
     given = {role: getattr(arguments, f"{role}_image") for role in ROLES}
-    subject = {} if arguments.folder is None else {"config": arguments.folder}
+    folders = [folder for folder in (arguments.folder, arguments.config) if folder is not None]
+    if len(folders) > 1:
+        raise UserInputError("DIR", "--config as well", "one of the two", "omit one of them")
+    subject = {"config": folders[0]} if folders else {}
     if arguments.deployment is not None or not subject:
         subject["deployment"] = arguments.deployment
     settings = _resolve_settings(

@@ -11,7 +11,7 @@ LABELS = {True: "ok", False: "MISSING", None: "unknown"}
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    parser = subparsers.add_parser("doctor", help="check that this machine meets the requirements of a run")
+    parser = subparsers.add_parser("doctor")
     parser.set_defaults(run=run)
 
 

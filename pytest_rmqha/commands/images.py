@@ -16,12 +16,12 @@ from pytest_rmqha.images.spec import PACKAGED, ROLES, image_specs
 from pytest_rmqha.images.store import check_programs, default_series, detect_version, ensure, find_missing
 from pytest_rmqha.runner.image import runner_spec
 from pytest_rmqha.runs import parsers as values
-from pytest_rmqha.runs.settings import resolve
+from pytest_rmqha.runs.settings import refuse_empty, resolve
 from pytest_rmqha.stack.from_settings import declared_topology, resolve_series
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    parser = subparsers.add_parser("images", help="list, build or verify the images")
+    parser = subparsers.add_parser("images")
     parser.add_argument("act", choices=("list", "build", "verify"), help="verify also builds, then runs the programs")
     parser.add_argument(
         "--version",
@@ -43,8 +43,9 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     for role in ROLES:
         parser.add_argument(
             f"--{role}-image",
-            "--rmq-image" if role == "broker" else f"--rmq-{role}-image",
-            default=os.environ.get("RMQ_IMAGE" if role == "broker" else f"RMQ_{role.upper()}_IMAGE"),
+            *(("--image", "--rmq-image") if role == "broker" else (f"--rmq-{role}-image",)),
+            default=os.environ.get("RMQ_IMAGE" if role == "broker" else f"RMQ_{role.upper()}_IMAGE", "").strip()
+            or None,
             metavar="IMAGE",
             help=f"use this {role} image instead of the default",
         )
@@ -52,6 +53,9 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 
 
 def run(arguments: argparse.Namespace) -> int:
+    for name in ("deployment", "broker_image", "balancer_image"):
+        refuse_empty(f"--{name.replace('_', '-')}", getattr(arguments, name))
+    refuse_empty("--version", arguments.line)
     registry = _parse(values.registry, "--registry", arguments.registry)
     given = {role: _parse(values.image, f"--{role}-image", getattr(arguments, f"{role}_image")) for role in ROLES}
     overrides = {role: image for role, image in given.items() if image}

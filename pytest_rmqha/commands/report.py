@@ -6,7 +6,7 @@ import argparse
 from pathlib import Path
 
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.commands import pipeline
+from pytest_rmqha.commands import allure_report, pipeline
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.report.html import matrix_page, page
 from pytest_rmqha.report.locales import texts_en
@@ -28,7 +28,7 @@ RUN_HELP = "a run's name in the reports folder, or its folder"
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    parser = subparsers.add_parser("report", help="merge, render and compare finished runs")
+    parser = subparsers.add_parser("report")
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
     merging = commands.add_parser(
         "merge", help="merge several runs into one; exit code 1 if NOT SAFE, 3 if there is no verdict"
@@ -54,6 +54,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         command.set_defaults(run=action)
     commands.add_parser("schema", help="print the JSON schema of manifest.json").set_defaults(run=print_schema)
     pipeline.add(commands)
+    allure_report.add(commands)
 
 
 def print_schema(_: argparse.Namespace) -> int:

@@ -27,9 +27,9 @@ ENGINE_TIMEOUT = 60.0  # seconds per call to the engine
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = subparsers.add_parser(
         "run",
-        help="run pytest in a container beside the stack",
         description="Run pytest in a container on the engine. The project folder and the files named in the "
-        "arguments are copied in under the same paths, and the reports are copied out.",
+        "arguments are copied in under the same paths, and the reports are copied out. Before --, the options of "
+        "'rmqha verify', such as --deployment, are accepted too.",
     )
     parser.add_argument(
         "--engine-socket",
@@ -46,6 +46,7 @@ def run(arguments: argparse.Namespace) -> int:
     pytest_arguments = list(arguments.pytest_arguments)
     if pytest_arguments[:1] == ["--"]:
         del pytest_arguments[0]
+    pytest_arguments[:0] = getattr(arguments, "settings", ())
     cwd = Path.cwd()
     transfer = plan_transfer(pytest_arguments, os.environ, cwd)
     refuse_unwritable(transfer.reports)

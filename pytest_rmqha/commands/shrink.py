@@ -18,7 +18,6 @@ exit codes: 1 the schedule failed; 3 the failure did not reproduce; otherwise as
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = subparsers.add_parser(
         "shrink",
-        help="reduce a failing schedule to the steps that matter",
         description=HELP,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
@@ -27,7 +26,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         "words",
         nargs=argparse.REMAINDER,
         metavar="PYTEST-OPTIONS",
-        help=f"the options that select the stack, as in the campaign, and --rmq-shrink=MINUTES (default: {MINUTES})",
+        help=f"the deployment or the options of rmqha verify, as in the campaign, and --shrink=MINUTES (default: {MINUTES})",
     )
     parser.set_defaults(run=run, show_help=parser.print_help)
 

@@ -23,14 +23,12 @@ STACK_OPTIONS = ("deployment", "topology", "version", "store", *IMAGES, "config"
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    up = subparsers.add_parser("up", help="start a stack, print how to connect to it, and leave it running")
+    up = subparsers.add_parser("up")
     for setting in OPTIONS:
         if setting.name in STACK_OPTIONS:
-            up.add_argument(
-                "--" + setting.name.replace("_", "-"), setting.option, metavar=setting.metavar, help=setting.help
-            )
+            up.add_argument(setting.short, setting.option, metavar=setting.metavar, help=setting.help)
     up.set_defaults(run=run_up)
-    down = subparsers.add_parser("down", help="remove a stack that was left running")
+    down = subparsers.add_parser("down")
     down.add_argument("name", metavar="RUN", help="the name printed by 'rmqha up' or by the run that kept the stack")
     down.set_defaults(run=run_down)
 

@@ -13,11 +13,13 @@ from itertools import pairwise
 from pathlib import Path
 from typing import NoReturn
 
+from pytest_rmqha.commands.words import expand_short_options, name_deployment
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, WRONG_USE
 from pytest_rmqha.runs import parsers
 from pytest_rmqha.runs.folder import refuse_unwritable
+from pytest_rmqha.runs.options import OPTIONS, TASKS
 from pytest_rmqha.runs.settings import Option, Settings, resolve
 
 INSTALL = "--install-engine"
@@ -25,29 +27,46 @@ INFO = {"--collect-only", "--co", "--markers", "--fixtures", "--fixtures-per-tes
 """These pytest options run no scenario."""
 PLUGIN = "pytest_rmqha.session.verification"  # named, not imported: pytest starts in a new interpreter
 INI = Path(__file__).parents[1] / "session" / "verification.ini"
-HELP = f"""\
-Run the shipped scenarios. Missing images are pulled or built first. The results are written to ./reports: a folder for
-the run with verdict.html, and junit.xml and allure-results.
+HELP = """\
+Test a deployment with the shipped scenarios. Missing images are pulled or built first. The results are written to
+./reports: a folder for the run with verdict.html, and junit.xml and allure-results.
 
-  {INSTALL}  install and start a Docker engine if none responds (as root on Debian)
-  PYTEST-OPTIONS    --rmq-deployment=DIR, --rmq-version=SERIES, --rmq-profile=nightly, --rmq-plan, -n auto, -k, ... (see pytest --help)
+DEPLOYMENT is a folder or a Compose file; without one, the reference stack is tested. A path of tests adds those tests.
+Each --name is short for pytest's --rmq-name, and can also be set in the environment as RMQ_NAME."""
+EPILOGUE = """\
+Every option of pytest is accepted too, such as -n auto (parallel stacks), -k EXPRESSION, -x and -v; see pytest --help.
 
-exit codes: 0 SAFE, also with conditions; 1 NOT SAFE; 2 interrupted; 3 UNDECIDED or INCOMPLETE; 4 usage error; 5 nothing ran
-"""
+exit codes: 0 SAFE, also with conditions; 1 NOT SAFE; 2 interrupted; 3 UNDECIDED or INCOMPLETE; 4 usage error; 5 nothing ran"""
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = subparsers.add_parser(
         "verify",
-        help="run the shipped scenarios; accepts pytest options",
-        usage=f"rmqha verify [{INSTALL}] [PYTEST-OPTIONS]",
-        description=HELP,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
         prefix_chars="\0",  # pass every argument to pytest, including options
         add_help=False,
     )
     parser.add_argument("words", nargs=argparse.REMAINDER, help=argparse.SUPPRESS)
-    parser.set_defaults(run=run, show_help=parser.print_help)
+    parser.set_defaults(run=run, show_help=print_help)
+
+
+def print_help() -> None:
+    """Print every option, grouped by task."""
+    usage, formatter = "rmqha verify [DEPLOYMENT] [OPTIONS]", argparse.RawDescriptionHelpFormatter
+    parser = argparse.ArgumentParser(None, usage, HELP, EPILOGUE, formatter_class=formatter, add_help=False)
+    remaining = {option.name: option for option in OPTIONS}
+    tasks = {title: [remaining.pop(name) for name in names] for title, names in TASKS.items()}
+    for title, options in (*tasks.items(), ("prepare the machine", list(remaining.values()))):
+        group = parser.add_argument_group(title)
+        for option in options:
+            text = option.help.replace("--rmq-", "--")
+            if option.is_flag:
+                group.add_argument(option.short, action="store_true", help=text)
+            else:
+                default = f" (default: {option.default})" if option.default else ""
+                group.add_argument(option.short, metavar=option.metavar, help=text + default)
+    text = "install and start a Docker engine if none responds (as root on Debian)"
+    group.add_argument(INSTALL, action="store_true", help=text)
+    parser.print_help()
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -58,6 +77,7 @@ def run(arguments: argparse.Namespace) -> int:
         raise SystemExit(0)
     previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
+        words = name_deployment(expand_short_options(words), _list_fixed_options())
         settings = parse_settings(words)
         is_run = not (settings.plan or INFO & set(words))
         if is_run:
@@ -107,11 +127,16 @@ def parse_settings(words: Sequence[str]) -> Settings:
     return resolve(option, os.environ, lambda _: None, here=Path.cwd(), beside_ini=Path.cwd())
 
 
+def _list_fixed_options() -> list[str]:
+    """Return the options that make pytest ignore any ini file or conftest.py in the current directory."""
+    root = shipped.suites_folder().parent
+    found = [f"--config-file={INI}", f"--rootdir={root}", f"--confcutdir={root}"]
+    return [*found, "-o", f"cache_dir={Path.cwd() / '.pytest_cache'}", "-p", "rmqha", "-p", "allure_pytest"]
+
+
 def command_line(words: Sequence[str], settings: Settings, *, reports: bool) -> list[str]:
-    """Return pytest's arguments, which ignore any ini file or conftest.py in the current directory."""
-    suites = shipped.suites_folder()
-    found = [str(suites), f"--config-file={INI}", f"--rootdir={suites.parent}", f"--confcutdir={suites.parent}"]
-    found += ["-o", f"cache_dir={Path.cwd() / '.pytest_cache'}", "-p", "rmqha", "-p", "allure_pytest"]
+    """Return pytest's arguments."""
+    found = [str(shipped.suites_folder()), *_list_fixed_options()]
     if reports:
         found.append(f"--junitxml={settings.reports / 'junit.xml'}")
         if not any(word.startswith("--alluredir") for word in words):  # never clean a user-supplied folder

@@ -1,13 +1,18 @@
-"""The table of options. Each row defines a command-line option, its environment variable and its ini key."""
+"""The table of options. Each row defines a command-line option, its environment variable and its ini key.
+
+pytest loads this module in every project, so it imports no other module of the package in advance.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
+from pathlib import Path
 
-from pytest_rmqha.catalogue import PROFILES as PROFILES
-from pytest_rmqha.expectations.line import REFERENCE, SERIES, STORES
-from pytest_rmqha.runs import parsers
-
+# Copies of the constants in catalogue and expectations.line, which a test keeps equal.
+PROFILES = ("gate", "nightly", "weekly")
+SERIES = ("3.8", "3.9", "3.10", "3.11", "3.12", "3.13", "4.0", "4.1", "4.2", "4.3")
+REFERENCE, STORES = "3.10", ("mnesia", "khepri")
 WHEN = ("never", "on-failure", "always")
 LANGUAGES = ("en", "zh")
 
@@ -18,13 +23,18 @@ class Option:
 
     name: str
     default: str
-    read: parsers.Reader
+    read: Callable[[str, Path], object]
     metavar: str
     help: str
 
     @property
     def option(self) -> str:
         return "--rmq-" + self.name.replace("_", "-")
+
+    @property
+    def short(self) -> str:
+        """The name that the ``rmqha`` command also accepts."""
+        return "--" + self.name.replace("_", "-")
 
     @property
     def environment(self) -> str:
@@ -36,53 +46,83 @@ class Option:
 
     @property
     def is_flag(self) -> bool:
-        return self.read is parsers.flag
+        return self.read.__name__ == "flag"
+
+
+def _parser(name: str, *choices: str) -> Callable[[str, Path], object]:
+    """Return the parser of this name in ``parsers``, which is imported on the first call."""
+
+    def read(text: str, base: Path) -> object:
+        from pytest_rmqha.runs import parsers
+
+        parser = getattr(parsers, name)
+        return (parser(*choices) if choices else parser)(text, base)
+
+    read.__name__ = name
+    return read
+
+
+def _read_ids(text: str, _base: Path) -> str | None:
+    """Return the text unchanged. The ids are checked after collection, when those of users' own scenarios are known."""
+    return text or None
 
 
 # fmt: off
 OPTIONS: tuple[Option, ...] = (
-    Option("deployment", "", parsers.deployment, "DIR",
+    Option("deployment", "", _parser("deployment"), "DIR",
          "deployment to test as it is: a Compose project, or files copied from servers"),
-    Option("topology", "3node", parsers.topology, "NAME|FILE", "topology of the stack: a shipped name or a Compose file"),
-    Option("version", REFERENCE, parsers.one_of(*SERIES), "SERIES",
+    Option("topology", "3node", _parser("topology"), "NAME|FILE", "topology of the stack: a shipped name or a Compose file"),
+    Option("version", REFERENCE, _parser("one_of", *SERIES), "SERIES",
          f"RabbitMQ release series: {', '.join(SERIES)}; detected from your image if that states its version"),
-    Option("store", "", parsers.one_of_or_none(*STORES), "STORE",
+    Option("store", "", _parser("one_of_or_none", *STORES), "STORE",
          "metadata store, mnesia or khepri, for series that support both (4.0 to 4.2; default: that of the series)"),
-    Option("image", "", parsers.image, "IMAGE", "RabbitMQ image (default: chosen by --rmq-version)"),
-    Option("upgrade_to", "", parsers.series_or_image(*SERIES), "SERIES|IMAGE",
+    Option("image", "", _parser("image"), "IMAGE", "RabbitMQ image (default: chosen by --rmq-version)"),
+    Option("upgrade_to", "", _parser("series_or_image", *SERIES), "SERIES|IMAGE",
          "end the run with a rolling upgrade under load to this release series or image (R9)"),
-    Option("balancer_image", "", parsers.image, "IMAGE",
+    Option("balancer_image", "", _parser("image"), "IMAGE",
          "image with HAProxy and keepalived (default: chosen by --rmq-version)"),
-    Option("client_image", "", parsers.image, "IMAGE", "load client image (default: the shipped one)"),
-    Option("toxiproxy_image", "", parsers.image, "IMAGE", "Toxiproxy image for broker links (default: the shipped one)"),
-    Option("config", "", parsers.configuration, "DIR", "folder with the configuration to test (default: the reference)"),
-    Option("config_base", "", parsers.deployed, "DIR",
+    Option("client_image", "", _parser("image"), "IMAGE", "load client image (default: the shipped one)"),
+    Option("toxiproxy_image", "", _parser("image"), "IMAGE", "Toxiproxy image for broker links (default: the shipped one)"),
+    Option("config", "", _parser("configuration"), "DIR", "folder with the configuration to test (default: the reference)"),
+    Option("config_base", "", _parser("deployed"), "DIR",
          "currently deployed files; scenarios affected by their differences from the tested ones run first"),
-    Option("rollout", "0", parsers.flag, "",
+    Option("rollout", "0", _parser("flag"), "",
          "also apply the change to a running stack of the --rmq-config-base files under load, and roll it back"),
-    Option("app", "", parsers.application, "FILE", "Compose file of your application, to test it under the same faults"),
-    Option("campaign", "", parsers.minutes, "MINUTES",
+    Option("app", "", _parser("application"), "FILE", "Compose file of your application, to test it under the same faults"),
+    Option("campaign", "", _parser("minutes"), "MINUTES",
          "instead of the profile, run random combinations of faults, drawn from --rmq-seed, for this many minutes"),
-    Option("replay", "", parsers.schedule, "FILE", "instead of the profile, run the schedule of faults in this YAML file"),
-    Option("shrink", "", parsers.minutes, "MINUTES",
+    Option("replay", "", _parser("schedule"), "FILE", "instead of the profile, run the schedule of faults in this YAML file"),
+    Option("shrink", "", _parser("minutes"), "MINUTES",
          "reduce the --rmq-replay schedule for this many minutes while it still fails, as rmqha shrink does"),
-    Option("agreement", "", parsers.agreement, "FILE", "YAML file with your service levels and accepted deviations"),
-    Option("profile", "gate", parsers.one_of(*PROFILES), "PROFILE", "set of scenarios to run: gate, nightly or weekly"),
-    Option("seed", "", parsers.integer, "NUMBER",
+    Option("agreement", "", _parser("agreement"), "FILE", "YAML file with your service levels and accepted deviations"),
+    Option("profile", "gate", _parser("one_of", *PROFILES), "PROFILE", "set of scenarios to run: gate, nightly or weekly"),
+    Option("scenario", "", _read_ids, "IDS",
+         "run only the scenarios with these ids, such as G4,V1, even if they are not in the profile"),
+    Option("seed", "", _parser("integer"), "NUMBER",
          "seed for Python's random module and the rmq_random fixture, reset for each test (default: random, printed)"),
-    Option("deadline", "", parsers.minutes, "MINUTES",
+    Option("deadline", "", _parser("minutes"), "MINUTES",
          "interrupt the session after this many minutes: evidence is kept, the stack is removed, the exit code is 2"),
-    Option("keep", "never", parsers.one_of(*WHEN), "WHEN",
+    Option("keep", "never", _parser("one_of", *WHEN), "WHEN",
          "leave the stack running after the run: never, on-failure or always"),
-    Option("reuse", "", parsers.run_name, "RUN", "use the stack that RUN left running"),
-    Option("reports", "reports", parsers.folder, "DIR", "folder for results; each run creates a subfolder"),
-    Option("budget_scale", "1", parsers.factor, "FACTOR", "multiply all time limits by this factor, for slow machines"),
-    Option("dump", "on-failure", parsers.one_of(*WHEN), "WHEN",
+    Option("reuse", "", _parser("run_name"), "RUN", "use the stack that RUN left running"),
+    Option("reports", "reports", _parser("folder"), "DIR", "folder for results; each run creates a subfolder"),
+    Option("budget_scale", "1", _parser("factor"), "FACTOR", "multiply all time limits by this factor, for slow machines"),
+    Option("dump", "on-failure", _parser("one_of", *WHEN), "WHEN",
          "save logs and node state as evidence: never, on-failure or always"),
-    Option("shard", "", parsers.read_shard, "I/N", "split the experiments into N shards of similar duration and run shard I"),
-    Option("resume", "", parsers.read_run, "RUN",
+    Option("shard", "", _parser("read_shard"), "I/N", "split the experiments into N shards of similar duration and run shard I"),
+    Option("resume", "", _parser("read_run"), "RUN",
          "deselect the tests that already have a result in RUN (a name in the reports folder, or a path)"),
-    Option("lang", "en", parsers.one_of(*LANGUAGES), "LANG", "language of verdict.html: en or zh (Chinese)"),
-    Option("plan", "0", parsers.flag, "", "list the selected and deselected tests without running them; needs no Docker"),
+    Option("lang", "en", _parser("one_of", *LANGUAGES), "LANG", "language of verdict.html: en or zh (Chinese)"),
+    Option("plan", "0", _parser("flag"), "", "list the selected and deselected tests without running them; needs no Docker"),
 )
 # fmt: on
+
+TASKS = {
+    "choose what to test": ("deployment", "app", "version", "store", "image", "balancer_image", "topology", "config"),
+    "choose the scenarios": ("plan", "profile", "scenario", "shard", "resume"),
+    "test a change": ("config_base", "rollout", "upgrade_to"),
+    "search for failures": ("campaign", "replay", "shrink", "seed"),
+    "set the limits": ("agreement", "budget_scale", "deadline"),
+    "get reports and evidence": ("reports", "lang", "dump", "keep", "reuse"),
+}
+"""The groups of ``rmqha verify --help``. The remaining options come last."""

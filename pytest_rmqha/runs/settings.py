@@ -28,6 +28,11 @@ from pytest_rmqha.topology import Topology
 KNOBS = OPTIONS  # public alias
 DEFAULT = "default"
 WITHOUT_MIRRORS = "4.0"
+NEVER_EMPTY = (
+    *("deployment", "config", "app", "agreement", "image", "balancer_image", "store", "upgrade_to", "campaign"),
+    *("replay", "scenario"),
+)
+"""Without a value, as from an unset shell variable, these options would test something other than what was meant."""
 OF_IMAGE = "detected from "
 """The prefix of the source of a release series that was detected from an image or a deployment."""
 
@@ -71,6 +76,7 @@ class Settings:
     campaign: float | None = None
     replay: Path | None = None
     shrink: float | None = None
+    scenario: str | None = None
 
     @property
     def line(self) -> Line:
@@ -189,6 +195,8 @@ def resolve(
     for option in OPTIONS:
         text, source, label = _find_value(option, from_command_line, environment, ini)
         sources[option.name] = source
+        if source == "option" and option.name in NEVER_EMPTY:
+            refuse_empty(label, text)
         if option.name == "seed" and source == DEFAULT:
             found["seed"] = (draw or _draw_seed)()
             continue
@@ -211,6 +219,13 @@ def resolve(
         raise UserInputError("--rmq-rollout", "--rmq-reuse as well", expected, "omit one of the two")
     _check_schedule_options(found)
     return Settings(**found, sources=sources)
+
+
+def refuse_empty(option: str, text: str | None) -> None:
+    """Raise UserInputError if the option was given without a value."""
+    if text is not None and not text.strip():
+        remedy = "give a value, or omit the option; if you passed a shell variable, check that it is set"
+        raise UserInputError(option, "an empty value", "a value", remedy)
 
 
 def _check_schedule_options(values: Mapping[str, Any]) -> None:

@@ -13,12 +13,12 @@ from pytest_rmqha.campaign.schedule import Repertoire
 from pytest_rmqha.catalogue import CATALOGUE, Scenario
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import HarnessError, UserInputError
+from pytest_rmqha.runs import paths, shards
 from pytest_rmqha.runs import records as runs_records
-from pytest_rmqha.runs import shards
 from pytest_rmqha.runs.records import Deselected
 from pytest_rmqha.session import agreement, order, resumed_run, selection
 from pytest_rmqha.session.capabilities import Lack
-from pytest_rmqha.session.markers import read
+from pytest_rmqha.session.markers import MARKS, read
 from pytest_rmqha.session.stash import (
     ACCEPTED,
     CONFIGURATION,
@@ -43,11 +43,27 @@ def get_user_capabilities(config: pytest.Config) -> dict[str, Lack]:
     }
 
 
+def refuse_deployment_paths(config: pytest.Config, items: Sequence[pytest.Item]) -> None:
+    """Raise UsageError for a deployment among the paths of tests, where pytest would ignore it."""
+    settings = config.stash[SETTINGS]
+    for word in config.args if config.args_source is pytest.Config.ArgsSource.ARGS else ():
+        path = (config.invocation_params.dir / word).resolve()
+        if not path.is_dir() or path in (settings.own_files, settings.config_base):
+            continue
+        has_items = any(item.path.resolve().is_relative_to(path) for item in items)
+        if not has_items and not paths.has_tests(path) and paths.has_deployment(path):
+            error = UserInputError(word, "a deployment", "a path of tests", f"write --rmq-deployment={word}")
+            raise pytest.UsageError(str(error))
+
+
 def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Reduce the scenarios in ``items`` to the selected ones, in running order. Other tests stay in place."""
     capabilities = get_user_capabilities(config)
     scenarios = selection.read_marks(items, get_user_scenarios(config), capabilities)
     is_worker = hasattr(config, "workerinput")
+    collected = [*(item.stash[MARKS] for item in scenarios), *config.stash[NOT_CHOSEN].values()]
+    with _as_usage_error():
+        selection.refuse_unknown_ids(config.stash[SETTINGS], [name for marks in collected for name in marks.ids])
     if not scenarios and not resumed_run.is_requested(config):
         if _uses_stack(items) and not is_worker:
             with _as_usage_error():

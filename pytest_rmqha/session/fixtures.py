@@ -1,49 +1,83 @@
-"""Fixtures that expose the settings, topology and timeline of the session, and the parts of the stage."""
+"""The public fixtures. pytest loads them in every project, so each imports what it needs when it is called."""
 
 from __future__ import annotations
 
 import random
-import secrets
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
 import pytest
 
-from pytest_rmqha import dialling
-from pytest_rmqha.applications.application import Application
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.budgets import Budgets
-from pytest_rmqha.cluster import Cluster
-from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.links import Links
-from pytest_rmqha.masking.known import learn
-from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.session.agreement import get_objectives
-from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.recorder import is_scenario
-from pytest_rmqha.session.stash import SETTINGS, TOPOLOGY
-from pytest_rmqha.stack.from_settings import declared_topology
-from pytest_rmqha.stack.stack import Stack
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.topology import Topology
-from pytest_rmqha.vip import Vip
+from pytest_rmqha.session.activation import activate
+
+if TYPE_CHECKING:
+    from pytest_rmqha.applications.application import Application
+    from pytest_rmqha.balancers import Balancer
+    from pytest_rmqha.budgets import Budgets
+    from pytest_rmqha.cluster import Cluster
+    from pytest_rmqha.faults.chaos import Chaos
+    from pytest_rmqha.lease import Stage
+    from pytest_rmqha.links import Links
+    from pytest_rmqha.runs.settings import Settings
+    from pytest_rmqha.stack.stack import Stack
+    from pytest_rmqha.timeline import Timeline
+    from pytest_rmqha.topology import Topology
+    from pytest_rmqha.vip import Vip
 
 TEST_USER = "rmqha-test"
+
+
+def _get_settings(request: pytest.FixtureRequest) -> Settings:
+    """Return the settings. With ``getfixturevalue``, this can be the first sign that the session uses the plugin."""
+    from pytest_rmqha.session.stash import SETTINGS
+
+    activate(request.config, is_late=True)
+    return request.config.stash[SETTINGS]
+
+
+def _delegate(request: pytest.FixtureRequest) -> Any:
+    """Return the value of the private fixture that activation registers. A public one would replace users' overrides."""
+    activate(request.config, is_late=True)
+    return request.getfixturevalue(f"_{request.fixturename}")
 
 
 @pytest.fixture(scope="session")
 def rmq_settings(request: pytest.FixtureRequest) -> Settings:
     """The validated settings of this run."""
-    return request.config.stash[SETTINGS]
+    return _get_settings(request)
 
 
 @pytest.fixture(scope="session")
 def rmq_topology(request: pytest.FixtureRequest, rmq_settings: Settings) -> Topology:
     """The topology of the stack: its hosts, members and entry point."""
+    from pytest_rmqha.session.stash import TOPOLOGY
+    from pytest_rmqha.stack.from_settings import declared_topology
+
     if TOPOLOGY in request.config.stash:
         return request.config.stash[TOPOLOGY]
     return declared_topology(rmq_settings, with_docker=True)
+
+
+@pytest.fixture(scope="session")
+def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topology: Topology) -> Stack:  # noqa: ARG001
+    """Provide the running stack in steady state. It is removed at the end of the session, however that ends."""
+    return cast("Stack", _delegate(request))
+
+
+@pytest.fixture
+def rmq_stage(request: pytest.FixtureRequest, rmq_stack: Stack) -> Stage:  # noqa: ARG001
+    """The stage, leased for this test alone. The stack is healed and audited within the test's call phase."""
+    return cast("Stage", _delegate(request))
+
+
+@pytest.fixture
+def rmq_observe(request: pytest.FixtureRequest, rmq_stack: Stack) -> Callable[[Callable[[Stage], Any]], Any]:  # noqa: ARG001
+    """``rmq_observe(experiment)`` runs ``experiment(stage)`` once per session and returns its result on every call.
+
+    One fault can thus serve several scenarios, each with its own test. If the experiment raises or the stack does not
+    recover, all of these tests fail.
+    """
+    return cast("Callable[..., Any]", _delegate(request))
 
 
 @pytest.fixture(scope="session")
@@ -59,6 +93,11 @@ def rmq_budget(request: pytest.FixtureRequest) -> Budgets:
     ``rmq_budget("publishing", default)`` falls back to ``default``, and ``rmq_budget.of("broker_killed", "publishing")``
     to the objective for that situation.
     """
+    from pytest_rmqha.budgets import Budgets
+    from pytest_rmqha.session.agreement import get_objectives
+    from pytest_rmqha.session.markers import MARKS
+
+    activate(request.config, is_late=True)
     return Budgets(request.node.stash[MARKS].budgets, get_objectives(request.config))
 
 
@@ -101,6 +140,11 @@ def rmq_workload(rmq_stage: Stage) -> Callable[..., Any]:
 @pytest.fixture
 def rmq_amqp_url(rmq_stage: Stage, rmq_stack: Stack) -> str:
     """An AMQP URL for code in this process, with a vhost and a user of its own. It leads through the entry point."""
+    import secrets
+
+    from pytest_rmqha import dialling
+    from pytest_rmqha.masking.known import learn
+
     api, vhost, password = rmq_stage.cluster.any_answering().api, rmq_stage.cluster.vhost, secrets.token_urlsafe(16)
     learn([password])
     api.put_user(TEST_USER, password)
@@ -120,13 +164,7 @@ def rmq_app(request: pytest.FixtureRequest, rmq_stage: Stage) -> Callable[..., A
     return lambda file=None: rmq_stage.start_application(None if file is None else request.path.parent / file)
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    if is_scenario(item):
-        random.seed(item.config.stash[SETTINGS].seed_of(item.nodeid))
-
-
 @pytest.fixture
 def rmq_random(request: pytest.FixtureRequest) -> random.Random:
     """A random number generator for this test, reproducible with ``--rmq-seed``."""
-    return random.Random(request.config.stash[SETTINGS].seed_of(request.node.nodeid))
+    return random.Random(_get_settings(request).seed_of(request.node.nodeid))

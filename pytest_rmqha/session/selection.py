@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import difflib
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import pytest
@@ -28,6 +29,7 @@ from pytest_rmqha.session.markers import MARKS, Marks, read
 from pytest_rmqha.session.mirroring import declares_mirroring
 from pytest_rmqha.session.redundancy import NOT_HIGHLY_AVAILABLE, REDUNDANCY
 
+NOT_NAMED = Reason("not chosen on the command line (--rmq-scenario)", NOT_CHOSEN.code)
 RERUN_OPTIONS = ("reruns", "retries", "force_flaky")
 REFUSED_MARKS = {
     "flaky": "a verdict is never retried",
@@ -184,12 +186,46 @@ def select(
     Sharding comes before resuming, so that a resumed shard keeps the same tests. With ``may_idle``, a shard can be empty.
     """
     selection = Selection(list(items))
-    selection.leave_out(lambda item: explain_deselection(item.stash[MARKS], settings, files, more))
+    selection.leave_out(_build_scenario_filter(items, settings, files, more))
     selection.all_shards = tuple(item.nodeid for item in selection.runs)
     if settings.shard is not None and selection.runs:
         selection.leave_out(_build_shard_filter(in_order(selection.runs), settings.shard, may_idle))
     selection.leave_out(lambda item: (settled or {}).get(item.nodeid, ""))
     return selection
+
+
+def _split_ids(settings: Settings) -> set[str]:
+    return {name.strip().upper() for name in settings.scenario.split(",")} if settings.scenario else set()
+
+
+def refuse_unknown_ids(settings: Settings, collected: Collection[str]) -> None:
+    """Raise UserInputError if ``--rmq-scenario`` names an id that no collected test has."""
+    known = {name.upper() for name in collected}
+    if unknown := sorted(_split_ids(settings) - known):
+        close = difflib.get_close_matches(unknown[0], known, n=3)
+        remedy = f"write {' or '.join(close)}" if close else "copy the ids from a report, separated by commas"
+        got = ", ".join(map(repr, unknown))
+        raise UserInputError("--rmq-scenario", got, "the ids of collected scenarios, such as G4,V1", remedy)
+
+
+def _build_scenario_filter(
+    items: Sequence[pytest.Item], settings: Settings, files: Configuration, more: Mapping[str, Lack]
+) -> Callable[[pytest.Item], Reason | str]:
+    """Return a function that gives the reason for deselecting a test that does not apply or is not named.
+
+    A named id runs as in the profile. If it has no test there, its tests of the larger profiles run.
+    """
+    named = _split_ids(settings)
+    ids = {item: {name.upper() for name in item.stash[MARKS].ids} for item in items}
+    reasons = {item: explain_deselection(item.stash[MARKS], settings, files, more) for item in items}
+    outside = named.difference(*(ids[item] for item in items if not reasons[item]))
+
+    def why(item: pytest.Item) -> Reason | str:
+        if ids[item] & outside:
+            return explain_deselection(item.stash[MARKS], replace(settings, profile=PROFILES[-1]), files, more)
+        return reasons[item] or (NOT_NAMED if named and not ids[item] & named else "")
+
+    return why
 
 
 def _build_shard_filter(

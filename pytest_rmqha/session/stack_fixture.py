@@ -50,9 +50,9 @@ CPU: pytest.StashKey[CpuMonitor] = pytest.StashKey()
 """Measures from that moment on."""
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="session", name="_rmq_stack")
 def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topology: Topology) -> Iterator[Stack]:
-    """Provide the running stack in steady state. It is removed at the end of the session, however that ends."""
+    """Implement the fixture of this name in ``fixtures``."""
     run = request.config.stash[RUN]
     try:
         files = request.config.stash.get(CONFIGURATION, None) or configuration(rmq_settings, rmq_topology)

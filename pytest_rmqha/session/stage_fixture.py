@@ -59,9 +59,9 @@ def _configure(stage: Stage, item: pytest.Item, stack: Stack) -> None:
     stage.may_mirror = "mirrors" in item.stash[MARKS].requires or may_mirror(config, stack)
 
 
-@pytest.fixture
+@pytest.fixture(name="_rmq_stage")
 def rmq_stage(request: pytest.FixtureRequest, rmq_stack: Stack) -> Stage:
-    """The stage, leased for this test alone. The stack is healed and audited within the test's call phase."""
+    """Implement the fixture of this name in ``fixtures``."""
     marks = request.node.stash[MARKS]
     make_ready(rmq_stack, marks)
     reduce_queues(request.node, rmq_stack)
@@ -189,15 +189,11 @@ def _rmq_observations() -> Observations:
     return Observations()
 
 
-@pytest.fixture
+@pytest.fixture(name="_rmq_observe")
 def rmq_observe(
     request: pytest.FixtureRequest, rmq_stack: Stack, _rmq_observations: Observations
 ) -> Callable[[Callable[[Stage], Any]], Any]:
-    """``rmq_observe(experiment)`` runs ``experiment(stage)`` once per session and returns its result on every call.
-
-    One fault can thus serve several scenarios, each with its own test. If the experiment raises or the stack does not
-    recover, all of these tests fail.
-    """
+    """Implement the fixture of this name in ``fixtures``."""
 
     def observe(play: Callable[[Stage], Any]) -> Any:
         load = request.config.stash[AGREEMENT].load if get_declaration(play).under_load else None

@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import os
 import threading
-from collections.abc import Generator, Sequence
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NoReturn
 
@@ -50,6 +50,28 @@ def register(config: pytest.Config) -> None:
         config.pluginmanager.register(remote.Launcher(config), "rmqha-launcher")
     if config.option.dist != "no":
         config.pluginmanager.register(Controller(config, is_known=is_known), "rmqha-controller")
+
+
+def take_over(
+    session: pytest.Session, specs: Sequence[Any], channels: Mapping[Any, Any]
+) -> contextlib.AbstractContextManager[None]:
+    """Become the controller of workers that have started already, and send them their orders on ``channels``.
+
+    Return the context in which pytest-xdist's loop must end.
+    """
+    config = session.config
+    if is_dry_run(config):
+        session.perform_collect()
+        pytest.exit("a plan runs no tests", returncode=pytest.ExitCode.OK)
+    controller = Controller(config, is_known=False)
+    config.pluginmanager.register(controller, "rmqha-controller")
+    controller.pytest_sessionstart(session)
+    controller.pytest_xdist_setupnodes(specs)
+    for node, channel in channels.items():
+        with contextlib.suppress(OSError):  # this worker has ended
+            controller.pytest_configure_node(node)
+            channel.send(node.workerinput[ORDERS])
+    return controller.supervise(session)
 
 
 def _refuse_options(config: pytest.Config, settings: Settings) -> None:
@@ -219,9 +241,14 @@ class Controller:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtestloop(self, session: pytest.Session) -> Generator[None, object, object]:
+        with self.supervise(session):
+            return (yield)
+
+    @contextlib.contextmanager
+    def supervise(self, session: pytest.Session) -> Iterator[None]:
         """End as a serial session would, once the workers have ended."""
         try:
-            result = yield
+            yield
         except KeyboardInterrupt:  # with which pytest-xdist also ends a session after -x
             if not (self._has_begun and session.shouldfail):
                 raise
@@ -233,7 +260,6 @@ class Controller:
                 pytest.exit(self._interrupted.reason, returncode=self._interrupted.status)
             if session.shouldfail:
                 raise session.Failed(session.shouldfail)
-        return result
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_sessionfinish(self, session: pytest.Session) -> None:

@@ -20,12 +20,12 @@ from pytest_rmqha.runs import mirror
 from pytest_rmqha.runs.parsers import Shard
 from pytest_rmqha.runs.records import Run
 from pytest_rmqha.session import ending, live, recorder
+from pytest_rmqha.session.activation import ORDERS as ORDERS
+from pytest_rmqha.session.activation import STANDBY
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, RUN, SETTINGS
 
 PLUGIN = "rmqha-worker"
-ORDERS = "rmqha"
-"""The key in ``workerinput`` of what the controller tells a worker."""
 RESULTS, ALLURE = "run", "allure"
 """The subfolders of a remote worker's folder."""
 
@@ -34,6 +34,18 @@ def register(config: pytest.Config) -> None:
     """Make this session a worker if a controller started it. Call this before Allure is configured."""
     if orders := getattr(config, "workerinput", {}).get(ORDERS):
         config.pluginmanager.register(Worker(config, orders), PLUGIN)
+
+
+def join(config: pytest.Config) -> None:
+    """Ask a controller on standby for orders, and make this session, which has started already, a worker."""
+    channel = config.workerinput[STANDBY]  # type: ignore[attr-defined]
+    try:
+        channel.send("request")
+        worker = Worker(config, channel.receive())
+    except (EOFError, OSError):
+        pytest.exit("the controller has ended")
+    config.pluginmanager.register(worker, PLUGIN)
+    worker.pytest_sessionstart()
 
 
 def send_evidence(config: pytest.Config) -> None:

@@ -28,7 +28,7 @@ PRELOADED = (
     *(f"_pytest.{name}" for name in default_plugins),
     *(
         f"pytest_rmqha.{name}"
-        for name in ("plugin", "session.fixtures", "session.stack_fixture", "session.stage_fixture", "cli")
+        for name in ("plugin", "session.hooks", "session.stack_fixture", "session.stage_fixture", "cli")
     ),
     *(f"pytest_rmqha.commands.{name}" for name in COMMANDS),
     *("xdist.plugin", "xdist.looponfail", "allure_pytest.plugin", "pytest_rerunfailures", "pytest_timeout"),

@@ -1,11 +1,10 @@
-"""What lands in the results of allure, in real sessions of allure-pytest; and what ``scripts/report.sh`` refuses."""
+"""What lands in the results of allure, in real sessions of allure-pytest."""
 
 from __future__ import annotations
 
 import json
 import os
 import re
-import subprocess
 import threading
 from pathlib import Path
 from typing import Any
@@ -197,120 +196,3 @@ def test_a_step_in_another_thread_still_runs_its_block() -> None:
     thread.join()
 
     assert ran == ["x"]
-
-
-def report(*arguments: Path, path: Path) -> subprocess.CompletedProcess[str]:
-    """``report.sh`` with ``path`` before the usual programs, or alone if it holds them all."""
-    script = ROOT / "scripts" / "report.sh"
-    environment = {**os.environ, "PATH": str(path)}
-    return subprocess.run(
-        ["/bin/bash", script, *arguments], env=environment, capture_output=True, text=True, timeout=60
-    )
-
-
-@pytest.fixture
-def programs(tmp_path: Path) -> Path:
-    """A folder with the programs that the script needs, but npx."""
-    folder = tmp_path / "programs"
-    folder.mkdir()
-    for name in ("bash", "dirname", "find", "sort", "tail", "cut", "realpath", "timeout", "ls", "rm", "mkdir", "touch"):
-        found = next(place / name for place in (Path("/usr/bin"), Path("/bin")) if (place / name).exists())
-        (folder / name).symlink_to(found)
-    return folder
-
-
-@pytest.fixture
-def some_results(tmp_path: Path) -> Path:
-    folder = tmp_path / "run" / "allure-results"
-    folder.mkdir(parents=True)
-    (folder / "1-result.json").write_text("{}")
-    return folder
-
-
-def npx(programs: Path, body: str) -> None:
-    (programs / "npx").write_text(f"#!/bin/bash\n{body}\n")
-    (programs / "npx").chmod(0o755)
-
-
-def test_a_missing_npx_is_said_plainly(some_results: Path, programs: Path) -> None:
-    done = report(some_results, path=programs)
-
-    assert done.returncode == 1
-    assert "npx is missing" in done.stderr
-    assert f"The results stay in {some_results}" in done.stderr
-
-
-def test_the_pinned_command_line_writes_beside_the_results(some_results: Path, programs: Path) -> None:
-    npx(programs, 'echo "$*"; mkdir -p "$RMQHA_OUT"; touch "$RMQHA_OUT/index.html"')
-
-    done = report(some_results, path=programs)
-
-    assert done.returncode == 0, done.stderr
-    assert "-p node@22 -p allure@3.18.0" in done.stdout
-    assert (some_results.parent / "allure-report" / "index.html").exists()
-
-
-@pytest.mark.parametrize("body", ["exit 7", "exit 0"])
-def test_a_report_that_was_not_built_is_an_error(some_results: Path, programs: Path, body: str) -> None:
-    npx(programs, body)
-
-    done = report(some_results, path=programs)
-
-    assert done.returncode == 1
-    assert f"The results stay in {some_results}" in done.stderr
-
-
-def test_no_results_is_an_error(tmp_path: Path, programs: Path) -> None:
-    (tmp_path / "empty").mkdir()
-
-    assert "no results in" in report(tmp_path / "none", path=programs).stderr
-    assert "holds no test results" in report(tmp_path / "empty", path=programs).stderr
-
-
-def test_a_folder_that_is_no_report_is_left_alone(some_results: Path, programs: Path, tmp_path: Path) -> None:
-    precious = tmp_path / "precious"
-    precious.mkdir()
-    (precious / "file").write_text("mine")
-    npx(programs, "exit 0")
-
-    done = report(some_results, precious, path=programs)
-
-    assert done.returncode == 1
-    assert "was not overwritten" in done.stderr
-    assert (precious / "file").read_text() == "mine"
-
-
-def apt_get(programs: Path, user: str, body: str) -> None:
-    for name, does in {"apt-get": body, "id": f"echo {user}", "mktemp": 'f="${0%/*}/log"; >"$f"; echo "$f"'}.items():
-        (programs / name).write_text(f"#!/bin/bash\n{does}\n")
-        (programs / name).chmod(0o755)
-
-
-def test_a_missing_npx_is_installed_where_it_can_be(some_results: Path, programs: Path) -> None:
-    it = '#!/bin/bash\nmkdir -p "$RMQHA_OUT"; touch "$RMQHA_OUT/index.html"'
-    chmod = next(place / "chmod" for place in (Path("/usr/bin"), Path("/bin")) if (place / "chmod").exists())
-    apt_get(programs, "0", f"case $1 in install) echo '{it}' >{programs}/npx; {chmod} 755 {programs}/npx ;; esac")
-
-    done = report(some_results, path=programs)
-
-    assert done.returncode == 0, done.stderr
-    assert "report: npx is missing: installing npm" in done.stdout
-
-
-def test_an_npm_that_cant_be_installed_is_one_sentence(some_results: Path, programs: Path) -> None:
-    apt_get(programs, "0", "echo 'no such mirror'; exit 100")
-
-    done = report(some_results, path=programs)
-
-    assert done.returncode == 1
-    assert "npm could not be installed: no such mirror" in done.stderr
-    assert f"The results stay in {some_results}" in done.stderr
-
-
-def test_nobody_but_root_is_asked_to_install(some_results: Path, programs: Path) -> None:
-    apt_get(programs, "1000", "echo 'must not be asked'; exit 1")
-
-    done = report(some_results, path=programs)
-
-    assert "installing" not in done.stdout
-    assert "npx is missing" in done.stderr

@@ -365,5 +365,5 @@ def test_the_allure_page_masks_and_escapes() -> None:
 
 
 def test_loading_the_plugin_does_not_import_jinja() -> None:
-    code = "import sys, pytest_rmqha.plugin; sys.exit('jinja2' in sys.modules)"
+    code = "import sys, pytest_rmqha.session.hooks; sys.exit('jinja2' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

@@ -1,0 +1,135 @@
+"""Loads the rest of the plugin as soon as a session uses it. Until then, nothing is imported, read or printed.
+
+A session uses the plugin if it has one of its options, ini keys, hooks, markers or fixtures, or names the shipped suites.
+Environment variables do not count, because other projects use the prefix ``RMQ_`` too.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Generator, Sequence
+from importlib import import_module
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.runs.options import OPTIONS
+from pytest_rmqha.session import hookspecs
+
+HOOKS, FIXTURES = "pytest_rmqha.session.hooks", "pytest_rmqha.session.fixtures"
+MASKING, VERIFICATION = "pytest_rmqha.session.masked_reports", "pytest_rmqha.session.verification"
+MARKERS = (
+    *("rmq_scenario", "rmq_fresh_cluster", "rmq_requires", "rmq_slo", "rmq_allows_log", "rmq_variant", "rmq_profile"),
+    "rmq_safety_checks",
+)
+ORDERS, STANDBY = "rmqha", "rmqha-standby"
+"""The keys in ``workerinput`` of what the controller tells a worker, and of the channel on which to ask for that."""
+IS_AUTO: pytest.StashKey[bool] = pytest.StashKey()
+"""Set by ``-n auto``."""
+ITEMS: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
+"""Set once the tests have been collected."""
+_IS_USED: pytest.StashKey[bool] = pytest.StashKey()
+
+
+def has_orders(config: pytest.Config) -> bool:
+    return ORDERS in getattr(config, "workerinput", {})
+
+
+def is_requested(config: pytest.Config) -> bool:
+    """Return whether it is known before collection that the session uses the plugin."""
+    package = Path(__file__).resolve().parents[1]
+    has_data = (package / "data").is_dir()
+    suites = (package / "data" if has_data else package.parent) / "suites"
+    paths = (config.invocation_params.dir / word.partition("::")[0] for word in config.args)
+    return (
+        has_orders(config)
+        or config.pluginmanager.hasplugin(VERIFICATION)
+        or any(config.getoption(option.ini, None) is not None or config.getini(option.ini) for option in OPTIONS)
+        or any(getattr(config.hook, name).get_hookimpls() for name in vars(hookspecs) if name.startswith("pytest_"))
+        or any(path.resolve().is_relative_to(suites) for path in paths)
+    )
+
+
+def activate_for(config: pytest.Config, items: Sequence[pytest.Item]) -> bool:
+    """Activate the plugin if one of these tests uses it. Return whether it is active."""
+    if _IS_USED in config.stash or any(map(_uses_plugin, items)):
+        activate(config, is_late=True)
+    return _IS_USED in config.stash
+
+
+def _uses_plugin(item: pytest.Item) -> bool:
+    """Return whether the test has a marker or a fixture of this plugin. A project's own ``rmq_x`` is neither."""
+    fixtures = getattr(getattr(item, "_fixtureinfo", None), "name2fixturedefs", {})
+    return any(mark.name in MARKERS for mark in item.iter_markers()) or any(
+        name.startswith("rmq_") and found[-1].func.__module__ == FIXTURES for name, found in fixtures.items()
+    )
+
+
+def activate(config: pytest.Config, *, is_late: bool = False) -> None:
+    """Read the settings and register the hooks, once. ``is_late`` means that the session has started."""
+    manager = config.pluginmanager
+    if manager.hasplugin(HOOKS):
+        return
+    config.stash[_IS_USED] = True
+    manager.import_plugin(MASKING)
+    hooks = import_module(HOOKS)
+    hooks.begin(config, is_late=is_late)
+    manager.register(hooks, HOOKS)
+    if is_late and STANDBY in getattr(config, "workerinput", {}):
+        import_module("pytest_rmqha.session.parallel.worker").join(config)
+    if ITEMS in config.stash:  # a running test has requested a fixture
+        import_module("pytest_rmqha.session.collecting").settle(config, config.stash[ITEMS])
+
+
+def choose_workers(config: pytest.Config) -> int | None:
+    from pytest_rmqha.errors import UserInputError
+    from pytest_rmqha.session.hooks import read_settings
+    from pytest_rmqha.session.parallel import sizing
+
+    try:
+        return None if hasattr(config, "workerinput") else sizing.choose_workers(config, read_settings(config))
+    except UserInputError:  # activation reports it
+        return None
+
+
+class Standby:
+    """Stands in for the controller of a parallel session, which collects no tests, until a worker uses the plugin."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        self._config, self._cleanup = config, contextlib.ExitStack()
+        self._channels: dict[Any, Any] = {}
+        self._specs: Sequence[Any] = ()
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_xdist_setupnodes(self, specs: Sequence[Any]) -> None:
+        self._specs = specs
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_configure_node(self, node: Any) -> None:
+        node.workerinput[STANDBY] = self._channels[node] = channel = node.gateway.newchannel()
+        channel.setcallback(self._notify)
+
+    def _notify(self, _message: object) -> None:
+        """Pass a worker's request from execnet's thread to the main one, as an event of pytest-xdist."""
+        xdist: Any = self._config.pluginmanager.getplugin("dsession")
+        xdist.worker_rmqha_request = self._take_over
+        xdist.queue.put(("rmqha_request", {}))
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtestloop(self, session: pytest.Session) -> Generator[None, object, object]:
+        self._session = session
+        with self._cleanup:
+            return (yield)
+
+    def _take_over(self) -> None:
+        if self._config.pluginmanager.hasplugin(HOOKS):
+            return
+        from pytest_rmqha.session.parallel import controller
+
+        for channel in self._channels.values():  # releases the waiting workers after an error
+            self._cleanup.callback(channel.close)
+        activate(self._config, is_late=True)
+        if IS_AUTO in self._config.stash:
+            choose_workers(self._config)
+        self._cleanup.enter_context(controller.take_over(self._session, self._specs, self._channels))

@@ -1,0 +1,231 @@
+"""The hooks of a session that uses the plugin. ``activation`` registers them. Each delegates to a module of ``session/``."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import random
+import secrets
+import time
+from collections.abc import Generator
+from datetime import UTC, datetime
+
+import pytest
+
+from pytest_rmqha.config.deployment.describe import format_description
+from pytest_rmqha.config.lint.peers import describe_two_node_cluster
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.masking.known import clean
+from pytest_rmqha.runs.manifest import NARROWED
+from pytest_rmqha.runs.records import Run
+from pytest_rmqha.runs.settings import OF_IMAGE, Option, Settings, list_compose_images, resolve
+from pytest_rmqha.session import allure_view, config_base, ending, live, recorder, resumed_run
+from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
+from pytest_rmqha.session.parallel import controller
+from pytest_rmqha.session.recorder import (
+    build_record,
+    is_scenario,
+    is_unsuccessful,
+    record_phase,
+    refuse_unwatched,
+    require_verdict,
+    to_no_verdict,
+)
+from pytest_rmqha.session.stash import (
+    ACCEPTED,
+    CHOSEN,
+    CONFIGURATION,
+    ENGINE,
+    LEFT_OUT,
+    NOT_CHOSEN,
+    RECORDS,
+    RUN,
+    SETTINGS,
+    is_dry_run,
+)
+from pytest_rmqha.session.uncollected import narrowed
+from pytest_rmqha.stack import from_settings
+from pytest_rmqha.stack.substitutions import describe_as_run
+from pytest_rmqha.topology import Topology
+from pytest_rmqha.waiting import scale_budgets
+
+pytest_plugins = (
+    "pytest_rmqha.session.stack_fixture",
+    "pytest_rmqha.session.stage_fixture",
+    "pytest_rmqha.session.terminal_summary",
+)
+IS_LATE: pytest.StashKey[bool] = pytest.StashKey()
+"""Whether pytest had printed its header when the plugin was activated."""
+
+
+def read_settings(config: pytest.Config) -> Settings:
+    """Read and validate the settings from the command line, the environment and the ini file."""
+
+    def from_command_line(option: Option) -> str | None:
+        value = config.getoption(option.ini)
+        return None if value is None else str(value)
+
+    def from_ini(option: Option) -> str | None:
+        return str(config.getini(option.ini)) or None
+
+    beside_ini = config.inipath.parent if config.inipath else config.rootpath
+    return resolve(from_command_line, os.environ, from_ini, here=config.invocation_params.dir, beside_ini=beside_ini)
+
+
+def begin(config: pytest.Config, *, is_late: bool) -> None:
+    """Read the settings and prepare the run. Raise UsageError, before anything is changed, for an invalid setting."""
+    try:
+        settings = resumed_run.begin(config, read_settings(config))
+    except UserInputError as error:
+        raise pytest.UsageError(str(error)) from None
+    started = time.time()
+    name = f"{datetime.fromtimestamp(started, UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
+    rerun = settings.rerun_command([str(argument) for argument in config.invocation_params.args])
+    scale_budgets(settings.budget_scale)
+    config.stash[SETTINGS] = settings
+    config.stash[RUN] = Run(name, settings.reports / name, started, rerun)
+    config.stash[RECORDS] = []
+    config.stash[LEFT_OUT] = []
+    config.stash[NOT_CHOSEN] = {}
+    config.stash[IS_LATE] = is_late
+    # The replacement that pika 1.5 suggests does not exist in the older supported versions.
+    config.addinivalue_line("filterwarnings", "ignore:BlockingConnection is deprecated:DeprecationWarning")
+    # adapters/http does not verify the certificates of the stack's own members.
+    config.addinivalue_line(
+        "filterwarnings", "ignore:Unverified HTTPS request:urllib3.exceptions.InsecureRequestWarning"
+    )
+    if not hasattr(config, "workerinput"):
+        if not is_late:
+            controller.register(config)
+        config.stash[CLEAN_STOP] = CleanStop()
+        config.stash[CLEAN_STOP].install()
+        if settings.deadline is not None and not is_dry_run(config):
+            config.stash[CLEAN_STOP].end_after(settings.deadline)
+        capture = config.pluginmanager.get_plugin("capturemanager") if is_late else None
+        with capture.global_and_fixture_disabled() if capture else contextlib.nullcontext():
+            live.prepare(config)
+
+
+def pytest_unconfigure(config: pytest.Config) -> None:
+    scale_budgets(1.0)
+    live.end(config)
+    if CLEAN_STOP in config.stash:
+        config.stash[CLEAN_STOP].restore()
+
+
+def pytest_report_header(config: pytest.Config) -> list[str]:
+    return [clean(line) for line in config.stash[SETTINGS].header()]
+
+
+@pytest.hookimpl(specname="pytest_report_collectionfinish")
+def pytest_report_late_header(config: pytest.Config) -> list[str]:
+    is_wanted = config.get_verbosity() >= 0 and not config.getoption("no_header", False)
+    return pytest_report_header(config) if config.stash[IS_LATE] and is_wanted else []
+
+
+def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
+    """Report the engine, images and configuration under test, which are known only after collection."""
+    settings = config.stash[SETTINGS]
+    if CONFIGURATION not in config.stash:
+        return []
+    files = config.stash[CONFIGURATION]
+    engine = [config.stash[ENGINE]] if ENGINE in config.stash else []
+    stated = list_compose_images(settings, files.topology)
+    origin = "the deployment" if files.deployment else "the Compose file"
+    images = [f"{role} image: {tag} (from {origin})" for role, tag in stated]
+    if (source := settings.sources["version"]).startswith(OF_IMAGE):
+        images.append(f"RabbitMQ series: {settings.line}, {source}")
+    if settings.own_files is None:
+        hint = (
+            [] if settings.is_reference else ["configuration: reference files only; use --rmq-deployment to test yours"]
+        )
+        return [*engine, *images, *hint, *describe_two_node_cluster(files.brokers, settings.line)]
+    described = format_description(describe_as_run(files.deployment, settings)) if files.deployment else []
+    return [
+        *engine,
+        *images,
+        *map(clean, described),
+        *files.origin(),
+        *describe_two_node_cluster(files.brokers, settings.line),
+        *config_base.format_header(config),
+    ]
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_rmqha_topology(config: pytest.Config) -> Topology:
+    return from_settings.declared_topology(config.stash[SETTINGS], with_docker=not is_dry_run(config))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtestloop(session: pytest.Session) -> object:
+    return True if session.config.stash[SETTINGS].plan else None
+
+
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Start the run. pytest also calls this after a usage error, in which case nothing is written."""
+    config = session.config
+    config.stash[CHOSEN] = chosen = [item for item in session.items if is_scenario(item)]
+    if chosen and not is_dry_run(config) and not hasattr(config, "workerinput"):
+        is_serial = not config.pluginmanager.hasplugin("dsession")
+        if is_serial:
+            live.begin(config, chosen, ending.estimates(config))
+        config.stash[RUN].facts[NARROWED] = narrowed(config)
+        if ACCEPTED in config.stash:
+            if deployment := config.stash[CONFIGURATION].deployment:
+                config.stash[RUN].facts["deployment"] = describe_as_run(deployment, config.stash[SETTINGS])
+            if is_serial:
+                recorder.write_progress(config, [item.nodeid for item in chosen])
+
+
+@pytest.hookimpl(wrapper=True, trylast=True)
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, object]:
+    """Require a verdict from the test. As the innermost wrapper, it does not count the audit that follows."""
+    if not is_scenario(pyfuncitem):
+        return (yield)
+    with require_verdict(pyfuncitem):
+        return (yield)
+
+
+@pytest.hookimpl(specname="pytest_runtest_setup", tryfirst=True)
+def pytest_seed_scenario(item: pytest.Item) -> None:
+    if is_scenario(item):
+        random.seed(item.config.stash[SETTINGS].seed_of(item.nodeid))
+
+
+@pytest.hookimpl(wrapper=True, trylast=True)
+def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object, object]:
+    """Report a scenario as undecided if one of its fixtures skips."""
+    try:
+        return (yield)
+    except pytest.skip.Exception as skipped:
+        if not is_scenario(item):
+            raise
+        raise to_no_verdict(skipped) from None
+
+
+@pytest.hookimpl(wrapper=True, trylast=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
+    """Report a scenario as undecided if it is not a plain function, because its verdicts were not recorded."""
+    result = yield
+    if is_scenario(item):
+        refuse_unwatched(item)
+    return result
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    record = record_phase(item, call) if is_scenario(item) else None
+    report = yield
+    if record is not None or (is_scenario(item) and is_unsuccessful(item)):
+        recorder.save_record(item, record or build_record(item))
+    if record is not None:
+        allure_view.finish(item, record)
+        item.config.hook.pytest_rmqha_scenario_ended(config=item.config, record=record)
+    return report
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    ending.finish(session)

@@ -1,0 +1,142 @@
+"""The plugin is inert in an unrelated project, and complete in one that has only a marker or a fixture."""
+
+import json
+import os
+
+import pytest
+
+from pytest_rmqha.session import activation
+from pytest_rmqha.session.markers import MARKERS
+from tests.plugin.conftest import HEAD, in_session, installed
+
+UNRELATED = """
+import signal, sys
+import pytest
+
+@pytest.fixture
+def rmq_stack():
+    return "mine"
+
+@pytest.mark.rmq_integration
+def test_unrelated(rmq_stack):
+    loaded = {name.removeprefix("pytest_rmqha.") for name in sys.modules if name.startswith("pytest_rmqha.")}
+    assert loaded == {"plugin", "runs", "runs.options", "session", "session.activation", "session.fixtures", "session.hookspecs"}
+    assert not {"docker", "pika", "pydantic", "requests", "yaml"} & set(sys.modules)
+    assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
+"""
+SCENARIOS = """
+@pytest.mark.rmq_scenario("N1")
+def test_holds():
+    holds()
+
+@pytest.mark.rmq_scenario("N2")
+def test_checks_nothing():
+    pass
+"""
+
+
+@pytest.fixture(autouse=True)
+def project(pytester, request, monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", str(request.config.rootpath), prepend=os.pathsep)
+    monkeypatch.setenv("COLUMNS", "300")
+
+
+def read_outcomes(pytester):
+    (file,) = pytester.path.glob("reports/*/manifest.json")
+    return {record["ids"][0]: record["outcome"] for record in json.loads(file.read_text())["scenarios"]}
+
+
+@pytest.mark.parametrize("workers", [(), ("-n", "auto")])
+def test_unrelated_project_is_not_affected(pytester, monkeypatch, workers):
+    monkeypatch.setenv("RMQ_VERSION", "3.13.7")
+    monkeypatch.setenv("RMQ_PLAN", "1")
+    pytester.makeconftest("def pytest_xdist_auto_num_workers():\n    return 1")
+    pytester.makepyfile(UNRELATED)
+
+    result = pytester.runpytest_subprocess(*(() if installed() else ("-p", "pytest_rmqha.plugin")), *workers)
+
+    result.assert_outcomes(passed=1)
+    result.stdout.no_fnmatch_line("rmqha:*")
+
+
+@pytest.mark.parametrize("workers", [(), ("-n", "2")])
+def test_marker_alone_brings_all_checks(pytester, workers):
+    pytester.makepyfile(HEAD + SCENARIOS)
+
+    result = in_session(*workers)
+
+    assert result.ret == 1
+    assert read_outcomes(pytester) == {"N1": "passed", "N2": "undecided"}
+    result.stdout.fnmatch_lines(["rmqha: topology 3node (default), seed *", "*RabbitMQ HA verdict*"])
+
+
+def test_marker_that_a_hook_adds_brings_all_checks(pytester):
+    pytester.makeconftest(
+        "import pytest\ndef pytest_collection_modifyitems(items):\n    items[0].add_marker(pytest.mark.rmq_scenario('N1'))"
+    )
+    pytester.makepyfile("def test_checks_nothing(): pass")
+
+    assert in_session().ret == 1
+    assert read_outcomes(pytester) == {"N1": "undecided"}
+
+
+@pytest.mark.parametrize("workers", [(), ("-n", "2")])
+def test_invalid_variable_ends_a_session_with_scenarios(pytester, monkeypatch, workers):
+    monkeypatch.setenv("RMQ_VERSION", "3.13.7")
+    pytester.makepyfile(HEAD + SCENARIOS)
+
+    result = in_session(*workers)
+
+    assert result.ret == 4
+    result.stderr.fnmatch_lines(["*RMQ_VERSION: got 3.13.7*"])
+
+
+@pytest.mark.parametrize("workers", [(), ("-n", "2")])
+def test_plan_from_the_environment_runs_nothing(pytester, monkeypatch, workers):
+    monkeypatch.setenv("RMQ_PLAN", "1")
+    pytester.makepyfile(HEAD + SCENARIOS)
+
+    result = in_session(*workers)
+
+    assert result.ret == 0
+    result.stdout.fnmatch_lines(["*RabbitMQ HA plan*"])
+
+
+@pytest.mark.parametrize("workers", [(), ("-n", "2")])
+@pytest.mark.parametrize(
+    "test",
+    [
+        "def test(rmq_settings): assert rmq_settings.version == '4.3'",
+        "def test(version): assert version == '4.3'",
+        "def test(request): assert request.getfixturevalue('rmq_settings').version == '4.3'",
+        "def test(request): assert request.getfixturevalue('rmq_budget')('publishing', 7).seconds == 7",
+    ],
+)
+def test_fixture_alone_activates_the_plugin(pytester, monkeypatch, test, workers):
+    monkeypatch.setenv("RMQ_VERSION", "4.3")
+    pytester.makeconftest("import pytest\n@pytest.fixture\ndef version(rmq_settings):\n    return rmq_settings.version")
+    pytester.makepyfile(test)
+
+    result = in_session(*workers)
+
+    assert result.ret == 0
+    result.assert_outcomes(passed=1)
+
+
+@pytest.mark.parametrize(
+    ("option", "text"),
+    [("--help", "--rmq-scenario=IDS"), ("--markers", "the scenario ids that"), ("--fixtures", "leased for this test")],
+)
+def test_pytest_describes_the_inactive_plugin(option, text):
+    assert text in in_session(option).stdout.str()
+
+
+def test_every_marker_activates_the_plugin():
+    assert set(activation.MARKERS) == set(MARKERS)
+
+
+def test_names_of_the_hooks_module_are_importable_from_the_plugin():
+    from pytest_rmqha.plugin import read_settings
+    from pytest_rmqha.session import hooks
+
+    assert read_settings is hooks.read_settings

@@ -1,0 +1,87 @@
+"""``--rmq-scenario``, and a deployment among the paths of tests."""
+
+import json
+
+import pytest
+
+from tests.plugin.conftest import ALL_THERE_IS
+
+BODY = f"""
+{ALL_THERE_IS}
+
+@pytest.mark.rmq_scenario("N1")
+def test_gate(): holds()
+
+@pytest.mark.rmq_scenario("N1")
+@pytest.mark.rmq_profile("nightly")
+def test_nightly_variant(): holds()
+
+@pytest.mark.rmq_scenario("N2", "V1")
+def test_two_ids(): holds()
+
+@pytest.mark.rmq_scenario("N13")
+@pytest.mark.rmq_profile("weekly")
+def test_weekly(): holds()
+"""
+
+
+def list_tests(file):
+    return sorted(record["nodeid"].partition("::")[2] for record in json.loads(file.read_text())["scenarios"])
+
+
+@pytest.mark.parametrize(
+    ("words", "expected"),
+    [
+        (["--rmq-scenario=n1"], ["test_gate"]),
+        (["--rmq-scenario=V1, n13"], ["test_two_ids", "test_weekly"]),
+        (["--rmq-scenario=V1,N13", "-n", "2"], ["test_two_ids", "test_weekly"]),
+        (["--rmq-scenario=V1,N13", "-k", "weekly"], ["test_weekly"]),
+    ],
+)
+def test_named_scenarios_run_and_the_run_is_incomplete(session, pytester, words, expected):
+    result = session(BODY, *words)
+
+    (file,) = pytester.path.glob("reports/*/manifest.json")
+    assert list_tests(file) == expected
+    assert "--rmq-scenario=" in json.loads(file.read_text())["again"]
+    result.stdout.fnmatch_lines(["INCOMPLETE*"])
+
+
+def test_shards_divide_the_named_scenarios(session, pytester):
+    for shard in ("1/2", "2/2"):
+        session(BODY, "--rmq-scenario=V1,N13", f"--rmq-shard={shard}")
+
+    assert sorted(map(list_tests, pytester.path.glob("reports/*/manifest.json"))) == [["test_two_ids"], ["test_weekly"]]
+
+
+def test_resume_runs_the_remaining_scenarios(session, pytester):
+    session(BODY, "--rmq-scenario=N1")
+    (first,) = pytester.path.glob("reports/*")
+
+    session(BODY, "--rmq-scenario=N1,N13", f"--rmq-resume={first.name}").assert_outcomes(passed=1, deselected=3)
+
+
+@pytest.mark.parametrize("ids", ["N1,N99", "G4", "N1,"])
+def test_id_without_a_test_is_a_usage_error(session, ids):
+    result = session(BODY, f"--rmq-scenario={ids}")
+
+    assert result.ret == 4
+    result.stderr.fnmatch_lines(["*--rmq-scenario: got *the ids of collected scenarios*"])
+
+
+def test_deployment_among_the_paths_is_a_usage_error(session, pytester):
+    (pytester.mkdir("my-stack") / "cluster.yml").write_text("services: {mq: {image: rabbitmq}}")
+
+    result = session(BODY, "test_scenarios.py", "my-stack")
+
+    assert result.ret == 4
+    result.stderr.fnmatch_lines(["*write --rmq-deployment=my-stack*"])
+
+
+def test_example_deployment_is_planned(session, pytester, request):
+    (pytester.path / "conftest.py").unlink()
+
+    result = session(BODY, f"--rmq-deployment={request.config.rootpath}/examples/five-hosts", "--rmq-plan")
+
+    assert result.ret == 0
+    result.stdout.fnmatch_lines(["*mq3*198.18.70.13*", "*edge2*198.18.70.22*", "*VIP 198.18.70.100*"])

@@ -1,0 +1,134 @@
+"""What the words of an ``rmqha`` command become: short options, paths and empty values."""
+
+import os
+import shlex
+import subprocess
+import sys
+from importlib import metadata
+
+import pytest
+
+from pytest_rmqha import catalogue, cli
+from pytest_rmqha.commands import run, verify
+from pytest_rmqha.expectations import line
+from pytest_rmqha.runs import options
+from pytest_rmqha.runs.settings import NEVER_EMPTY
+
+FILES = "stack/compose.yaml other/rabbitmq.conf tests/test_a.py both/compose.yaml both/tests/test_a.py"
+
+
+@pytest.fixture
+def started(tmp_path, monkeypatch):
+    """Return a function that runs ``rmqha verify --plan`` and gives the user's part of pytest's arguments."""
+    for name in FILES.split():
+        (tmp_path / name).parent.mkdir(exist_ok=True, parents=True)
+        (tmp_path / name).touch()
+    for name in [name for name in os.environ if name.startswith(("RMQ_", "PYTEST_ADDOPTS"))]:
+        monkeypatch.delenv(name)
+    monkeypatch.chdir(tmp_path)
+
+    def start(words):
+        found = []
+        monkeypatch.setattr(verify, "_become_pytest", lambda arguments: found.extend(arguments) or 0)
+        code = cli.main(["verify", *shlex.split(words), "--plan"])
+        return code or " ".join(found[found.index(verify.PLUGIN) + 1 : -1])
+
+    return start
+
+
+@pytest.mark.parametrize(
+    ("words", "expected"),
+    [
+        ("stack", "--rmq-deployment=stack"),
+        ("stack/compose.yaml -n 2", "--rmq-deployment=stack/compose.yaml -n 2"),
+        ("-v stack -k stack", "--rmq-deployment=stack -v -k stack"),
+        ("-xk stack --junitxml other --alluredir x", "-xk stack --junitxml other --alluredir x"),
+        ("tests stack tests/test_a.py::test", "--rmq-deployment=stack tests tests/test_a.py::test"),
+        ("--deployment stack both", "--rmq-deployment=stack both"),
+        ("tests --of-conftest value", "tests --of-conftest value"),
+        ("--version 4.3 --scenario=G4 --rmq-seed 1", "--rmq-version=4.3 --rmq-scenario=G4 --rmq-seed=1"),
+        ("--version", "--version"),
+        ("--co --keep-duplicates", "--co --keep-duplicates"),
+    ],
+)
+def test_words_become_pytest_arguments(started, words, expected):
+    assert started(words) == expected
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        ("stak", "'stak', which does not exist"),
+        ("''", "'', which does not exist"),
+        ("stack other", "expected one deployment"),
+        ("stack --rmq-deployment other", "expected one deployment"),
+        ("both", "write --deployment=both"),
+        ("--deployment ''", "an empty value"),
+        *((f"--rmq-{name.replace('_', '-')}=", "an empty value") for name in NEVER_EMPTY),
+    ],
+)
+def test_unclear_subject_is_a_usage_error(started, capsys, words, message):
+    assert started(words) == 4
+    assert message in capsys.readouterr().err
+
+
+def test_empty_variable_counts_as_unset(started, monkeypatch):
+    monkeypatch.setenv("RMQ_DEPLOYMENT", "")
+
+    assert started("-v") == "-v"
+
+
+@pytest.mark.parametrize("words", ["up --deployment=", "images list --deployment=", "config check --deployment="])
+def test_other_commands_refuse_an_empty_deployment(capsys, words):
+    assert cli.main(words.split()) == 2
+    assert "an empty value" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("words", "expected"),
+    [
+        ("--deployment x --reg r suites --co --plan", "--rmq-deployment=x suites --co --rmq-plan"),
+        ("--plan -- tests --app mine", "--rmq-plan tests --app mine"),
+    ],
+)
+def test_run_expands_short_options_before_the_separator(monkeypatch, words, expected):
+    def stop(arguments, *_):
+        raise SystemExit(" ".join(arguments))
+
+    monkeypatch.setattr(run, "plan_transfer", stop)
+
+    with pytest.raises(SystemExit) as ended:
+        cli.main(["run", *words.split()])
+    assert ended.value.code == expected
+
+
+def test_no_short_option_hides_one_of_pytest(pytestconfig):
+    known = {name for group in pytestconfig._parser._groups for one in group.options for name in one.names()}
+
+    assert known & {option.short for option in options.OPTIONS} == {"--version"}
+
+
+def test_help_of_verify_has_every_option(capsys):
+    with pytest.raises(SystemExit):
+        cli.main(["verify", "--help"])
+
+    listed = {text.split()[0] for text in capsys.readouterr().out.splitlines() if text.startswith("  --")}
+    assert listed == {"--install-engine", *(option.short for option in options.OPTIONS)}
+
+
+@pytest.mark.parametrize("word", ["--help", "--version"])
+def test_help_and_version_import_no_command(word):
+    command = [sys.executable, "-X", "importtime", "-m", "pytest_rmqha.cli", word]
+    done = subprocess.run(command, capture_output=True, text=True, check=True)
+
+    assert ("verify" if word == "--help" else f"rmqha {metadata.version('pytest-rmqha')}") in done.stdout
+    assert [name for name in ("docker", "pydantic", "yaml", "_pytest") if f" {name}\n" in done.stderr] == []
+
+
+def test_every_command_has_a_summary():
+    assert set(cli.SUMMARIES) == {*cli.COMMANDS, "down"}
+
+
+def test_copied_constants_are_equal():
+    assert options.PROFILES == catalogue.PROFILES
+    assert (options.SERIES, options.REFERENCE, options.STORES) == (line.SERIES, line.REFERENCE, line.STORES)

@@ -41,6 +41,12 @@ def project(pytester, request, monkeypatch):
     monkeypatch.setenv("COLUMNS", "300")
 
 
+@pytest.fixture
+def deployment(request, monkeypatch):
+    """Name a stack that is read without Docker. A variable does not activate the plugin."""
+    monkeypatch.setenv("RMQ_DEPLOYMENT", str(request.config.rootpath / "examples/five-hosts"))
+
+
 def read_outcomes(pytester):
     (file,) = pytester.path.glob("reports/*/manifest.json")
     return {record["ids"][0]: record["outcome"] for record in json.loads(file.read_text())["scenarios"]}
@@ -60,17 +66,17 @@ def test_unrelated_project_is_not_affected(pytester, monkeypatch, workers):
 
 
 @pytest.mark.parametrize("workers", [(), ("-n", "2")])
-def test_marker_alone_brings_all_checks(pytester, workers):
+def test_marker_alone_brings_all_checks(pytester, deployment, workers):
     pytester.makepyfile(HEAD + SCENARIOS)
 
     result = in_session(*workers)
 
     assert result.ret == 1
     assert read_outcomes(pytester) == {"N1": "passed", "N2": "undecided"}
-    result.stdout.fnmatch_lines(["rmqha: topology 3node (default), seed *", "*RabbitMQ HA verdict*"])
+    result.stdout.fnmatch_lines(["rmqha: deployment *, seed *", "*RabbitMQ HA verdict*"])
 
 
-def test_marker_that_a_hook_adds_brings_all_checks(pytester):
+def test_marker_that_a_hook_adds_brings_all_checks(pytester, deployment):
     pytester.makeconftest(
         "import pytest\ndef pytest_collection_modifyitems(items):\n    items[0].add_marker(pytest.mark.rmq_scenario('N1'))"
     )
@@ -109,7 +115,7 @@ def test_plan_from_the_environment_runs_nothing(pytester, monkeypatch, workers):
         "def test(rmq_settings): assert rmq_settings.version == '4.3'",
         "def test(version): assert version == '4.3'",
         "def test(request): assert request.getfixturevalue('rmq_settings').version == '4.3'",
-        "def test(request): assert request.getfixturevalue('rmq_budget')('publishing', 7).seconds == 7",
+        "def test(request): assert request.getfixturevalue('rmq_budget').of('broker_killed', 'publishing').seconds > 0",
     ],
 )
 def test_fixture_alone_activates_the_plugin(pytester, monkeypatch, test, workers):

@@ -42,7 +42,7 @@ def started(tmp_path, monkeypatch):
         ("stack", "--rmq-deployment=stack"),
         ("stack/compose.yaml -n 2", "--rmq-deployment=stack/compose.yaml -n 2"),
         ("-v stack -k stack", "--rmq-deployment=stack -v -k stack"),
-        ("-xk stack --junitxml other --alluredir x", "-xk stack --junitxml other --alluredir x"),
+        ("-xk stack --junitxml x --alluredir other", "-xk stack --junitxml x --alluredir other"),
         ("tests stack tests/test_a.py::test", "--rmq-deployment=stack tests tests/test_a.py::test"),
         ("--deployment stack both", "--rmq-deployment=stack both"),
         ("tests --of-conftest value", "tests --of-conftest value"),

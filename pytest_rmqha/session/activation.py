@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Generator, Sequence
-from importlib import import_module
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +15,7 @@ import pytest
 
 from pytest_rmqha.runs.options import OPTIONS
 from pytest_rmqha.session import hookspecs
+from pytest_rmqha.session.parallel import ORDERS, STANDBY
 
 HOOKS, FIXTURES = "pytest_rmqha.session.hooks", "pytest_rmqha.session.fixtures"
 MASKING, VERIFICATION = "pytest_rmqha.session.masked_reports", "pytest_rmqha.session.verification"
@@ -23,8 +23,6 @@ MARKERS = (
     *("rmq_scenario", "rmq_fresh_cluster", "rmq_requires", "rmq_slo", "rmq_allows_log", "rmq_variant", "rmq_profile"),
     "rmq_safety_checks",
 )
-ORDERS, STANDBY = "rmqha", "rmqha-standby"
-"""The keys in ``workerinput`` of what the controller tells a worker, and of the channel on which to ask for that."""
 IS_AUTO: pytest.StashKey[bool] = pytest.StashKey()
 """Set by ``-n auto``."""
 ITEMS: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
@@ -73,13 +71,15 @@ def activate(config: pytest.Config, *, is_late: bool = False) -> None:
         return
     config.stash[_IS_USED] = True
     manager.import_plugin(MASKING)
-    hooks = import_module(HOOKS)
+    from pytest_rmqha.session import collecting, hooks
+    from pytest_rmqha.session.parallel import worker
+
     hooks.begin(config, is_late=is_late)
     manager.register(hooks, HOOKS)
     if is_late and STANDBY in getattr(config, "workerinput", {}):
-        import_module("pytest_rmqha.session.parallel.worker").join(config)
+        worker.join(config)
     if ITEMS in config.stash:  # a running test has requested a fixture
-        import_module("pytest_rmqha.session.collecting").settle(config, config.stash[ITEMS])
+        collecting.settle(config, config.stash[ITEMS])
 
 
 def choose_workers(config: pytest.Config) -> int | None:

@@ -20,7 +20,7 @@ def rmq_stack():
 @pytest.mark.rmq_integration
 def test_unrelated(rmq_stack):
     loaded = {name.removeprefix("pytest_rmqha.") for name in sys.modules if name.startswith("pytest_rmqha.")}
-    assert loaded == {"plugin", "runs", "runs.options", "session", "session.activation", "session.fixtures", "session.hookspecs"}
+    assert loaded - {"session.parallel"} == {"plugin", "runs", "runs.options", "session", "session.activation", "session.fixtures", "session.hookspecs"}
     assert not {"docker", "pika", "pydantic", "requests", "yaml"} & set(sys.modules)
     assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
 """
@@ -135,6 +135,13 @@ def test_fixture_alone_activates_the_plugin(pytester, monkeypatch, test, workers
 )
 def test_pytest_describes_the_inactive_plugin(option, text):
     assert text in in_session(option).stdout.str()
+
+
+def test_override_of_a_fixture_outlasts_activation(pytester):
+    pytester.makeconftest("import pytest\n@pytest.fixture\ndef rmq_stage():\n    return 'mine'")
+    pytester.makepyfile("def test(rmq_settings, request): assert request.getfixturevalue('rmq_stage') == 'mine'")
+
+    in_session().assert_outcomes(passed=1)
 
 
 def test_every_marker_activates_the_plugin():

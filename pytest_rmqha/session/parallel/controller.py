@@ -24,11 +24,10 @@ from pytest_rmqha.runs.parsers import Shard
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session import live, recorder
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
-from pytest_rmqha.session.parallel import remote
+from pytest_rmqha.session.parallel import ORDERS, remote
 from pytest_rmqha.session.parallel.peer import Peer
 from pytest_rmqha.session.parallel.scheduler import ShardScheduling
 from pytest_rmqha.session.parallel.sizing import CAPACITY, is_scenario_run
-from pytest_rmqha.session.parallel.worker import ORDERS
 from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, LEFT_OUT, RECORDS, RUN, SETTINGS, is_dry_run
 
 STOP_TIMEOUT = 120.0

@@ -20,9 +20,8 @@ from pytest_rmqha.runs import mirror
 from pytest_rmqha.runs.parsers import Shard
 from pytest_rmqha.runs.records import Run
 from pytest_rmqha.session import ending, live, recorder
-from pytest_rmqha.session.activation import ORDERS as ORDERS
-from pytest_rmqha.session.activation import STANDBY
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
+from pytest_rmqha.session.parallel import ORDERS, STANDBY
 from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, RUN, SETTINGS
 
 PLUGIN = "rmqha-worker"

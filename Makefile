@@ -35,7 +35,7 @@ verify: environment  ## verify the reference stack and write the reports (stops 
 	@rm -rf $(RESULTS)
 	@status=0; .venv/bin/rmqha verify --install-engine --rmq-topology=$(TOPOLOGY) --rmq-profile=$(PROFILE) --rmq-deadline=$(DEADLINE) \
 	   --alluredir=$(RESULTS) --junitxml=reports/junit.xml || status=$$?; \
-	 [ ! -d $(RESULTS) ] || scripts/report.sh $(RESULTS) reports/allure-report || echo "verify: the Allure report was not built; the result is unaffected"; \
+	 [ ! -d $(RESULTS) ] || $(MAKE) --no-print-directory report || echo "verify: the Allure report was not built; the result is unaffected"; \
 	 exit $$status
 
 nightly:  ## run `make verify` with the nightly profile
@@ -90,8 +90,10 @@ scenarios: environment  ## generate docs/scenarios.md from the tests in suites/
 claims: environment  ## generate docs/claims.md, which compares an old how-to's claims with the scenarios
 	@$(PY) -m scripts.claims
 
-report:  ## build the Allure report from the latest results
-	@scripts/report.sh $(RESULTS) reports/allure-report
+report: environment  ## build the Allure report from the latest results (installs npm as root on Debian)
+	@command -v npx >/dev/null || [ "$$(id -u)" != 0 ] || { timeout 60 apt-get update -qq && \
+	   DEBIAN_FRONTEND=noninteractive timeout 300 apt-get install -y -qq --no-install-recommends npm; } >/dev/null </dev/null || true
+	@.venv/bin/rmqha report allure $(RESULTS)
 
 clean:  ## remove the containers, networks and volumes of dead runs
 	@.venv/bin/rmqha clean

@@ -43,7 +43,7 @@ Each row is one test. Where a scenario has several tests, the row also gives the
   and G13 only with a proxy that has no VIP partner.
 
 Time limits are listed in [Options](options.md). To see which tests a run would select, and why the others are deselected, add
-`--rmq-plan` to its command line."""
+`--rmq-plan -v` to its command line."""
 
 
 class Collector:

@@ -271,12 +271,11 @@ def check_proxy_kill(kill, *, is_alone):
         if is_alone
         else "Check that the other proxies reach the brokers, and that a majority of brokers runs on other hosts"
     )
-    reason = (
-        f"{kill.proxy} is a single point of failure: clients were not served in {kill.within} {down}. {remedy}. To accept "
-        f"the risk, add a deviation to the agreement (scenario: G13, measure: failover, seconds: {kill.within.stated:g})"
-    )
+    reason = f"{kill.proxy} is a single point of failure: clients were not served in {kill.within} {down}"
+    deviation = f"scenario: G13, measure: failover, seconds: {kill.within.stated:g}"
+    fix = f"{remedy}. To accept the risk, add a deviation to the agreement ({deviation})."
     verdict = check(name, False, reason, timed=not is_alone)
-    return replace(verdict, measured=kill.within.seconds, budget=0, measure="failover", unit="s")
+    return replace(verdict, measured=kill.within.seconds, budget=0, measure="failover", unit="s", fix=fix)
 
 
 @pytest.mark.rmq_scenario("G1")

@@ -107,7 +107,7 @@ def distinguish(stack: str) -> None:
 def categories() -> list[dict[str, Any]]:
     """Return the categories of unsuccessful tests. The first match applies.
 
-    Allure 2 reads them directly and Allure 3 through ``scripts/allurerc.mjs``, so the expressions must work without
+    Allure 2 reads them directly and Allure 3 through ``commands/allurerc.mjs``, so the expressions must work without
     flags both in Java (full match) and in JavaScript (search). They are anchored, so that an error mentioned later in a
     message does not match.
     """

@@ -10,6 +10,7 @@ from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.deployment.overrides import FILE_NAME
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.runs.settings import refuse_empty
 
 EXAMPLES = """
 # The Compose files in merge order, if the folder has several projects.
@@ -25,12 +26,15 @@ EXAMPLES = """
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = subparsers.add_parser("init", help=f"draft the {FILE_NAME} of a deployment")
-    parser.add_argument("folder", metavar="DIR", type=Path, help="the folder with a Compose project or server files")
+    named = parser.add_mutually_exclusive_group(required=True)
+    named.add_argument("folder", metavar="DIR", nargs="?", help="the folder with a Compose project or server files")
+    named.add_argument("--deployment", "--rmq-deployment", metavar="DIR", help="the same as DIR")
     parser.set_defaults(run=run)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    folder: Path = arguments.folder
+    refuse_empty("--deployment", arguments.deployment)
+    folder = Path(arguments.deployment or arguments.folder)
     path = folder / FILE_NAME
     if not folder.is_dir():
         raise UserInputError("DIR", folder, "an existing folder", "name the folder that holds the deployment")

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from pytest_rmqha.config.deployment.application import read_application
-from pytest_rmqha.config.deployment.listing import SKIPPED_FOLDERS
+from pytest_rmqha.config.deployment.listing import SKIPPED_FOLDERS, search_folder
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import Service
@@ -30,7 +30,11 @@ class DeploymentFiles:
             deployment = load_deployment(path)
             self._add_services(deployment.services.values())
             self._add_origins(filter(None, [deployment.imported]))
-        self.add_folder(path if path.is_dir() else path.parent)
+        folder = path if path.is_dir() else path.parent
+        self.add_folder(folder)
+        for place in {one.parent for one in search_folder(folder)[0] if one.suffix in (".yml", ".yaml")}:
+            if any(part.startswith(".") for part in place.relative_to(folder).parts):
+                self.add_folder(place)  # a hidden folder may hold the Compose project
 
     def add_application(self, file: Path) -> None:
         """Add what an application's services mount and build from. The runner reports its errors."""

@@ -8,15 +8,13 @@ from collections.abc import Iterator, Sequence
 import pytest
 
 from pytest_rmqha.adapters import endpoint
-from pytest_rmqha.campaign.reader import read_schedule
-from pytest_rmqha.campaign.schedule import Repertoire
 from pytest_rmqha.catalogue import CATALOGUE, Scenario
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.runs import paths, shards
 from pytest_rmqha.runs import records as runs_records
 from pytest_rmqha.runs.records import Deselected
-from pytest_rmqha.session import agreement, order, resumed_run, selection
+from pytest_rmqha.session import agreement, order, replay, resumed_run, selection
 from pytest_rmqha.session.capabilities import Lack
 from pytest_rmqha.session.markers import MARKS, read
 from pytest_rmqha.session.stash import (
@@ -67,14 +65,14 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
     if not scenarios and not resumed_run.is_requested(config):
         if _uses_stack(items) and not is_worker:
             with _as_usage_error():
-                _load_input(config)
+                _load_input(config, items)
                 _check_machine(config, items)
         return
     selection.refuse_repeats(config)
     with _as_usage_error():
         if not scenarios:
             resumed_run.refuse_empty_selection(config)
-        files = _load_input(config)
+        files = _load_input(config, items)
         resumed = resumed_run.load_settled(config)
         settled = resumed.settled
         found = selection.select(scenarios, config.stash[SETTINGS], files, capabilities, settled, may_idle=is_worker)
@@ -114,7 +112,7 @@ def _uses_stack(items: Sequence[pytest.Item]) -> bool:
     return any("rmq_stack" in getattr(item, "fixturenames", ()) for item in items)
 
 
-def _load_input(config: pytest.Config) -> Configuration:
+def _load_input(config: pytest.Config, items: Sequence[pytest.Item]) -> Configuration:
     """Read and check the agreement, the topology, the configuration, the application and the schedule."""
     agreement.load_session_agreement(config, {**CATALOGUE, **get_user_scenarios(config)})
     config.stash[TOPOLOGY] = topology = config.hook.pytest_rmqha_topology(config=config)
@@ -125,7 +123,7 @@ def _load_input(config: pytest.Config) -> Configuration:
     if settings.app is not None:
         from_settings.validate_application(settings.app, files)
     if settings.replay is not None:
-        read_schedule(settings.replay, Repertoire.of(topology))
+        replay.validate_schedule(settings.replay, topology, items)
     config.stash[CONFIGURATION] = files
     return files
 

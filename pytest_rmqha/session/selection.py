@@ -23,7 +23,7 @@ from pytest_rmqha.runs.parsers import Shard
 from pytest_rmqha.runs.records import NOT_CHOSEN, ONLY_SCHEDULES, Deselected, requires_profile
 from pytest_rmqha.runs.settings import PROFILES, Settings
 from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, explain_missing
-from pytest_rmqha.session.config_base import has_nothing_to_roll_out
+from pytest_rmqha.session.config_base import explain_untested_rollout, has_nothing_to_roll_out
 from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
 from pytest_rmqha.session.markers import MARKS, Marks, read
 from pytest_rmqha.session.mirroring import declares_mirroring
@@ -105,6 +105,8 @@ def _explain_inapplicable(
         return "requires --rmq-rollout"
     if "rollout" in marks.requires and has_nothing_to_roll_out(settings, files):
         return "requires a change: the tested files equal the deployed ones"
+    if "rollout" in marks.requires and (reason := explain_untested_rollout(settings, files)):
+        return f"the rollout is not tested: {reason}"
     if "app" in marks.requires and settings.app is None:
         return "requires --rmq-app"
     if PROFILES.index(marks.profile) > PROFILES.index(settings.profile):

@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from pytest_rmqha.adapters.archives import FileToPut
 from pytest_rmqha.adapters.compose import ComposeProject
 from pytest_rmqha.adapters.engine import as_tool_failure
 from pytest_rmqha.adapters.hosts import Host
@@ -25,7 +24,6 @@ from pytest_rmqha.config.deployment.application import ApplicationFile, read_app
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.origin import is_user_supplied
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
-from pytest_rmqha.config.source.deployment import ImageFile
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.images.spec import ImageSpec
 from pytest_rmqha.images.store import find_missing
@@ -34,6 +32,7 @@ from pytest_rmqha.stack import project
 from pytest_rmqha.stack.addresses import allocate, render_hosts_file
 from pytest_rmqha.stack.building import build_images
 from pytest_rmqha.stack.definitions import copy_vhost
+from pytest_rmqha.stack.member_setup import list_copies, read_owner
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.topology import HostSpec
 
@@ -110,7 +109,7 @@ class RunningContainers:
         if misplaced := hosts.list_misplaced([PREFIX + name for name in self._file.services]):
             raise ToolFailed(f"Compose created {', '.join(misplaced)} outside the run's network, so it was not started")
         for name, service in self._file.services.items():
-            if files := [FileToPut(f.target, f.content, f.mode) for f in service.files if not isinstance(f, ImageFile)]:
+            if files := list_copies(service.files, read_owner(self._engine, PREFIX + name), service.volumes):
                 self._engine.put(PREFIX + name, files)
 
     def start(self) -> None:

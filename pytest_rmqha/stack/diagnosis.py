@@ -7,8 +7,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 
 from pytest_rmqha.config.diagnosis.differences import Difference, compare, find_outlier
+from pytest_rmqha.config.diagnosis.fallback import locate_files
+from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.errors import HarnessError
@@ -125,12 +128,20 @@ class _Case:
         taken = {one.position for one in by_rule}
         differences = [one for one in self._compare(by_rule) if one.location.position not in taken]
         ordered = (
+            *self._locate_failing_checks(),
             *(one for one in by_rule if (one.text, one.why) not in shared),
             *(one.location for one in differences if _program_of(one.target) in self.programs),
             *by_rule,
             *(one.location for one in differences),
         )
         return tuple(dict.fromkeys(ordered))
+
+    def _locate_failing_checks(self) -> list[Location]:
+        """Return the check scripts if they pass on no balancer. If they pass on one, the differences explain more."""
+        if Symptom.TAKE_OVER not in self.symptoms or not all(one.check_never_passed for one in self.balancers.values()):
+            return []
+        scripts = locate_files([CHECK_SCRIPTS], list(self.stack.config_files.values()))
+        return [replace(one, text="the check has never passed on any balancer") for one in scripts]
 
     def _compare(self, by_rule: Sequence[Location]) -> Iterator[Difference]:
         files = self.stack.config_files

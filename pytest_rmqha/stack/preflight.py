@@ -14,14 +14,14 @@ from pytest_rmqha.adapters import endpoint, own_container
 from pytest_rmqha.adapters.engine import ENGINE_ERRORS, RUN_LABEL
 from pytest_rmqha.config.keepalived.parser import read as read_keepalived
 from pytest_rmqha.config.lint.checker_output import parse_broker_output, parse_haproxy_output, parse_keepalived_output
-from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.lint.image_files import check_file_limit, check_paths, check_shebangs, parse_shell_output
+from pytest_rmqha.config.lint.whole_stack import check_stack
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.source.config_file import ConfigFile, find_file
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding
 from pytest_rmqha.stack.member_setup import Member, PreflightContainer, hosts_file
 from pytest_rmqha.stack.preflight_script import CHECKS, MARK, list_files, script, sections
-from pytest_rmqha.topology import BY_SCRIPT, HAPROXY, Topology
+from pytest_rmqha.topology import HAPROXY, Topology
 from pytest_rmqha.waiting import truncate
 
 
@@ -68,13 +68,7 @@ def preflight(
                 )
             else:
                 found += [*read(role, member.service, output, own_files), *(one.finding for one in certificates)]
-    brokers = {m.service: files[m.service] for m in topology.brokers}
-    balancers = {m.service: files[m.service] for m in topology.balancers if m.program == HAPROXY}
-    addresses = {m.service: m.address for m in topology.balancers}
-    named = {m.service: m.hostname for m in topology.balancers}
-    by_hand = topology.is_joined_by_hand or topology.joined_by == BY_SCRIPT
-    across_hosts = check_members(brokers, balancers, addresses, line, named, topology.vip or "", imported, by_hand)
-    return [*dict.fromkeys(found), *across_hosts]
+    return [*dict.fromkeys(found), *check_stack(topology, files, line, imported)]
 
 
 def _identity(role: str, member: Member, files: Files) -> object:

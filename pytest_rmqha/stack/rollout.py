@@ -17,6 +17,7 @@ from pytest_rmqha.stack import adaptation, bring_up, project
 from pytest_rmqha.stack.accounts import ADMIN
 from pytest_rmqha.stack.definitions import import_file
 from pytest_rmqha.stack.from_settings import build_members
+from pytest_rmqha.stack.member_setup import read_owner
 from pytest_rmqha.stack.parts import Release
 from pytest_rmqha.stack.stack import Stack
 
@@ -77,7 +78,8 @@ class Rollout:
         if removed:
             stack.engine.must(member, "rm", "-f", "--", *removed, user="root")
         if files:
-            stack.engine.put(member, [FileToPut(file.target, file.content, file.mode) for file in files])
+            owner = read_owner(stack.engine, member)
+            stack.engine.put(member, [FileToPut(file.target, file.content, file.mode, *owner) for file in files])
         replaced = {*removed, *(file.target for file in files)}
         kept = [file for file in stack.config_files[member] if file.target not in replaced]
         stack.config_files = {**stack.config_files, member: [*kept, *files]}

@@ -11,6 +11,7 @@ from pytest_rmqha.config.deployment.compose_search import add_related_files, fin
 from pytest_rmqha.config.deployment.listing import search_folder
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides, read_overrides
+from pytest_rmqha.config.deployment.server_archives import format_unpack_command
 from pytest_rmqha.config.deployment.servers import import_servers
 from pytest_rmqha.config.deployment.unsupported import explain_cluster
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
@@ -25,7 +26,10 @@ def load_deployment(folder: Path) -> Deployment:
     is_compose_file = path.is_file() and path.suffix in (".yaml", ".yml") and path.name != FILE_NAME
     if not is_compose_file and not path.is_dir():
         got = f"{folder}, which {'is another kind of file' if path.exists() else 'does not exist'}"
-        raise UserInputError("deployment", got, "a folder or a Compose file", "name the folder that holds the files")
+        target = path.parent / f"{path.name.partition('.')[0]}-unpacked"
+        command = format_unpack_command(path, target) if path.exists() else ""
+        remedy = f"unpack it ({command}), and name that folder" if command else "name the folder that holds the files"
+        raise UserInputError("deployment", got, "a folder or a Compose file", remedy)
     folder = (path.parent if is_compose_file else path).resolve()
     overrides, notes = read_overrides(folder), Notes()
     if is_compose_file:

@@ -19,7 +19,7 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, NoVerdict, ToolFailed
-from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.expectations.problems import Symptom, blaming
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults import node as node_faults
 from pytest_rmqha.faults import vip as vip_faults
@@ -214,7 +214,8 @@ def _run_failover(stage: Stage, make_fault: Callable[[Balancer, Vip], Fault], wo
     with workload.running():
         with stage.chaos.inject(make_fault(holder, stage.vip)):
             if await_takeover(stage, other):
-                workload.await_progress(within=seconds(15))
+                with blaming([Symptom.CONNECTIONS_SERVED], [other.service]):
+                    workload.await_progress(within=seconds(15))
         workload.await_progress(within=seconds(15))
     return _summarise(stage, workload, holder, other)
 

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 
 from experiments.workloads.queue_load import QueueLoad
 from experiments.workloads.user_queues import load_access, read_inventory, restore_deleted, user_queues
-from pytest_rmqha import clock
 from pytest_rmqha.checkers.ignored_settings import IgnoredSetting, find_ignored_settings, shows_warnings
 from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, TESTED, Note
 from pytest_rmqha.errors import ToolFailed
@@ -37,7 +36,8 @@ def fill_bounded_queues(stage: Stage) -> FullQueues:
         # One at a time, because a queue may dead-letter to another bounded one.
         filled = [(fill, _overfill(stage, fill)) for fill in plan_fills(plan)]
     bounded = tuple(filter(is_bounded, plan.targets))
-    logs = {str(node): stage.stack.engine.logs(node.service, since=clock.utc(0)) for node in stage.cluster.nodes}
+    engine = stage.stack.engine
+    logs = {str(node): engine.logs(node.service, since=engine.clock.to_utc(0)) for node in stage.cluster.nodes}
     names = {(queue.vhost, queue.name) for queue in found.queues}
     warnings = [one for one in find_ignored_settings("\n".join(logs.values())) if (one.vhost, one.queue) in names]
     notes = (*_list_coverage(bounded, filled), *_list_warnings(warnings, logs))

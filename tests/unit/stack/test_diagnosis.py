@@ -124,6 +124,14 @@ def test_a_check_that_always_fails_is_found_even_if_the_partner_kept_the_vip(wor
     assert locations(places) == ["lb2/check_haproxy.sh:3"]
 
 
+def test_a_shared_check_that_never_passes_comes_first(world, explain):
+    world.containers.lines = {host: keepalived_log(*FAILING) for host in ("lb1", "lb2")}
+
+    _, places = explain([Replaced("lb1/keepalived.conf", "advert_int 1", "advert_int 2")], ["take-over"], ["lb1"])
+
+    assert places[0].startswith("config/check_haproxy.sh: the check has never passed on any balancer")
+
+
 def test_rules_do_not_point_at_the_healthy_balancer(world, explain):
     world.containers.lines["lb2"] = keepalived_log(PASSING[1])
     untracked = Replaced(KEEPALIVED, "    track_script {\n        chk_haproxy\n    }\n", "")

@@ -78,8 +78,8 @@ def test_an_only_proxy_fails_with_its_name_and_a_deviation_that_accepts_it(suite
     verdict = judge_kill(suite, ProxiedLoad(1))
 
     assert verdict.outcome is Outcome.BROKEN
-    assert verdict.reason.startswith("lb1 is a single point of failure") and "Add a second proxy" in verdict.reason
-    assert "(scenario: G13, measure: failover, seconds: 5)" in verdict.reason
+    assert verdict.reason.startswith("lb1 is a single point of failure") and "Add a second proxy" in verdict.fix
+    assert "(scenario: G13, measure: failover, seconds: 5)" in verdict.fix
     agreement = Agreement(deviations=(Deviation("G13", "failover", 5, "team", "planned", date.max),))
     assert apply_deviations(agreement, ["G13"], verdict, date(2030, 1, 1)).is_accepted
 

@@ -31,7 +31,6 @@ from route_checks import check_certificates, check_exchange_types, check_ports, 
 
 from pytest_rmqha.checkers.notes import ASSUMPTION, Note, format_count, format_list
 from pytest_rmqha.checkers.observed import format_names, observed
-from pytest_rmqha.checkers.patience import idle_client_survives
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.expectations.problems import Symptom
@@ -281,7 +280,7 @@ def check_proxy_kill(kill, *, is_alone):
 @pytest.mark.rmq_scenario("G1")
 @experiment(seconds=1, symptoms=[Symptom.IDLE_CLIENT])
 def test_an_idle_client_survives_ninety_seconds(idle_clients, blamed):
-    judge(blame(idle_clients.await_verdict(idle_client_survives, SURVIVED), blamed(Symptom.IDLE_CLIENT)))
+    judge(blame(idle_clients.measure_survival(SURVIVED), blamed(Symptom.IDLE_CLIENT)))
 
 
 @pytest.mark.rmq_scenario("G2")

@@ -130,6 +130,21 @@ def scale_heartbeat_timeout(short: Sequence[Wait], others: Sequence[Wait], budge
     return Verdict(Outcome.HELD, NOTICED, reason, (), round(scaled, 1), budget.seconds, unit="s")
 
 
+def scale_idle_time(short: Sequence[Wait], budget: Budget) -> Verdict:
+    """Check the survival of idle clients that reach the brokers directly, where the heartbeat is the only timer.
+
+    Clients with a short timeout must outlast the time after which they would be dropped. This never fails either.
+    """
+    lasted = [w.cut - w.opened for w in short if w.cut is not None and w.why == GAVE_UP]
+    if not short or len(lasted) < len(short) or min(lasted) <= 4 * short[0].heartbeat:
+        return Verdict(Outcome.UNDECIDED, SURVIVES, "idle clients did not outlast a short heartbeat timeout")
+    reason = (
+        f"the run's faults left no idle connection alone for {budget}, but none was closed without a fault. No proxy is in "
+        f"their way, and with a heartbeat timeout of {short[0].heartbeat} s they stayed for {min(lasted):.1f} s"
+    )
+    return Verdict(Outcome.HELD, SURVIVES, reason)
+
+
 def _closed_in_time(wait: Wait, budget: Budget, faults: Sequence[FaultInterval]) -> bool:
     """Return whether it was closed within the budget, either outside any fault or by a heartbeat timeout that cannot be late."""
     assert wait.cut is not None

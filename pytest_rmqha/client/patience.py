@@ -2,7 +2,7 @@
 
 Run it as ``python3 -m rmqha_client.patience SETTINGS LOG``. SETTINGS is a JSON file with host, port, tls, user, password,
 vhost, the numbers of ``idle`` and ``silent`` clients, and ``give_up``, the seconds after which a silent client disconnects.
-With ``heartbeat``, the clients ask for that timeout instead of the broker's, connect only once, and the process then ends.
+With ``heartbeat``, the clients ask for that timeout instead of the broker's, connect only once, and all give up.
 LOG receives JSON lines with kind, name, opened, cut (monotonic seconds, or null while open), heartbeat, proposed and why.
 
 An idle client accepts the broker's heartbeat timeout and sends heartbeats at half that interval. A silent client sends
@@ -156,7 +156,8 @@ def hold(kind: str, name: str, settings: dict[str, Any], log: Log) -> None:
     about = {"kind": kind, "name": name, "opened": time.monotonic(), "heartbeat": heartbeat, "proposed": proposed}
     log.write(**about, cut=None, why="")
     every = heartbeat / 2 if kind == "idle" and heartbeat else None
-    why = read_until_closed(wire, every, float(settings["give_up"]) if kind == "silent" else None)
+    is_limited = kind == "silent" or "heartbeat" in settings
+    why = read_until_closed(wire, every, float(settings["give_up"]) if is_limited else None)
     log.write(**about, cut=time.monotonic(), why=why)
 
 

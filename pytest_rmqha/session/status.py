@@ -12,6 +12,7 @@ from pytest_rmqha.clock import now
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.waiting import Wait, get_current_wait
 
+OVERDUE = 10.0  # seconds beyond its estimate, after which an experiment makes the remaining time a lower bound
 BRING_UP = "bring-up: "
 FAULT_PHASES = {
     "fault.injected": "fault injected",
@@ -138,6 +139,11 @@ class Status:
             bring_up = 0.0 if self._is_up else max(0.0, self._bring_up - (now_ - self._began))
             return ahead + here + bring_up
 
+    def _is_overdue(self) -> bool:
+        with self._lock:
+            cost = self._costs.get(self._current.experiment, 0.0) if self._current and self._is_up else None
+            return cost is not None and self._clock() - self._current_began > cost + OVERDUE
+
     def line(self, width: int | None = None, *, with_left: bool = True) -> str:
         """Format the scenario, the phase, the current wait, the rates and the remaining time.
 
@@ -151,7 +157,8 @@ class Status:
             else format_count(len(self._steps), "test")
         )
         wait, rates = self._awaits(), self._read_rates()
-        left = f"session: about {_format_duration(self.left())} left" if with_left else ""
+        estimate = "at least" if self._is_overdue() else "about"
+        left = f"session: {estimate} {_format_duration(self.left())} left" if with_left else ""
 
         def join(phase: str, what: str, rates: str, left: str) -> str:
             awaits = [f"awaiting {what}, {wait.left:.0f} s left"] if wait is not None else []
@@ -160,7 +167,7 @@ class Status:
         what = wait.what if wait is not None else ""
         if width is None or len(join(phase, what, rates, left)) <= width:
             return join(phase, what, rates, left)
-        rates, left = RATE_WORDS.sub("", rates), left.removeprefix("session: about ")
+        rates, left = RATE_WORDS.sub("", rates), left.removeprefix(f"session: {estimate} ")
         what = _cut(what, len(join(phase, what, rates, left)) - width)
         phase = _cut(phase, len(join(phase, what, rates, left)) - width)
         return join(phase, what, rates, left)

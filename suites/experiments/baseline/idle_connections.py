@@ -15,7 +15,9 @@ from pytest_rmqha.checkers.patience import (
     FaultInterval,
     Wait,
     find_fault_intervals,
+    idle_client_survives,
     scale_heartbeat_timeout,
+    scale_idle_time,
     silent_client_is_noticed,
 )
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
@@ -28,7 +30,7 @@ REQUEST_FILE, RESULT_FILE = "/run/rmqha/patience.json", "/run/rmqha/patience.jso
 IDLE, SILENT = 3, 1  # one idle client per broker; few, because autoheal counts connections
 GRACE = 20.0  # seconds that a silent client waits beyond its limit
 PROGRAM = f"python3 -m rmqha_client.patience {REQUEST_FILE}"
-SHORT_HEARTBEAT, SHORT_RESULT_FILE = 1, "/run/rmqha/patience-short.jsonl"
+SHORT_HEARTBEAT, SHORT_WAIT, SHORT_RESULT_FILE = 1, 6, "/run/rmqha/patience-short.jsonl"
 Check = Callable[[Sequence[Wait], Sequence[FaultInterval], float, Budget], Verdict]
 
 
@@ -87,18 +89,31 @@ class IdleClients:
     def _evaluate(self, check: Check, budget: Budget) -> Verdict:
         return check(self.waits(), find_fault_intervals(self._stack.timeline.events), clock.now(), budget)
 
+    def _run_short(self, kind: str) -> tuple[Wait, ...]:
+        """Run one client per broker with a short heartbeat timeout. Return nothing unless all of them connected."""
+        count = len(self._stack.cluster.nodes)
+        self._write_request(**{"idle": 0, "silent": 0, kind: count}, give_up=SHORT_WAIT, heartbeat=SHORT_HEARTBEAT)
+        self._stack.engine.must(CLIENT, "sh", "-c", f"{PROGRAM} {SHORT_RESULT_FILE}")
+        short = self._read(SHORT_RESULT_FILE)
+        return short if len(short) == count else ()
+
+    def measure_survival(self, budget: Budget) -> Verdict:
+        """Judge whether idle clients stay connected. A proxy has timers of its own, so it always needs the full time."""
+        with suppress(HarnessError):
+            is_open = self._evaluate(idle_client_survives, budget).outcome is Outcome.UNDECIDED
+            if is_open and not self._stack.entry_proxies:
+                verdict = scale_idle_time(self._run_short("idle"), budget)
+                if verdict.outcome is Outcome.HELD:
+                    return verdict
+        return self.await_verdict(idle_client_survives, budget)
+
     def measure_detection(self, budget: Budget) -> Verdict:
         """Judge how soon a silent client is disconnected. Wait for a full timeout only if nothing else decides it."""
         with suppress(HarnessError):
-            if (verdict := self._evaluate(silent_client_is_noticed, budget)).outcome is not Outcome.UNDECIDED:
-                return verdict
-            count = len(self._stack.cluster.nodes)
-            self._write_request(idle=0, silent=count, give_up=3 * SHORT_HEARTBEAT + 5, heartbeat=SHORT_HEARTBEAT)
-            self._stack.engine.must(CLIENT, "sh", "-c", f"{PROGRAM} {SHORT_RESULT_FILE}")
-            short = self._read(SHORT_RESULT_FILE)
-            verdict = scale_heartbeat_timeout(short, self.waits(), budget)
-            if len(short) == count and verdict.outcome is Outcome.HELD:
-                return verdict
+            if self._evaluate(silent_client_is_noticed, budget).outcome is Outcome.UNDECIDED:
+                verdict = scale_heartbeat_timeout(self._run_short("silent"), self.waits(), budget)
+                if verdict.outcome is Outcome.HELD:
+                    return verdict
         return self.await_verdict(silent_client_is_noticed, budget)
 
     def await_verdict(self, check: Check, budget: Budget) -> Verdict:

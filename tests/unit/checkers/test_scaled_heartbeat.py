@@ -1,10 +1,10 @@
-"""G2's short measurement: it may pass a stack early, but only with evidence, and never fails one."""
+"""The short measurements of G1 and G2 may pass a stack early, but only with evidence, and never fail one."""
 
 import json
 
 import pytest
 
-from pytest_rmqha.checkers.patience import GAVE_UP, Wait, scale_heartbeat_timeout
+from pytest_rmqha.checkers.patience import GAVE_UP, Wait, scale_heartbeat_timeout, scale_idle_time
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client import patience
 from pytest_rmqha.waiting import seconds
@@ -53,3 +53,17 @@ def test_client_asks_for_its_own_heartbeat_and_connects_once(tmp_path):
     last = Wait(**json.loads((tmp_path / "log").read_text().splitlines()[-1]))
     assert (last.heartbeat, last.proposed, last.why) == (1, 60, "closed by the peer")
     assert b"\x00\x02\x00\x00\x00\x01\xce" in broker.heard  # tune-ok ends with frame_max and the heartbeat
+
+
+@pytest.mark.parametrize(
+    ("waits", "outcome"),
+    [
+        ([short(6.0, why=GAVE_UP), short(6.1, why=GAVE_UP)], Outcome.HELD),
+        ([short(6.0, why=GAVE_UP), short(3.0)], Outcome.UNDECIDED),
+        ([short(3.0, why=GAVE_UP)], Outcome.UNDECIDED),
+        ([short(None)], Outcome.UNDECIDED),
+        ([], Outcome.UNDECIDED),
+    ],
+)
+def test_idle_clients_must_all_outlast_the_short_timeout(waits, outcome):
+    assert scale_idle_time(waits, seconds(90)).outcome is outcome

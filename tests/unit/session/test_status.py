@@ -189,3 +189,13 @@ def test_the_innermost_wait_is_what_is_awaited() -> None:
     with pytest.raises(BudgetSpent):
         await_match(lambda: False, bool, what="nothing", within=seconds(0))
     assert get_current_wait() is None
+
+
+def test_an_overdue_experiment_makes_the_remaining_time_a_lower_bound():
+    hands = Hands()
+    one = status(hands)
+    one.begin("a")
+    happens(one, hands, "scenario.begin")
+    hands.at += 1000
+
+    assert one.line().endswith("session: at least 60 s left")

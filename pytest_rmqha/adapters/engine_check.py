@@ -47,7 +47,7 @@ def require_compose() -> str:
     """Return the version of the Compose plug-in."""
     require_client()
     code, output = _run_docker("compose", "version", "--short")
-    version = re.fullmatch(r"v?(\d+)\.\S+", output)
+    version = re.fullmatch(r"v?(\d+)\.\S+|dev", output)  # a build from source, such as conda-forge's, says "dev"
     if code != 0 or version is None:
         raise UserInputError(
             "compose plug-in",
@@ -55,7 +55,7 @@ def require_compose() -> str:
             "compose v2 or later as a plug-in of the docker client",
             "install it (as root on Debian: make engine; elsewhere the package docker-compose-plugin)",
         )
-    if int(version[1]) < 2:
+    if version[1] and int(version[1]) < 2:
         raise UserInputError("compose plug-in", output, "version 2 or later", "update it")
     return output.removeprefix("v")
 

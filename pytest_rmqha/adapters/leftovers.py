@@ -63,7 +63,7 @@ def owner_is_alive(labels: Mapping[str, str]) -> bool:
     if labels.get("rmqha.start"):
         return start_ticks == labels["rmqha.start"]
     uptime = float(Path("/proc/uptime").read_text().split()[0])
-    started_at = time.time() - uptime + int(start_ticks) / os.sysconf("SC_CLK_TCK")
+    started_at = time.time() - uptime + (int(start_ticks) + _read_boot_offset()) / os.sysconf("SC_CLK_TCK")
     return started_at <= float(labels.get("rmqha.started", "inf")) + GRACE
 
 
@@ -78,9 +78,18 @@ def read_start_ticks(pid: int) -> str:
 def _state_and_start(pid: int) -> tuple[str, str]:
     try:
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-        return fields[0], fields[19]
+        return fields[0], str(int(fields[19]) - _read_boot_offset())
     except (OSError, IndexError):
         return "", ""
+
+
+def _read_boot_offset() -> int:
+    """Return the ticks that this process's time namespace adds to start times, which would make live owners look dead."""
+    try:
+        seconds = Path("/proc/self/timens_offsets").read_text().split()[-2]
+    except OSError:
+        return 0
+    return int(seconds) * os.sysconf("SC_CLK_TCK")
 
 
 def find_runs(run: str = "") -> list[LeftoverRun]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import socket
 import subprocess
 import sys
@@ -63,3 +64,14 @@ def test_a_reboot_ends_every_owner() -> None:
 def test_what_cannot_be_known_counts_as_alive(owner: subprocess.Popen[bytes]) -> None:
     assert owner_is_alive(labels(owner.pid, host="elsewhere"))
     assert owner_is_alive(labels(owner.pid, pid=""))
+
+
+def test_start_of_a_process_is_the_same_from_a_time_namespace():
+    unshare = ["unshare", "--time", "--boottime=300", "--fork"]
+    if not shutil.which("unshare") or subprocess.run([*unshare, "true"], capture_output=True).returncode:
+        pytest.skip("time namespaces are unavailable")
+    code = f"from pytest_rmqha.adapters.leftovers import read_start_ticks; print(read_start_ticks({os.getpid()}))"
+
+    seen = subprocess.check_output([*unshare, sys.executable, "-c", code], text=True)
+
+    assert seen.strip() == read_start_ticks(os.getpid())

@@ -265,11 +265,12 @@ class Application:
     def _find_silent(self, senders: Collection[str]) -> list[str]:
         """Return the steady publishers that log no further id. The ids that they sent during the fault may be unknown too."""
         counts, publishers = self.containers.ledger.counts, self.profile.publishers
-        is_anonymous = len(senders) == 1 and any(name.startswith(OWN_USER) for name in publishers)
+        is_anonymous = set(senders).isdisjoint(publishers) and any(name.startswith(OWN_USER) for name in publishers)
         before = {name: counts[name, "sent"] for name in senders if name in publishers or is_anonymous}
 
         def list_silent() -> list[str]:
-            return [name for name, count in before.items() if counts[name, "sent"] == count]
+            silent = [name for name, count in before.items() if counts[name, "sent"] == count]
+            return [] if is_anonymous and len(silent) < len(before) else silent  # any of them may be the publisher
 
         self._poll(lambda: not list_silent(), "the application to log a sent message", LOGGED_WITHIN)
         return list_silent()

@@ -1,0 +1,19 @@
+"""Replicas with credentials of their own must go on logging what they send, like a single service."""
+
+from collections import Counter
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha.applications.activity import OWN_USER
+from pytest_rmqha.applications.application import Application
+
+
+@pytest.mark.parametrize(("logging", "silent"), [([], ["api-1", "api-2"]), (["api-2"], [])])
+def test_one_of_the_replicas_must_log_a_further_id(logging, silent):
+    counts = Counter()
+    containers = SimpleNamespace(ledger=SimpleNamespace(counts=counts))
+    application = Application(containers, None, SimpleNamespace(publishers={f"{OWN_USER}orders"}))
+    application._poll = lambda *_: counts.update((name, "sent") for name in logging)
+
+    assert application._find_silent(["api-1", "api-2"]) == silent

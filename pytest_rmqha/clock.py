@@ -42,7 +42,7 @@ class Offset:
 
     def __init__(self, assumed: float = 0.0) -> None:
         self._changes = [(-math.inf, assumed)]  # the local time from which each estimate applies
-        self._low, self._high, self._read_at = -math.inf, math.inf, -math.inf
+        self._low, self._high, self.read_at = -math.inf, math.inf, -math.inf
 
     @property
     def seconds(self) -> float:
@@ -55,14 +55,14 @@ class Offset:
 
     def add(self, sent: float, reading: float, received: float) -> float:
         """Take a reading into account. Return the seconds by which the clock has stepped, beyond any drift."""
-        low, high, drift = reading - received, reading - sent, DRIFT * (received - self._read_at)
+        low, high, drift = reading - received, reading - sent, DRIFT * (received - self.read_at)
         step = max(0.0, low - self._high - drift) + min(0.0, high - self._low + drift)
         if not step:
             low, high = max(low, self._low - drift), min(high, self._high + drift)
         if not low - RESOLUTION <= self.seconds <= high + RESOLUTION:
-            is_first = self._read_at == -math.inf
+            is_first = self.read_at == -math.inf
             self._changes.append((-math.inf if is_first else sent, min(max(self.seconds, low), high)))
-        self._low, self._high, self._read_at = low, high, received
+        self._low, self._high, self.read_at = low, high, received
         return step
 
     def to_local(self, reading: float) -> float:
@@ -81,16 +81,16 @@ class RemoteClock:
     def __init__(self) -> None:
         self.monotonic, self.wall, self.uptime = Offset(), Offset(_ANCHOR), Offset(-(uptime_to_monotonic(0) or 0.0))
         self.synchronise: Callable[[], None] = lambda: None
-        self._steps: list[tuple[float, str]] = []
+        self._steps: list[tuple[float, float, str]] = []  # each happened between two readings
 
     def add(self, sent: float, readings: Sequence[float], received: float) -> None:
         """Record the machine's monotonic time, Unix time and uptime, which it read between two local times."""
-        offsets = self.monotonic, self.wall, self.uptime
+        offsets, between = (self.monotonic, self.wall, self.uptime), (self.monotonic.read_at, received)
         step, wall_step, _ = (one.add(sent, reading, received) for one, reading in zip(offsets, readings, strict=True))
         if abs(step) > TOLERANCE:
-            self._steps.append((received, f"the engine's clock stepped by {step:+.1f} s against pytest's"))
+            self._steps.append((*between, f"the engine's clock stepped by {step:+.1f} s against pytest's"))
         elif abs(wall_step) > WALL_TOLERANCE:
-            self._steps.append((received, f"the engine's wall clock stepped by {wall_step:+.1f} s"))
+            self._steps.append((*between, f"the engine's wall clock stepped by {wall_step:+.1f} s"))
 
     def to_local(self, monotonic: float) -> float:
         """Convert the machine's monotonic time to the run's."""
@@ -107,10 +107,10 @@ class RemoteClock:
         """Return what the machine's wall clock showed at a monotonic time of the run."""
         return datetime.fromtimestamp(self.wall.to_remote(at), tz=UTC)
 
-    def describe_doubt(self, since: float) -> str:
-        """Return why the times converted after ``since`` cannot be trusted, or an empty string."""
+    def describe_doubt(self, since: float, until: float | None = None) -> str:
+        """Return why the times converted in that period cannot be trusted, or an empty string."""
         self.synchronise()
-        if steps := [text for noticed, text in self._steps if noticed > since]:
+        if steps := [text for start, end, text in self._steps if end > since and (until is None or start < until)]:
             return f"{steps[0]}, as after a suspend; keep both machines awake and repeat the run"
         if self.monotonic.seconds and self.monotonic.error > TOLERANCE:
             return (

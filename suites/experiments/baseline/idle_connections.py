@@ -80,11 +80,11 @@ class IdleClients:
         output = self._stack.engine.exec(CLIENT, "cat", path)
         last = {line["name"]: Wait(**line) for line in map(json.loads, output.out.splitlines()) if line}
         remote = self._stack.engine_clock
-        return tuple(
+        waits = (
             replace(wait, opened=remote.to_local(wait.opened), cut=wait.cut and remote.to_local(wait.cut))
             for wait in last.values()
-            if not remote.describe_doubt(remote.to_local(wait.opened))
         )
+        return tuple(wait for wait in waits if not remote.describe_doubt(wait.opened, wait.cut))
 
     def _evaluate(self, check: Check, budget: Budget) -> Verdict:
         return check(self.waits(), find_fault_intervals(self._stack.timeline.events), clock.now(), budget)

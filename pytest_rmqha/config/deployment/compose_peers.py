@@ -25,7 +25,9 @@ Reference = tuple[str, str]
 """A host, and the place that names it."""
 PER_SERVER = "One Compose file per server is not supported"
 _JOIN = re.compile(r"join_cluster[^;&|\n@]*@([^\s;&|)]+)")
-_PEER_VARIABLE = re.compile(r"(?!.*(?:PASS|COOKIE|SECRET|CLUSTER_NAME)).*(?:CLUSTER|JOIN|PEER|SEED)")
+_PEER_VARIABLE = re.compile(
+    r"(?!.*(?:PASS|COOKIE|SECRET|TOKEN|CRED|AUTH|MAIL|CLUSTER_NAME)).*(?:CLUSTER|JOIN|PEER|SEED)"
+)
 _HOST_VARIABLE = re.compile(r"CLUSTER_WITH|JOIN_CLUSTER_HOST")
 _SERVER = re.compile(r"\b(?:server|proxy_pass)\s+([\w.-]+):(\d+)")
 
@@ -41,7 +43,8 @@ def list_peers(one: Candidate) -> Iterator[Reference]:
             if HOST_NAME.fullmatch(host := re.sub("[\"']", "", interpolate(word, known))):
                 yield host, f"join_cluster of {one.name}"
     for key, value in one.environment.items():
-        nodes = re.findall(rf"\w@({HOST_NAME.pattern})", value) if _PEER_VARIABLE.match(key) else []
+        has_nodes = _PEER_VARIABLE.match(key) and "://" not in value  # in a URL, '@' belongs to the credentials
+        nodes = re.findall(rf"\w@({HOST_NAME.pattern})", value) if has_nodes else []
         is_host = _HOST_VARIABLE.fullmatch(key) and HOST_NAME.fullmatch(value)
         yield from ((host, f"{key} of {one.name}") for host in ([value] if is_host else nodes))
 

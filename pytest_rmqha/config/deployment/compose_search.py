@@ -106,7 +106,8 @@ def _list_server_files(file: Path, overrides: Overrides) -> tuple[Path, ...]:
     files = tuple(sorted(path for path in file.parent.glob("*.y*ml") if re.fullmatch(pattern, path.name)))
     each = [_read((path,), overrides).brokers for path in files] if len(files) > 1 else []
     names = [one.name for brokers in each for one in brokers]
-    return files if 1 < len(names) == len({*names}) == sum(map(bool, each)) else ()
+    tags = {roles.split_image(one.image)[1] for brokers in each for one in brokers}  # the number may be a version
+    return files if len(tags) == 1 < len(names) == len({*names}) == sum(map(bool, each)) else ()
 
 
 def _is_overlay(file: Path, base: Path, overrides: Overrides) -> bool:
@@ -183,7 +184,7 @@ def _is_compose_file(path: Path) -> bool:
         return False
     head = read_head(path)
     is_named = "compose" in path.name
-    if not is_named and not re.search(r"^(?:services|include):", head, re.MULTILINE):
+    if not is_named and not re.search(r"^\W?(?:services|include)\W?:", head, re.MULTILINE):
         return False
     try:
         config = load_file(path)[0]

@@ -26,7 +26,7 @@ WITHOUT_FAULT = frozenset(CATALOGUE[name].situation for name in ("G3", "G10", "G
 VERDICT_ERRORS = ("InvariantNotUpheld", "NoVerdict", "UnsupportedSetting", "")
 DESELECTED = {
     "profile": "by profile",
-    "not_selected": "by -k, -m or --deselect",
+    "not_selected": "on the command line",
     "shard": "by shard",
     "campaign": "by --rmq-campaign or --rmq-replay",
     "passed_earlier": "passed earlier",

@@ -245,3 +245,23 @@ def test_the_encoding_of_an_env_file_is_named(tmp_path):
     write(tmp_path, {"compose.yaml": compose("ab")})
     (tmp_path / ".env").write_text("TAG=4.1\n", encoding="utf-16")
     assert "got UTF-16 text; expected UTF-8" in refuse(tmp_path)
+
+
+@pytest.mark.parametrize(
+    "variable",
+    ["CLUSTER_URL=amqp://u:p4ss@word@a:5672", "PEER_URI=amqp://u:pw@upstream", "CLUSTER_EMAIL=ops@example.com"],
+)
+def test_url_or_mail_address_names_no_peer(tmp_path, variable):
+    assert plan(write(tmp_path, {"compose.yaml": compose("abc", environment=[variable])})) == [*"abc"]
+
+
+def test_cluster_with_quoted_keys_is_offered(tmp_path):
+    files = {"compose.yaml": compose("a"), "cluster.yml": compose("abc").replace("services:", '"services":')}
+
+    assert follow_commands(refuse(write(tmp_path, files))) == [[*"abc"], ["a"]]
+
+
+def test_files_for_two_versions_are_not_one_cluster(tmp_path):
+    files = {"compose-3.yml": compose("a", image="rabbitmq:3.13"), "compose-4.yml": compose("b")}
+
+    assert follow_commands(refuse(write(tmp_path, files))) == [["a"], ["b"]]

@@ -41,7 +41,7 @@ def test_each_play_once_with_its_fault_ids_and_minutes(session: Session, pyteste
             "         on 4.3, quorum: elected (*",
             "    K1   *",
             "  2 V1  promise; 0.7 min (default)  test_scenarios.py::test_alone",
-            "estimated total 1.9 min: 3 tests in 2 experiments, start-up 0.5 min (default); durations: 2 default",
+            "estimated total 1.7 min: 3 tests in 2 experiments, start-up 0.4 min (default); durations: 2 default",
         ]
     )
     result.stdout.no_fnmatch_line("*mirrored: *")
@@ -115,7 +115,7 @@ def test_tests_and_deselections_are_left_to_verbose(session):
 
     assert result.outlines[-4:-1] == [
         "scenarios (see -v for their faults and tests): N1 K1 V1",
-        "estimated total 1.9 min: 3 tests in 2 experiments, start-up 0.5 min (default); durations: 2 default",
+        "estimated total 1.7 min: 3 tests in 2 experiments, start-up 0.4 min (default); durations: 2 default",
         "1 test deselected (see -v): 1 not applicable",
     ]
     assert "RabbitMQ HA plan" in result.outlines[-5]

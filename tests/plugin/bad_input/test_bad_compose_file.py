@@ -209,5 +209,5 @@ def test_a_shipped_topology_is_planned_without_docker(world: World) -> None:
 
     said = world.pytest("--rmq-topology=3node", "--rmq-plan")
 
-    assert said.code == 0 and "N1 " in said.out, said
+    assert said.code == 0 and "N1" in said.out.split(), said
     assert "(from the Compose file)" not in said.out

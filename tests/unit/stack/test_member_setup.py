@@ -154,7 +154,7 @@ def test_what_a_member_reads_of_its_host_is_known() -> None:
 @pytest.fixture(autouse=True)
 def nothing_else_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
     """These containers say nothing, which is a finding of its own for each check."""
-    monkeypatch.setattr("pytest_rmqha.stack.preflight.check_members", lambda *_: [])
+    monkeypatch.setattr("pytest_rmqha.stack.preflight.check_stack", lambda *_: [])
 
 
 @pytest.mark.parametrize("folder", ["/certs.d/", "/certs.d", "/tls/example.org/"])

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from pytest_rmqha.backends.member import Member
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.outside import BackendStates, Containers, Filter, Hosts
@@ -32,7 +33,7 @@ DEFAULT_COMMANDS = {
 
 
 @dataclass(frozen=True)
-class Balancer:
+class Balancer(Member):
     """One balancer host. ``elsewhere`` lists other services' "backend/server" names, which a run ignores."""
 
     service: str

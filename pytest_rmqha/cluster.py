@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
+from pytest_rmqha import dialling
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.node import Node, count_unacknowledged, has_no_partitions_or_alarms, list_connections
@@ -19,6 +20,7 @@ from pytest_rmqha.waiting import Budget, await_match, format_value, seconds, wit
 __all__ = ["Cluster", "Node"]
 
 T = TypeVar("T")
+FIND_RA_NAME = 'grep -qaF "$1" "$2"/*/names.dets'
 VOLATILE = (
     "rabbit_version", "rabbitmq_version", "product_name", "product_version", "rabbitmq_definition_format",
     # From 4.0 on, these depend on the exporting node: an unnamed cluster is named after it.
@@ -138,6 +140,33 @@ class Cluster:
         return self._await(
             lambda: self.depth(queue, via), lambda _: True, what=what, within=seconds(30), ignore=(ToolFailed,)
         )
+
+    def count_remaining(self, queue: str, via: Node) -> int | None:
+        """Return the queue's message count, or None if it does not exist. An unresponsive queue is waited for."""
+        known = {str(one["name"]) for one in via.api.queues(self.vhost)}
+        return self.settled_messages(queue, via) if queue in known else None
+
+    def await_written(self, queue: str) -> None:
+        """Wait until every broker has its metadata on disk, and the quorum queue's name in Ra's ``names.dets``.
+
+        A member that is killed earlier restarts empty (docs/known-behaviour.md).
+        """
+
+        def await_on(node: Node) -> None:
+            node.flush_metadata()
+            folder = "".join(node.evaluate("application:get_env(ra, data_dir).").split('"')[1:2])
+            await_match(
+                lambda: node.try_run("sh", "-c", FIND_RA_NAME, "sh", f"{self.vhost}_{queue}", folder).code,
+                lambda code: code == 0,
+                what=f"the name of {queue} in {folder} of {node}",
+                within=seconds(15),
+            )
+
+        self.at_once(await_on)
+
+    def find_paused(self) -> frozenset[str]:
+        """Return the brokers whose AMQP port is closed, as under ``pause_minority``. A slow broker's port stays open."""
+        return frozenset(str(n) for n in self.nodes if dialling.probe(n.address, n.services.amqp.port) != "open")
 
     def is_without_partitions_and_alarms(self) -> bool:
         """Query the brokers directly (0.2 s), because the management API lags by some seconds after a boot."""

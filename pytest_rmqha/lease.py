@@ -14,8 +14,9 @@ from pytest_rmqha.applications.application import Application, ApplicationContai
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.checkers.verdict import Verdict
+from pytest_rmqha.checkers.vip import interruptions, stretches
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import HarnessError, NoVerdict
+from pytest_rmqha.errors import HarnessError, NoVerdict, ToolFailed
 from pytest_rmqha.expectations.line import QUORUM_MEMBERS, Line
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
@@ -28,11 +29,13 @@ from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Event, Timeline
 from pytest_rmqha.topology import Services
 from pytest_rmqha.vip import Vip
+from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.load import LoadRun
 from pytest_rmqha.workload.workload import Access, Workload
 
 LOAD_USER = "rmqha-load"
+MAX_PLACED = 20
 
 
 class LeasedStack(Protocol):
@@ -225,6 +228,57 @@ class Stage:
         workload = Workload(self.stack.wire, self.timeline, access, queues, **{**more, **options})
         self.workloads.append(workload)
         return workload
+
+    def workload_led_by(self, home: Node, quorum_home: Node | None = None, **options: Any) -> Workload:
+        """Return the standard workload: a replicated queue led by ``home``, and a quorum queue led there by default."""
+        queues = self.replicated("ha.load", home=home), self.quorum("quorum.load", home=quorum_home or home)
+        return self.workload(*queues, **options)
+
+    def fill_queues(self, workload: Workload, queues: Sequence[str], count: int) -> dict[str, int]:
+        """Publish ``count`` persistent messages to each queue, as a stream of its name. Return the confirm counts."""
+        for queue in queues:
+            workload.publish_some(queue, count, stream=queue)
+            self.cluster.await_messages(queue, count)
+        return {queue: workload.progress()[queue][0] for queue in queues}
+
+    def place_publishers(
+        self, workload: Workload, queue: str, node: Node, *, patience: float | None = None
+    ) -> tuple[str, ...]:
+        """Open publishers through the entry point until some are routed to ``node``. Return those, or () if none is.
+
+        ``patience`` is their confirm timeout in seconds (None: the client's default). The API lists a connection up to
+        5 s late, so they are opened in batches of one per broker.
+        """
+        batch = len(self.cluster.nodes)
+        for first in range(0, MAX_PLACED, batch):
+            streams = [f"elsewhere.{number}" for number in range(first, first + batch)]
+            for stream in streams:
+                workload.publish(queue, stream=stream, rate=20, window=100, patience=patience)
+            seen = await_match(
+                lambda: self.cluster.clients(excluded=(node,)),
+                lambda where, streams=streams: where.keys() >= {*streams},  # type: ignore[misc]
+                what=f"the connections of {', '.join(streams)} in the API",
+                within=seconds(10),
+                every=0.1,
+                ignore=(ToolFailed,),
+            )
+            if placed := tuple(stream for stream in streams if seen[stream] == node.name):
+                return placed
+        return ()
+
+    def find_serving_balancers(self) -> tuple[Balancer, ...]:
+        """Return the HAProxy balancers that clients reach: the VIP's holders, or all of them if there is no VIP."""
+        return self.stack.vip.holders() if self.stack.vip else self.balancers
+
+    def find_vip_holder(self) -> str:
+        """Return the name of the VIP's holder, or "" if there is no VIP."""
+        return str(self.stack.vip.holder()) if self.stack.vip else ""
+
+    def count_vip_moves(self) -> int:
+        """Return how often the VIP was interrupted during the scenario, or 0 if there is no VIP."""
+        if self.stack.vip is None:
+            return 0
+        return interruptions(stretches(self.timeline.events, self.stack.vip.address, (self.started, clock.now())))
 
     def create_application(self, file: Path | None = None) -> Application:
         """Create an instance of the application in ``file`` (default: ``--rmq-app``), in place of any earlier one."""

@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from pytest_rmqha.backends.member import Member
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.expectations.line import Line, find_series
 from pytest_rmqha.outside import BrokerApi, Containers, Hosts
@@ -78,7 +79,7 @@ STRATEGY = "application:get_env(rabbit, cluster_partition_handling, ignore)."
 
 
 @dataclass(frozen=True)
-class Node:
+class Node(Member):
     """One broker. ``service`` is its Compose service; ``called`` overrides the node name ``rabbit@<hostname>``.
 
     After ``kill`` or ``stop`` its host stays up and refuses connections. ``kill_host`` removes the host too.
@@ -188,6 +189,13 @@ class Node:
         if result.out.endswith(EVALUATED):
             return result.out.removesuffix(EVALUATED)
         return self.containers.must(self.service, "rabbitmqctl", "eval", expression)
+
+    def flush_metadata(self) -> None:
+        """Flush Mnesia's log to disk (0.2 s), so that a SIGKILL does not lose recent declarations.
+
+        Mnesia buffers its log for up to 2 s. Khepri writes before it answers.
+        """
+        self.evaluate("case mnesia:system_info(is_running) of yes -> mnesia:sync_log(); Not -> Not end.")
 
     def tick_time(self) -> float:
         """Return ``net_ticktime``: the seconds of silence, give or take 25 %, after which a peer counts as down."""

@@ -3,9 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from enum import StrEnum
 from typing import Any, Protocol
 
 from pytest_rmqha.clock import RemoteClock
+
+
+class ServiceState(StrEnum):
+    """The state of a service. The values are those that ``state()`` returned as plain strings in earlier releases."""
+
+    CREATED = "created"
+    RUNNING = "running"
+    FROZEN = "paused"
+    RESTARTING = "restarting"
+    STOPPED = "exited"
+    REMOVING = "removing"
+    DEAD = "dead"
 
 
 class CommandResult(Protocol):

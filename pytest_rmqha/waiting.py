@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Collection, Mapping, Set
 from dataclasses import dataclass, field, fields, is_dataclass
 from numbers import Number
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import BudgetSpent, UserInputError
@@ -140,6 +140,29 @@ def await_match(
                 sleep(min(every, remaining))
     finally:
         _ACTIVE_WAITS.remove(wait)
+
+
+def poll_until(ask: Callable[[], T], matches: Callable[[T], bool], **options: Any) -> T:
+    """Wait like ``await_match``, where a timeout is an observation: then ask once more, and return that answer."""
+    try:
+        return await_match(ask, matches, **options)
+    except BudgetSpent:
+        return ask()
+
+
+def matches_in_time(ask: Callable[[], T], matches: Callable[[T], bool], **options: Any) -> bool:
+    """Wait like ``await_match``, and return whether an answer matched before the timeout."""
+    try:
+        await_match(ask, matches, **options)
+    except BudgetSpent:
+        return False
+    return True
+
+
+def watch_for(duration: float, what: str) -> None:
+    """Let ``duration`` seconds pass, where the observation is that something does not happen."""
+    until = now() + duration
+    await_match(now, lambda at: at >= until, what=what, within=seconds(duration + 30))
 
 
 def is_timeout(error: BaseException | None) -> bool:

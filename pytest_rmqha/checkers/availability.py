@@ -159,6 +159,15 @@ def gaps_under_load(history: History, kind: str) -> tuple[Gap, ...]:
     return tuple(gap for gap in history.gaps if gap.kind == kind and gap.start < over - IN_FLIGHT)
 
 
+def measure_stall_after(history: History, healed: float) -> float:
+    """Return the longest publisher or consumer stall after ``healed``, in seconds, or 0.
+
+    It may begin after the heal, because a returning broker can interrupt clients that were being served.
+    """
+    gaps = gaps_under_load(history, "publish") + gaps_under_load(history, "deliver")
+    return max((gap.end - max(gap.start, healed) for gap in gaps if gap.end > healed), default=0.0)
+
+
 def _close_gap(gap_end: float, window_end: float) -> tuple[float, bool]:
     is_open = not math.isfinite(gap_end) or gap_end >= window_end
     return (window_end if not math.isfinite(gap_end) else gap_end), is_open

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Generator, Iterator, Sequence
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -48,32 +49,21 @@ _LATEST: pytest.StashKey[Stage] = pytest.StashKey()
 _SAFETY: pytest.StashKey[list[Verdict]] = pytest.StashKey()
 
 
-def _create_chaos(stack: Stack) -> Chaos:
-    return Chaos(stack.timeline, on_step=allure.step, queue_count=stack.steady.queue_count)
-
-
-def _configure(stage: Stage, item: pytest.Item, stack: Stack) -> None:
-    config = item.config
-    stage.objectives, stage.application_file = get_objectives(config), config.stash[SETTINGS].app
-    stage.lossy_queues = config.stash[AGREEMENT].lossy_queues
-    stage.may_mirror = "mirrors" in item.stash[MARKS].requires or may_mirror(config, stack)
-
-
 @pytest.fixture(name="_rmq_stage")
 def rmq_stage(request: pytest.FixtureRequest, rmq_stack: Stack) -> Stage:
     """Implement the fixture of this name in ``fixtures``."""
-    marks = request.node.stash[MARKS]
-    make_ready(rmq_stack, marks)
-    reduce_queues(request.node, rmq_stack)
-    leased = lease(rmq_stack, request.node.name, lambda: _create_chaos(rmq_stack), marks.allowed_logs)
-    leased = watch_for_overload(leased, rmq_stack.steady.queue_count)
-    request.node.stash[_CPU] = CpuMonitor(rmq_stack.steady.queue_count)
+    item = request.node
+    load = _get_load(item, item.function)
+    leased = open_lease(item, rmq_stack, item.name, load)
     stage = leased.__enter__()
-    request.node.stash[STAGE] = stage
-    request.node.stash[_LEASE] = leased
+    item.stash[STAGE], item.stash[_LEASE] = stage, leased
+    item.stash[_CPU] = CpuMonitor(rmq_stack.steady.queue_count, is_loaded=load is not None)
     request.addfinalizer(lambda: _leave_uncalled(request, leased))
-    _configure(stage, request.node, rmq_stack)
     return stage
+
+
+def _get_load(item: pytest.Item, function: object) -> Load | None:
+    return item.config.stash[AGREEMENT].load if get_declaration(function).under_load else None
 
 
 def _leave_uncalled(request: pytest.FixtureRequest, leased: Any) -> None:
@@ -143,45 +133,46 @@ def _raise_safety(item: pytest.Item, verdicts: Sequence[Verdict], cause: BaseExc
         raise error from cause
 
 
-def _call(pyfuncitem: pytest.Function) -> Generator[None, object, object]:
-    leased, run = pyfuncitem.stash.get(_LEASE, None), pyfuncitem.config.stash[RUN]
-    if leased is None:
-        try:
-            with _excuse_time_limits(pyfuncitem):
-                return (yield)
-        except ENDS_THE_SESSION:
-            raise
-        except BaseException as error:  # pytest.fail does not derive from Exception
-            if OBSERVED in pyfuncitem.stash:
-                seen = pyfuncitem.stash[OBSERVED]
-                stack = pyfuncitem.config.stash[STACK]
-                known = failure_evidence.save_for_experiment(
-                    stack, run.folder, seen.name, error, seen.began, seen.ended
-                )
-                if known and isinstance(error, InvariantNotUpheld):
-                    explained = explain_by_known_bugs(stack, error, known)
-                    if explained is not error:
-                        raise explained from error
-            raise
-    pyfuncitem.stash[LEFT] = True
+def _call(item: pytest.Function) -> Generator[None, object, object]:
     try:
-        with _excuse_time_limits(pyfuncitem):
-            result = yield
-    except BaseException as error:
-        _present_stage(pyfuncitem)
-        with failure_evidence.attach_on_failure(run.folder, pyfuncitem.stash[STAGE].name):
-            if not leased.__exit__(type(error), error, error.__traceback__):
-                raise
-        return None
-    _present_stage(pyfuncitem)
-    with failure_evidence.attach_on_failure(run.folder, pyfuncitem.stash[STAGE].name):
-        leased.__exit__(None, None, None)
-    return result
+        with _ending_lease(item), _excuse_time_limits(item):
+            return (yield)
+    except ENDS_THE_SESSION:
+        raise
+    except BaseException as error:  # pytest.fail does not derive from Exception
+        if seen := item.stash.get(OBSERVED, None):
+            stack, folder = item.config.stash[STACK], item.config.stash[RUN].folder
+            known = failure_evidence.save_for_experiment(stack, folder, seen.name, error, seen.began, seen.ended)
+            if known and isinstance(error, InvariantNotUpheld):
+                explained = explain_by_known_bugs(stack, error, known)
+                if explained is not error:
+                    raise explained from error
+        raise
 
 
-def _present_stage(item: pytest.Function) -> None:
-    stage = item.stash[STAGE]
-    show(item, Observed.of(stage, result=None, error=None))
+@contextlib.contextmanager
+def _ending_lease(item: pytest.Function) -> Iterator[None]:
+    """End the test's own lease, if it has one, and present the test as an experiment."""
+    if _LEASE not in item.stash:
+        yield
+        return
+    item.stash[LEFT], is_over = True, False
+    try:
+        with contextlib.ExitStack() as ending:
+            ending.push(item.stash[_LEASE])
+            yield
+            is_over = True
+    finally:
+        # A test that reached a verdict has got past its workload.
+        is_over = is_over or bool(item.stash.get(PHASES, Phases()).verdicts)
+        seen = item.stash[OBSERVED] = Observed.of(item.stash[STAGE], result=None, error=None, is_over=is_over)
+        show(item, seen)
+    _judge_load(seen)
+
+
+def _judge_load(seen: Observed) -> None:
+    if seen.load:
+        judge_load(seen.load, (*seen.earlier, *filter(None, [seen.history])))
 
 
 @pytest.fixture(scope="session")
@@ -196,14 +187,13 @@ def rmq_observe(
     """Implement the fixture of this name in ``fixtures``."""
 
     def observe(play: Callable[[Stage], Any]) -> Any:
-        load = request.config.stash[AGREEMENT].load if get_declaration(play).under_load else None
+        load = _get_load(request.node, play)
         variant = request.node.stash[MARKS].variant
         seen = _rmq_observations.of(play, lambda: open_lease(request.node, rmq_stack, play.__name__, load), variant)
         request.node.stash[OBSERVED] = seen
         request.node.stash.setdefault(_SAFETY, []).extend(seen.safety)
         show(request.node, seen)
-        if seen.load:
-            judge_load(seen.load, (*seen.earlier, *filter(None, [seen.history])))
+        _judge_load(seen)
         return seen.outcome()
 
     return observe
@@ -217,10 +207,17 @@ def open_lease(item: pytest.Item, stack: Stack, name: str, load: Load | None) ->
     if rollout is None:
         make_ready(stack, marks)
         reduce_queues(item, stack)
-    leased = lease(stack, name, lambda: _create_chaos(stack), marks.allowed_logs)
+    leased = lease(
+        stack,
+        name,
+        lambda: Chaos(stack.timeline, on_step=allure.step, queue_count=stack.steady.queue_count),
+        marks.allowed_logs,
+    )
     with watch_for_overload(leased, stack.steady.queue_count, is_loaded=load is not None) as stage:
         item.stash[_LATEST] = stage
-        _configure(stage, item, stack)
+        stage.objectives, stage.application_file = get_objectives(config), config.stash[SETTINGS].app
+        stage.lossy_queues = config.stash[AGREEMENT].lossy_queues
+        stage.may_mirror = "mirrors" in marks.requires or may_mirror(config, stack)
         stage.rollout, stage.is_used_up = rollout, rollout is not None
         stage.demonstrates = config.stash[SETTINGS].is_reference
         with carry_load(stage, load):
@@ -238,12 +235,21 @@ def _excuse_time_limits(item: pytest.Item) -> Iterator[None]:
         if seen := item.stash.get(OBSERVED, None):
             return "" if item.stash.get(MEASURED, Measured()).lost else seen.overload
         if stage := item.stash.get(STAGE, None):
-            return "" if has_lost(stage.histories) else item.stash[_CPU].describe_overload()
+            # Under a shared experiment, a stated load that fell short would have ended the test before its checks.
+            shortfall = stage.load.problem if stage.load else ""
+            return "" if has_lost(stage.histories) else shortfall or item.stash[_CPU].describe_overload()
         # A test without a lease watches the whole run, as G1 does. Episodes are excused one by one.
         is_watched = CPU in item.config.stash and CAMPAIGN not in item.stash
         return item.config.stash[CPU].describe_overload() if is_watched else ""
 
-    revising.append(lambda verdict: excuse_time_limit(verdict, describe_overload()))
+    def revise(verdict: Verdict) -> Verdict:
+        missed = item.stash[STAGE].chaos.missed if STAGE in item.stash else ()
+        if missed and verdict.outcome is Outcome.BROKEN and not verdict.is_safety:
+            reason = f"a fault never took effect ({'; '.join(missed)}). Observed: {verdict.reason}"
+            return replace(verdict, outcome=Outcome.UNDECIDED, reason=reason, measured=None, locations=())
+        return excuse_time_limit(verdict, describe_overload())
+
+    revising.append(revise)
     try:
         yield
     finally:

@@ -14,11 +14,12 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from pytest_rmqha.clock import now
-from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
+from pytest_rmqha.node import Node
 from pytest_rmqha.outside import ClientWire
 from pytest_rmqha.timeline import Event, Timeline
 from pytest_rmqha.topology import ServiceEndpoint
-from pytest_rmqha.waiting import Budget, await_match, seconds, with_grace
+from pytest_rmqha.waiting import Budget, await_match, seconds, watch_for, with_grace
 from pytest_rmqha.workload.failed_connections import find_unserved_clients
 from pytest_rmqha.workload.history import HELD, IDLE, PROBER, History, Interval
 from pytest_rmqha.workload.outstanding import await_outstanding, sweep
@@ -26,6 +27,7 @@ from pytest_rmqha.workload.outstanding import await_outstanding, sweep
 Counters = Mapping[str, tuple[int, int]]
 RATE = 150
 HOLDS = 5
+SHORT_HEARTBEAT = 4
 
 
 @dataclass(frozen=True)
@@ -188,6 +190,50 @@ class Workload:
             self._continuous.discard(name)
         else:
             self._continuous.add(name)
+
+    def pin_publisher(self, node: Node, queue: str | None = None, *, stream: str = "pinned") -> None:
+        """Start a publisher that connects directly to ``node``, so that no balancer can move it. Wait for a confirm."""
+        self.publish(queue or self.queue, stream=stream, host=node.address, rate=100, window=5000, reconnect=False)
+        await_match(
+            lambda: self.progress().get(stream, (0, 0))[0],
+            lambda n: n > 0,
+            what=f"the first confirm of {stream}",
+            within=seconds(10),
+            ignore=(HarnessError,),
+        )
+
+    def count_messages(self, stream: str = "pinned") -> tuple[int, int]:
+        """Return how many messages of a stream were attempted, and how many were confirmed."""
+        counters = self.status()["streams"][stream]
+        return int(counters["attempted"]), int(counters["confirmed"])
+
+    def count_confirms_within(self, duration: float, *, after: float) -> int:
+        """Count the confirms in ``duration`` seconds, beginning ``after`` seconds from now, when none is in flight."""
+
+        def count() -> int:
+            return sum(confirmed for confirmed, _ in self.progress().values())
+
+        with self.timeline.waiting("any further confirm"):
+            watch_for(after, "confirms in flight")
+            before = count()
+            watch_for(duration, "any further confirm")
+            return count() - before
+
+    def shorten_heartbeats(self) -> Workload:
+        """Give the clients a heartbeat of 4 s before they start, for faults that leave stale sessions. Return self.
+
+        When the VIP leaves a running or frozen HAProxy, each old consumer session keeps up to 200 prefetched messages
+        until its heartbeat expires. That takes a minute with the reference heartbeat of 20 s, and 8 s with 4 s.
+        """
+        self.access = dataclasses.replace(self.access, heartbeat=SHORT_HEARTBEAT)
+        return self
+
+    def read_back(self, remaining: Mapping[str, int | None]) -> History:
+        """Consume the queues that still exist (not None) and end the workload, so that each message is accounted for."""
+        for queue, count in remaining.items():
+            if count is not None:
+                self.consume(queue)
+        return self.collect()
 
     def republish(self, stream: str, *, host: str | None = None) -> None:
         """Publish the unanswered messages of a stream again, and wait for the answers."""

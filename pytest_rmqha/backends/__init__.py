@@ -1,0 +1,1 @@
+"""Where hosts and services come from, and what scenarios can ask of them."""

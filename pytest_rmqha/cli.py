@@ -20,7 +20,7 @@ SUMMARIES = {
     "doctor": "check that this machine meets the requirements of a run",
     "images": "list, build or verify the images",
     "config": "export the reference configuration, or check a folder of your own",
-    "run": "run pytest in a container beside the stack",
+    "run": "run pytest in the current project",
     "up": "start a stack, print how to connect to it, and leave it running",
     "down": "remove a stack that was left running",
     "report": "merge, render and compare finished runs",

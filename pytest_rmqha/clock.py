@@ -115,6 +115,6 @@ class RemoteClock:
         if self.monotonic.seconds and self.monotonic.error > TOLERANCE:
             return (
                 f"the engine's clock is known only to within {self.monotonic.error:.1f} s (limit {TOLERANCE} s); "
-                "run pytest beside the stack, with rmqha run"
+                "run pytest on a machine with a faster connection to the engine"
             )
         return ""

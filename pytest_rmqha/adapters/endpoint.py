@@ -26,7 +26,7 @@ DEFAULT_HOST = "unix:///var/run/docker.sock"
 HOSTS = "unix:///PATH, tcp://HOST:PORT or ssh://USER@HOST"
 SSH_TUNNEL = (
     "forward the engine's socket (ssh -NL $HOME/engine.sock:/var/run/docker.sock USER@HOST), "
-    "set DOCKER_HOST=unix://$HOME/engine.sock and use 'rmqha run --engine-socket /var/run/docker.sock'"
+    "and set DOCKER_HOST=unix://$HOME/engine.sock"
 )
 
 

@@ -36,6 +36,17 @@ class LeftoverRun:
         return any(map(_is_container, self.resources))
 
 
+def build_owner_labels() -> dict[str, str]:
+    """Return the labels by which ``owner_is_alive`` recognises this process."""
+    boot = Path("/proc/sys/kernel/random/boot_id")
+    return {
+        "rmqha.pid": str(os.getpid()),
+        "rmqha.host": socket.gethostname(),
+        "rmqha.boot-id": boot.read_text().strip() if boot.exists() else "",
+        "rmqha.start": read_start_ticks(os.getpid()),
+    }
+
+
 def owner_is_alive(labels: Mapping[str, str]) -> bool:
     """Return False only if the owner is provably dead. A run from another host counts as alive.
 
@@ -93,7 +104,7 @@ def _read_boot_offset() -> int:
 
 
 def find_runs(run: str = "") -> list[LeftoverRun]:
-    """Return all runs, or the named one. Runners come first, so that they cannot recreate what is removed next."""
+    """Return all runs, or the named one."""
     client = endpoint.connect(timeout=60)
     label_filter: dict[str, Any] = {"label": f"{RUN}={run}" if run else RUN}
     resources: dict[str, list[Any]] = {}
@@ -107,8 +118,7 @@ def find_runs(run: str = "") -> list[LeftoverRun]:
         resources.setdefault(own_labels[RUN], []).append(resource)
         labels[own_labels[RUN]] = {**own_labels, **labels.get(own_labels[RUN], {})}
     return [
-        LeftoverRun(run, owner_is_alive(labels[run]), tuple(resources[run]), KEPT in labels[run])
-        for run in sorted(resources, key=lambda run: labels[run].get("rmqha.role") != "runner")
+        LeftoverRun(run, owner_is_alive(labels[run]), tuple(resources[run]), KEPT in labels[run]) for run in resources
     ]
 
 
@@ -173,7 +183,7 @@ def _labels(resource: Any) -> dict[str, str]:
 
 
 def _disconnect_all(resource: Any) -> None:
-    """Disconnect all containers, such as a runner, from a network so that it can be removed."""
+    """Disconnect all containers from a network so that it can be removed."""
     if hasattr(resource, "disconnect"):
         resource.reload()
         for container in resource.attrs.get("Containers") or {}:

@@ -14,7 +14,6 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import SERIES, find_series
 from pytest_rmqha.images.spec import PACKAGED, ROLES, image_specs
 from pytest_rmqha.images.store import check_programs, default_series, detect_version, ensure, find_missing
-from pytest_rmqha.runner.image import runner_spec
 from pytest_rmqha.runs import parsers as values
 from pytest_rmqha.runs.settings import refuse_empty, resolve
 from pytest_rmqha.stack.from_settings import declared_topology, resolve_series
@@ -38,7 +37,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         help="use the images and the series of this deployment (default: RMQ_DEPLOYMENT)",
     )
     parser.add_argument("--all-lines", action="store_true", help=f"every locally built series: {', '.join(PACKAGED)}")
-    parser.add_argument("--runner", action="store_true", help="include the image for 'rmqha run' (about 300 MB)")
+    parser.add_argument("--runner", action="store_true", help="has no effect; 'rmqha run' needs no image")
     parser.add_argument("--registry", default=os.environ.get("RMQ_REGISTRY"), help="registry and path to pull from")
     for role in ROLES:
         parser.add_argument(
@@ -56,6 +55,8 @@ def run(arguments: argparse.Namespace) -> int:
     for name in ("deployment", "broker_image", "balancer_image"):
         refuse_empty(f"--{name.replace('_', '-')}", getattr(arguments, name))
     refuse_empty("--version", arguments.line)
+    if arguments.runner:
+        print("rmqha: --runner has no effect, because 'rmqha run' needs no image", file=sys.stderr)
     registry = _parse(values.registry, "--registry", arguments.registry)
     given = {role: _parse(values.image, f"--{role}-image", getattr(arguments, f"{role}_image")) for role in ROLES}
     overrides = {role: image for role, image in given.items() if image}
@@ -68,7 +69,7 @@ def run(arguments: argparse.Namespace) -> int:
         overrides = stated | overrides
     print(endpoint.describe(), file=sys.stderr)
     for series in PACKAGED if arguments.all_lines else (line or _detect_series(overrides.get("broker")),):
-        specs = (*image_specs(series, overrides), *((runner_spec(),) if arguments.runner else ()))
+        specs = image_specs(series, overrides)
         if arguments.act == "list":
             absent = {spec.role for spec in find_missing(specs)}
             for spec in specs:

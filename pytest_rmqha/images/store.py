@@ -22,7 +22,6 @@ ENGINE_ERRORS = (docker.errors.DockerException, requests.RequestException, OSErr
 PROGRAMS: Mapping[str, str] = {
     "broker": "rabbitmqctl version; erl -noshell -eval 'io:format(\"Erlang ~s\",[erlang:system_info(otp_release)]),halt().'",
     "balancer": "haproxy -v | head -n 1; keepalived --version 2>&1 | head -n 1; nft --version",
-    "runner": "python3 --version; docker --version; docker compose version",
     "client": "python3 -c 'import sys, pika, rmqha_client.session; print(sys.version.split()[0], \"pika\", pika.__version__)'",
 }
 

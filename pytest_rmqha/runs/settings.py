@@ -6,7 +6,6 @@ Precedence: option ``--rmq-x``, environment variable ``RMQ_X``, ini key ``rmq_x`
 from __future__ import annotations
 
 import math
-import os
 import random
 import shlex
 from collections.abc import Callable, Mapping, Sequence
@@ -170,7 +169,6 @@ class Settings:
             for option in OPTIONS
             if self.sources[option.name].startswith("environment") and option.name != "seed"
         ]
-        program = "rmqha run --" if os.environ.get("RMQHA_RUNNER") else program
         words += [program, *(shlex.quote(argument) for argument in arguments)]
         if self.sources["seed"] != "option":
             words.append(f"--rmq-seed={self.seed}")

@@ -30,10 +30,9 @@ class LinkAddress:
 
 @dataclass(frozen=True)
 class Addresses:
-    """The harness's addresses. ``machine`` and ``runner`` are on the uplink; ``others`` are those of further services."""
+    """The harness's addresses. ``machine`` is on the uplink; ``others`` are those of further services."""
 
     machine: str
-    runner: str
     client: str
     switch: str
     links: tuple[LinkAddress, ...]
@@ -55,9 +54,9 @@ def allocate(topology: Topology, taken: Iterable[str] = (), others: Iterable[str
             f"{needed} free addresses, for the load client and one link proxy per ordered pair of brokers",
             "use a larger subnet, or fewer brokers",
         )
-    machine, runner, client, switch, *rest = free
+    machine, _, client, switch, *rest = free  # one stays unused: users' access rules may name the client's address
     links = tuple(LinkAddress(a.service, b.service, rest.pop(0), b.address) for a, b in topology.links)
-    return Addresses(machine, runner, client, switch, links, dict(zip(others, rest, strict=True)))
+    return Addresses(machine, client, switch, links, dict(zip(others, rest, strict=True)))
 
 
 def list_names(topology: Topology, nodes: Mapping[str, str]) -> Pairs:

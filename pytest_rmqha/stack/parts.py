@@ -10,7 +10,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 from pytest_rmqha import dialling
-from pytest_rmqha.adapters import own_container, tunnel
+from pytest_rmqha.adapters import tunnel
 from pytest_rmqha.adapters.archives import FileToPut
 from pytest_rmqha.adapters.certificate import Certificates
 from pytest_rmqha.adapters.compose import ComposeProject, hash_services, image_variables, read_config
@@ -242,10 +242,9 @@ class Parts:
             api.ask("PUT", f"vhosts/{quote(vhost, safe='')}", body, timeout=15)
 
     def enter_network(self) -> None:
-        """Open the tunnel. A runner container also joins the uplink, for tests that dial the stack themselves."""
-        if self.composition.hosts.has_uplink():
-            own_container.join(self.engine, self.composition.addresses.runner)
-        else:  # on the machine's own network, these addresses are those of another run or of real hosts
+        """Open the tunnel."""
+        if not self.composition.hosts.has_uplink():
+            # On the machine's own network, these addresses are those of another run or of real hosts.
             dialling.seal(self.composition.all_addresses)
         self._tunnel = tunnel.Tunnel(self.engine.open_streams(SWITCH, *tunnel.COMMAND))
         dialling.use_tunnel(self._tunnel.locate)
@@ -264,7 +263,6 @@ class Parts:
             dialling.use_tunnel(None)
             self._tunnel.close()
         present_certificate(None)
-        own_container.leave(self.engine)
 
 
 def digest(stack: Parts) -> str:

@@ -10,7 +10,7 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from pytest_rmqha.adapters import endpoint, own_container
+from pytest_rmqha.adapters import endpoint, leftovers
 from pytest_rmqha.adapters.engine import ENGINE_ERRORS, RUN_LABEL
 from pytest_rmqha.config.keepalived.parser import read as read_keepalived
 from pytest_rmqha.config.lint.checker_output import parse_broker_output, parse_haproxy_output, parse_keepalived_output
@@ -27,7 +27,7 @@ from pytest_rmqha.waiting import truncate
 
 def owner_labels(run: str) -> dict[str, str]:
     """Return the labels by which ``leftovers`` finds the resources of a dead run."""
-    return {RUN_LABEL: run, **own_container.owner_labels(), "rmqha.started": f"{time.time():.0f}"}
+    return {RUN_LABEL: run, **leftovers.build_owner_labels(), "rmqha.started": f"{time.time():.0f}"}
 
 
 def preflight(

@@ -16,7 +16,6 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.compare.setup import differences
 from pytest_rmqha.results.model import Manifest, StackIdentity
-from pytest_rmqha.runner.transfer import plan_transfer
 from pytest_rmqha.runs.identity import compare_stacks
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge
@@ -189,17 +188,6 @@ def test_a_rebuilt_image_is_another_application(app: Path, monkeypatch: pytest.M
     rows = compare_stacks(identify("sha256:a"), identify("sha256:b"))
 
     assert [row for row in rows if row[1] != row[2]] == [("the image id of rmqha-app-worker", "sha256:a", "sha256:b")]
-
-
-def test_a_runner_gets_the_folder_outside_mounts_and_variables(app: Path) -> None:
-    shop, root = app.parent, app.parents[1]
-    app.write_text(APP.replace("./worker.py", "../code").replace("shop:1", "shop:${TAG}"))
-    written(root, {"code/main.py": "", "shop/.env": "A=1\n", "shop/settings/a.ini": "", "here/a": ""})
-
-    found = plan_transfer([], {"RMQ_APP": "../shop/app.yaml", "TAG": "1", "OTHER": "x"}, root / "here")
-
-    assert {app, shop / ".env", shop / "settings/a.ini", root / "code/main.py"} <= {*found.files}
-    assert found.environment.keys() == {"RMQ_APP", "TAG"}
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])

@@ -16,7 +16,6 @@ from pytest_rmqha.location import Location
 from pytest_rmqha.report.ci.annotations import Checkout
 from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import Manifest, StackIdentity
-from pytest_rmqha.runner.transfer import plan_transfer
 from pytest_rmqha.runs.estimates import Estimates
 from pytest_rmqha.runs.identity import compare_stacks
 from pytest_rmqha.runs.manifest import read_manifest
@@ -149,20 +148,6 @@ def test_a_base_that_cannot_be_imported_does_not_block_its_repair(session: Sessi
     result = session(SCENARIO, "--rmq-deployment=shop", "--rmq-config-base=deployed", "--rmq-plan")
 
     assert result.ret == 0 and "the deployed files cannot be compared" in result.stdout.str()
-
-
-def test_a_runner_gets_hidden_files_outside_files_links_and_variables(shop: Path) -> None:
-    compose = COMPOSE.replace("./haproxy.cfg", "../shared/haproxy.cfg").replace("1g", "${LIMIT}")
-    written(
-        shop.parent, {"shop/compose.yaml": compose, "shop/.env": "A=1\n", "shared/haproxy.cfg": HAPROXY, "here/a": ""}
-    )
-    (shop / "hosts").symlink_to("/etc/hosts")
-
-    found = plan_transfer([], {"RMQ_DEPLOYMENT": "../shop", "LIMIT": "1g", "OTHER": "x"}, shop.parent / "here")
-
-    assert {shop / "compose.yaml", shop / ".env", shop.parent / "shared/haproxy.cfg"} <= {*found.files}
-    assert found.links == {shop / "hosts": Path("/etc/hosts")} and shop / "hosts" not in found.files
-    assert found.environment.keys() == {"RMQ_DEPLOYMENT", "LIMIT"}
 
 
 def test_the_images_of_a_deployment_are_listed(

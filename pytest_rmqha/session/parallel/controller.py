@@ -7,7 +7,6 @@ not show that this is a scenario run, it stays out of the way until a worker ann
 from __future__ import annotations
 
 import contextlib
-import os
 import threading
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -81,7 +80,6 @@ def _refuse_options(config: pytest.Config, settings: Settings) -> None:
         (settings.resume, "--rmq-resume", "the remaining tests are run on one stack"),
         (settings.reuse, "--rmq-reuse", "each worker starts its own stack"),
         (settings.keep != "never", "--rmq-keep", "each worker removes its stack"),
-        (os.environ.get("RMQHA_RUNNER"), "rmqha run", "its container serves one stack"),
         (has_tx and config.option.numprocesses, "--tx", "-n would replace it; write local workers as --tx 2*popen"),
     )
     for is_given, name, reason in conflicts:

@@ -24,7 +24,7 @@ ONE_LAYER = re.compile(r"^(\d+)\. (.*?)(?=^\d+\. |\Z)", re.MULTILINE | re.DOTALL
 
 OUTSIDE_WORLD = {"docker", "testcontainers", "pika", "toxiproxy", "requests", "urllib", "urllib3", "http", "allure"}
 PYTEST = {"pytest", "_pytest", "pluggy"}
-ENGINE_ROOMS = ("adapters/", "images/", "runner/", "stack/")
+ENGINE_ROOMS = ("adapters/", "images/", "stack/")
 STRANGERS = ("faults", "workload", "checkers")
 CONFIG_ORDER = ("source", "compose", "rabbitmq", "haproxy", "keepalived", "loading", "lint", "deployment", "diagnosis")
 

@@ -1,1 +1,0 @@
-"""Runs pytest in a container for ``rmqha run``, on engines whose containers this machine cannot reach."""

@@ -200,7 +200,7 @@ class ScenarioRecord:
     """The result of one test.
 
     ``verdicts`` and ``accepted`` are ``checks`` formatted as lines, and ``error`` is ``exception`` formatted as a line.
-    ``costs`` describe what settings cost, whether or not the test passed.
+    ``costs`` describe what settings cost, whether or not the test passed. A renamed test has a ``former_nodeid``.
     """
 
     ids: Annotated[tuple[str, ...], Field(min_length=1)]
@@ -218,6 +218,7 @@ class ScenarioRecord:
     exception: Error | None = None
     runbook: tuple[RunbookStep, ...] = ()
     campaign: CampaignResult | None = None
+    former_nodeid: str = ""
 
     @property
     def problems(self) -> tuple[Check | Error, ...]:

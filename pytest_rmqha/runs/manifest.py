@@ -20,7 +20,7 @@ from pydantic import ValidationError
 from pytest_rmqha.catalogue import list_promises
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import mask_file, masked_data
-from pytest_rmqha.results import legacy
+from pytest_rmqha.results import former_names, legacy
 from pytest_rmqha.results.model import FORMAT, Deselected, Manifest, ScenarioRecord
 from pytest_rmqha.runs.folder import MANIFEST
 from pytest_rmqha.runs.parsers import ALLOWED
@@ -120,7 +120,7 @@ def file_sha256(path: Path) -> str:
 def parse_manifest(data: Mapping[str, Any], folder: Path | None = None) -> Manifest:
     """Return the model of a manifest of any known format; one without a number has format 1. Raise ValidationError."""
     found = legacy.upgrade(data, folder) if data.get("format", 1) in (1, 2) else Manifest.model_validate(data)
-    return legacy.fail_unjudged_losses(found)
+    return former_names.rename(legacy.fail_unjudged_losses(found))
 
 
 def read_manifest(folder: Path, *, asked_by: str, with_ledgers: bool = True) -> Manifest:

@@ -16,6 +16,7 @@ from pytest_rmqha.config.deployment.describe import format_description
 from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
+from pytest_rmqha.results.former_names import find_former_nodeid, to_present_nodeid
 from pytest_rmqha.runs.manifest import NARROWED
 from pytest_rmqha.runs.records import Run
 from pytest_rmqha.runs.settings import OF_IMAGE, Option, Settings, list_compose_images, resolve
@@ -149,6 +150,19 @@ def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
         *describe_two_node_cluster(files.brokers, settings.line),
         *config_base.format_header(config),
     ]
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection(session: pytest.Session) -> None:
+    session.config.args[:] = map(to_present_nodeid, session.config.args)
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Let -k and --deselect match a renamed test by its former name."""
+    if former := find_former_nodeid(item.nodeid):
+        item.extra_keyword_matches.add(former.partition("::")[2])
+        if former.startswith(tuple(item.config.option.deselect or ())):
+            item.config.option.deselect.append(item.nodeid)
 
 
 @pytest.hookimpl(trylast=True)

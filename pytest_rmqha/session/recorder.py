@@ -16,6 +16,7 @@ from pytest_rmqha.config.diagnosis.fallback import BALANCER_FILES, BROKER_FILES,
 from pytest_rmqha.errors import DiagnosedError, HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.location import format_locations
 from pytest_rmqha.masking.known import clean
+from pytest_rmqha.results.former_names import find_former_nodeid
 from pytest_rmqha.results.model import (
     ACCEPTED,
     FAILED,
@@ -208,6 +209,7 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
         notes=collect_notes(item),
         runbook=item.stash.get(RUNBOOK, ()),
         campaign=item.stash.get(CAMPAIGN, None),
+        former_nodeid=find_former_nodeid(item.nodeid),
     )
     with contextlib.suppress(Exception):  # the record stands without a diagnosis
         return _add_fallback(item, record, phases)
@@ -239,6 +241,8 @@ def properties(record: ScenarioRecord) -> list[tuple[str, object]]:
     """Return the record as JUnit properties."""
     found: list[tuple[str, object]] = [("rmq.scenario", name) for name in record.ids]
     found += [("rmq.kind", record.kind), ("rmq.outcome", record.outcome)]
+    if record.former_nodeid:
+        found.append(("rmq.former_nodeid", record.former_nodeid))
     if record.measured.outage is not None:
         found.append(("rmq.outage.seconds", round(record.measured.outage, 3)))
     found += [

@@ -17,6 +17,7 @@ import pytest
 
 from pytest_rmqha import cli
 from pytest_rmqha.results import exit_code
+from pytest_rmqha.results.former_names import to_present_nodeid
 from pytest_rmqha.runs.settings import OPTIONS
 from pytest_rmqha.session import hookspecs
 from pytest_rmqha.session.capabilities import CAPABILITIES
@@ -97,7 +98,8 @@ def test_node_ids_and_their_scenario_ids_stay() -> None:
     root = Path(cli.__file__).parents[1]
     found = subprocess.run([sys.executable, "-c", code], cwd=root, capture_output=True, text=True, check=True).stdout
 
-    assert set((HERE / "public_node_ids.txt").read_text().splitlines()) - set(found.splitlines()) == set()
+    frozen = (line.rpartition(" ") for line in (HERE / "public_node_ids.txt").read_text().splitlines())
+    assert {f"{marks} {to_present_nodeid(nodeid)}" for marks, _, nodeid in frozen} - set(found.splitlines()) == set()
 
 
 def test_exit_codes_stay() -> None:

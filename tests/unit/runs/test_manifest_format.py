@@ -45,7 +45,7 @@ def test_the_schema_rejects_wrong_values(wrong: dict[str, Any]) -> None:
         validate(merged | wrong)
 
 
-@pytest.mark.parametrize("name", ["format-1", "format-2"])
+@pytest.mark.parametrize("name", ["format-1", "format-2", "format-3"])
 def test_an_old_run_opens_in_every_command_and_is_not_rewritten(tmp_path: Path, name: str) -> None:
     run, other = (shutil.copytree(OLD_RUNS / name, tmp_path / copy) for copy in ("run", "other"))
     for command in (["verdict"], ["summary"], ["annotations"], ["compare", other], ["matrix", "--reports", tmp_path]):

@@ -1,0 +1,73 @@
+"""Former names of shipped tests, checks and experiments keep working on the command line and in stored runs."""
+
+import json
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.campaign import schedule
+from pytest_rmqha.results import former_names
+from pytest_rmqha.results.former_names import CHECK, EXPERIMENT, KINDS, TEST, read_table, to_present_nodeid
+from pytest_rmqha.runs.manifest import read_manifest
+from pytest_rmqha.session.recorder import properties
+
+ROOT = Path(__file__).parents[2]
+STORED = ROOT / "tests/unit/runs/old_runs/format-3"
+FORMER = "suites/test_0_promises.py::test_the_remaining_brokers_carry_everybody"
+PRESENT = to_present_nodeid(FORMER)
+SOURCE = "\n".join(path.read_text() for path in (ROOT / "suites").rglob("*.py"))
+
+
+def collect(*words):
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-p", "no:cacheprovider", *words]
+    output = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout
+    return [line for line in output.splitlines() if re.fullmatch(r"suites/\S+::\S+", line)]
+
+
+@pytest.mark.parametrize("words", [[FORMER], ["suites/test_0_promises.py", "-k", "brokers_carry_everybody"]])
+def test_former_name_selects_the_renamed_test(words):
+    assert PRESENT != FORMER
+    assert collect(*words) == [PRESENT]
+
+
+def test_former_name_deselects_the_renamed_test():
+    file = FORMER.partition("::")[0]
+
+    assert set(collect(file)) - set(collect(file, "--deselect", FORMER)) == {PRESENT}
+
+
+def test_user_test_of_the_same_name_is_left_alone():
+    own = FORMER.replace("suites/test_0_promises", "tests/test_mine")
+
+    assert (to_present_nodeid(own), former_names.find_former_nodeid(own)) == (own, "")
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_every_successor_exists_and_no_former_name_is_reused(kind):
+    table = read_table(kind)
+
+    assert table and not table.keys() & set(table.values())
+    assert [name for name in table.values() if not re.search(rf"\b{name.partition('[')[0]}\b", SOURCE)] == []
+
+
+def test_each_test_has_one_former_name():
+    assert len(set(read_table(TEST).values())) == len(read_table(TEST))
+
+
+def test_no_check_that_a_schedule_can_name_was_renamed():
+    assert not read_table(CHECK).keys() & set(schedule.CHECKS)
+
+
+def test_stored_run_opens_with_the_present_names():
+    stored = json.loads((STORED / "manifest.json").read_text())
+    run = read_manifest(STORED, asked_by="a test")
+
+    pairs = [(old["nodeid"], new) for old, new in zip(stored["scenarios"], run.scenarios, strict=True)]
+    former, renamed = next((nodeid, record) for nodeid, record in pairs if record.nodeid != nodeid)
+    assert renamed.former_nodeid == former and ("rmq.former_nodeid", former) in properties(renamed)
+    assert run.outages.keys() == {record.measured.play for record in run.scenarios} != stored["outages"].keys()
+    assert not run.outages.keys() & read_table(EXPERIMENT).keys()
+    assert not {check.name for record in run.scenarios for check in record.checks} & read_table(CHECK).keys()

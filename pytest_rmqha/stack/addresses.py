@@ -33,6 +33,7 @@ class Addresses:
     """The harness's addresses. ``machine`` is on the uplink; ``others`` are those of further services."""
 
     machine: str
+    spare: str  # unused, so that the client keeps the address that users' access rules may name
     client: str
     switch: str
     links: tuple[LinkAddress, ...]
@@ -54,9 +55,9 @@ def allocate(topology: Topology, taken: Iterable[str] = (), others: Iterable[str
             f"{needed} free addresses, for the load client and one link proxy per ordered pair of brokers",
             "use a larger subnet, or fewer brokers",
         )
-    machine, _, client, switch, *rest = free  # one stays unused: users' access rules may name the client's address
+    machine, spare, client, switch, *rest = free
     links = tuple(LinkAddress(a.service, b.service, rest.pop(0), b.address) for a, b in topology.links)
-    return Addresses(machine, client, switch, links, dict(zip(others, rest, strict=True)))
+    return Addresses(machine, spare, client, switch, links, dict(zip(others, rest, strict=True)))
 
 
 def list_names(topology: Topology, nodes: Mapping[str, str]) -> Pairs:

@@ -25,7 +25,7 @@ def topology(brokers: int = 3, *, balancers: int = 1) -> Topology:
 
 def list_numbers(found: Addresses) -> list[int]:
     links = (link.address for link in found.links)
-    addresses = (found.machine, found.client, found.switch, *links, *found.others.values())
+    addresses = (found.machine, found.spare, found.client, found.switch, *links, *found.others.values())
     return [int(address.removeprefix("198.18.40.")) for address in addresses]
 
 

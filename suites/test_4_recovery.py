@@ -1,33 +1,51 @@
 """Chapter 4, manual recovery: what an operator can do if the cluster does not restart by itself, and at what cost."""
 
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
 import pytest
-from experiments.restart.forced_boot import (
-    EARLY,
-    LATE,
-    MESSAGES,
-    MIRRORED,
-    PLAIN,
-    the_first_stopped_is_forced_to_boot,
-    the_last_broker_that_was_up_is_lost_for_good,
+from experiments.restart.lost_disk import MESSAGES, MIRRORED, PLAIN, lose_disk_of_last_stopped_node
+from experiments.restart.start_alone import (
+    DISTRIBUTION,
+    WAITING,
+    SoloStart,
+    client_ports,
+    extend_by_watch_time,
+    listening_ports,
+    start_stopped_nodes,
+    start_timed,
+    watch_failing_boot,
+    watch_solo_start,
+    watch_waiting,
 )
-from experiments.restart.forced_boot import MESSAGES as PARKED
-from experiments.restart.interrupted_boot import a_broker_is_killed_twice_while_it_boots
-from experiments.restart.start_alone import extend_by_watch_time
-from experiments.restart.wrong_order import (
-    TRIES,
-    each_start_is_waited_for_in_the_order_of_the_stop,
-    the_first_stopped_starts_alone_and_gives_up,
-)
+from experiments.restart.whole_cluster import check_healthy, check_messages_kept, restart_under_load, seconds_since_heal
 from formatting import format_groups, format_remaining
 from limits import check, check_time
 from oracle import ALLOW_FAILED_BOOT, build_checkers, build_safety_checkers, require, require_confirmed
 
+from pytest_rmqha import clock
 from pytest_rmqha.checkers.observed import format_names, observed
 from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.cluster import start_in_order, stopped_whole
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.node import killed, stopped
 from pytest_rmqha.objectives import BROKER_KILL, COLD_START, REJOIN
+from pytest_rmqha.outside import ServiceState
+from pytest_rmqha.waiting import await_match, seconds
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum", "all_disc")
+
+TRIES = 2  # the retry limit that compose/variants/short-wait configures
+EARLY, LATE = "before.the.stop", "after.the.stop"
+Ports = frozenset[int]
+BootStage = Callable[[Node, float], bool]
+"""Returns whether a broker that was started at the given time has reached a stage of its boot."""
+MAX_ATTEMPTS = 3
+"""A boot is repeated if polling missed the stage. The last stage lasts only 0.7 s."""
 
 
 @pytest.mark.rmq_allows_log(
@@ -38,58 +56,112 @@ pytestmark = pytest.mark.rmq_requires("majority", "quorum", "all_disc")
 @pytest.mark.rmq_scenario("B2")
 @pytest.mark.rmq_requires("three_nodes", "mnesia")
 @pytest.mark.rmq_variant("short-wait")
-def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(observe):
-    seen = observe(the_first_stopped_starts_alone_and_gives_up)
+@experiment(seconds=120)
+def test_first_stopped_node_fails_to_boot_alone_and_logs_why(stage):
+    """Only the broker that was stopped last has the latest state, so the others wait for it, by default ten times 30 s.
 
-    gave_up = seen.gave_up
-    reason = f"a broker that starts alone must give up and log why: {gave_up}"
-    judge(
-        observed("alone_it_gives_up", gave_up.tries >= TRIES and gave_up.logged_failure and not gave_up.served, reason)
-    )
-    left = f"messages after the restart: {format_remaining(seen.left)}; expected {format_names(seen.expected)}"
-    judge(observed("nothing_is_lost_by_it", bool(seen.left) and seen.left == seen.expected, left))
-    verify(seen.history, *build_safety_checkers())
+    Their boot then fails, and the service manager starts them again.
+    """
+    a, b, c = stage.cluster.nodes
+    boots = []
+    stop_all = stopped_whole(stage.cluster, stop=(a, b, c), start=(a, c, b))
+
+    def start_the_first_until_it_gives_up() -> None:
+        started = start_timed(a)
+        try:
+            boots.append(watch_failing_boot(a, started))
+        finally:
+            start_in_order((c, b))
+            start_stopped_nodes((a,), c)
+
+    title = "cluster stopped in the order 1, 2, 3; node 1 started alone until its boot fails, then 3 and 2"
+    restart = restart_under_load(stage, replace(stop_all, title=title, heal=start_the_first_until_it_gives_up))
+
+    boot = boots[0]
+    gave_up = boot.tries >= TRIES and boot.logged_failure and not boot.served
+    judge(observed("boot_fails_without_peers", gave_up, f"a broker that starts alone must give up and log why: {boot}"))
+    judge(check_messages_kept(restart, name="failed_boot_loses_no_messages"))
+    verify(restart.history, *build_safety_checkers())
 
 
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("B4")
 @pytest.mark.rmq_requires("three_nodes", "mnesia")
-def test_brokers_started_in_the_order_of_the_stop_serve_nobody_before_the_last_one_is_there(observe, budget, blamed):
-    seen = observe(each_start_is_waited_for_in_the_order_of_the_stop)
+@experiment(seconds=145, symptoms=[Symptom.FORMED])
+def test_nodes_started_in_stop_order_wait_for_the_last_stopped_node(stage, budget, blamed):
+    """Only the last broker to stop has the latest state, so the first two must serve no client before it starts."""
+    a, b, c = stage.cluster.nodes
+    waits, ports_of_first = [], []
+    stop_all = stopped_whole(stage.cluster, stop=(a, b, c), start=(a, b, c))
 
-    waits = "; ".join(f"the {place} {wait}" for place, wait in zip(("first", "second"), seen.waits, strict=True))
-    reason = f"two brokers must wait for the third: {waits}"
-    waited = all(wait.waited for wait in seen.waits) and not seen.served_together
-    has_served = seen.served_together or any(wait.served for wait in seen.waits)
+    def start_one_by_one() -> None:
+        try:
+            for node in (a, b):
+                waits.append(watch_waiting(node, start_timed(node), stage.line))
+            ports_of_first.append(client_ports(listening_ports(a)))
+        finally:
+            start_in_order((a, b, c))
+
+    title = "cluster stopped in the order 1, 2, 3 and started one node at a time in the same order"
+    restart = restart_under_load(stage, replace(stop_all, title=title, heal=start_one_by_one))
+
+    reason = f"two brokers must wait for the third: the first {waits[0]}; the second {waits[1]}"
+    waited = all(wait.waited for wait in waits) and not ports_of_first[0]
+    has_served = ports_of_first[0] or any(wait.served for wait in waits)
     judge(check("each_waits_for_the_last_one", waited, reason, blamed(Symptom.FORMED), timed=not has_served))
-    boot = budget.of(COLD_START, "boot")
-    judge(check_time("whole_again", seen.healthy_after, boot, "the cluster", "become healthy", blamed(Symptom.FORMED)))
-    left = f"messages after the restart: {format_remaining(seen.left)}; expected {format_names(seen.expected)}"
-    judge(check("persistent_messages_are_left", seen.left == seen.expected, left, blamed(Symptom.FORMED)))
-    stall = extend_by_watch_time(budget.of(COLD_START, "publishing"), *seen.waits)
-    verify(seen.history, *build_checkers(budget, COLD_START, blamed, stall=stall))
+    judge(check_healthy(restart.healthy_after, budget, blamed))
+    judge(check_messages_kept(restart, blamed))
+    stall = extend_by_watch_time(budget.of(COLD_START, "publishing"), *waits)
+    verify(restart.history, *build_checkers(budget, COLD_START, blamed, stall=stall))
 
 
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("B8")
 @pytest.mark.rmq_requires("three_nodes", "mnesia")
-def test_a_broker_that_is_forced_to_boot_makes_the_cluster_forget_what_came_after_its_stop(observe):
-    seen = observe(the_first_stopped_is_forced_to_boot)
+@experiment(seconds=75)
+def test_force_boot_loses_changes_made_after_the_node_stopped(stage):
+    """``force_boot`` starts the broker that was stopped first, and loses what was declared and confirmed after its stop."""
+    cluster, (a, b, c) = stage.cluster, stage.cluster.nodes
+    workload = stage.workload(cluster.declare(EARLY, home=a), quiet_clients=False)
+    stage.expect_loss(LATE, reason="the broker that is forced to boot does not know the queue")
+    workload.prepare()
+    stage.fill_queues(workload, [EARLY], MESSAGES)
+    starts = []
 
-    require_confirmed(seen.confirmed, MESSAGES)
-    require(len(seen.knew_before) == 2, f"the later queue was known only to {format_names(seen.knew_before)}")
-    later = f"{seen.left[LATE] or 0} of {MESSAGES} messages confirmed after its stop remain; expected 0"
-    earlier = f"{seen.left[EARLY] or 0} of {MESSAGES} messages confirmed before its stop remain; all are required"
+    def force_the_first() -> None:
+        try:
+            if a.state() != ServiceState.RUNNING:
+                a.offline("rabbitmqctl", "force_boot")
+                starts.append(watch_solo_start(a, start_timed(a)))
+        finally:
+            start_in_order((c, b, a))
+
+    with stage.chaos.inject(stopped(cluster, a)):
+        cluster.declare(LATE, home=c)
+        stage.fill_queues(workload, [LATE], MESSAGES)
+        knew = frozenset(str(node) for node in (b, c) if cluster.count_remaining(LATE, node) is not None)
+        confirmed = {queue: workload.progress()[queue][0] for queue in (EARLY, LATE)}
+        others = stopped_whole(cluster, stop=(b, c), start=(b, c))
+        title = f"{b} and {c} stopped as well, {a} forced to boot before they start"
+        with stage.chaos.inject(replace(others, title=title, heal=force_the_first)):
+            pass
+    left = {queue: cluster.count_remaining(queue, a) for queue in (EARLY, LATE)}
+    workload.read_back(left)
+
+    require_confirmed(confirmed, MESSAGES)
+    require(len(knew) == 2, f"the later queue was known only to {format_names(knew)}")
+    later = f"{left[LATE] or 0} of {MESSAGES} messages confirmed after its stop remain; expected 0"
+    earlier = f"{left[EARLY] or 0} of {MESSAGES} messages confirmed before its stop remain; all are required"
     judge(
-        observed("it_boots_alone", seen.alone.after is not None, describe_boot("the forced broker", seen.alone)),
-        observed("what_came_later_is_lost", not seen.left[LATE], later),
-        observed("what_it_knew_is_kept", seen.left[EARLY] == MESSAGES, earlier),
+        observed("forced_node_boots_alone", starts[0].after is not None, describe_boot("the forced broker", starts[0])),
+        observed("later_queue_is_lost", not left[LATE], later),
+        observed("earlier_queue_is_kept", left[EARLY] == MESSAGES, earlier),
     )
 
 
-def describe_boot(broker, start):
+def describe_boot(broker: str, start: SoloStart) -> str:
     outcome = "did not boot" if start.after is None else f"took {start.after:.0f} s to boot"
     return f"{broker} {outcome} without its peers"
 
@@ -97,33 +169,43 @@ def describe_boot(broker, start):
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("B10")
-def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(observe, budget, blamed):
-    seen = observe(a_broker_is_killed_twice_while_it_boots)
+@experiment(seconds=55)
+def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(stage, budget, blamed):
+    """A broker is killed, and twice more while it boots, as a service manager with a short start timeout would do."""
+    keeper, victim, *_ = stage.cluster.nodes
+    workload = stage.workload_led_by(keeper)
+    boot_stages = (is_reachable, is_reachable if stage.line.metadata_needs_majority else loads_tables)
+    served: list[Ports] = []  # client ports open at each kill; none if it was still booting
 
-    require(not any(seen.served), f"{seen.victim} already listened on {format_names(set().union(*seen.served))}")
+    with workload.running():
+        stage.cluster.await_written("quorum.load")
+        with stage.chaos.inject(interrupt_boot(stage.cluster, victim, boot_stages, served)):
+            workload.await_progress(within=seconds(15))
+        healthy_after = seconds_since_heal(stage.events)
+
+    require(not any(served), f"{victim} already listened on {format_names(set().union(*served))}")
     recovery = budget.of(REJOIN, "recovery")
-    judge(check_time("joined_again", seen.healthy_after, recovery, seen.victim, "rejoin the cluster"))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    judge(check_time("joined_again", healthy_after, recovery, str(victim), "rejoin the cluster"))
+    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("B9")
 @pytest.mark.rmq_requires("three_nodes", "mirrors", "reference")
-def test_survivors_that_forget_the_lost_broker_boot_without_it_and_a_blank_one_takes_its_place(observe):
-    seen = observe(the_last_broker_that_was_up_is_lost_for_good)
+def test_cluster_boots_after_a_lost_node_is_forgotten_offline(observe):
+    seen = observe(lose_disk_of_last_stopped_node)
 
-    require(seen.confirmed[PLAIN] == PARKED, f"{seen.confirmed[PLAIN]} of {PARKED} messages were confirmed by {PLAIN}")
+    require(seen.confirmed[PLAIN] == MESSAGES, f"{seen.confirmed[PLAIN]} of {MESSAGES} messages were confirmed")
     without = seen.without
     forgotten = bool(without.members) and all(names == seen.survivors for names in without.members.values())
     only = f"{PLAIN} existed only on {seen.lost} and must be gone; messages: {format_remaining(seen.left_after)}"
     members = f"the survivors must forget {seen.lost}; members by node: {format_groups(without.members)}"
+    alone = without.alone
     judge(
-        check(
-            "a_survivor_boots", without.alone.after is not None, describe_boot("a survivor", without.alone), timed=True
-        ),
-        observed("the_lost_one_is_forgotten", forgotten, members),
-        observed("what_only_it_had_is_gone", seen.left_after[PLAIN] is None, only),
+        check("a_survivor_boots", alone.after is not None, describe_boot("a survivor", alone), timed=True),
+        observed("lost_node_is_forgotten", forgotten, members),
+        observed("queue_of_lost_node_is_deleted", seen.left_after[PLAIN] is None, only),
     )
 
 
@@ -132,17 +214,68 @@ def test_survivors_that_forget_the_lost_broker_boot_without_it_and_a_blank_one_t
 @pytest.mark.rmq_scenario("S11")
 @pytest.mark.rmq_requires("three_nodes", "mirrors", "reference")
 def test_a_mirror_that_was_stopped_takes_over_from_a_lost_master_with_all_messages(observe):
-    seen = observe(the_last_broker_that_was_up_is_lost_for_good)
+    seen = observe(lose_disk_of_last_stopped_node)
 
     require(seen.led_before == seen.lost, f"{MIRRORED} was not led by the lost {seen.lost}")
-    require(seen.confirmed[MIRRORED] == PARKED, f"{seen.confirmed[MIRRORED]} of {PARKED} messages were confirmed")
+    require(seen.confirmed[MIRRORED] == MESSAGES, f"{seen.confirmed[MIRRORED]} of {MESSAGES} messages were confirmed")
     left = (seen.without.left[MIRRORED], seen.left_after[MIRRORED])
     reason = (
         f"{seen.without.led_by or 'no node'} leads {MIRRORED} with {left[0] or 0} messages, and {left[1] or 0} after a blank "
-        f"broker joined; a survivor must lead it with all {PARKED}"
+        f"broker joined; a survivor must lead it with all {MESSAGES}"
     )
-    judge(
-        observed(
-            "a_stopped_mirror_is_promoted", seen.without.led_by in seen.survivors and left == (PARKED, PARKED), reason
-        )
+    is_promoted = seen.without.led_by in seen.survivors and left == (MESSAGES, MESSAGES)
+    judge(observed("a_stopped_mirror_is_promoted", is_promoted, reason))
+
+
+def interrupt_boot(cluster: Cluster, node: Node, boot_stages: Sequence[BootStage], served: list[Ports]) -> Fault:
+    """Kill a broker, then start it and kill it again at each of the given stages of its boot.
+
+    The client ports that were open at each kill are added to ``served``.
+    """
+
+    def inject() -> None:
+        node.kill()
+        served.extend(_start_and_kill(node, has_reached) for has_reached in boot_stages)
+
+    title = f"{node} killed, and {len(boot_stages)} times again while it boots"
+    return replace(killed(cluster, node), title=title, inject=inject)
+
+
+def _start_and_kill(node: Node, has_reached: BootStage) -> Ports:
+    """Start the broker and kill it at a boot stage. Return its open client ports: none unless every kill was late."""
+    served: Ports = frozenset()
+    for _ in range(MAX_ATTEMPTS):
+        started = clock.now()
+        node.start()
+        served = _await_boot(node, started, has_reached)
+        node.kill()
+        if not served:
+            break
+    return served
+
+
+def _await_boot(node: Node, since: float, has_reached: BootStage) -> Ports:
+    """Wait for a boot stage. Return the open client ports, which are empty unless the stage was missed."""
+
+    def poll() -> tuple[bool, Ports]:
+        ports = listening_ports(node)
+        return DISTRIBUTION in ports and has_reached(node, since), client_ports(ports)
+
+    _, served = await_match(
+        poll,
+        lambda seen: seen[0] or bool(seen[1]),
+        what=f"{node} to reach the middle of its boot",
+        within=seconds(30),
+        every=0.05,
+        ignore=(ToolFailed,),
     )
+    return served
+
+
+def is_reachable(_node: Node, _since: float) -> bool:
+    """Return True, because the caller has already checked the distribution port."""
+    return True
+
+
+def loads_tables(node: Node, since: float) -> bool:
+    return any(WAITING in line for line in node.read_log(since))

@@ -1,35 +1,34 @@
 """Chapter 5, membership and metadata: every node must agree on both after a fault."""
 
-from __future__ import annotations
+import re
+from collections.abc import Mapping
 
 import pytest
-from experiments.membership.refused_join import (
-    REFUSED,
-    a_broker_starts_with_a_cookie_file_that_others_may_read,
-    reason_of,
-)
-from experiments.membership.rejoin import (
-    ALONE,
-    MESSAGES,
-    REPLICATED,
-    a_broker_comes_back_with_another_cookie,
-    a_broker_is_reset,
-    a_broker_leaves_by_reset_and_is_joined_again_by_hand,
-)
-from experiments.membership.vhosts import the_vhost_next_door_is_struck
+from experiments.membership import vhosts
+from experiments.membership.refused_join import REFUSED, misconfigure_cookie_and_host_names, reason_of
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
-from experiments.restart.whole_cluster import ClusterRestart, the_last_stopped_starts_first
+from experiments.restart.start_alone import await_clustered, watch_excluded
+from experiments.restart.whole_cluster import ClusterName, restart_cluster_in_reverse_order
 from formatting import format_groups, format_remaining
 from limits import check, check_time
 from oracle import ALLOW_FAILED_BOOT, build_checkers, require, require_confirmed
 
+from pytest_rmqha import clock
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.observed import format_names, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
+from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.membership import another_cookie, grow_replicas, join_by_hand, left_by_reset, running_by_itself
 from pytest_rmqha.objectives import BROKER_KILL, FAULT_ELSEWHERE, REJOIN
+from pytest_rmqha.waiting import await_match, seconds
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum")
 
+ALONE, REPLICATED = "on.one.broker", "on.every.broker"
+MESSAGES = 100
+REFUSAL = "rejected. Invalid challenge reply"
 ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
     r"the broker ended with (1|137) by itself|Crash dump is being written",
     reason="a broker does not start if its cookie file is readable by others; the service manager restarts it",
@@ -37,17 +36,14 @@ ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
 
 
 @pytest.mark.rmq_scenario("C9")
-def test_what_is_declared_while_a_node_is_down_is_in_every_nodes_own_export_afterwards(
-    observe, budget, blamed, rmq_topology
-):
+def test_definitions_declared_while_a_node_is_down_reach_every_node(observe, budget, blamed, rmq_topology):
     seen = observe(the_leaders_node_is_killed)
 
-    assert len(seen.exports_after) == len(rmq_topology.brokers), "not every broker exported its definitions"
-    for node, export in seen.exports_after.items():
-        for kind, names in seen.declared_during.items():
-            assert names and names <= export[kind], (
-                f"{node} must export the {kind} declared during the outage; missing: {format_names(names - export[kind])}"
-            )
+    exports, declared = seen.exports_after, seen.declared_during
+    missing = {node: [name for kind in declared for name in declared[kind] - exports[node][kind]] for node in exports}
+    is_complete = len(exports) == len(rmq_topology.brokers) and all(declared.values()) and not any(missing.values())
+    reason = f"every broker must export what was declared during the outage ({format_groups(declared)}); missing: {format_groups(missing)}"
+    judge(observed("definitions_reach_every_node", is_complete, reason))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
@@ -55,17 +51,17 @@ def test_what_is_declared_while_a_node_is_down_is_in_every_nodes_own_export_afte
 @pytest.mark.rmq_scenario("C14")
 @pytest.mark.rmq_requires("all_disc")
 def test_a_cluster_name_is_the_same_on_every_node_and_through_the_vip_after_a_restart(observe):
-    seen = observe(the_last_stopped_starts_first)
+    seen = observe(restart_cluster_in_reverse_order)
 
-    judge(check_cluster_name(seen))
+    judge(check_cluster_name(seen.name))
 
 
-def check_cluster_name(seen: ClusterRestart) -> Verdict:
+def check_cluster_name(seen: ClusterName) -> Verdict:
     """Check that every node reports the name that was set, or the configured name, which each boot restores."""
-    set_to, *names = seen.names
+    set_to, names = seen.set_to, seen.reported
     sources = seen.brokers + seen.management_at_the_vip
-    expected = seen.configured_names or {set_to}
-    rule = f"; each boot restores {format_names(expected)} from the configuration" if seen.configured_names else ""
+    expected = seen.configured or {set_to}
+    rule = f"; each boot restores {format_names(expected)} from the configuration" if seen.configured else ""
     given = set(names) - {""}  # the entry point gives no name if no login succeeded in time
     return check(
         "one_cluster_name",
@@ -79,32 +75,47 @@ def check_cluster_name(seen: ClusterRestart) -> Verdict:
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("C4")
 @pytest.mark.rmq_requires("three_nodes", "links", "all_disc")
-def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(observe, budget, blamed, line):
-    seen = observe(a_broker_leaves_by_reset_and_is_joined_again_by_hand)
+@experiment(seconds=31)
+def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(stage, budget, blamed):
+    """A broker is reset and joined with ``join_cluster``. Members and replicas must be as they were before."""
+    cluster = stage.cluster
+    keeper, third, leaver = cluster.nodes
+    workload = stage.workload_led_by(keeper)
+    before, copies_before = list_members(cluster.nodes), list_replicas(cluster, workload.queues)
 
-    remaining = seen.all_nodes - {seen.leaver}
-    require(
-        all(copies == seen.all_nodes for copies in seen.copies_before.values()), "a queue had too few replicas at first"
-    )
-    alone = {seen.leaver} if line.forms_alone_in_time else set()
-    require(seen.alone == alone, f"before it rejoined, {seen.leaver} saw {format_names(seen.alone)} running")
-    assert seen.members_while_out == dict.fromkeys(seen.members_while_out, remaining), (
-        f"{seen.leaver} alone must have left; members by node: {format_groups(seen.members_while_out)}"
-    )
-    assert seen.copies_while_out == dict.fromkeys(seen.copies_while_out, remaining), (
-        f"every queue must be on the remaining nodes: {format_groups(seen.copies_while_out)}"
-    )
-    assert len(seen.members_after) == len(seen.all_nodes), "not every node reported its members after the rejoin"
-    assert seen.members_before == seen.members_after == dict.fromkeys(seen.members_after, seen.all_nodes), (
-        f"every node must see all members; before: {format_groups(seen.members_before)}; after: {format_groups(seen.members_after)}"
-    )
-    assert seen.copies_after == seen.copies_before, (
-        f"replicas after the rejoin: {format_groups(seen.copies_after)}; expected {format_groups(seen.copies_before)}"
-    )
+    with workload.running():
+        with stage.chaos.inject(left_by_reset(cluster, stage.links, leaver, through=keeper)):
+            workload.await_progress(within=seconds(15))
+            while_out = list_members((keeper, third))
+            alone = running_by_itself(leaver) if stage.line.forms_alone_in_time else frozenset()
+            copies_while_out = await_copies(cluster, workload.queues, without=leaver)
+            began = clock.now()
+            join_by_hand(stage.links, leaver, through=keeper)
+            await_clustered(cluster.nodes, within=seconds(60))
+            grow_replicas(leaver, keeper)
+            await_fully_replicated(cluster, workload.queues)
+            joined_after = clock.now() - began
+        after, copies_after = list_members(cluster.nodes), list_replicas(cluster, workload.queues)
+
+    everyone, remaining = {node.name for node in cluster.nodes}, {keeper.name, third.name}
+    require(all(copies == everyone for copies in copies_before.values()), "a queue had too few replicas at first")
+    is_reset = alone == ({leaver.name} if stage.line.forms_alone_in_time else set())
+    require(is_reset, f"before it rejoined, {leaver.name} saw {format_names(alone)} running")
     judge(
-        check_time("joined_again", seen.joined_after, budget.of(REJOIN, "recovery"), seen.leaver, "rejoin the cluster")
+        check_groups("only_the_reset_node_leaves", "members after the reset", while_out, remaining),
+        check_groups("replicas_stay_on_remaining_nodes", "replicas after the reset", copies_while_out, remaining),
+        check_groups("membership_was_complete", "members before the reset", before, everyone),
+        check_groups("membership_is_restored", "members after the rejoin", after, everyone),
+        check_groups("replicas_are_restored", "replicas after the rejoin", copies_after, everyone),
     )
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    judge(check_time("joined_again", joined_after, budget.of(REJOIN, "recovery"), leaver.name, "rejoin the cluster"))
+    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
+
+
+def check_groups(name: str, subject: str, groups: Mapping[str, frozenset[str]], expected: set[str]) -> Verdict:
+    """Check that every node or queue lists exactly the expected nodes."""
+    reason = f"{subject}: {format_groups(groups)}; expected {format_names(expected)} for each"
+    return observed(name, all(nodes == expected for nodes in groups.values()), reason)
 
 
 @pytest.mark.rmq_allows_log(
@@ -113,27 +124,41 @@ def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(observe, bu
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("C7")
-def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(observe, budget, blamed):
-    seen = observe(a_broker_comes_back_with_another_cookie)
+@experiment(seconds=35)
+def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(stage, budget, blamed):
+    """A broker restarts with another Erlang cookie. A peer must log the refusal, and the broker must serve no client."""
+    keeper, *others, outsider = stage.cluster.nodes
+    workload = stage.workload_led_by(keeper)
 
-    assert seen.refusals, "no peer logged that it refused the broker"
-    running = f"running nodes: {format_groups(seen.running)}"
-    assert all(seen.outsider not in peers for peers in seen.running.values()), f"{seen.outsider} joined; {running}"
-    assert all(len(peers) == len(seen.running) for peers in seen.running.values()), f"the cluster split; {running}"
-    exclusion = seen.exclusion
-    assert not exclusion.served, f"the broker serves on {format_names(exclusion.served)} although its peers refuse it"
-    require(exclusion.is_certain, f"only {format_count(exclusion.polls, 'poll')} in {exclusion.lasted:.0f} s")
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    with workload.running(), stage.chaos.inject(another_cookie(stage.cluster, outsider)):
+        injected = next(e for e in stage.events if e.kind == "fault.injected")
+        with stage.timeline.waiting("a peer to refuse the wrong cookie"):
+            await_refusal(outsider, (keeper, *others), injected.at)
+        workload.await_progress(within=seconds(15))
+        exclusion = watch_excluded(outsider, injected.at + float(str(injected.data["took"])), stage.line)
+        running = {str(n): n.running_peers() for n in (keeper, *others)}
+
+    views = f"running nodes: {format_groups(running)}"
+    is_out = all(outsider.name not in peers for peers in running.values())
+    is_whole = all(len(peers) == len(running) for peers in running.values())
+    ports = f"a refused broker must serve no client; open ports: {format_names(exclusion.served)}"
+    judge(
+        observed("refused_node_stays_out", is_out, f"{outsider.name} must not join; {views}"),
+        observed("other_nodes_stay_clustered", is_whole, f"the cluster must not split; {views}"),
+        observed("refused_node_serves_no_clients", not exclusion.served, ports),
+    )
+    require(exclusion.proves_exclusion, f"only {format_count(exclusion.polls, 'poll')} in {exclusion.lasted:.0f} s")
+    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @ALLOW_FAILED_START
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C15")
-def test_a_cookie_file_that_others_may_read_and_a_wrong_cookie_are_refused_with_their_reason(observe, budget, blamed):
-    seen = observe(a_broker_starts_with_a_cookie_file_that_others_may_read)
+def test_bad_cookie_permissions_and_wrong_cookie_are_reported(observe, budget, blamed):
+    seen = observe(misconfigure_cookie_and_host_names)
 
-    require(seen.admitted == 0, f"rabbitmqctl with the correct cookie exited with {seen.admitted}")
-    code, text = seen.refused
+    require(seen.admitted.code == 0, f"rabbitmqctl with the correct cookie exited with {seen.admitted.code}")
+    code, text = seen.refused.code, seen.refused.out + seen.refused.err
     reason = f"rabbitmqctl with a wrong cookie must fail and say why; it exited with {code}: {' '.join(text.split())}"
     silent = "the broker's log must name the cookie file, but does not"
     judge(
@@ -147,23 +172,23 @@ def test_a_cookie_file_that_others_may_read_and_a_wrong_cookie_are_refused_with_
 @ALLOW_FAILED_START
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C15")
-def test_a_broker_that_is_to_join_a_misspelt_host_is_refused_with_a_reason(observe):
-    seen = observe(a_broker_starts_with_a_cookie_file_that_others_may_read)
+def test_join_cluster_reports_an_unknown_host(observe):
+    seen = observe(misconfigure_cookie_and_host_names)
 
-    code, text = seen.misspelt
+    code, text = seen.misspelt.code, seen.misspelt.out + seen.misspelt.err
     cause = reason_of(text)
     reason = f"join_cluster {seen.unknown_node} must fail and say why; it exited with {code}: {cause or ' '.join(text.split())}"
-    judge(observed("a_misspelt_host_is_refused_with_a_reason", code != 0 and cause, reason))
+    judge(observed("a_misspelt_host_is_refused_with_a_reason", code != 0 and bool(cause), reason))
 
 
 @ALLOW_FAILED_START
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C15")
-def test_a_name_with_another_brokers_address_is_refused_with_a_reason(observe):
-    seen = observe(a_broker_starts_with_a_cookie_file_that_others_may_read)
+def test_rabbitmqctl_reports_a_wrong_address_in_etc_hosts(observe):
+    seen = observe(misconfigure_cookie_and_host_names)
 
-    require(seen.admitted == 0, f"rabbitmqctl with the correct address exited with {seen.admitted}")
-    code, text = seen.misdirected
+    require(seen.admitted.code == 0, f"rabbitmqctl with the correct address exited with {seen.admitted.code}")
+    code, text = seen.misdirected.code, seen.misdirected.out + seen.misdirected.err
     reason = f"rabbitmqctl with a wrong address must fail and say why; it exited with {code}: {' '.join(text.split())}"
     judge(observed("a_wrong_address_in_hosts_is_refused_with_a_reason", code != 0 and REFUSED in text, reason))
 
@@ -171,35 +196,127 @@ def test_a_name_with_another_brokers_address_is_refused_with_a_reason(observe):
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C10")
 @pytest.mark.rmq_requires("three_nodes", "links", "mnesia", "all_disc")
-def test_a_reset_takes_what_only_that_broker_had_from_the_whole_cluster(observe):
-    seen = observe(a_broker_is_reset)
+@experiment(seconds=45)
+def test_node_reset_deletes_its_unreplicated_queues(stage):
+    """``rabbitmqctl reset`` deletes a queue whose only replica is on that broker. A replicated queue keeps its messages."""
+    cluster = stage.cluster
+    keeper, _, leaver = cluster.nodes
+    queues = cluster.declare(ALONE, home=leaver), stage.replicated(REPLICATED, home=leaver)
+    workload = stage.workload(*queues, quiet_clients=False)
+    workload.prepare()
+    stage.expect_loss(ALONE, reason="their only replica is reset")
+    confirmed = stage.fill_queues(workload, queues, MESSAGES)
 
-    require_confirmed(seen.confirmed, MESSAGES)
-    before, after = seen.queues_on_it
-    require(before >= len(seen.confirmed), f"{seen.leaver} had only {format_count(before, 'queue')} before its reset")
-    gone = seen.left[ALONE] is None and seen.left_after[ALONE] is None
-    counts = f"after the reset: {format_remaining(seen.left)}; after the rejoin: {format_remaining(seen.left_after)}"
+    before = count_queues_on(leaver)
+    with stage.chaos.inject(left_by_reset(cluster, stage.links, leaver, through=keeper)):
+        after = count_queues_on(leaver) if stage.line.forms_alone_in_time else None  # it cannot start alone
+        left = {queue: cluster.count_remaining(queue, keeper) for queue in queues}
+    left_after = {queue: cluster.count_remaining(queue, leaver) for queue in queues}
+    workload.read_back(left_after)
+
+    require_confirmed(confirmed, MESSAGES)
+    require(before >= len(confirmed), f"{leaver} had only {format_count(before, 'queue')} before its reset")
+    gone = left[ALONE] is None and left_after[ALONE] is None
+    counts = f"after the reset: {format_remaining(left)}; after the rejoin: {format_remaining(left_after)}"
     intact = f"{REPLICATED} must keep {MESSAGES} messages; {counts}"
     if after is not None:
-        blank = f"{seen.leaver} had {format_count(before, 'queue')} before its reset and {after} after; expected 0"
+        blank = f"{leaver} had {format_count(before, 'queue')} before its reset and {after} after; expected 0"
         judge(observed("the_broker_is_blank", after == 0, blank))
     judge(
-        observed("what_only_it_had_is_lost", gone, f"{ALONE} must be gone; {counts}"),
-        observed("what_others_had_is_kept", seen.left[REPLICATED] == seen.left_after[REPLICATED] == MESSAGES, intact),
+        observed("unreplicated_queue_is_deleted", gone, f"{ALONE} must be gone; {counts}"),
+        observed("replicated_queue_is_kept", left[REPLICATED] == left_after[REPLICATED] == MESSAGES, intact),
     )
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("C11")
-def test_what_happens_in_one_vhost_does_not_reach_the_load_in_another(observe, budget, blamed):
-    seen = observe(the_vhost_next_door_is_struck)
+@experiment(seconds=4)
+def test_faults_in_one_vhost_do_not_affect_another(stage, budget, blamed):
+    """A second vhost is filled, has its permissions revoked and is deleted, while the first carries the load.
 
-    require(seen.doomed_attempted and seen.doomed_cut_off, "the other vhost had no publisher when it was deleted")
-    assert "refused for user" in seen.refused.lower() or "access_refused" in seen.refused.lower(), (
-        f"a user without permissions must be refused, but the response was: {seen.refused}"
+    Both have a queue of the same name, so that a misrouted message is detected.
+    """
+    home, parked = stage.cluster.nodes[0], vhosts.PARKED_MESSAGES
+    api, other = home.api, f"{stage.cluster.vhost}.next"
+    workload = stage.workload(stage.replicated(vhosts.QUEUE, home=home), stage.quorum("quorum.load", home=home))
+    workload.prepare()
+
+    with vhosts.second_vhost(api, other), workload.running():
+        with vhosts.using_vhost(workload, other):
+            workload.publish_some(vhosts.QUEUE, parked, stream=vhosts.PARKED)
+        workload.await_progress(within=seconds(10))
+        strayed = workload.progress()[vhosts.PARKED][1]
+        with stage.chaos.inject(vhosts.revoke_permissions(api, other)), vhosts.using_vhost(workload, other):
+            refused = vhosts.declare_passively(workload)
+        with vhosts.using_vhost(workload, other):
+            arrived = vhosts.consume_parked(workload)
+            workload.publish(vhosts.QUEUE, stream=vhosts.DOOMED, rate=100, confirms=False)
+            vhosts.await_attempts(workload, vhosts.DOOMED)
+        with stage.chaos.inject(vhosts.delete_vhost(api, other)):
+            cut_off = vhosts.await_cut_off(stage, vhosts.DOOMED)
+            workload.await_progress(within=seconds(10))
+        attempted = vhosts.count_attempts(workload, vhosts.DOOMED)
+        disturbed = vhosts.find_disconnected(stage.events)
+    workload.leave_out(lambda stream: stream == vhosts.DOOMED)
+    history = vhosts.without_stalls_of(workload.history, vhosts.DOOMED)
+
+    require(attempted and cut_off, "the other vhost had no publisher when it was deleted")
+    is_refused = "refused for user" in refused.lower() or "access_refused" in refused.lower()
+    judge(
+        observed("access_is_refused", is_refused, f"a user without permissions must be refused; response: {refused}"),
+        observed("no_message_crosses_vhosts", strayed == 0, f"{strayed} of {parked} messages reached the wrong vhost"),
+        observed("other_vhost_delivers", arrived == parked, f"{arrived} of its {parked} messages were delivered"),
     )
-    assert seen.misrouted == 0, f"{seen.misrouted} of {seen.parked} messages reached the wrong vhost"
-    assert seen.arrived == seen.parked, f"the other vhost delivered {seen.arrived} of {seen.parked} messages"
-    reason = f"changes in another vhost must disconnect no client; disconnected: {format_names(seen.disturbed)}"
-    judge(check("other_vhosts_stay_connected", not seen.disturbed, reason, timed=True))
-    verify(seen.history, *build_checkers(budget, FAULT_ELSEWHERE, blamed))
+    reason = f"changes in another vhost must disconnect no client; disconnected: {format_names(disturbed)}"
+    judge(check("other_vhosts_stay_connected", not disturbed, reason, timed=True))
+    verify(history, *build_checkers(budget, FAULT_ELSEWHERE, blamed))
+
+
+def list_members(nodes: tuple[Node, ...]) -> dict[str, frozenset[str]]:
+    return {str(n): frozenset(n.view()) for n in nodes}
+
+
+def list_replicas(cluster: Cluster, queues: tuple[str, ...]) -> dict[str, frozenset[str]]:
+    return {queue: cluster.replicas(queue).members for queue in queues}
+
+
+def await_copies(cluster: Cluster, queues: tuple[str, ...], *, without: Node) -> dict[str, frozenset[str]]:
+    return await_match(
+        lambda: list_replicas(cluster, queues),
+        lambda found: not any(without.name in members for members in found.values()),
+        what=f"the replicas on {without} to be removed after it left",
+        within=seconds(15),
+        ignore=(ToolFailed, KeyError),
+        error=InvariantNotUpheld,
+    )
+
+
+def await_fully_replicated(cluster: Cluster, queues: tuple[str, ...]) -> None:
+    all_nodes = frozenset(n.name for n in cluster.nodes)
+    await_match(
+        lambda: {queue: cluster.replicas(queue) for queue in queues},
+        lambda found: all(r.members == all_nodes and r.in_sync >= all_nodes for r in found.values()),
+        what="a synchronised replica of every queue on every node after the manual join",
+        within=seconds(30),
+        ignore=(ToolFailed, KeyError),
+        error=InvariantNotUpheld,
+    )
+
+
+def await_refusal(outsider: Node, peers: tuple[Node, ...], since: float) -> None:
+    await_match(
+        lambda: [line for peer in peers for line in peer.read_log(since) if REFUSAL in line and outsider.name in line],
+        bool,
+        what=f"a peer to log its refusal of {outsider.name}",
+        within=seconds(40),
+        every=0.5,
+        error=InvariantNotUpheld,
+    )
+
+
+def count_queues_on(node: Node) -> int:
+    """Count the queues through ``rabbitmqctl eval``, because a reset broker has no API user."""
+    output = node.evaluate("length(rabbit_amqqueue:list()).")
+    if (number := re.search(r"\d+", output)) is None:
+        raise ToolFailed(f"could not read the number of queues on {node}: {output.strip()[:100]!r}")
+    return int(number[0])

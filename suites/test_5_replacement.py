@@ -1,31 +1,109 @@
 """Chapter 5, membership: a dead broker is replaced by a blank one under load."""
 
+from collections.abc import Mapping
+from dataclasses import replace
+
 import pytest
-from experiments.membership.replacement import BACKLOG, MESSAGES, a_dead_broker_is_replaced_by_a_blank_one
+from experiments.restart.lost_disk import WIPE
 from limits import Count, check, check_time
 from oracle import build_checkers, require_confirmed
 
+from pytest_rmqha import clock, dialling
 from pytest_rmqha.checkers.observed import format_names
-from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.checkers.verdict import Verdict, judge, verify
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.membership import grow_replicas, join_by_hand
+from pytest_rmqha.faults.node import killed
+from pytest_rmqha.lease import Stage
 from pytest_rmqha.objectives import BROKER_KILL, REJOIN
+from pytest_rmqha.replicas import Replicas
+from pytest_rmqha.waiting import await_match, poll_until, seconds
+
+BACKLOG, MESSAGES = "quorum.backlog", 500
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("C5")
 @pytest.mark.rmq_requires("three_nodes", "links", "quorum", "all_disc")
-def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(observe, budget, blamed):
-    seen = observe(a_dead_broker_is_replaced_by_a_blank_one)
+@experiment(seconds=35)
+def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(stage, budget, blamed):
+    """A killed broker is forgotten, a blank one starts under its name, and the quorum queues are grown onto it."""
+    cluster, (keeper, *_, dead) = stage.cluster, stage.cluster.nodes
+    brokers, loses_data = frozenset(node.name for node in cluster.nodes), _holds_irreplaceable_queues(dead)
+    workload = stage.workload_led_by(dead)
+    queues = (*workload.queues, stage.quorum(BACKLOG, home=dead))
+    workload.prepare()
+    workload.publish_some(BACKLOG, MESSAGES, stream=BACKLOG)
+    # A blank broker joins only if it has peer discovery or a start script, so the fault is gone once it has booted.
+    kill = replace(killed(cluster, dead), is_gone=lambda: _has_booted(dead), gone_within=seconds(120))
 
-    require_confirmed({s.name: s.confirmed.count() for s in seen.history.streams if s.name == BACKLOG}, MESSAGES)
-    judge(check_replicas(seen))
+    stage.is_used_up = True  # until the broker is a full member again
+    with workload.running():
+        with stage.chaos.inject(kill):
+            for queue in queues:
+                cluster.await_leader(queue, other_than=dead, within=seconds(15))
+            workload.await_progress(within=seconds(20))
+            _forget(stage, dead, keeper, queues)
+            dead.offline("sh", "-c", WIPE)
+            workload.await_progress(within=seconds(20))
+        booted_at = clock.now()
+        if dead.name not in keeper.view():
+            stage.timeline.add("note", str(dead), "the blank broker did not join by itself, so it is joined by hand")
+            join_by_hand(stage.links, dead, through=keeper)
+        grow_replicas(dead, keeper)
+        in_sync = poll_until(
+            lambda: {queue: cluster.replicas(queue, keeper).in_sync for queue in queues},
+            lambda found: all(nodes == brokers for nodes in found.values()),
+            what="a synchronised replica of every queue on every broker",
+            within=seconds(30),
+            ignore=(ToolFailed,),
+        )
+        complete_after = clock.now() - booted_at
+        workload.consume(BACKLOG)
+    stage.is_used_up = loses_data
+
+    require_confirmed({s.name: s.confirmed.count() for s in workload.history.streams if s.name == BACKLOG}, MESSAGES)
+    judge(check_replicas(in_sync, brokers))
     limit = budget.of(REJOIN, "recovery")
-    judge(check_time("joined_again", seen.complete_after, limit, "the blank broker", "get its replicas"))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    judge(check_time("joined_again", complete_after, limit, "the blank broker", "get its replicas"))
+    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
-def check_replicas(seen):
-    missing = {queue: seen.brokers - nodes for queue, nodes in seen.in_sync.items() if seen.brokers - nodes}
+def check_replicas(in_sync: Mapping[str, frozenset[str]], brokers: frozenset[str]) -> Verdict:
+    missing = {queue: brokers - nodes for queue, nodes in in_sync.items() if brokers - nodes}
     reason = f"every queue must have a synchronised replica on every broker; missing: {format_names(missing)}"
     return check(
         "the_replicas_are_complete_again", not missing, reason, count=Count(len(missing), "queues"), timed=True
     )
+
+
+def _holds_irreplaceable_queues(node: Node) -> bool:
+    """Return whether the node has a queue's only replica, or a stream, which ``rabbitmq-queues grow`` does not restore."""
+    return any(q.get("type") == "stream" or Replicas.of(q).members == {node.name} for q in node.api.queues())
+
+
+def _has_booted(node: Node) -> bool:
+    return dialling.probe(node.address, node.services.amqp.port) == "open" and not node.runs_start_script()
+
+
+def _forget(stage: Stage, dead: Node, keeper: Node, queues: tuple[str, ...]) -> None:
+    """Remove the broker's replicas and membership, and confirm both: ``shrink`` exits with 0 even if a queue fails."""
+
+    def list_traces() -> list[str]:
+        found = [queue for queue in queues if dead.name in stage.cluster.replicas(queue, keeper).members]
+        return found + [f"the members that {n} lists" for n in stage.cluster.others(dead) if dead.name in n.view()]
+
+    with stage.timeline.waiting(f"{dead} to be forgotten"):
+        # 4.3 refuses to shrink on a stopped node; there, forgetting the node removes its replicas.
+        keeper.try_run("rabbitmq-queues", "shrink", dead.name)
+        keeper.run("rabbitmqctl", "forget_cluster_node", dead.name)
+        await_match(
+            list_traces,
+            lambda traces: not traces,
+            what=f"{dead} to be removed from the cluster and its queues",
+            within=seconds(15),
+            ignore=(ToolFailed,),
+            error=InvariantNotUpheld,
+        )

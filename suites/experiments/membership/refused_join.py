@@ -8,16 +8,17 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from experiments.probes.logs import lines_since
-from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.membership import COOKIE
+from pytest_rmqha.faults.membership import (
+    COOKIE,
+)
 from pytest_rmqha.faults.node import app_stopped
 from pytest_rmqha.lease import Stage
+from pytest_rmqha.outside import CommandResult
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 
@@ -40,35 +41,33 @@ UNREACHABLE = ("unable to connect to epmd", "unable to perform an operation", "n
 """Errors of ``join_cluster`` for an unknown host. Newer versions check feature flags first and print only the last."""
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, kw_only=True)
 class RefusedJoins:
-    """The response to each mistake. Tuples hold the exit code and the output."""
+    """The response to each mistake."""
 
     history: History
     too_open: str  # the log line about a cookie file that others can read; empty if there is none
     unreadable: str  # the same for a file that the broker cannot read
-    admitted: int  # the CLI's exit code with the correct cookie and name
-    refused: tuple[int, str]  # with the wrong cookie
-    misdirected: tuple[int, str]  # with the wrong address in /etc/hosts
+    admitted: CommandResult  # the CLI with the correct cookie and name
+    refused: CommandResult  # with the wrong cookie
+    misdirected: CommandResult  # with the wrong address in /etc/hosts
     unknown_node: str  # a node name whose host does not exist
-    misspelt: tuple[int, str]  # join_cluster with that name
+    misspelt: CommandResult  # join_cluster with that name
 
 
 @experiment(seconds=85)
-def a_broker_starts_with_a_cookie_file_that_others_may_read(stage: Stage) -> RefusedJoins:
+def misconfigure_cookie_and_host_names(stage: Stage) -> RefusedJoins:
     keeper, third, *_, victim = stage.cluster.nodes
-    workload = load_led_by(stage, keeper)
+    workload = stage.workload_led_by(keeper)
 
     unknown_node = f"{keeper.name}x"
     with workload.running():
         with stage.chaos.inject(app_stopped(stage.cluster, victim)):
-            misspelt = victim.containers.exec(victim.service, "rabbitmqctl", "join_cluster", unknown_node)
+            misspelt = victim.try_run("rabbitmqctl", "join_cluster", unknown_node)
             workload.await_progress(within=seconds(15))
-        admitted = victim.containers.exec(victim.service, "rabbitmqctl", "--node", keeper.name, "status")
-        refused = keeper.containers.exec(keeper.service, "rabbitmqctl", "--erlang-cookie", WRONG_COOKIE, "status")
-        misdirected = victim.containers.exec(
-            victim.service, "sh", "-c", MISDIRECTED, "sh", keeper.name, third.hostname, user="root"
-        )
+        admitted = victim.try_run("rabbitmqctl", "--node", keeper.name, "status")
+        refused = keeper.try_run("rabbitmqctl", "--erlang-cookie", WRONG_COOKIE, "status")
+        misdirected = victim.try_run("sh", "-c", MISDIRECTED, "sh", keeper.name, third.hostname, user="root")
         began = clock.now()
         with stage.chaos.inject(_expose_cookie_file(stage.cluster, victim)):
             too_open = _await_cookie_error(victim, began, TOO_OPEN)
@@ -78,14 +77,14 @@ def a_broker_starts_with_a_cookie_file_that_others_may_read(stage: Stage) -> Ref
             unreadable = _await_cookie_error(victim, began, UNREADABLE)
             workload.await_progress(within=seconds(15))
     return RefusedJoins(
-        workload.history,
-        too_open,
-        unreadable,
-        admitted.code,
-        (refused.code, refused.out + refused.err),
-        (misdirected.code, misdirected.out + misdirected.err),
-        unknown_node,
-        (misspelt.code, misspelt.out + misspelt.err),
+        history=workload.history,
+        too_open=too_open,
+        unreadable=unreadable,
+        admitted=admitted,
+        refused=refused,
+        misdirected=misdirected,
+        unknown_node=unknown_node,
+        misspelt=misspelt,
     )
 
 
@@ -102,7 +101,7 @@ def _await_cookie_error(node: Node, since: float, why: str) -> str:
 
     try:
         return await_match(
-            lambda: next(filter(is_cookie_error, lines_since(node.containers, node.service, since)), ""),
+            lambda: next(filter(is_cookie_error, node.read_log(since)), ""),
             bool,
             what=f"{node} to log an error about its cookie file",
             within=seconds(30),
@@ -113,22 +112,20 @@ def _await_cookie_error(node: Node, since: float, why: str) -> str:
 
 def _set_cookie_permissions(node: Node, owner: str, mode: str) -> None:
     """Set the cookie file's owner and mode. It is restricted first, so both owners never have access at once."""
-    node.containers.must(
-        node.service, "sh", "-ec", f"chmod 400 {COOKIE}; chown {owner} {COOKIE}; chmod {mode} {COOKIE}", user="root"
-    )
+    node.run("sh", "-ec", f"chmod 400 {COOKIE}; chown {owner} {COOKIE}; chmod {mode} {COOKIE}", user="root")
 
 
 def _expose_cookie_file(cluster: Cluster, node: Node) -> Fault:
     """Make the cookie file readable by other users and kill the broker, so that it cannot restart."""
 
     def state() -> list[str]:
-        return node.containers.must(node.service, "stat", "-c", "%u %a", COOKIE).split()
+        return node.run("stat", "-c", "%u %a", COOKIE).split()
 
     owner, _ = state()
 
     def inject() -> None:
         _set_cookie_permissions(node, owner, WORLD_READABLE)
-        node.containers.must(node.service, "pkill", "-KILL", "-x", "beam.smp")
+        node.run("pkill", "-KILL", "-x", "beam.smp")
 
     def is_away() -> bool:
         return state() == [owner, WORLD_READABLE] and not any(

@@ -1,20 +1,16 @@
-"""Vhost isolation: a load in one vhost while another has its permissions revoked, fills up and is deleted.
-
-Both vhosts have a queue of the same name, so that a misrouted message is detected.
-"""
+"""Faults in a second virtual host, and the clients that use it."""
 
 from __future__ import annotations
 
 import contextlib
-import dataclasses
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.lease import LOAD_USER, Stage
 from pytest_rmqha.outside import BrokerApi
+from pytest_rmqha.timeline import Event
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
@@ -24,48 +20,14 @@ PARKED_MESSAGES = 200
 PARKED, DOOMED, CONSUMER = "other-vhost.parked", "other-vhost.doomed", "c.other-vhost"
 
 
-@dataclass(frozen=True)
-class VhostIsolation:
-    """Observations of one vhost during faults in another."""
-
-    history: History
-    parked: int  # messages published to the other vhost
-    misrouted: int  # those that this vhost's consumers received
-    arrived: int  # those that were later consumed in the other vhost
-    refused: str  # the broker's response to the load user without permissions
-    doomed_attempted: int  # messages sent to the other vhost before it was deleted
-    doomed_cut_off: bool
-    disturbed: tuple[str, ...]  # clients of this vhost that were disconnected
-
-
-@experiment(seconds=4)
-def the_vhost_next_door_is_struck(stage: Stage) -> VhostIsolation:
-    home = stage.cluster.nodes[0]
-    api, other = home.api, f"{stage.cluster.vhost}.next"
-    workload = stage.workload(stage.replicated(QUEUE, home=home), stage.quorum("quorum.load", home=home))
-    workload.prepare()
+@contextlib.contextmanager
+def second_vhost(api: BrokerApi, vhost: str) -> Iterator[None]:
+    """Create the vhost for the duration of the block."""
     try:
-        _create_vhost(api, other)
-        with workload.running():
-            with _using_vhost(workload, other):
-                workload.publish_some(QUEUE, PARKED_MESSAGES, stream=PARKED)
-            workload.await_progress(within=seconds(10))
-            strayed = workload.progress()[PARKED][1]
-            with stage.chaos.inject(_revoke_permissions(api, other)), _using_vhost(workload, other):
-                refused = _declare(workload)
-            with _using_vhost(workload, other):
-                arrived = _consume_parked(workload)
-                workload.publish(QUEUE, stream=DOOMED, rate=100, confirms=False)
-                _await_attempts(workload, DOOMED)
-            with stage.chaos.inject(_delete_vhost(api, other)):
-                cut_off = _await_cut_off(stage, DOOMED)
-                workload.await_progress(within=seconds(10))
-            attempted, disturbed = _attempted(workload, DOOMED), _find_disconnected(stage)
+        _create_vhost(api, vhost)
+        yield
     finally:
-        api.delete_vhost(other)
-    workload.leave_out(lambda stream: stream == DOOMED)
-    history = _without_the_waits_of(workload.history, DOOMED)
-    return VhostIsolation(history, PARKED_MESSAGES, strayed, arrived, refused, attempted, cut_off, disturbed)
+        api.delete_vhost(vhost)
 
 
 def _create_vhost(api: BrokerApi, vhost: str) -> None:
@@ -77,7 +39,7 @@ def _create_vhost(api: BrokerApi, vhost: str) -> None:
 
 
 @contextlib.contextmanager
-def _using_vhost(workload: Workload, vhost: str) -> Iterator[None]:
+def using_vhost(workload: Workload, vhost: str) -> Iterator[None]:
     """Direct new load client commands to ``vhost`` within the block. Running roles are not affected."""
     workload.open(vhost=vhost)
     try:
@@ -86,7 +48,7 @@ def _using_vhost(workload: Workload, vhost: str) -> Iterator[None]:
         workload.open()
 
 
-def _revoke_permissions(api: BrokerApi, vhost: str) -> Fault:
+def revoke_permissions(api: BrokerApi, vhost: str) -> Fault:
     """Revoke the load user's permissions in the other vhost."""
 
     def is_allowed() -> bool:
@@ -102,7 +64,7 @@ def _revoke_permissions(api: BrokerApi, vhost: str) -> Fault:
     )
 
 
-def _delete_vhost(api: BrokerApi, vhost: str) -> Fault:
+def delete_vhost(api: BrokerApi, vhost: str) -> Fault:
     """Delete the other vhost. The heal recreates it with an empty queue."""
 
     def exists() -> bool:
@@ -118,7 +80,7 @@ def _delete_vhost(api: BrokerApi, vhost: str) -> Fault:
     )
 
 
-def _declare(workload: Workload) -> str:
+def declare_passively(workload: Workload) -> str:
     """Return the broker's response to a passive declaration of the queue."""
     try:
         workload.declare([{"name": QUEUE, "passive": True}], within=20)
@@ -127,7 +89,7 @@ def _declare(workload: Workload) -> str:
     return "accepted"
 
 
-def _consume_parked(workload: Workload) -> int:
+def consume_parked(workload: Workload) -> int:
     workload.consume(QUEUE, role=CONSUMER)
     arrived = await_match(
         lambda: workload.progress()[PARKED][1],
@@ -139,17 +101,20 @@ def _consume_parked(workload: Workload) -> int:
     return arrived
 
 
-def _await_attempts(workload: Workload, stream: str) -> None:
+def await_attempts(workload: Workload, stream: str) -> None:
     await_match(
-        lambda: _attempted(workload, stream), lambda n: n > 0, what=f"the first publish of {stream}", within=seconds(10)
+        lambda: count_attempts(workload, stream),
+        lambda n: n > 0,
+        what=f"the first publish of {stream}",
+        within=seconds(10),
     )
 
 
-def _attempted(workload: Workload, stream: str) -> int:
+def count_attempts(workload: Workload, stream: str) -> int:
     return int(workload.status()["streams"].get(stream, {}).get("attempted", 0))
 
 
-def _await_cut_off(stage: Stage, stream: str) -> bool:
+def await_cut_off(stage: Stage, stream: str) -> bool:
     deleted_at = max(e.at for e in stage.events if e.kind == "fault.injected")
     return await_match(
         lambda: any(
@@ -162,14 +127,15 @@ def _await_cut_off(stage: Stage, stream: str) -> bool:
     )
 
 
-def _find_disconnected(stage: Stage) -> tuple[str, ...]:
+def find_disconnected(events: Sequence[Event]) -> tuple[str, ...]:
     """Return this vhost's clients that were disconnected since the first fault."""
-    injected_at = min(e.at for e in stage.events if e.kind == "fault.injected")
-    lost = {e.subject for e in stage.events if e.kind == "client" and e.text == "disconnected" and e.at > injected_at}
+    injected_at = min(e.at for e in events if e.kind == "fault.injected")
+    lost = {e.subject for e in events if e.kind == "client" and e.text == "disconnected" and e.at > injected_at}
     return tuple(sorted(lost - {PARKED, DOOMED, CONSUMER}))
 
 
-def _without_the_waits_of(history: History, role: str) -> History:
+def without_stalls_of(history: History, role: str) -> History:
+    """Unlike ``History.without_waits_of``, keep the record of when the client was active."""
     gaps = tuple(gap for gap in history.gaps if gap.role != role)
     connects = tuple(connect for connect in history.connects if connect.role != role)
-    return dataclasses.replace(history, gaps=gaps, connects=connects)
+    return replace(history, gaps=gaps, connects=connects)

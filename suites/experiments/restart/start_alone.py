@@ -12,19 +12,23 @@ and nothing is lost.
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 import re
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
 
-from experiments.probes.logs import lines_since
 from pytest_rmqha import clock
+from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.cluster import Node
-from pytest_rmqha.errors import BudgetSpent, ToolFailed
+from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.faults.cluster import start_in_order
 from pytest_rmqha.node import find_awaited_peers
-from pytest_rmqha.waiting import Budget, await_match, seconds
+from pytest_rmqha.outside import ServiceState
+from pytest_rmqha.waiting import Budget, await_match, matches_in_time, seconds
 
 WAITING = "Waiting for Mnesia tables"
+FAILED, REMEDY = "Timeout contacting cluster nodes", "rabbitmqctl force_boot"
+"""The cause and the remedy that a failed boot logs (rabbit_prelaunch_errors.erl, v3.10.8)."""
 ELECTION = "[element(2, Member) || Member <- ets:lookup(ra_state, rabbitmq_metadata)]."
 """Khepri logs nothing for minutes, but its member keeps requesting votes (``pre_vote``, ``candidate``)."""
 EPMD, DISTRIBUTION = 4369, 25672
@@ -32,6 +36,12 @@ EPHEMERAL = 32768  # the start of the kernel's default ip_local_port_range
 MIN_REPORTED_WAIT, MIN_SILENT_WAIT = 5.0, 70.0
 USUAL_WATCH = 45.0
 MAX_WATCH = seconds(90)
+EXCLUDED_FOR = 35.0
+"""Seconds after its start for which a refused broker must not serve, unless it has reported for 5 s that it waits.
+
+A normal boot serves within 15 s. ``watch_waiting`` needs 70 s because dead peers are dialled repeatedly, for 7 s each
+time, whereas a peer that refuses the cookie answers at once.
+"""
 
 LISTENING = re.compile(r"^\s*\d+:\s+([0-9A-F]+):([0-9A-F]{4})\s+\S+\s+0A\s", re.MULTILINE)
 NORMAL_BOOT = 20.0
@@ -47,10 +57,16 @@ class PeerWait:
     silent_for: float  # seconds for which only its distribution port had been listening
     lasted: float  # seconds since its start
     reported_for: float = 0.0  # seconds since the first poll that saw the report
+    polls: int = 0
 
     @property
     def waited(self) -> bool:
         return not self.served and (self.reported_for >= MIN_REPORTED_WAIT or self.silent_for >= MIN_SILENT_WAIT)
+
+    @property
+    def proves_exclusion(self) -> bool:
+        """Whether a broker that its peers refuse was watched for long enough."""
+        return self.polls > 0 and (self.reported_for >= MIN_REPORTED_WAIT or self.lasted >= EXCLUDED_FOR)
 
     def __str__(self) -> str:
         verb = "reported" if self.reported else "did not report"
@@ -65,14 +81,24 @@ class PeerWait:
 
 def extend_by_watch_time(budget: Budget, *wait: PeerWait) -> Budget:
     """Return ``budget`` plus the watch time beyond 45 s, during which the experiment itself kept the peers down."""
-    return dataclasses.replace(budget, stated=budget.stated + max(0.0, sum(one.lasted for one in wait) - USUAL_WATCH))
+    return replace(budget, stated=budget.stated + max(0.0, sum(one.lasted for one in wait) - USUAL_WATCH))
 
 
 def watch_waiting(node: Node, since: float, line: Line | None = None) -> PeerWait:
-    """Watch a broker, started at ``since`` (monotonic seconds), until it waits, serves, or 90 s have passed.
+    """Watch a broker, started at ``since`` (monotonic seconds), until it waits, serves, or 90 s have passed."""
+    return _watch(node, since, line, lambda seen: seen.waited, f"{node} to wait for its peers", MAX_WATCH)
 
-    Failed polls are ignored. If the distribution port closes, the broker has restarted and the count is reset.
-    """
+
+def watch_excluded(node: Node, since: float, line: Line | None = None) -> PeerWait:
+    """Watch a refused broker, started at ``since``, until it serves, has waited for 5 s, or 35 s have passed."""
+    what = f"{node} to stay out of the cluster"
+    return _watch(node, since, line, lambda seen: seen.proves_exclusion, what, seconds(EXCLUDED_FOR + 20))
+
+
+def _watch(
+    node: Node, since: float, line: Line | None, is_enough: Callable[[PeerWait], bool], what: str, within: Budget
+) -> PeerWait:
+    """Failed polls are ignored. If the distribution port closes, the broker has restarted and the count is reset."""
     seen = PeerWait(reported=False, served=frozenset(), silent_for=0.0, lasted=0.0)
     silent_since: list[float] = []
     reported_since: list[float] = []
@@ -88,26 +114,25 @@ def watch_waiting(node: Node, since: float, line: Line | None = None) -> PeerWai
             reported_since.append(at)
         silent_for = at - silent_since[0] if silent_since else 0.0
         reported_for = at - reported_since[0] if reported_since else 0.0
-        seen = PeerWait(bool(reported_since), seen.served | client_ports(ports), silent_for, at - since, reported_for)
+        served = seen.served | client_ports(ports)
+        seen = PeerWait(bool(reported_since), served, silent_for, at - since, reported_for, seen.polls + 1)
         return seen
 
-    try:
-        return await_match(
-            poll,
-            lambda wait: wait.waited or bool(wait.served),
-            what=f"{node} to wait for its peers",
-            within=MAX_WATCH,
-            every=0.5,
-            ignore=(ToolFailed,),
-        )
-    except BudgetSpent:
-        return seen
+    matches_in_time(
+        poll,
+        lambda wait: is_enough(wait) or bool(wait.served),
+        what=what,
+        within=within,
+        every=0.5,
+        ignore=(ToolFailed,),
+    )
+    return seen
 
 
 def reports_waiting(node: Node, since: float, line: Line | None = None) -> bool:
     """Return whether the broker has logged that it waits for Mnesia tables or, with Khepri, is requesting votes."""
     if line is None or not line.metadata_needs_majority:
-        return any(WAITING in line for line in lines_since(node.containers, node.service, since))
+        return any(WAITING in line for line in node.read_log(since))
     try:
         return re.search(r"pre_vote|candidate", node.evaluate(ELECTION)) is not None
     except ToolFailed:  # the Erlang VM is not running yet
@@ -122,12 +147,19 @@ def client_ports(ports: frozenset[int]) -> frozenset[int]:
     return frozenset(port for port in ports - {EPMD, DISTRIBUTION} if port < EPHEMERAL or DISTRIBUTION in ports)
 
 
+def start_timed(node: Node) -> float:
+    """Start the broker without waiting for it, and return the time just before, from which it is watched."""
+    started = clock.now()
+    start_in_order((node,))
+    return started
+
+
 def listening_ports(node: Node) -> frozenset[int]:
     """Return the node's listening TCP ports from /proc, except those on loopback addresses.
 
     Raise ToolFailed if the table's header is missing, because the output must then have been lost.
     """
-    table = node.containers.exec(node.service, "cat", "/proc/net/tcp", "/proc/net/tcp6").out
+    table = node.try_run("cat", "/proc/net/tcp", "/proc/net/tcp6").out
     if "local_address" not in table:
         raise ToolFailed(f"could not read the listening ports of {node}: {table.strip()[:100]!r}")
     return frozenset(int(port, 16) for address, port in LISTENING.findall(table) if not _is_loopback(address))
@@ -180,3 +212,63 @@ def watch_solo_start(node: Node, since: float) -> SoloStart:
         )
     except BudgetSpent:
         return SoloStart()
+
+
+@dataclass(frozen=True)
+class FailedBoot:
+    """Observations of a broker that was started alone until its boot failed."""
+
+    tries: int = 0  # how often it logged that it was waiting
+    logged_failure: bool = False  # whether it logged the cause and the remedy
+    served: frozenset[int] = frozenset()  # client ports that it listened on at any poll
+    lasted: float = 0.0
+
+    def __str__(self) -> str:
+        ports = ", ".join(map(str, sorted(self.served))) or "no port"
+        outcome = "logged why its boot failed" if self.logged_failure else "did not log a boot failure"
+        waits = format_count(self.tries, "time")
+        return f"started alone for {self.lasted:.0f} s, it waited {waits}, {outcome}, and accepted clients on {ports}"
+
+
+def watch_failing_boot(node: Node, since: float, *, failed: str = FAILED, remedy: str = REMEDY) -> FailedBoot:
+    """Watch a broker, started at ``since``, until it logs ``failed`` and ``remedy``, serves, or 90 s have passed."""
+    seen = FailedBoot()
+
+    def poll() -> FailedBoot:
+        nonlocal seen
+        served = seen.served
+        with contextlib.suppress(ToolFailed):  # the container may exit with the broker
+            served |= client_ports(listening_ports(node))
+        before, why, after = "\n".join(node.read_log(since)).partition(failed)
+        seen = FailedBoot(before.count(WAITING), bool(why) and remedy in after, served, clock.now() - since)
+        return seen
+
+    matches_in_time(
+        poll,
+        lambda now: now.logged_failure or bool(now.served),
+        what=f"the boot of {node} to fail",
+        within=MAX_WATCH,
+        every=0.5,
+    )
+    return seen
+
+
+def start_stopped_nodes(nodes: Sequence[Node], needed: Node) -> None:
+    """Start the stopped nodes once ``needed`` answers. Nothing else may restart a node whose boot has failed."""
+    if all(node.state() == ServiceState.RUNNING for node in nodes):
+        return
+    matches_in_time(needed.answers, bool, what=f"{needed} to answer", within=MAX_WATCH)
+    start_in_order(nodes)
+
+
+def await_clustered(nodes: Sequence[Node], *, within: Budget) -> None:
+    """Wait until each of the nodes sees exactly these nodes running."""
+    names = frozenset(node.name for node in nodes)
+    await_match(
+        lambda: {str(node): node.running_peers() for node in nodes},
+        lambda views: all(view == names for view in views.values()),
+        what=f"{' and '.join(map(str, nodes))} to form a cluster",
+        within=within,
+        ignore=(ToolFailed,),
+        error=InvariantNotUpheld,
+    )

@@ -1,4 +1,4 @@
-"""Restarts of the entire cluster under load, in three different orders.
+"""Restarts of the entire cluster under load.
 
 Queues without consumers hold a known number of messages, so that the survivors can be counted.
 """
@@ -6,19 +6,21 @@ Queues without consumers hold a known number of messages, so that the survivors 
 from __future__ import annotations
 
 import base64
-import dataclasses
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+
+from formatting import format_remaining
+from limits import Blamed, check, check_time, skip_diagnosis
 
 from experiments.probes.logins import probe_login
-from experiments.probes.stored_state import await_written
-from experiments.restart.cold_starts import seconds_since_heal
-from experiments.restart.start_alone import PeerWait, SoloStart, watch_solo_start, watch_waiting
-from experiments.workloads.placement import load_led_by
+from experiments.restart.start_alone import PeerWait, SoloStart, start_timed, watch_solo_start, watch_waiting
 from pytest_rmqha import clock
+from pytest_rmqha.budgets import Budgets
+from pytest_rmqha.checkers.observed import format_names
+from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.expectations.problems import Symptom
@@ -27,14 +29,15 @@ from pytest_rmqha.faults.cluster import killed_whole, start_in_order, stopped_wh
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.node import read_partition_strategy
+from pytest_rmqha.objectives import COLD_START
+from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.workload import Workload
 
 PERSISTENT, TRANSIENT = 100, 40
 ERLANG_BINARY = re.compile(r'<<(?:"([A-Za-z0-9+/=]*)")?>>')
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, kw_only=True)
 class ClusterRestart:
     """Observations of a cluster restart."""
 
@@ -42,19 +45,81 @@ class ClusterRestart:
     left: dict[str, int]  # messages by parked queue after the restart
     expected: dict[str, int]  # messages that each must have
     healthy_after: float  # seconds from the last start until the cluster was healthy
-    alone: SoloStart | None = None  # the broker that was stopped last; None if metadata needs a majority
-    peer_wait: PeerWait | None = None
-    transient_before: int = 0
-    names: tuple[
-        str, ...
-    ] = ()  # the cluster name set at run time, then each node's, then the entry point's ("" if no login)
-    configured_names: frozenset[str] = frozenset()  # from the configuration; RabbitMQ reapplies them at boot
-    management_at_the_vip: bool = True
-    brokers: int = 3  # how many of the names are from brokers
+
+
+def restart_under_load(stage: Stage, fault: Fault, *, transient: int = 0, sudden: bool = False) -> ClusterRestart:
+    """Inject and heal the fault under load, with 100 persistent messages in a replicated and in an unreplicated queue.
+
+    Each also gets ``transient`` transient messages, which only a quorum queue keeps.
+    Set ``sudden`` if the fault leaves the brokers no time to write.
+    """
+    first = stage.cluster.nodes[0]
+    parked = (stage.replicated("parked.ha", home=first), stage.cluster.declare("parked.plain", home=first))
+    workload = stage.workload_led_by(first)
+    workload.prepare()
+    if transient:
+        stage.expect_loss("transient.*", reason="they are not written to disk")
+    for queue in parked:
+        workload.publish_some(queue, PERSISTENT, stream=f"parked.{queue}")
+        if transient:
+            workload.publish_some(queue, transient, stream=f"transient.{queue}", persistent=False)
+
+    for queue in parked:
+        stage.cluster.await_messages(queue, PERSISTENT + transient)
+    if sudden:
+        stage.cluster.await_written("quorum.load")
+    with workload.running():
+        with stage.chaos.inject(fault):
+            pass
+        healthy_after = seconds_since_heal(stage.events)
+        left = {queue: stage.cluster.settled_messages(queue, first) for queue in parked}
+        for queue in parked:
+            workload.consume(queue)
+    workload.leave_out(lambda stream: stream.startswith("transient."))
+    replicated, plain = parked
+    expected = {replicated: PERSISTENT + (0 if stage.line.has_mirrors else transient), plain: PERSISTENT}
+    return ClusterRestart(history=workload.history, left=left, expected=expected, healthy_after=healthy_after)
+
+
+def seconds_since_heal(events: Sequence[Event]) -> float:
+    healed = [e for e in events if e.kind == "fault.healed"]
+    return clock.now() - max(e.at + float(str(e.data.get("took", 0))) for e in healed)
+
+
+def check_healthy(healthy_after: float, budget: Budgets, blamed: Blamed) -> Verdict:
+    limit = budget.of(COLD_START, "boot")
+    return check_time("whole_again", healthy_after, limit, "the cluster", "become healthy", blamed(Symptom.FORMED))
+
+
+def check_messages_kept(
+    restart: ClusterRestart, blamed: Blamed = skip_diagnosis, name: str = "persistent_messages_are_left"
+) -> Verdict:
+    reason = f"messages after the restart: {format_remaining(restart.left)}; expected {format_names(restart.expected)}"
+    return check(name, bool(restart.left) and restart.left == restart.expected, reason, blamed(Symptom.FORMED))
+
+
+@dataclass(frozen=True, kw_only=True)
+class ClusterName:
+    """The name that was set at run time, and the names that were reported after a restart."""
+
+    set_to: str
+    configured: frozenset[str]  # from the configuration; RabbitMQ reapplies them at boot
+    reported: tuple[str, ...]  # each node's, then the entry point's ("" if no login)
+    brokers: int
+    management_at_the_vip: bool
+
+
+@dataclass(frozen=True, kw_only=True)
+class OrderedRestart:
+    """Observations of a restart in the documented order."""
+
+    restart: ClusterRestart
+    alone: SoloStart | None  # the broker that was stopped last; None if metadata needs a majority
+    name: ClusterName
 
 
 @experiment(seconds=41, symptoms=[Symptom.FORMED])
-def the_last_stopped_starts_first(stage: Stage) -> ClusterRestart:
+def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
     """Restart in the documented order. If metadata needs a majority, start the others without waiting for the first."""
     cluster = stage.cluster
     backwards = cluster.nodes[::-1]
@@ -73,27 +138,20 @@ def the_last_stopped_starts_first(stage: Stage) -> ClusterRestart:
             start_in_order(backwards[together:])
 
     stop_all = stopped_whole(cluster, stop=cluster.nodes, start=backwards)
-    fault = dataclasses.replace(stop_all, heal=start_the_last_then_the_others)
+    fault = replace(stop_all, heal=start_the_last_then_the_others)
     with ThreadPoolExecutor(max_workers=len(cluster.nodes)) as pool:
         configured = frozenset(filter(None, pool.map(configured_name, cluster.nodes)))
     name = f"renamed-{stage.started:.0f}"
     with _cluster_renamed(cluster, name):
-        workload, expected, left, healthy_after = restart_under_load(stage, fault)
+        restart = restart_under_load(stage, fault)
 
         reported = [str(node.api.get("cluster-name")["name"]) for node in cluster.nodes]
         is_behind = stage.services.management_at_vip is not None
         names = (*reported, *(sorted(probe_login(stage, clock.now()).names or {""}) if is_behind else ()))
-    return ClusterRestart(
-        workload.history,
-        left,
-        expected,
-        healthy_after,
-        alone=alone[0] if alone else None,
-        names=(name, *names),
-        configured_names=configured,
-        management_at_the_vip=is_behind,
-        brokers=len(cluster.nodes),
+    found = ClusterName(
+        set_to=name, configured=configured, reported=names, brokers=len(cluster.nodes), management_at_the_vip=is_behind
     )
+    return OrderedRestart(restart=restart, alone=alone[0] if alone else None, name=found)
 
 
 def _count_stopped_last(cluster: Cluster) -> int:
@@ -124,71 +182,6 @@ def _cluster_renamed(cluster: Cluster, name: str) -> Iterator[None]:
     rename(original)
 
 
-@experiment(seconds=44, symptoms=[Symptom.FORMED])
-def the_first_stopped_starts_and_the_last_one_joins_in_time(stage: Stage) -> ClusterRestart:
-    first, *others = stage.cluster.nodes
-    waits: list[PeerWait] = []
-    stop_all = stopped_whole(stage.cluster, stop=stage.cluster.nodes, start=stage.cluster.nodes)
-
-    def start_the_first_alone() -> None:
-        started = clock.now()
-        start_in_order((first,))
-        try:
-            waits.append(watch_waiting(first, started, stage.line))
-        finally:
-            start_in_order(others[::-1])
-
-    numbers = [str(number) for number in range(1, len(others) + 2)]
-    then = f"{', '.join(numbers[:1:-1])} and 2"
-    title = f"cluster stopped in the order {', '.join(numbers)}; node 1 started alone, then {then}"
-    fault = dataclasses.replace(stop_all, title=title, heal=start_the_first_alone)
-    workload, expected, left, healthy_after = restart_under_load(stage, fault)
-    return ClusterRestart(workload.history, left, expected, healthy_after, peer_wait=waits[0])
-
-
-@experiment(seconds=21, symptoms=[Symptom.FORMED])
-def everything_is_killed_at_once(stage: Stage) -> ClusterRestart:
-    workload, expected, left, healthy_after = restart_under_load(
-        stage, killed_whole(stage.cluster), transient=TRANSIENT, sudden=True
-    )
-    return ClusterRestart(workload.history, left, expected, healthy_after, transient_before=TRANSIENT)
-
-
-def restart_under_load(
-    stage: Stage, fault: Fault, transient: int = 0, *, sudden: bool = False
-) -> tuple[Workload, dict[str, int], dict[str, int], float]:
-    """Apply the fault under load. Return the workload, the expected and actual message counts, and the recovery time.
-
-    Quorum queues also keep transient messages. Set ``sudden`` if the fault leaves the brokers no time to write.
-    """
-    first = stage.cluster.nodes[0]
-    parked = (stage.replicated("parked.ha", home=first), stage.cluster.declare("parked.plain", home=first))
-    workload = load_led_by(stage, first)
-    workload.prepare()
-    if transient:
-        stage.expect_loss("transient.*", reason="they are not written to disk")
-    for queue in parked:
-        workload.publish_some(queue, PERSISTENT, stream=f"parked.{queue}")
-        if transient:
-            workload.publish_some(queue, transient, stream=f"transient.{queue}", persistent=False)
-
-    for queue in parked:
-        stage.cluster.await_messages(queue, PERSISTENT + transient)
-    if sudden:
-        await_written(stage.cluster, "quorum.load")
-    with workload.running():
-        with stage.chaos.inject(fault):
-            pass
-        healthy_after = seconds_since_heal(stage)
-        left = {queue: stage.cluster.settled_messages(queue, first) for queue in parked}
-        for queue in parked:
-            workload.consume(queue)
-    workload.leave_out(lambda stream: stream.startswith("transient."))
-    replicated, plain = parked
-    expected = {replicated: PERSISTENT + (0 if stage.line.has_mirrors else transient), plain: PERSISTENT}
-    return workload, expected, left, healthy_after
-
-
 def configured_name(node: Node) -> str:
     """Return the ``cluster_name`` in the node's running configuration, or ""."""
     name = 'rabbit_data_coercion:to_binary(application:get_env(rabbit, cluster_name, ""))'
@@ -196,3 +189,36 @@ def configured_name(node: Node) -> str:
     if (found := ERLANG_BINARY.search(output)) is None:
         raise ToolFailed(f"could not read the configured cluster_name of {node}: {output.strip()[:100]!r}")
     return base64.b64decode(found[1] or "").decode(errors="replace")
+
+
+@dataclass(frozen=True, kw_only=True)
+class OneAlone:
+    """Observations of a broker that was started before its peers after a power failure."""
+
+    history: History
+    peer_wait: PeerWait
+    healthy_after: float
+
+
+@experiment(seconds=27, symptoms=[Symptom.FORMED])
+def kill_all_nodes_and_start_one(stage: Stage) -> OneAlone:
+    """Kill every broker, and start the first one alone. The heal starts the others."""
+    first, *others = stage.cluster.nodes
+    workload = stage.workload_led_by(others[0])
+
+    with workload.running():
+        stage.cluster.await_written("quorum.load")
+        with stage.chaos.inject(_cut_power(stage.cluster, first)):
+            wait = watch_waiting(first, start_timed(first), stage.line)
+        healthy_after = seconds_since_heal(stage.events)
+    return OneAlone(history=workload.history, peer_wait=wait, healthy_after=healthy_after)
+
+
+def _cut_power(cluster: Cluster, first: Node) -> Fault:
+    """Kill every broker. One is killed before the others, so it cannot start without them."""
+
+    def inject() -> None:
+        first.kill()
+        cluster.at_once(Node.kill, cluster.others(first))
+
+    return replace(killed_whole(cluster), title=f"every broker killed, {first} first", inject=inject)

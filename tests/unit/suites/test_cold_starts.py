@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.waiting import await_match
+from pytest_rmqha.waiting import matches_in_time
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import Hands, World
 
@@ -21,8 +21,10 @@ def hands() -> Hands:
 @pytest.fixture
 def experiment(monkeypatch: pytest.MonkeyPatch, hands: Hands) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
-    experiment = importlib.import_module("experiments.restart.cold_starts")
-    monkeypatch.setattr(experiment, "await_match", functools.partial(await_match, clock=hands.now, sleep=hands.sleep))
+    experiment = importlib.import_module("experiments.restart.durability")
+    monkeypatch.setattr(
+        experiment, "matches_in_time", functools.partial(matches_in_time, clock=hands.now, sleep=hands.sleep)
+    )
     return experiment
 
 

@@ -72,14 +72,12 @@ def test_objects_are_named_and_bindings_by_their_ends(suite: Any) -> None:
 @pytest.mark.parametrize(("version", "takes"), [("3.8.9", True), ("3.10.8", True), ("4.0.5", True), ("4.3.6", False)])
 def test_fleeting_queues_are_refused_from_4_3_on(suite: Any, version: str, takes: bool) -> None:
     assert (
-        suite("experiments.restart.single_node").allows_non_durable_queues(
-            Told({"overview": {"rabbitmq_version": version}})
-        )
+        suite("test_4_single_mode").allows_non_durable_queues(Told({"overview": {"rabbitmq_version": version}}))
         is takes
     )
 
 
-def seen_of(suite: Any, **changes: Any) -> Any:
+def seen_of(suite: Any, counts: Any = None, **changes: Any) -> Any:
     kept = suite("experiments.restart.durability").KEPT
     arrived = {
         "persistent.durable": (100, 100),
@@ -88,14 +86,23 @@ def seen_of(suite: Any, **changes: Any) -> Any:
         "persistent.quorum": (100, 100),
         "transient.quorum": (40, 40),
         "loaded": (500, 500),
+        **(counts or {}),
     }
     before = kept | {f"fleeting.{n}" for n in range(5)}
     durable = frozenset({"durable.queue", "quorum.parked", "loaded"})
     states = dict.fromkeys(durable, "running")
-    return replace(
-        suite("experiments.restart.single_node").SingleNodeRestart(None, arrived, before, kept, True, durable, states),
-        **changes,
+    seen = suite("experiments.restart.durability").Durability(
+        history=None,
+        healthy_after=1.0,
+        durable=durable,
+        states=states,
+        confirmed={stream: pair[0] for stream, pair in arrived.items() if pair},
+        delivered={stream: pair[1] for stream, pair in arrived.items() if pair},
+        objects_before={"rmq1": before},
+        objects_after={"rmq1": kept},
+        non_durable_queue=True,
     )
+    return replace(seen, **changes)
 
 
 HELD, BROKEN = Outcome.HELD, Outcome.BROKEN
@@ -110,10 +117,9 @@ def test_the_table_of_the_single_mode_holds(suite: Any) -> None:
 
 
 def test_without_fleeting_queues_the_rest_of_the_table_holds(suite: Any) -> None:
-    seen = seen_of(suite)
-    without = {stream: counts for stream, counts in seen.arrived.items() if stream != "persistent.nondurable"}
-    before = frozenset({*seen.objects_after, "nondurable.exchange", "nondurable.exchange→durable.queue"})
-    seen = replace(seen, arrived=without, objects_before=before, non_durable_queue=False)
+    kept = suite("experiments.restart.durability").KEPT
+    before = {"rmq1": kept | {"nondurable.exchange", "nondurable.exchange→durable.queue"}}
+    seen = seen_of(suite, {"persistent.nondurable": None}, objects_before=before, non_durable_queue=False)
 
     assert outcomes(suite, seen) == [HELD, HELD, HELD]
 
@@ -121,8 +127,8 @@ def test_without_fleeting_queues_the_rest_of_the_table_holds(suite: Any) -> None
 def test_an_object_too_few_or_too_many_is_broken(suite: Any) -> None:
     kept = suite("experiments.restart.durability").KEPT
 
-    assert outcomes(suite, seen_of(suite, objects_after=kept - {"durable.queue"})) == [BROKEN, HELD, HELD]
-    assert outcomes(suite, seen_of(suite, objects_after=kept | {"nondurable.queue"})) == [BROKEN, HELD, HELD]
+    assert outcomes(suite, seen_of(suite, objects_after={"rmq1": kept - {"durable.queue"}})) == [BROKEN, HELD, HELD]
+    assert outcomes(suite, seen_of(suite, objects_after={"rmq1": kept | {"nondurable.queue"}})) == [BROKEN, HELD, HELD]
 
 
 @pytest.mark.parametrize(
@@ -130,9 +136,7 @@ def test_an_object_too_few_or_too_many_is_broken(suite: Any) -> None:
     [("persistent.durable", (100, 99)), ("transient.durable", (40, 1)), ("transient.quorum", (40, 0))],
 )
 def test_a_message_too_few_or_too_many_is_broken(suite: Any, stream: str, counts: tuple[int, int]) -> None:
-    seen = seen_of(suite)
-
-    assert outcomes(suite, replace(seen, arrived={**seen.arrived, stream: counts})) == [HELD, BROKEN, HELD]
+    assert outcomes(suite, seen_of(suite, {stream: counts})) == [HELD, BROKEN, HELD]
 
 
 @pytest.mark.parametrize("state", ["", "down", None])
@@ -147,11 +151,11 @@ def test_a_queue_that_does_not_run_tells_no_state_or_is_missing_is_broken(suite:
 def test_what_was_not_there_before_is_no_verdict(suite: Any) -> None:
     seen = seen_of(suite)
     with pytest.raises(NoVerdict, match=r"0 of 40 transient\.durable messages were confirmed"):
-        outcomes(suite, replace(seen, arrived={**seen.arrived, "transient.durable": (0, 0)}))
+        outcomes(suite, seen_of(suite, {"transient.durable": (0, 0)}))
     with pytest.raises(NoVerdict, match="objects before the fault"):
         outcomes(suite, replace(seen, objects_before=seen.objects_after))
     with pytest.raises(NoVerdict, match=r"0 of 100 persistent\.nondurable messages were confirmed"):
-        outcomes(suite, replace(seen, arrived={**seen.arrived, "persistent.nondurable": (0, 0)}))
+        outcomes(suite, seen_of(suite, {"persistent.nondurable": (0, 0)}))
 
 
 # the cluster's name
@@ -196,7 +200,9 @@ def test_one_name_is_the_one_that_was_set_or_the_configurations(
     suite: Any, names: tuple[str, ...], configured: frozenset[str], is_held: bool
 ) -> None:
     def reported(names: tuple[str, ...], at_the_vip: bool) -> Any:
-        seen = SimpleNamespace(names=names, configured_names=configured, management_at_the_vip=at_the_vip, brokers=3)
+        seen = SimpleNamespace(
+            set_to=names[0], reported=names[1:], configured=configured, management_at_the_vip=at_the_vip, brokers=3
+        )
         return suite("test_5_membership").check_cluster_name(seen)
 
     verdict = reported(names, True)

@@ -127,22 +127,41 @@ def test_of_any_cluster_one_broker_is_left_in_rotation(
 @pytest.fixture
 def cold(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tuple[list[str], str]]:
     """Run a cluster restart. Return what was done to the brokers, in order, and the fault's title."""
-    experiments = suite("experiments.restart.whole_cluster")
 
     def run(name: str, world: World, line: str) -> tuple[list[str], str]:
+        is_test = name.startswith("test_")
+        experiments = suite("test_4_whole_cluster" if is_test else "experiments.restart.whole_cluster")
         done, titles = world.containers.done, []
 
-        def through(_stage: Any, fault: Fault) -> tuple[Any, dict[str, int], dict[str, int], float]:
+        def through(_stage: Any, fault: Fault) -> Any:
             titles.append(fault.title)
             fault.inject()
             fault.heal()
-            return MagicMock(), {}, {}, 1.0
+            return MagicMock()
 
         monkeypatch.setattr(experiments, "restart_under_load", through)
-        monkeypatch.setattr(experiments, "configured_name", lambda _node: "")
-        for watched in ("watch_solo_start", "watch_waiting"):
-            monkeypatch.setattr(experiments, watched, lambda node, *_: done.append(f"watch {node}"))
-        getattr(experiments, name)(stage_of(world, line))
+
+        def watch(node: Any, *_: Any) -> Any:
+            done.append(f"watch {node}")
+            return MagicMock()
+
+        if is_test:
+            monkeypatch.setattr(experiments, "watch_waiting", watch)
+            for checking in (
+                "judge",
+                "verify",
+                "check",
+                "check_healthy",
+                "check_messages_kept",
+                "extend_by_watch_time",
+                "build_checkers",
+            ):
+                monkeypatch.setattr(experiments, checking, MagicMock())
+            getattr(experiments, name)(stage_of(world, line), MagicMock(), MagicMock())
+        else:
+            monkeypatch.setattr(experiments, "configured_name", lambda _node: "")
+            monkeypatch.setattr(experiments, "watch_solo_start", watch)
+            getattr(experiments, name)(stage_of(world, line))
         return [what.replace(" rmq", " ") for what in done], titles[0]
 
     return run
@@ -176,7 +195,7 @@ def test_who_went_last_is_up_before_the_others_are_started(
     world, asked = World(size=size), []
     world.containers.says = strategy(handling, asked)
 
-    done, title = cold("the_last_stopped_starts_first", world, line)
+    done, title = cold("restart_cluster_in_reverse_order", world, line)
 
     assert done == [*STOPPED[:size], *started.split(", ")]
     assert title == f"whole cluster stopped in the order {'12345'[:size]} started {'54321'[-size:]}"
@@ -185,7 +204,7 @@ def test_who_went_last_is_up_before_the_others_are_started(
 
 @pytest.mark.parametrize(("size", "then"), [(3, "3 and 2"), (5, "5, 4, 3 and 2")])
 def test_the_first_stopped_waits_alone_and_the_last_one_comes_next(cold: Any, size: int, then: str) -> None:
-    done, title = cold("the_first_stopped_starts_and_the_last_one_joins_in_time", World(size=size), "3.10")
+    done, title = cold("test_the_first_stopped_node_waits_for_the_last_one_and_all_join", World(size=size), "3.10")
 
     assert done == [*STOPPED[:size], "start 1", "watch 1", *(f"start {n}" for n in range(size, 1, -1))]
     assert title == f"cluster stopped in the order {', '.join('12345'[:size])}; node 1 started alone, then {then}"
@@ -193,7 +212,9 @@ def test_the_first_stopped_waits_alone_and_the_last_one_comes_next(cold: Any, si
 
 def test_each_of_five_brokers_and_the_vip_say_one_name(suite: Any) -> None:
     def outcome(names: int) -> Outcome:
-        seen = SimpleNamespace(names=("n",) * names, configured_names=(), management_at_the_vip=True, brokers=5)
+        seen = SimpleNamespace(
+            set_to="n", reported=("n",) * (names - 1), configured=(), management_at_the_vip=True, brokers=5
+        )
         return suite("test_5_membership").check_cluster_name(seen).outcome
 
     assert (outcome(1 + 5 + 1), outcome(1 + 4)) == (Outcome.HELD, Outcome.BROKEN)

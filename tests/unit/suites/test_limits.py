@@ -145,7 +145,7 @@ def test_a_lagging_replica_depends_on_timing_and_an_undeclared_one_does_not(memb
 def test_a_missing_cluster_name_depends_on_timing_and_a_wrong_one_does_not(
     names: tuple[str, ...], is_timed: bool
 ) -> None:
-    seen = SimpleNamespace(names=("new", *names), brokers=2, management_at_the_vip=True, configured_names=frozenset())
+    seen = SimpleNamespace(set_to="new", reported=names, brokers=2, management_at_the_vip=True, configured=frozenset())
 
     verdict = importlib.import_module("test_5_membership").check_cluster_name(seen)
 

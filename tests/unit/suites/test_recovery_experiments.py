@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.waiting import await_match
+from pytest_rmqha.waiting import await_match, matches_in_time
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import Hands, World
 from tests.unit.suites.test_start_alone import CLUSTER, open_to_all
@@ -26,8 +26,10 @@ def experiment(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
     monkeypatch.syspath_prepend(str(SUITES))
 
     def load(name: str) -> Any:
-        module = importlib.import_module(f"experiments.{name}")
-        monkeypatch.setattr(module, "await_match", functools.partial(await_match, clock=hands.now, sleep=hands.sleep))
+        module = importlib.import_module(name)
+        for wait in (await_match, matches_in_time):
+            faked = functools.partial(wait, clock=hands.now, sleep=hands.sleep)
+            monkeypatch.setattr(module, wait.__name__, faked, raising=False)
         monkeypatch.setattr(module.clock, "now", hands.now)
         return module
 
@@ -45,7 +47,7 @@ def world() -> World:
 def test_a_broker_that_waited_and_says_why_its_boot_failed_has_given_up(experiment: Any, world: World) -> None:
     world.containers.lines["rmq1"] = [WAITS, WAITS, *FAILED, WAITS]
 
-    seen = experiment("restart.wrong_order").watch_failing_boot(world.nodes[0], 100.0)
+    seen = experiment("experiments.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0)
 
     assert (seen.tries, seen.logged_failure, seen.served) == (2, True, frozenset())
     assert "waited 2 times, logged why its boot failed, and accepted clients on no port" in str(seen)
@@ -54,7 +56,7 @@ def test_a_broker_that_waited_and_says_why_its_boot_failed_has_given_up(experime
 def test_a_broker_that_goes_on_waiting_has_not_given_up(experiment: Any, world: World) -> None:
     world.containers.lines["rmq1"] = [WAITS]
 
-    seen = experiment("restart.wrong_order").watch_failing_boot(world.nodes[0], 100.0)
+    seen = experiment("experiments.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0)
 
     assert (seen.tries, seen.logged_failure) == (1, False)
     assert seen.lasted == pytest.approx(90, abs=1)
@@ -64,15 +66,15 @@ def test_a_broker_whose_container_ended_with_it_is_judged_by_its_log(experiment:
     world.containers.states["rmq1"] = "exited"
     world.containers.lines["rmq1"] = [WAITS, *FAILED]
 
-    assert experiment("restart.wrong_order").watch_failing_boot(world.nodes[0], 100.0).logged_failure
+    assert experiment("experiments.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0).logged_failure
 
 
 def test_a_boot_is_broken_off_as_soon_as_it_has_come_so_far(experiment: Any, world: World) -> None:
     served: list[frozenset[int]] = []
-    module = experiment("restart.interrupted_boot")
+    module = experiment("test_4_recovery")
     world.containers.lines["rmq1"] = [WAITS]
 
-    fault = module._interrupt_boot(world.cluster, world.nodes[0], (module._is_reachable, module._loads_tables), served)
+    fault = module.interrupt_boot(world.cluster, world.nodes[0], (module.is_reachable, module.loads_tables), served)
     fault.inject()
 
     assert served == [frozenset(), frozenset()]
@@ -81,20 +83,20 @@ def test_a_boot_is_broken_off_as_soon_as_it_has_come_so_far(experiment: Any, wor
 
 def test_a_boot_that_was_too_fast_is_broken_off_at_the_next_try(experiment: Any, world: World) -> None:
     """It serves before its log is read for the first time, and waits for its tables the second time."""
-    module = experiment("restart.interrupted_boot")
+    module = experiment("test_4_recovery")
     world.containers.says = lambda _service, _command: open_to_all(
         {*CLUSTER, 5672} if world.containers.done.count("start rmq1") == 1 else CLUSTER
     )
 
-    assert module._start_and_kill(world.nodes[0], module._is_reachable) == frozenset()
+    assert module._start_and_kill(world.nodes[0], module.is_reachable) == frozenset()
     assert world.containers.done == ["start rmq1", "kill rmq1"] * 2
 
 
 def test_a_broker_that_booted_faster_than_anybody_looked_is_told_by_its_ports(experiment: Any, world: World) -> None:
     world.containers.says = lambda _service, _command: open_to_all({*CLUSTER, 5672})
-    module = experiment("restart.interrupted_boot")
+    module = experiment("test_4_recovery")
 
-    assert module._await_boot(world.nodes[0], 100.0, module._loads_tables) == {5672}
+    assert module._await_boot(world.nodes[0], 100.0, module.loads_tables) == {5672}
 
 
 def test_the_tools_for_a_stopped_broker_are_refused_while_it_runs(world: World) -> None:

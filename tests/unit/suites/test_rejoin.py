@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.waiting import await_match
+from pytest_rmqha.waiting import matches_in_time
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import Hands, World
 
@@ -22,12 +22,14 @@ class Watched:
 
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         patch.syspath_prepend(str(SUITES))
-        self.play = importlib.import_module("experiments.membership.rejoin")
+        self.play = importlib.import_module("experiments.restart.start_alone")
         self.hands = Hands()
         self.ports: list[tuple[float, frozenset[int] | None]] = [(0, CLUSTER)]
         self.waits = float("inf")
         patch.setattr(
-            self.play, "await_match", functools.partial(await_match, clock=self.hands.now, sleep=self.hands.sleep)
+            self.play,
+            "matches_in_time",
+            functools.partial(matches_in_time, clock=self.hands.now, sleep=self.hands.sleep),
         )
         patch.setattr(self.play, "clock", SimpleNamespace(now=self.hands.now))
         patch.setattr(self.play, "listening_ports", lambda _node: self.listens())
@@ -54,7 +56,7 @@ def watched(monkeypatch: pytest.MonkeyPatch) -> Watched:
 def test_one_that_has_said_for_5_s_that_it_waits_is_outside(watched: Watched) -> None:
     watched.waits = 9
     seen = watched()
-    assert (seen.served, seen.waits_for, seen.is_certain) == (frozenset(), 5.0, True)
+    assert (seen.served, seen.reported_for, seen.proves_exclusion) == (frozenset(), 5.0, True)
     assert seen.lasted == 14
 
 
@@ -66,7 +68,7 @@ def test_one_that_says_so_and_goes_on_is_seen(watched: Watched) -> None:
 
 def test_a_silent_one_is_watched_for_35_s(watched: Watched) -> None:
     seen = watched()
-    assert (seen.served, seen.waits_for, seen.is_certain) == (frozenset(), None, True)
+    assert (seen.served, seen.reported, seen.proves_exclusion) == (frozenset(), False, True)
     assert seen.lasted == watched.play.EXCLUDED_FOR
 
 
@@ -77,13 +79,13 @@ def test_one_that_serves_is_seen_whatever_its_log_says_later(watched: Watched, a
     assert watched().served == {5672}
 
 
-def test_looks_that_fail_are_none_and_without_any_nothing_is_certain(watched: Watched) -> None:
+def test_looks_that_fail_are_none_and_without_any_nothing_proves_exclusion(watched: Watched) -> None:
     watched.ports = [(0, None)]
     seen = watched()
-    assert (seen.polls, seen.is_certain) == (0, False)
+    assert (seen.polls, seen.proves_exclusion) == (0, False)
 
 
 def test_one_look_late_is_enough(watched: Watched) -> None:
     watched.ports = [(0, None), (40, CLUSTER)]
     seen = watched()
-    assert (seen.polls, seen.lasted, seen.is_certain) == (1, 40, True)
+    assert (seen.polls, seen.lasted, seen.proves_exclusion) == (1, 40, True)

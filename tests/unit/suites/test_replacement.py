@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import importlib
-from types import SimpleNamespace
 
 import pytest
 
@@ -16,9 +15,9 @@ from tests.mutation.scenarios import SUITES
 )
 def test_every_queue_needs_a_replica_on_the_new_broker(monkeypatch, nodes, outcome, missing):
     monkeypatch.syspath_prepend(str(SUITES))
-    seen = SimpleNamespace(brokers=frozenset("abc"), in_sync={"jobs": frozenset("abc"), "orders": frozenset(nodes)})
+    in_sync = {"jobs": frozenset("abc"), "orders": frozenset(nodes)}
 
-    verdict = importlib.import_module("test_5_replacement").check_replicas(seen)
+    verdict = importlib.import_module("test_5_replacement").check_replicas(in_sync, frozenset("abc"))
 
     assert verdict.outcome is outcome
     assert verdict.reason.endswith(f"missing: {missing}")

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.waiting import await_match, matches_in_time, seconds
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import Answer, Hands, World
 
@@ -35,7 +35,8 @@ def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
 @pytest.fixture
 def hands(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> Hands:
     hands = Hands()
-    monkeypatch.setattr(experiment, "await_match", functools.partial(await_match, clock=hands.now, sleep=hands.sleep))
+    for wait in (await_match, matches_in_time):
+        monkeypatch.setattr(experiment, wait.__name__, functools.partial(wait, clock=hands.now, sleep=hands.sleep))
     monkeypatch.setattr(experiment.clock, "now", hands.now)
     return hands
 

@@ -1,61 +1,145 @@
 """Chapter 1, node failure: a majority of the brokers is killed, or one is frozen until its peers give it up."""
 
+import dataclasses
+import math
+
 import pytest
-from experiments.node_failure.long_freeze import WATCH_ON_MNESIA, the_leaders_node_is_frozen_beyond_the_tick_time
-from experiments.node_failure.majority_killed import BACKLOG, MESSAGES, a_majority_of_the_brokers_is_killed
+from experiments.partitions.cuts import detection_budget, recovery_budget
 from limits import Count, check, check_time
 from oracle import ALLOW_FAILED_BOOT, build_checkers, build_safety_checkers, require, require_confirmed
 
+from pytest_rmqha import clock
+from pytest_rmqha.checkers.availability import measure_stall_after
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.checkers.verdict import Verdict, judge, verify
+from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.cluster import killed_at_once
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.node import all_nodes_joined, frozen, killed
+from pytest_rmqha.lease import Stage
 from pytest_rmqha.objectives import COLD_START, REJOIN, SILENT_PARTITION
+from pytest_rmqha.waiting import Budget, matches_in_time, seconds, with_grace
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum", "all_disc")
+BACKLOG, MESSAGES = "quorum.backlog", 500
 ENOUGH_ATTEMPTS = 100
+WATCH_ON_MNESIA = seconds(8)
 
 
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("N13", kind="promise")
-def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(observe, budget, blamed):
-    seen = observe(a_majority_of_the_brokers_is_killed)
+@experiment(seconds=35)
+def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(stage, budget, blamed):
+    """Load only quorum queues: a mirrored queue needs no majority, and can stay stopped after its last broker paused."""
+    stage.judges_classic_queues = not stage.line.has_mirrors
+    cluster, survivor = stage.cluster, stage.cluster.nodes[0]
+    majority = cluster.nodes[(len(cluster.nodes) - 1) // 2 :]
+    workload = stage.workload(stage.quorum("quorum.load", home=survivor))
+    stage.quorum(BACKLOG, home=majority[0])
+    workload.prepare()
+    workload.publish_some(BACKLOG, MESSAGES, stream=BACKLOG)
+    for queue in (workload.queue, BACKLOG):
+        cluster.await_written(queue)
 
-    require_confirmed({s.name: s.confirmed.count() for s in seen.history.streams if s.name == BACKLOG}, MESSAGES)
-    limit = budget.of(COLD_START, "boot")
+    with workload.running(progress_within=seconds(60)):
+        workload.pin_publisher(survivor)
+        with stage.chaos.inject(killed_at_once(cluster, majority)):
+            before, _ = workload.count_messages("pinned")
+            confirmed = workload.count_confirms_within(3, after=1)
+            attempted = workload.count_messages("pinned")[0] - before
+            is_paused = str(survivor) in cluster.find_paused()
+            started_at = clock.now()
+        workload.await_progress(within=seconds(60))
+        cluster.settled_messages(BACKLOG, survivor)
+        workload.consume(BACKLOG)
+        workload.stop(stream="pinned", within=2)
+
+    history = workload.history.without_waits_of("pinned")
+    require_confirmed({s.name: s.confirmed.count() for s in history.streams if s.name == BACKLOG}, MESSAGES)
+    stall, limit = measure_stall_after(history, started_at), budget.of(COLD_START, "boot")
     judge(
-        check_minority(seen),
+        check_minority(str(survivor), attempted, confirmed, is_paused),
         check_time(
-            "clients_return_with_the_majority",
-            seen.served_after,
-            limit,
-            "clients",
-            "resume after the start",
-            history=seen.history,
+            "clients_return_with_the_majority", stall, limit, "clients", "resume after the start", history=history
         ),
     )
-    verify(seen.history, *build_safety_checkers(blamed))
+    verify(history, *build_safety_checkers(blamed))
 
 
-def check_minority(seen):
+def check_minority(survivor: str, attempted: int, confirmed: int, is_paused: bool) -> Verdict:
     """Check that nothing was confirmed, provided that the survivor was offered messages or had paused."""
-    offered = f"{seen.survivor} was offered {format_count(seen.attempted, 'message')}"
-    require(seen.is_paused or seen.attempted >= ENOUGH_ATTEMPTS, f"{offered}, fewer than {ENOUGH_ATTEMPTS}")
-    reason = f"a quorum queue confirmed {format_count(seen.confirmed, 'message')} without a majority (limit 0); "
-    reason += f"{seen.survivor} paused" if seen.is_paused else offered
-    return check("a_minority_confirms_nothing", not seen.confirmed, reason, count=Count(seen.confirmed, "messages"))
+    offered = f"{survivor} was offered {format_count(attempted, 'message')}"
+    require(is_paused or attempted >= ENOUGH_ATTEMPTS, f"{offered}, fewer than {ENOUGH_ATTEMPTS}")
+    reason = f"a quorum queue confirmed {format_count(confirmed, 'message')} without a majority (limit 0); "
+    reason += f"{survivor} paused" if is_paused else offered
+    return check("a_minority_confirms_nothing", not confirmed, reason, count=Count(confirmed, "messages"))
 
 
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("N11")
-def test_a_leader_frozen_beyond_the_tick_time_is_replaced_and_rejoins(observe, budget, blamed):
-    seen = observe(the_leaders_node_is_frozen_beyond_the_tick_time)
+@experiment(seconds=35)
+def test_a_leader_frozen_beyond_the_tick_time_is_replaced_and_rejoins(stage, budget, blamed):
+    """Freeze the leader's node until its peers give it up, as a suspended virtual machine would, and resume it.
 
-    judge(check_rejoin(seen, budget.of(REJOIN, "recovery")))
-    verify(seen.history, *build_checkers(budget, SILENT_PARTITION, blamed, tick_time=seen.tick_time))
+    On Mnesia, it may continue as a separate cluster whatever the partition handling strategy (docs/known-behaviour.md).
+    It is then restarted, which is the documented remedy. Mirrored queues can have two leaders meanwhile, so only a
+    quorum queue is loaded.
+    """
+    stage.judges_classic_queues = not stage.line.has_mirrors
+    cluster, victim = stage.cluster, stage.cluster.nodes[-1]
+    tick_time, can_split = cluster.tick_time(), stage.line.has_partition_strategies
+    workload = stage.workload(stage.quorum("quorum.load", home=victim)).shorten_heartbeats()
+    cluster.await_written(workload.queue)
+
+    with workload.running():
+        with stage.chaos.inject(_freeze_until_given_up(cluster, victim, tick_time)):
+            cluster.await_leader(workload.queue, other_than=victim, within=seconds(15))
+            workload.await_progress(within=recovery_budget(tick_time))
+        after = _time_rejoin(stage, clock.now(), WATCH_ON_MNESIA if can_split else with_grace(seconds(60)))
+        if was_restarted := can_split and math.isinf(after):
+            stage.timeline.add("note", str(victim), f"not rejoined {WATCH_ON_MNESIA} after the freeze; it is restarted")
+            with stage.chaos.inject(killed(cluster, victim)):
+                restarted_at = clock.now()
+            after = _time_rejoin(stage, restarted_at, seconds(30))
+
+    judge(check_rejoin(str(victim), after, budget.of(REJOIN, "recovery"), was_restarted))
+    verify(workload.history, *build_checkers(budget, SILENT_PARTITION, blamed, tick_time=tick_time))
 
 
-def check_rejoin(seen, limit):
-    action = f"rejoin after {'its restart' if seen.was_restarted else 'the freeze'}"
+def check_rejoin(victim: str, after: float, limit: Budget, was_restarted: bool) -> Verdict:
+    action = f"rejoin after {'its restart' if was_restarted else 'the freeze'}"
     split = f"it was still separate {WATCH_ON_MNESIA} after the freeze, which on Mnesia needs an operator to restart it"
-    detail = split if seen.was_restarted else ""
-    return check_time("a_frozen_broker_rejoins", seen.rejoined_after, limit, seen.victim, action, detail=detail)
+    return check_time("a_frozen_broker_rejoins", after, limit, victim, action, detail=split if was_restarted else "")
+
+
+def _freeze_until_given_up(cluster: Cluster, node: Node, tick_time: float) -> Fault:
+    """Return a freeze that is in effect once every peer reports the node down, and gone as soon as the node runs."""
+    freeze = frozen(cluster, node)
+    return dataclasses.replace(
+        freeze,
+        title=f"{node} frozen beyond the tick time of {tick_time:g} s",
+        in_effect=lambda: freeze.in_effect() and all(node.name not in n.running_peers() for n in cluster.others(node)),
+        is_gone=freeze.undone,
+        within=detection_budget(tick_time),
+    )
+
+
+def _time_rejoin(stage: Stage, since: float, within: Budget) -> float:
+    """Return the seconds until the cluster is whole, or infinity.
+
+    A resumed node still believes in its peers, but they have given it up, so a single poll of all nodes cannot be stale.
+    """
+    what = "all brokers to see each other without a partition"
+    with stage.timeline.waiting(what):
+        is_whole = matches_in_time(
+            lambda: all_nodes_joined(stage.cluster) and stage.cluster.is_without_partitions_and_alarms(),
+            bool,
+            what=what,
+            within=within,
+            every=0.5,
+            ignore=(HarnessError,),
+        )
+    return clock.now() - since if is_whole else math.inf

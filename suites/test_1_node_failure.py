@@ -2,49 +2,34 @@
 
 import pytest
 from expected import check_new_leaders
-from experiments.node_failure.consumer_failover import (
-    ASKS,
-    BACKLOG,
-    DOES_NOT,
-    the_leader_is_killed_under_automatic_acknowledgement,
-    the_master_of_two_consumers_is_killed,
-)
+from experiments.node_failure.app_stopped import the_leaders_app_is_stopped
+from experiments.node_failure.failover import await_failover, find_injection_time
 from experiments.node_failure.follower_killed import MESSAGES, a_followers_node_is_killed
-from experiments.node_failure.home_stopped import the_home_of_queues_without_copies_is_stopped
-from experiments.node_failure.leader_frozen import EARLIEST, the_leaders_node_is_frozen_for_half_the_tick_time
-from experiments.node_failure.leader_killed import the_leaders_node_is_killed
-from experiments.node_failure.leader_stopped import (
-    the_leaders_app_is_stopped,
-    the_leaders_host_is_gone,
-    the_leaders_node_is_stopped,
-)
-from experiments.node_failure.unacknowledged_messages import (
-    BATCHES,
-    ONE,
-    the_leaders_node_is_killed_under_unsettled_messages,
-)
-from experiments.probes.unreplicated_queues import (
-    ACCEPTED,
-    AFTER_REDECLARE,
-    DURABLE,
-    NON_DURABLE,
-    PERSISTENT,
-    VANISHING,
-    is_out_of_reach,
-)
-from experiments.workloads.unacknowledged_batch import BATCH
+from experiments.node_failure.leader_killed import PLAIN_PERSISTENT, the_leaders_node_is_killed
+from experiments.node_failure.unacknowledged_batch import BATCH
+from experiments.node_failure.unacknowledged_messages import BATCHES, ONE, kill_leader_with_unsettled_messages
+from experiments.probes import unreplicated_queues as plain
+from experiments.probes.unreplicated_queues import UnreplicatedQueues, is_out_of_reach
 from formatting import format_groups, format_remaining
 from limits import Count, add_cost, check, check_time
 from oracle import build_checkers, require
 
-from pytest_rmqha.checkers.notes import format_count, format_list
+from pytest_rmqha import clock
+from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.checkers.observed import format_names, loss_is_seen, observed
-from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.checkers.verdict import Verdict, judge, verify
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.expectations import Line
 from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.node import frozen, host_killed, killed, stopped
 from pytest_rmqha.objectives import BROKER_FREEZE, BROKER_KILL, describe_consumer_timeout_cost
+from pytest_rmqha.outside import ServiceState
+from pytest_rmqha.waiting import await_match, seconds
 
 pytestmark = pytest.mark.rmq_requires("majority")
 RIGHT_AFTER = 2.0  # the engine needs 0.2 s for a kill, on a busy machine more than 1 s
+EARLIEST = 0.75  # a silent peer is detected after 0.75 to 1.25 times the tick time
 
 
 @pytest.mark.rmq_scenario("N1")
@@ -52,27 +37,43 @@ RIGHT_AFTER = 2.0  # the engine needs 0.2 s for a kill, on a busy machine more t
 def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(observe, budget, blamed, line):
     seen = observe(the_leaders_node_is_killed)
 
-    judge(*check_new_leaders(seen, line))
+    judge(*check_new_leaders(seen.failover, line))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N2")
 @pytest.mark.rmq_requires("quorum")
-def test_stopping_the_leader_hands_its_queues_over_without_loss(observe, budget, blamed, line):
-    seen = observe(the_leaders_node_is_stopped)
+@experiment(seconds=18, under_load=True)
+def test_stopping_the_leader_hands_its_queues_over_without_loss(stage, budget, blamed):
+    victim = stage.cluster.nodes[-1]
+    workload = stage.workload_led_by(victim)
+    in_sync = stage.cluster.replicas("ha.load").in_sync
 
-    judge(*check_new_leaders(seen, line, ends="shutdown"))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    with workload.running(), stage.chaos.inject(stopped(stage.cluster, victim)):
+        failover = await_failover(stage.cluster, victim, in_sync)
+        workload.await_progress(within=seconds(15))
+
+    judge(*check_new_leaders(failover, stage.line, ends="shutdown"))
+    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N17")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
-def test_a_leader_whose_host_is_gone_is_replaced_although_nobody_refuses_at_its_address(observe, budget, blamed, line):
-    seen = observe(the_leaders_host_is_gone)
+@experiment(seconds=19)
+def test_leader_is_replaced_when_its_host_fails(stage, budget, blamed):
+    """Kill the host, so that peers, balancers and clients time out instead of being refused."""
+    proxies = [proxy.address for proxy in stage.entry_proxies]
+    *_, victim = (node for node in stage.cluster.nodes if proxies != [node.address])  # G13 kills an only proxy's host
+    workload = stage.workload_led_by(victim)
+    in_sync = stage.cluster.replicas("ha.load").in_sync
 
-    judge(*check_new_leaders(seen, line))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    with workload.running(), stage.chaos.inject(host_killed(stage.cluster, victim)):
+        failover = await_failover(stage.cluster, victim, in_sync)
+        workload.await_progress(within=seconds(15))
+
+    judge(*check_new_leaders(failover, stage.line))
+    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N5")
@@ -81,8 +82,8 @@ def test_clients_of_a_killed_node_reconnect_and_a_queue_led_elsewhere_is_untouch
     seen = observe(the_leaders_node_is_killed)
 
     require(seen.clients_on_victim, "no client of the queue led elsewhere was connected to the killed node")
-    before, after = seen.leader_elsewhere_before, seen.leader_elsewhere_after
-    away = sorted(set(seen.clients_on_victim) - set(seen.reconnected))
+    before, after = seen.leaders_elsewhere
+    away = sorted(set(seen.clients_on_victim) - seen.reconnected)
     reason = f"clients of {seen.victim} must all reconnect; {len(away)} of {len(seen.clients_on_victim)} did not"
     reason += f": {format_list(away)}" if away else ""
     leader = f"a queue on another node was led by {before}, then by {after}; its leader must not change"
@@ -96,14 +97,13 @@ def test_clients_of_a_killed_node_reconnect_and_a_queue_led_elsewhere_is_untouch
 
 @pytest.mark.rmq_scenario("N15")
 @pytest.mark.rmq_requires("quorum")
-def test_an_unmirrored_durable_queue_is_out_of_reach_until_its_killed_home_returns(observe, budget, blamed, line):
+def test_unreplicated_queue_is_unavailable_until_its_killed_node_returns(observe, budget, blamed, line):
     seen = observe(the_leaders_node_is_killed)
 
-    assert_unavailable(seen.plain_redeclared, line)
-    require(seen.plain_persistent_before, "the unmirrored queue was empty")
-    expected, left = seen.plain_persistent_before, seen.plain_counts_after
+    judge(check_unavailable(seen.plain_redeclared, line))
+    expected, left = PLAIN_PERSISTENT, seen.plain_counts_after
     counts = f"messages in the unmirrored queue, by node: {format_remaining(left)}; expected {expected}"
-    judge(check("what_its_home_kept_is_there_again", left == dict.fromkeys(left, expected), counts))
+    judge(check("persistent_messages_remain", left == dict.fromkeys(left, expected), counts))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
@@ -119,30 +119,27 @@ def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(observe
         leaders = (before.leader, seen.during[queue].leader, seen.after[queue].leader)
         reason = f"the leader of {queue} must not change; it was {', then '.join(one or 'unknown' for one in leaders)}"
         judge(check("the_leader_stays", set(leaders) == {before.leader}, reason, timed=True))
-        assert seen.victim in seen.after[queue].in_sync, f"{seen.victim} did not resynchronise {queue}"
+        in_sync = seen.after[queue].in_sync
+        reason = f"{seen.victim} must resynchronise {queue}; synchronised: {format_names(in_sync)}"
+        judge(check("follower_resynchronises", seen.victim in in_sync, reason))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N16")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
-def test_a_queue_works_through_a_node_that_is_not_its_home_and_the_price_is_measured(observe, budget, blamed):
+def test_queue_serves_clients_through_its_leader_and_through_another_node(observe, budget, blamed):
     seen = observe(a_followers_node_is_killed)
 
-    for passage in seen.measurements:
-        require(passage.peers == {passage.address}, f"{passage} went through {format_names(passage.peers)}")
-    elsewhere = [p for p in seen.measurements if not p.is_home]
-    require(
-        elsewhere and len(elsewhere) * 2 == len(seen.measurements),
-        "each queue must be measured through its leader and through another node",
-    )
-    judge(
-        observed(
-            "a_queue_works_through_any_node",
-            all(p.confirmed == p.delivered == MESSAGES for p in seen.measurements),
-            f"each route must confirm and deliver {MESSAGES} messages: {', '.join(map(str, seen.measurements))}",
-        )
-    )
+    for route in seen.measurements:
+        peers = route.find_peers(seen.history)
+        require(peers == {route.through.address}, f"{route} went through {format_names(peers)}")
+    elsewhere = [route for route in seen.measurements if not route.is_leader]
+    is_paired = elsewhere and len(elsewhere) * 2 == len(seen.measurements)
+    require(is_paired, "each queue must be measured through its leader and through another node")
+    works = all(route.confirmed == route.delivered == MESSAGES for route in seen.measurements)
+    reason = f"each route must confirm and deliver {MESSAGES} messages: {', '.join(map(str, seen.measurements))}"
+    judge(observed("a_queue_works_through_any_node", works, reason))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
@@ -150,74 +147,95 @@ def test_a_queue_works_through_a_node_that_is_not_its_home_and_the_price_is_meas
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
 def test_a_message_confirmed_just_before_the_leader_dies_is_on_the_survivors(observe, budget, blamed):
-    seen = observe(the_leaders_node_is_killed_under_unsettled_messages)
+    seen = observe(kill_leader_with_unsettled_messages)
 
     require(seen.killed_after < RIGHT_AFTER, f"the kill came too late, {seen.killed_after:.2f} s after the confirm")
-    assert seen.one_delivered == dict.fromkeys(ONE, 1), f"expected 1 delivery each: {format_names(seen.one_delivered)}"
+    reason = f"expected 1 delivery each: {format_names(seen.one_delivered)}"
+    judge(check("confirmed_message_is_delivered", seen.one_delivered == dict.fromkeys(ONE, 1), reason))
     led = [queue for queue in ONE if seen.leaders[queue] == seen.victim]
     reason = f"every queue must get a new leader; still led by the killed {seen.victim}: {format_names(led)}"
     judge(check("another_leader_is_elected", not led, reason, count=Count(len(led), "queues")))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
-def count_expected_redeliveries(line):
-    """Count the redeliveries to a connected consumer: a promoted mirror repeats its batch, a quorum queue does not."""
-    return BATCH if line.has_mirrors else 0
+def check_redeliveries(redelivered: int, line: Line) -> Verdict:
+    """Check the redeliveries to a connected consumer: a promoted mirror repeats its batch, a quorum queue does not."""
+    expected = BATCH if line.has_mirrors else 0
+    reason = f"{redelivered} of {BATCH} messages were redelivered; expected {expected}"
+    return check("redeliveries_to_connected_consumer", redelivered == expected, reason)
 
 
 @pytest.mark.rmq_scenario("N7")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
-def test_a_prefetched_batch_is_requeued_when_the_leader_dies_and_comes_again_as_redelivered(
-    observe, budget, blamed, line
-):
-    seen = observe(the_leaders_node_is_killed_under_unsettled_messages)
+def test_unacknowledged_messages_are_redelivered_when_the_leader_is_killed(observe, budget, blamed, line):
+    seen = observe(kill_leader_with_unsettled_messages)
 
-    expected = count_expected_redeliveries(line)
-    assert seen.redelivered == expected, f"{format_count(seen.redelivered, 'message')} redelivered; expected {expected}"
-    assert seen.delivery_counts == {1: BATCH}, (
-        f"messages by x-delivery-count: {format_names(seen.delivery_counts)}; expected 1: {BATCH}"
+    counts = f"messages by x-delivery-count: {format_names(seen.delivery_counts)}; expected 1: {BATCH}"
+    repeated = {queue: batch.repeated.count() for queue, batch in seen.batches.items()}
+    repeats = f"redelivered: {format_names(repeated)}; expected {BATCH} each in {format_names(BATCHES)}"
+    unflagged = {queue: batch.unflagged.count for queue, batch in seen.batches.items()}
+    flags = f"redeliveries without the redelivered flag: {format_names(unflagged)} (limit 0)"
+    judge(
+        check_redeliveries(seen.redelivered, line),
+        check("delivery_count_is_incremented", seen.delivery_counts == {1: BATCH}, counts),
+        check("batch_is_redelivered", repeated == dict.fromkeys(BATCHES, BATCH), repeats),
+        check("batch_is_flagged_as_redelivered", not any(unflagged.values()), flags),
     )
-    for queue, batch in seen.batches.items():
-        assert batch.repeated.count() == BATCH, f"{queue} redelivered {batch.repeated.count()} of {BATCH} messages"
-        assert not batch.unflagged.count, f"{queue} omitted the redelivered flag on {batch.unflagged.count} of {BATCH}"
-    assert set(seen.batches) == set(BATCHES), f"batches were observed only in {format_names(set(seen.batches))}"
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N18")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
-def test_the_next_in_line_takes_over_when_the_broker_of_a_single_active_consumer_dies(observe, budget):
-    seen = observe(the_leaders_node_is_killed_under_unsettled_messages)
+def test_single_active_consumer_fails_over_when_its_broker_is_killed(observe, budget):
+    seen = observe(kill_leader_with_unsettled_messages)
 
-    queue = seen.next_in_line
-    require(queue.delivered_before, "the consumer on the killed broker was not the active one")
-    allowed = budget.of(BROKER_KILL, "delivery").seconds + queue.timeout
-    verdict = check_time("the_next_in_line_takes_over", queue.after, allowed, "the standby consumer", "catch up")
-    judge(add_cost(verdict, describe_consumer_timeout_cost(queue.timeout)))
+    require(seen.delivered_to_active, "the consumer on the killed broker was not the active one")
+    after, timeout = seen.taken_over_after, seen.consumer_timeout
+    allowed = budget.of(BROKER_KILL, "delivery").seconds + timeout
+    verdict = check_time("standby_consumer_takes_over", after, allowed, "the standby consumer", "catch up")
+    judge(add_cost(verdict, describe_consumer_timeout_cost(timeout)))
 
 
 @pytest.mark.rmq_scenario("N10")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
-def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(observe, budget, blamed, line):
-    seen = observe(the_leaders_node_is_frozen_for_half_the_tick_time)
+@experiment(seconds=6)
+def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(stage, budget, blamed):
+    """Freeze the leader's node, as a paused virtual machine would, and resume it before its peers can give it up."""
+    cluster, victim = stage.cluster, stage.cluster.nodes[1]
+    workload = stage.workload_led_by(victim)
+    before, tick_time = cluster.replicas("ha.load").leader, victim.tick_time()
+    half, noticed, what = tick_time / 2, tick_time * EARLIEST, "half the tick time to pass"
 
-    half, noticed = seen.tick_time / 2, seen.tick_time * EARLIEST
-    require(half <= seen.frozen_for < noticed, f"frozen for {seen.frozen_for:.1f} s, not {half:g} to {noticed:g} s")
-    stalled = seen.stalled_for["ha.load"]
-    before, after = seen.leaders_before["ha.load"], seen.leaders_after["ha.load"]
-    require(before == seen.victim, f"ha.load was led by {before or 'no node'}, not by the frozen {seen.victim}")
+    with workload.running():
+        with stage.chaos.inject(frozen(cluster, victim)), stage.timeline.waiting(what):
+            frozen_at = find_injection_time(stage.events)
+            await_match(clock.now, lambda at: at >= frozen_at + half, what=what, within=seconds(half + 30), every=0.05)
+        workload.await_progress(within=seconds(15))
+        after = cluster.replicas("ha.load").leader
+        partitions = {str(node): list_partitions(node) for node in cluster.nodes}
+
+    resumed_at = next(e.at + float(str(e.data["took"])) for e in stage.events if e.kind == "fault.healed")
+    frozen_for = resumed_at - frozen_at
+    require(half <= frozen_for < noticed, f"frozen for {frozen_for:.1f} s, not {half:g} to {noticed:g} s")
+    require(before == victim.name, f"ha.load was led by {before or 'no node'}, not by the frozen {victim.name}")
+    gaps = [gap for gap in workload.history.gaps if gap.kind == "publish" and gap.role == workload.stream_of("ha.load")]
+    stalled = max((gap.seconds for gap in gaps if gap.start < resumed_at and gap.end > frozen_at), default=0.0)
     # A quorum queue's members may elect another leader within a second or two, which ends the stall.
-    was_replaced = after != seen.victim and not line.has_mirrors
+    was_replaced = after != victim.name and not stage.line.has_mirrors
     require(stalled > half / 2 or was_replaced, f"the frozen leader's publisher stalled for only {stalled:.1f} s")
-    if line.has_mirrors:
+    if stage.line.has_mirrors:
         reason = f"the frozen {before} must still lead ha.load; {after or 'no node'} does"
-        judge(check("the_leader_stays", after == seen.victim, reason, timed=True))
-    reason = f"the freeze must not cause a partition; partitions by node: {format_groups(seen.partitions)}"
-    judge(check("a_short_freeze_is_no_partition", not any(seen.partitions.values()), reason, timed=True))
-    verify(seen.history, *build_checkers(budget, BROKER_FREEZE, blamed))
+        judge(check("the_leader_stays", after == victim.name, reason, timed=True))
+    reason = f"the freeze must not cause a partition; partitions by node: {format_groups(partitions)}"
+    judge(check("a_short_freeze_is_no_partition", not any(partitions.values()), reason, timed=True))
+    verify(workload.history, *build_checkers(budget, BROKER_FREEZE, blamed))
+
+
+def list_partitions(node: Node) -> set[str]:
+    return {str(peer) for seen in node.view().values() for peer in seen.get("partitions") or ()}
 
 
 @pytest.mark.rmq_scenario("N14")
@@ -226,98 +244,143 @@ def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(ob
 def test_stopping_the_app_hands_the_queues_over_while_the_node_stays_reachable(observe, budget, blamed, line):
     seen = observe(the_leaders_app_is_stopped)
 
-    require(seen.container == "running", f"the container was {seen.container}")
-    require(seen.runs_inside == "false", f"the broker application may still run (the node answered {seen.runs_inside})")
-    judge(*check_new_leaders(seen, line, ends="shutdown"))
-    expected = count_expected_redeliveries(line)
-    assert seen.redelivered == expected, f"{seen.redelivered} of {BATCH} messages were redelivered; expected {expected}"
+    require(seen.state == ServiceState.RUNNING, f"the broker's service was {seen.state}")
+    require(seen.is_running == "false", f"the broker application may still run (the node answered {seen.is_running})")
+    judge(*check_new_leaders(seen.failover, line, ends="shutdown"))
+    judge(check_redeliveries(seen.redelivered, line))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
-def assert_unavailable(response, line):
+def check_unavailable(response: str, line: Line) -> Verdict:
     is_unavailable = is_out_of_reach(response, may_be_silent=not line.answers_for_dead_homes)
-    assert is_unavailable, f"a queue must be unavailable while its node is down, but the response was: {response}"
+    reason = f"a queue must be unavailable while its node is down; the response was: {response}"
+    return check("queue_is_unavailable", is_unavailable, reason)
 
 
-def assert_only_persistent_messages_survive(seen, line):
-    home, away, after, delivered = seen.home, seen.away, seen.after, seen.delivered
-
-    queues = (DURABLE, NON_DURABLE) if line.allows_transient_queues else (DURABLE,)
-    require(
-        seen.parked.copies == {queue: {home} for queue in queues},
-        f"the queues must be on {home} only: {format_groups(seen.parked.copies)}",
-    )
-    for answer in (away.passive_response, away.redeclared):
-        assert_unavailable(answer, line)
-    if NON_DURABLE in queues:
-        assert away.non_durable_redeclared == ACCEPTED, f"redeclaration failed: {away.non_durable_redeclared}"
-        assert away.non_durable_home not in (None, home), f"the redeclared queue did not move away from {home}"
-    assert set(after.counts.values()) == {PERSISTENT}, (
-        f"expected {PERSISTENT} messages: {format_remaining(after.counts)}"
-    )
-    assert after.copies == {home}, f"the queue is on {format_names(after.copies)}; expected only {home}"
-    expected = dict.fromkeys(VANISHING, 0) | {
-        "durable.persistent": PERSISTENT,
-        "nondurable.redeclared": AFTER_REDECLARE,
-    }
-    expected = {
-        stream: count for stream, count in expected.items() if stream.startswith("durable") or NON_DURABLE in queues
-    }
-    assert delivered == expected, f"delivered: {format_names(delivered)}; expected {format_names(expected)}"
+def check_only_persistent_messages_survive(seen: UnreplicatedQueues, line: Line) -> list[Verdict]:
+    """Check that the durable queue waits for its node and keeps its persistent messages, and that all others are gone."""
+    home, before = seen.home.name, seen.nodes_before
+    require(before == {q: {home} for q in seen.queues}, f"the queues must be on {home} only: {format_groups(before)}")
+    verdicts = [check_unavailable(response, line) for response in seen.durable_responses]
+    expected = {"durable.persistent": plain.PERSISTENT, "durable.transient": 0}
+    if plain.NON_DURABLE in seen.queues:
+        expected |= dict.fromkeys(plain.VANISHING, 0) | {"nondurable.redeclared": plain.AFTER_REDECLARE}
+        response, new_home = seen.non_durable_response, seen.non_durable_home
+        reason = f"redeclaration: {response}; the queue is on {new_home or 'no node'}, and must have left {home}"
+        has_moved = response == plain.ACCEPTED and new_home not in (None, home)
+        verdicts.append(check("non_durable_queue_moves", has_moved, reason))
+    counts = f"expected {plain.PERSISTENT} messages: {format_remaining(seen.counts_after)}"
+    nodes = f"the queue is on {format_names(seen.nodes_after)}; expected only {home}"
+    delivered = f"delivered: {format_names(seen.delivered)}; expected {format_names(expected)}"
+    return [
+        *verdicts,
+        check("persistent_messages_remain", set(seen.counts_after.values()) == {plain.PERSISTENT}, counts),
+        check("durable_queue_stays_on_its_node", seen.nodes_after == {home}, nodes),
+        check("only_persistent_messages_survive", seen.delivered == expected, delivered),
+    ]
 
 
 @pytest.mark.rmq_scenario("N15")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
-def test_of_unmirrored_queues_a_kill_of_their_home_leaves_what_is_durable_and_persistent(observe, budget, blamed, line):
-    seen = observe(the_leaders_node_is_killed_under_unsettled_messages)
+@pytest.mark.parametrize(
+    "failure",
+    [kill_leader_with_unsettled_messages, the_leaders_app_is_stopped],
+    ids=["kill", "stop_app"],
+)
+def test_unreplicated_queue_keeps_persistent_messages(observe, budget, blamed, line, failure):
+    seen = observe(failure)
 
-    assert_only_persistent_messages_survive(seen.unmirrored, line)
+    judge(*check_only_persistent_messages_survive(seen.unreplicated, line))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N15")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
-def test_of_unmirrored_queues_a_stop_of_their_home_leaves_what_is_durable_and_persistent(observe, budget, blamed, line):
-    seen = observe(the_home_of_queues_without_copies_is_stopped)
+@experiment(seconds=18)
+def test_graceful_stop_keeps_persistent_messages_of_unreplicated_queue(stage, budget, blamed):
+    """Stop the node of a durable and a non-durable queue, which each hold persistent and transient messages."""
+    keeper, *_, home = stage.cluster.nodes
+    workload = stage.workload(stage.quorum("quorum.load", home=keeper))
+    workload.prepare()
+    unreplicated = UnreplicatedQueues(stage, workload, home)
+    unreplicated.fill()
 
-    assert_only_persistent_messages_survive(seen.unmirrored, line)
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    with workload.running():
+        with stage.chaos.inject(stopped(stage.cluster, home)):
+            unreplicated.probe_during_outage()
+            workload.await_progress(within=seconds(15))
+        unreplicated.probe_after_outage()
+    unreplicated.count_deliveries()
 
-
-@pytest.mark.rmq_scenario("N15")
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("quorum")
-def test_of_unmirrored_queues_a_stop_of_their_homes_app_leaves_what_is_durable_and_persistent(
-    observe, budget, blamed, line
-):
-    seen = observe(the_leaders_app_is_stopped)
-
-    assert_only_persistent_messages_survive(seen.unmirrored, line)
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    judge(*check_only_persistent_messages_survive(unreplicated, stage.line))
+    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N6")
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_requires("mirroring_policy")
-def test_a_consumer_that_asks_for_it_is_cancelled_on_fail_over_and_can_subscribe_again(observe, budget, blamed):
-    seen = observe(the_master_of_two_consumers_is_killed)
+@experiment(seconds=40)
+def test_cancel_on_ha_failover_cancels_only_the_consumer_that_sets_it(stage, budget, blamed):
+    """Kill a mirrored queue's leader under two consumers on another node. The cancelled one subscribes again."""
+    keeper, victim, _ = stage.cluster.nodes
+    queue, asks, does_not = stage.replicated("ha.load", home=victim), "asks", "does.not.ask"
+    workload = stage.workload(queue)
 
-    reason = f"only a consumer that asks for it must be cancelled; cancellations: {format_names(seen.cancelled)}"
-    served = f"the consumer was {'' if seen.served_again else 'not '}served after it subscribed again"
+    with workload.running(consume=False):
+        for role in (asks, does_not):
+            workload.consume(queue, role=role, host=keeper.address, arguments={"x-cancel-on-ha-failover": role == asks})
+        await_match(
+            lambda: {e.subject for e in stage.events if e.text == "first_delivery"},
+            lambda roles: roles >= {asks, does_not},
+            what="a message for each of the two consumers",
+            within=seconds(15),
+        )
+        with stage.chaos.inject(killed(stage.cluster, victim)):
+            killed_at = find_injection_time(stage.events)
+            stage.cluster.await_leader(queue, other_than=victim, within=seconds(15))
+            workload.await_progress(within=seconds(15))
+
+    events = [(e.subject, e.text) for e in stage.events if e.kind == "client" and e.at > killed_at]
+    cancelled = {role: events.count((role, "cancelled")) for role in (asks, does_not)}
+    reason = f"only a consumer that asks for it must be cancelled; cancellations: {format_names(cancelled)}"
+    is_served = (asks, "first_delivery") in events
+    served = f"the consumer was {'' if is_served else 'not '}served after it subscribed again"
     judge(
-        observed("who_asks_is_told", seen.cancelled[ASKS] > 0 and not seen.cancelled[DOES_NOT], reason),
-        check("it_subscribes_again", seen.served_again, served, timed=True),
+        observed("only_opted_in_consumer_is_cancelled", cancelled[asks] > 0 and not cancelled[does_not], reason),
+        check("cancelled_consumer_resubscribes", is_served, served, timed=True),
     )
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("N8")
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_requires("mirroring_policy")
-def test_automatic_acknowledgement_loses_what_was_on_its_way_when_the_leader_died(observe):
-    seen = observe(the_leader_is_killed_under_automatic_acknowledgement)
+@experiment(seconds=45)
+def test_automatic_acknowledgement_loses_messages_in_flight_at_failover(stage):
+    """The leader is frozen briefly before the kill, so that the mirrors and the consumer process everything that it sent."""
+    cluster, victim = stage.cluster, stage.cluster.nodes[1]
+    # The backlog outlasts the broker. Once deliveries are flowing, the mirrors are informed of each further one.
+    queue, backlog, flowing = stage.mirrored("ha.auto-acked", home=victim), 12_000, 1_500
+    workload = stage.workload(queue, quiet_clients=False)
+    stage.expect_loss(queue, reason="they are acknowledged automatically")
+    workload.prepare()
+    workload.publish_some(queue, backlog, stream=queue, body=4_000, within=seconds(60))
+    workload.consume(queue, role="acknowledges by itself", host=victim.address, ack=False, reconnect=False)
 
-    require(0 < seen.taken < BACKLOG, f"the consumer had {seen.taken} of {BACKLOG} messages when the leader froze")
-    judge(loss_is_seen(seen.stream, 1))
+    def count_delivered() -> int:
+        return int(workload.progress().get(queue, (0, 0))[1])
+
+    what = f"{flowing} deliveries from {queue}"
+    await_match(count_delivered, lambda count: count >= flowing, what=what, within=seconds(15), every=0.02)
+    with stage.chaos.inject(frozen(cluster, victim)):
+        taken = count_delivered()
+        with stage.chaos.inject(killed(cluster, victim)):
+            cluster.await_leader(queue, other_than=victim, within=seconds(15))
+            workload.consume(queue, role="takes the rest")
+            cluster.await_messages(queue, 0, within=seconds(60))
+    stream = next(s for s in workload.collect().streams if s.name == queue)
+
+    require(0 < taken < backlog, f"the consumer had {taken} of {backlog} messages when the leader froze")
+    judge(loss_is_seen(stream, 1))

@@ -1,37 +1,94 @@
 """Chapter 2, mirror synchronisation. Scenarios that do not depend on mirroring also cover quorum queues."""
 
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
 import pytest
-from experiments.mirroring.policies import (
-    MISMATCHED_POLICY,
-    MISNAMED,
-    NAMED,
-    NEW,
-    OLD,
-    mirroring_policies_are_set_changed_and_removed,
-)
-from experiments.mirroring.restarts import AUTOMATIC_SYNC_BACKLOG as FILLED_BEFORE
-from experiments.mirroring.restarts import (
-    FILLED,
-    MORE,
-    two_restarts_of_a_queue_that_synchronises_by_itself,
-    two_restarts_with_and_without_a_sync_between,
-)
+from experiments.node_failure import unacknowledged_messages as unsettled
+from experiments.node_failure.failover import await_replicas
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
-from experiments.node_failure.unacknowledged_messages import (
-    AFTER,
-    HALF,
-    SETTLED_STREAMS,
-    the_leaders_node_is_killed_under_unsettled_messages,
-)
+from experiments.probes.unreplicated_queues import MISMATCHED_POLICY, MISNAMED, NAMED
 from formatting import format_groups
+from limits import check
 from oracle import build_checkers, require
 
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost
 from pytest_rmqha.checkers.observed import format_names, loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.node import stopped
+from pytest_rmqha.lease import Stage
 from pytest_rmqha.objectives import BROKER_KILL
+from pytest_rmqha.replicas import Replicas
+from pytest_rmqha.waiting import poll_until, seconds
+from pytest_rmqha.workload.history import History, Stream
+from pytest_rmqha.workload.workload import Workload
 
 pytestmark = pytest.mark.rmq_requires("majority")
+FILLED, MORE = 500, 200
+ALWAYS_PROMOTE: dict[str, Any] = {"ha_promote_on_shutdown": "always", "ha_promote_on_failure": "always"}
+UNSAFE = {"ha_mode": "nodes", "ha_sync_mode": "manual", **ALWAYS_PROMOTE}
+POLICY, OLD, NEW, BORN = "replicas", "mirrored.later", "mirrored.from-birth", "mirrored.born-under"
+
+
+@dataclass(frozen=True)
+class ManualSyncRestarts:
+    """Message counts of the queues "synced" and "unsynced"."""
+
+    confirmed: dict[str, int]
+    left: dict[str, int]
+    unsynced: Stream | None  # None if that queue was not declared
+    unsynced_replicas_before_second: int
+    history_of_synced: History
+
+
+@experiment(seconds=29)
+def two_restarts_with_and_without_a_sync_between(stage: Stage) -> ManualSyncRestarts:
+    """Restart the only two nodes of a queue in turn, under manual synchronisation and unconditional promotion.
+
+    The queue loses its messages unless it is synchronised between the restarts. Only demonstrations show that loss.
+    """
+    _, first, second, *_ = stage.cluster.nodes  # spare the first node, as in experiments.partitions.cuts
+    cluster = stage.cluster
+    queues = ("unsynced", "synced") if stage.demonstrates else ("synced",)
+    for queue in queues:
+        stage.mirrored(queue, home=first, copies=2, ha_params=[first.name, second.name], **UNSAFE)
+    workload = stage.workload(*queues)
+    stage.expect_loss(workload.stream_of("unsynced"), reason="an unsynchronised mirror is promoted")
+    workload.prepare()
+    for queue in workload.queues:
+        workload.publish_some(queue, FILLED)
+
+    with stage.chaos.inject(stopped(cluster, first)):
+        for queue in workload.queues:
+            cluster.await_leader(queue, other_than=first, within=seconds(15))
+    for queue in workload.queues:
+        cluster.await_members(queue, first)
+    behind = cluster.replicas(queues[0])
+    cluster.any_answering().api.queue_action(cluster.vhost, "synced", "sync")
+    cluster.await_synced("synced", copies=2)
+    with stage.chaos.inject(stopped(cluster, second)):
+        left = {queue: _count_after_failover(stage, queue, second) for queue in workload.queues}
+
+    for queue in workload.queues:
+        workload.consume(queue)
+    history = workload.collect()
+    streams = {s.queue: s for s in history.streams}
+    return ManualSyncRestarts(
+        confirmed={q: s.confirmed.count() for q, s in streams.items()},
+        left=left,
+        unsynced=streams.get("unsynced"),
+        unsynced_replicas_before_second=len(behind.members - behind.in_sync),
+        history_of_synced=replace(history, streams=(streams["synced"],)),
+    )
+
+
+def _count_after_failover(stage: Stage, queue: str, down: Node) -> int:
+    """Return the queue's message count once it has a new leader and fresh statistics."""
+    stage.cluster.await_leader(queue, other_than=down, within=seconds(15))
+    return stage.cluster.settled_messages(queue, stage.cluster.any_answering(excluded=(down,)))
 
 
 @pytest.mark.rmq_scenario("S1")
@@ -41,17 +98,19 @@ def test_two_restarts_without_syncing_lose_the_queue_when_unsynced_mirrors_may_b
 
     require(seen.confirmed["unsynced"] == FILLED, f"{seen.confirmed['unsynced']} of {FILLED} messages were confirmed")
     require(seen.unsynced_replicas_before_second, "the mirror was synchronised before the second restart")
-    assert seen.left["unsynced"] == 0, f"{seen.left['unsynced']} of {FILLED} messages remained; expected 0"
+    left = seen.left["unsynced"]
+    judge(check("unsynchronised_queue_is_empty", left == 0, f"{left} of {FILLED} messages remained; expected 0"))
     judge(loss_is_seen(seen.unsynced, FILLED))
 
 
 @pytest.mark.rmq_scenario("S2")
 @pytest.mark.rmq_requires("mirroring_policy")
-def test_the_same_two_restarts_keep_everything_when_the_queue_is_synced_between(observe):
+def test_two_restarts_keep_all_messages_with_a_manual_sync_between(observe):
     seen = observe(two_restarts_with_and_without_a_sync_between)
 
     require(seen.confirmed["synced"] == FILLED, f"{seen.confirmed['synced']} of {FILLED} messages were confirmed")
-    assert seen.left["synced"] == FILLED, f"{seen.left['synced']} of {FILLED} messages remained; all are required"
+    left = seen.left["synced"]
+    judge(check("all_messages_remain", left == FILLED, f"{left} of {FILLED} messages remained; all are required"))
     verify(seen.history_of_synced, nothing_confirmed_is_lost, nothing_comes_from_nowhere)
 
 
@@ -60,15 +119,14 @@ def test_the_same_two_restarts_keep_everything_when_the_queue_is_synced_between(
 def test_a_queue_with_exactly_two_replicas_gets_a_new_unsynced_mirror_when_its_mirror_dies(observe, budget, blamed):
     seen = observe(the_leaders_node_is_killed)
 
-    assert seen.victim in seen.two_replicas_before and len(seen.two_replicas_before) == 2, (
-        f"replicas before the kill: {format_names(seen.two_replicas_before)}; expected 2, including {seen.victim}"
-    )
-    assert seen.victim not in seen.two_replicas_during and len(seen.two_replicas_during) == 2, (
-        f"replicas after the kill: {format_names(seen.two_replicas_during)}; expected 2, without {seen.victim}"
-    )
-    new = seen.two_replicas_during - seen.two_replicas_before
-    assert new and not new & seen.two_in_sync_during, (
-        f"expected a new, unsynchronised mirror; new: {format_names(new)}; synchronised: {format_names(seen.two_in_sync_during)}"
+    victim, before, after = seen.victim, seen.two_replicas_before.members, seen.two_replicas_during.members
+    new, in_sync = after - before, seen.two_replicas_during.in_sync
+    is_replaced = len(before) == len(after) == 2 and victim in before - after
+    replicas = f"replicas: {format_names(before)}, then {format_names(after)}; expected 2, first with and then without {victim}"
+    mirror = f"expected a new, unsynchronised mirror; new: {format_names(new)}; synchronised: {format_names(in_sync)}"
+    judge(
+        check("killed_mirror_is_replaced", is_replaced, replicas),
+        check("new_mirror_is_unsynchronised", new and not new & in_sync, mirror),
     )
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
@@ -76,46 +134,137 @@ def test_a_queue_with_exactly_two_replicas_gets_a_new_unsynced_mirror_when_its_m
 @pytest.mark.rmq_scenario("S3")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
-def test_the_same_two_restarts_keep_everything_when_the_queue_synchronises_by_itself(observe, budget, blamed):
-    seen = observe(two_restarts_of_a_queue_that_synchronises_by_itself)
+@experiment(seconds=38)
+def test_two_restarts_keep_all_messages_with_automatic_synchronisation(stage, budget, blamed):
+    """Restart the only two nodes of a mirrored queue in turn. The first must catch up by itself, then deliver everything."""
+    cluster = stage.cluster
+    first, second, third, *_ = cluster.nodes
+    workload, pair = stage.workload_led_by(third), [first.name, second.name]
+    queue = stage.mirrored("automatic", home=first, copies=2, ha_mode="nodes", ha_params=pair, **ALWAYS_PROMOTE)
+    workload.prepare()
+    workload.publish_some(queue, FILLED, stream="filled")
 
-    confirmed = sum(stream.confirmed.count() for stream in seen.streams)
-    require(confirmed == FILLED_BEFORE + MORE, f"{confirmed} of {FILLED_BEFORE + MORE} messages were confirmed")
-    require(seen.in_sync_without_first == {seen.second}, f"{seen.second} was not the only synchronised replica")
-    require(seen.led_without_first == seen.second, f"{seen.second} did not lead while {seen.first} was stopped")
-    assert seen.led_without_second == seen.first, f"{seen.first} did not lead while {seen.second} was stopped"
-    assert seen.kept == confirmed, f"{seen.kept} of {confirmed} messages remained on the restarted node"
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    with workload.running():
+        with stage.chaos.inject(stopped(cluster, first)):
+            interim_leader = cluster.await_leader(queue, other_than=first, within=seconds(15))
+            in_sync = cluster.replicas(queue, interim_leader).in_sync
+            workload.publish_some(queue, MORE, stream="more")
+            workload.await_progress(within=seconds(15))
+        what = f"{queue} to synchronise automatically on {first}, {second}"
+        await_replicas(cluster, queue, lambda r: r.in_sync >= set(pair), what, limit=30)
+        with stage.chaos.inject(stopped(cluster, second)):
+            leader = cluster.await_leader(queue, other_than=second, within=seconds(15)).name
+            kept = consume_backlog(workload, queue)
+            workload.await_progress(within=seconds(15))
+
+    confirmed = sum(stream.confirmed.count() for stream in workload.history.streams if stream.queue == queue)
+    require(confirmed == FILLED + MORE, f"{confirmed} of {FILLED + MORE} messages were confirmed")
+    require(in_sync == {second.name}, f"{second.name} was not the only synchronised replica")
+    require(interim_leader.name == second.name, f"{second.name} did not lead while {first.name} was stopped")
+    judge(
+        check("restarted_node_leads", leader == first.name, f"{leader} led at the second stop; expected {first.name}"),
+        check("all_messages_remain", kept == confirmed, f"{kept} of {confirmed} messages remained on {first.name}"),
+    )
+    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
+
+
+def consume_backlog(workload: Workload, queue: str) -> int:
+    """Consume both streams and return the number of messages delivered. A shortfall is not an error here."""
+    workload.consume(queue)
+    return poll_until(
+        lambda: sum(workload.progress()[stream][1] for stream in ("filled", "more")),
+        lambda count: count == FILLED + MORE,
+        what=f"all {FILLED + MORE} messages of {queue} to be delivered by its remaining node",
+        within=seconds(15),
+    )
 
 
 @pytest.mark.rmq_scenario("S12")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy")
-def test_replicas_follow_a_policy_that_is_set_changed_and_removed_under_load(observe, budget, blamed):
-    seen = observe(mirroring_policies_are_set_changed_and_removed)
+@experiment(seconds=16)
+def test_replicas_follow_a_policy_that_is_set_changed_and_removed_under_load(stage, budget, blamed):
+    """No fault is injected, because removing replicas, including the leader's, is the risk under test."""
+    cluster = stage.cluster
+    home, second, third, *_ = cluster.nodes
+    before = cluster.replicas(cluster.declare(OLD, home=home)).members
+    cluster.policy(POLICY, f"^{NEW}$", ha_mode="exactly", ha_params=2, ha_sync_mode="automatic")
+    cluster.declare(NEW, home=home)
+    new = await_policy(stage, "policy of exactly 2 before the queue", NEW, lambda r: len(r.members) == 2)
+    workload, nodes = stage.workload(OLD, NEW), {}
+    changes = (
+        PolicyChange("all", {"ha_mode": "all"}, lambda r: len(r.members) == len(cluster.nodes)),
+        PolicyChange("exactly 2", {"ha_mode": "exactly", "ha_params": 2}, lambda r: len(r.members) == 2),
+        place_on("nodes with the leader", home.name, third.name),
+        place_on("nodes without the leader", second.name, third.name),
+        PolicyChange("removed", None, lambda r: r.members == {r.leader}),
+    )
 
-    require(seen.before.members == {seen.home}, f"without a policy the queue was not on {seen.home} alone")
-    assert len(seen.at_birth.members) == 2, f"a new queue is on {format_names(seen.at_birth.members)}; expected 2 nodes"
-    of_queues = [{step: replicas[q] for step, replicas in seen.replicas.items()} for q in (OLD, NEW)]
-    for replicas in (*of_queues, seen.born):
-        members = {step: found.members for step, found in replicas.items()}
-        reason = f"the replicas do not follow each policy: {format_groups(members)}"
-        assert members["all"] == seen.all_nodes, reason
-        assert len(members["exactly 2"]) == 2, reason
-        assert members["nodes with the leader"] == {seen.home, seen.third}, reason
-        assert members["nodes without the leader"] == {seen.second, seen.third}, reason
-        assert len(members["removed"]) == 1, reason
-    for replicas in of_queues:
-        assert replicas["removed"].members < {seen.second, seen.third}, "a queue moved when its policy was removed"
-    assert seen.progressed == tuple(seen.replicas), f"the load progressed only under: {format_names(seen.progressed)}"
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    with workload.running():
+        for number, change in enumerate(changes):
+            nodes[change.title] = change_policy(stage, workload, change, number)
+            workload.await_progress(within=seconds(15))
+
+    require(before == {home.name}, f"without a policy the queue was not on {home.name} alone")
+    reason = f"a new queue is on {format_names(new.members)}; expected 2 nodes"
+    judge(check("new_queue_follows_the_policy", len(new.members) == 2, reason))
+    for queue in (OLD, NEW, BORN):
+        under = {title: found[queue] for title, found in nodes.items()}
+        follows = (
+            under["all"] == {node.name for node in cluster.nodes}
+            and len(under["exactly 2"]) == 2
+            and under["nodes with the leader"] == {home.name, third.name}
+            and under["nodes without the leader"] == {second.name, third.name}
+            and len(under["removed"]) == 1
+            and (queue == BORN or under["removed"] < {second.name, third.name})  # a removal moves no queue
+        )
+        judge(check("replicas_follow_the_policy", follows, f"replicas of {queue}, by policy: {format_groups(under)}"))
+    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
+
+
+@dataclass(frozen=True)
+class PolicyChange:
+    """A policy change and the replicas that must result from it."""
+
+    title: str
+    definition: Mapping[str, object] | None  # None removes the policy
+    wanted: Callable[[Replicas], bool]
+
+
+def place_on(title: str, *names: str) -> PolicyChange:
+    return PolicyChange(title, {"ha_mode": "nodes", "ha_params": list(names)}, lambda r: r.members == set(names))
+
+
+def change_policy(stage: Stage, workload: Workload, change: PolicyChange, number: int) -> dict[str, frozenset[str]]:
+    """Apply the change. Return the nodes of each loaded queue, and as ``BORN`` those of a queue declared afterwards."""
+    cluster = stage.cluster
+    if change.definition is None:
+        cluster.any_answering().api.ask("DELETE", f"policies/{cluster.vhost}/{POLICY}", timeout=15)
+    else:
+        cluster.policy(POLICY, r"^mirrored\.", ha_sync_mode="automatic", **change.definition)
+    stage.timeline.add("note", f"policy: {change.title}")
+    nodes = {queue: await_policy(stage, change.title, queue, change.wanted).members for queue in workload.queues}
+    fresh = cluster.declare(f"{BORN}-{number}")
+    nodes[BORN] = await_policy(stage, change.title, fresh, change.wanted).members
+    # Delete it before the next change: a policy that moves five leaders at once can stall one of the queues.
+    cluster.any_answering().api.ask("DELETE", f"queues/{cluster.vhost}/{fresh}", timeout=15)
+    return nodes
+
+
+def await_policy(stage: Stage, title: str, queue: str, wanted: Callable[[Replicas], bool]) -> Replicas:
+    def is_applied(replicas: Replicas) -> bool:
+        return wanted(replicas) and replicas.leader in replicas.members and replicas.in_sync >= replicas.members
+
+    what = f"synchronised replicas of {queue} that match the policy ({title})"
+    with stage.timeline.waiting("the replicas to match the policy"):
+        return await_replicas(stage.cluster, queue, is_applied, what, limit=20)
 
 
 @pytest.mark.rmq_scenario("S13")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
 def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(observe, budget, blamed):
-    seen = observe(the_leaders_node_is_killed_under_unsettled_messages)
+    seen = observe(unsettled.kill_leader_with_unsettled_messages)
     pair = seen.misnamed
 
     require(MISMATCHED_POLICY in pair.policies_in_vhost, f"the vhost has no policy {MISMATCHED_POLICY}")
@@ -124,31 +273,26 @@ def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(observe, budget,
         len(pair.copies[NAMED]) == 3 and pair.matched_queue_leader != seen.victim,
         f"{NAMED} is on {format_names(pair.copies[NAMED])}; it needs 3 replicas and a leader other than {seen.victim}",
     )
-    judge(
-        observed(
-            "a_policy_that_matches_nothing_mirrors_nothing",
-            not pair.policy_in_force[MISNAMED]
-            and pair.copies[MISNAMED] == {seen.victim}
-            and "down or inaccessible" in pair.passive_response,
-            f"{MISNAMED} must be unmirrored, and unavailable while {seen.victim} is down; policy: {pair.policy_in_force[MISNAMED] or 'none'}; "
-            f"replicas: {format_names(pair.copies[MISNAMED])}; response: {pair.passive_response}",
-        )
-    )
+    policy, nodes, response = pair.policy_in_force[MISNAMED], pair.copies[MISNAMED], pair.passive_response
+    is_unmirrored = not policy and nodes == {seen.victim} and "down or inaccessible" in response
+    reason = f"{MISNAMED} must be unmirrored, and unavailable while {seen.victim} is down; policy: {policy or 'none'}; "
+    reason += f"replicas: {format_names(nodes)}; response: {response}"
+    judge(observed("a_policy_that_matches_nothing_mirrors_nothing", is_unmirrored, reason))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("S14")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
-def test_what_was_acknowledged_or_purged_does_not_come_back_from_a_promoted_mirror(observe, budget, blamed):
-    seen = observe(the_leaders_node_is_killed_under_unsettled_messages)
-    settled = seen.settled
+def test_acknowledged_and_purged_messages_do_not_return_after_failover(observe, budget, blamed):
+    seen = observe(unsettled.kill_leader_with_unsettled_messages)
 
-    require(settled.acked == HALF, f"{settled.acked} of {HALF} messages were acknowledged")
-    unacknowledged, later = settled.kept_delivered_while_away, settled.after_purge_delivered_while_away
-    assert unacknowledged == HALF, f"expected exactly the {HALF} unacknowledged messages, got {unacknowledged}"
-    assert later == AFTER, f"expected exactly the {AFTER} messages published after the purge, got {later}"
-    assert settled.came_back == dict.fromkeys(SETTLED_STREAMS, 0), (
-        f"acknowledged or purged messages were delivered again: {format_names(settled.came_back)}"
+    require(seen.acked == unsettled.HALF, f"{seen.acked} of {unsettled.HALF} messages were acknowledged")
+    found, expected = seen.remaining_delivered, (unsettled.HALF, unsettled.AFTER)
+    remaining = f"deliveries of unacknowledged messages and of those sent after the purge: {found}; expected {expected}"
+    again = f"deliveries of acknowledged or purged messages: {format_names(seen.came_back)} (limit 0)"
+    judge(
+        check("remaining_messages_are_delivered", found == expected, remaining),
+        check("settled_messages_do_not_return", seen.came_back == dict.fromkeys(unsettled.SETTLED_STREAMS, 0), again),
     )
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))

@@ -1,29 +1,76 @@
-"""Chapter 2, promotion: what each promotion policy costs when no mirror is synchronised."""
+"""Chapter 2, promotion: without a synchronised mirror, the policy chooses between loss and unavailability.
+
+A mirror added to a non-empty queue stays unsynchronised under manual synchronisation, so no restart is needed.
+"""
 
 from __future__ import annotations
 
+import contextlib
+import re
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+
 import pytest
-from experiments.mirroring.unsynced_mirrors import (
-    ANY_LEADS,
-    ANY_LEADS_THEN,
-    DEFAULTS,
-    FAILURE_WINS,
-    FILLED,
-    IN_SYNC_LEADS,
-    MANY,
-    Unsynced,
-    the_master_is_killed,
-    the_master_is_killed_while_it_synchronises,
-    the_master_is_stopped,
-)
-from experiments.probes.unreplicated_queues import is_out_of_reach
+from experiments.probes.unreplicated_queues import ACCEPTED, describe_failure, is_out_of_reach
 from limits import Count, check
 from oracle import count_lost, require
 
+from pytest_rmqha import clock
 from pytest_rmqha.checkers.observed import format_names, loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge
+from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.network import narrowed
+from pytest_rmqha.faults.node import killed, stopped
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.workload.history import Stream
 
 pytestmark = [pytest.mark.rmq_requires("two_nodes", "mirrors"), pytest.mark.rmq_profile("weekly")]
+FILLED = 100
+ANY_LEADS, IN_SYNC_LEADS = "any.may.lead", "only.in.sync"
+DEFAULTS, ANY_LEADS_THEN, FAILURE_WINS = "defaults", "any.may.lead.then", "any.may.lead.then.but.not.after.a.failure"
+Policies = Mapping[str, Mapping[str, str]]
+KILL_POLICIES: Policies = {
+    ANY_LEADS: {"ha_promote_on_failure": "always"},
+    IN_SYNC_LEADS: {"ha_promote_on_failure": "when-synced"},
+}
+STOP_POLICIES: Policies = {
+    DEFAULTS: {},
+    ANY_LEADS_THEN: {"ha_promote_on_shutdown": "always"},
+    FAILURE_WINS: {"ha_promote_on_shutdown": "always", "ha_promote_on_failure": "when-synced"},
+}
+MANY, BODY, NARROWED, BATCH = 12_000, 500, 100, 2
+"""Message count, body bytes, link speed in kB/s, and the smallest batch size that RabbitMQ honours.
+
+A leader sends 4,000 batches before it waits for its mirrors. That is 4 MB, or 40 s at this speed.
+"""
+SYNC_IN_PROGRESS = re.compile(r"Synchronising: (mirrors \[|\d+ messages\s*$)")
+"""The log names the mirrors at the start. A slow synchronisation then logs the number of messages sent."""
+LED_WITHIN = seconds(8)
+
+
+@dataclass(frozen=True)
+class Unsynced:
+    """Observations of one queue while its leader was down."""
+
+    in_sync: frozenset[str]  # synchronised mirrors just before the fault
+    new_leader: str | None  # the new leader, if any
+    answer: str  # a broker's response to a query for the queue
+    control_answered: bool  # whether the broker answered for a queue that did have a leader
+    stream: Stream
+
+
+@experiment(seconds=45)
+def the_master_is_killed(stage: Stage) -> dict[str, Unsynced]:
+    return fail_leader(stage, KILL_POLICIES, killed)
+
+
+@experiment(seconds=55)
+def the_master_is_stopped(stage: Stage) -> dict[str, Unsynced]:
+    return fail_leader(stage, STOP_POLICIES, stopped)
 
 
 def require_unsynchronised(seen: Unsynced, filled: int) -> None:
@@ -35,7 +82,7 @@ def require_unsynchronised(seen: Unsynced, filled: int) -> None:
 def check_promoted_with_loss(seen: Unsynced, filled: int = FILLED) -> tuple[Verdict, ...]:
     require_unsynchronised(seen, filled)
     reason = f"{seen.new_leader or 'no node'} led the queue while its leader was down; expected a mirror"
-    return observed("an_empty_mirror_leads", seen.new_leader, reason), loss_is_seen(seen.stream, filled)
+    return check("an_empty_mirror_leads", seen.new_leader, reason), loss_is_seen(seen.stream, filled)
 
 
 def check_unavailable_without_loss(seen: Unsynced, filled: int = FILLED) -> tuple[Verdict, ...]:
@@ -46,8 +93,8 @@ def check_unavailable_without_loss(seen: Unsynced, filled: int = FILLED) -> tupl
     lost, refused = count_lost(seen.stream), is_out_of_reach(seen.answer, may_be_silent=True)
     loss = f"{lost} of {filled} messages lost (limit 0)"
     return (
-        observed("nobody_leads_it", seen.new_leader is None and refused, reason),
-        check("everything_is_there_afterwards", not lost, loss, count=Count(lost, "messages")),
+        observed("queue_has_no_leader", seen.new_leader is None and refused, reason),
+        check("messages_return_with_the_leader", not lost, loss, count=Count(lost, "messages")),
     )
 
 
@@ -57,12 +104,12 @@ def test_an_empty_mirror_takes_over_from_a_killed_master_and_everything_is_lost(
 
 
 @pytest.mark.rmq_scenario("S5")
-def test_when_only_mirrors_in_sync_may_lead_a_killed_master_takes_its_queue_out_of_reach(observe):
+def test_promote_when_synced_leaves_queue_unavailable_after_leader_is_killed(observe):
     judge(*check_unavailable_without_loss(observe(the_master_is_killed)[IN_SYNC_LEADS]))
 
 
 @pytest.mark.rmq_scenario("S6")
-def test_by_default_a_stopped_master_takes_its_queue_out_of_reach(observe):
+def test_default_policy_leaves_unsynced_queue_unavailable_after_leader_stops(observe):
     judge(*check_unavailable_without_loss(observe(the_master_is_stopped)[DEFAULTS]))
 
 
@@ -72,13 +119,93 @@ def test_an_empty_mirror_takes_over_from_a_stopped_master_if_a_policy_lets_it(ob
 
 
 @pytest.mark.rmq_scenario("S8")
-def test_the_stricter_rule_for_failures_holds_for_a_stop_as_well(observe):
+def test_promote_on_failure_when_synced_overrides_promote_on_shutdown(observe):
     judge(*check_unavailable_without_loss(observe(the_master_is_stopped)[FAILURE_WINS]))
 
 
 @pytest.mark.rmq_scenario("S9")
 @pytest.mark.rmq_requires("links")
-def test_a_master_that_is_killed_in_the_middle_of_a_synchronisation_leaves_an_empty_mirror(observe):
-    seen = observe(the_master_is_killed_while_it_synchronises)
+@experiment(seconds=75)
+def test_leader_killed_during_synchronisation_leaves_an_empty_mirror(stage):
+    """Narrow links prolong the synchronisation. ``ha-promote-on-failure`` then chooses between loss and unavailability."""
+    seen = fail_leader(stage, KILL_POLICIES, killed, is_synchronising=True)
 
     judge(*check_promoted_with_loss(seen[ANY_LEADS], MANY), *check_unavailable_without_loss(seen[IN_SYNC_LEADS], MANY))
+
+
+def fail_leader(
+    stage: Stage, policies: Policies, fault: Callable[[Cluster, Node], Fault], *, is_synchronising: bool = False
+) -> dict[str, Unsynced]:
+    """Fill a queue per policy, add unsynchronised mirrors, fail the leader, and consume what is left after its return."""
+    cluster, victim = stage.cluster, stage.cluster.nodes[1]
+    for queue in policies:
+        cluster.declare(queue, home=victim)
+    workload = stage.workload(*policies)
+    stage.expect_loss(*map(workload.stream_of, (ANY_LEADS, ANY_LEADS_THEN)), reason="an empty mirror is promoted")
+    workload.prepare()
+    for queue, policy in policies.items():
+        workload.publish_some(queue, MANY if is_synchronising else FILLED, body=BODY)
+        keys = {"ha_mode": "all", "ha_sync_mode": "manual", "ha_sync_batch_size": BATCH, **policy}
+        cluster.policy(f"for-{queue}", f"^{re.escape(queue)}$", **keys)
+    for queue in policies:
+        cluster.await_members(queue, *cluster.nodes)
+    in_sync = {queue: cluster.replicas(queue).in_sync - {victim.name} for queue in policies}
+
+    with contextlib.ExitStack() as faults:
+        if is_synchronising:
+            links = stage.links.around(victim)
+            faults.enter_context(stage.chaos.inject(narrowed(cluster, links, kilobytes_per_second=NARROWED)))
+            _start_synchronisation(cluster, victim, policies)
+        faults.enter_context(stage.chaos.inject(fault(cluster, victim)))
+        new_leaders = {queue: _await_new_leader(cluster, queue, victim) for queue in policies}
+        answers = {queue: _probe_queue(cluster, queue, victim) for queue in policies}
+    for queue in policies:  # a mirror under manual synchronisation may stay unsynchronised even if the queue is empty
+        cluster.await_members(queue, *cluster.nodes)  # an earlier sync would skip the returning mirror
+        cluster.any_answering().api.queue_action(cluster.vhost, queue, "sync")
+        cluster.await_synced(queue, copies=len(cluster.nodes))
+        workload.consume(queue)
+    streams = {stream.queue: stream for stream in workload.collect().streams}
+    return {
+        queue: Unsynced(
+            in_sync=in_sync[queue],
+            new_leader=new_leaders[queue],
+            answer=answers[queue],
+            control_answered=ACCEPTED in answers.values(),
+            stream=streams[queue],
+        )
+        for queue in policies
+    }
+
+
+def _probe_queue(cluster: Cluster, queue: str, victim: Node) -> str:
+    """Return a broker's response for the queue. The API call times out after 5 s; the load would wait for minutes."""
+    try:
+        cluster.any_answering(excluded=(victim,)).api.counts(cluster.vhost, queue)
+    except (ToolFailed, KeyError) as error:
+        return describe_failure(error)
+    return ACCEPTED
+
+
+def _start_synchronisation(cluster: Cluster, leader: Node, queues: Iterable[str]) -> None:
+    """Start synchronising, and return once the log shows it in progress. A synchronising leader answers no queries."""
+    began = clock.now()
+    for queue in queues:
+        leader.api.queue_action(cluster.vhost, queue, "sync")
+
+    def last_lines() -> dict[str, str]:
+        lines = leader.read_log(began)
+        return {queue: next((line for line in reversed(lines) if f"'{queue}'" in line), "") for queue in queues}
+
+    await_match(
+        last_lines,
+        lambda last: all(SYNC_IN_PROGRESS.search(line) for line in last.values()),
+        what="every queue to start synchronising",
+        within=seconds(10),
+    )
+
+
+def _await_new_leader(cluster: Cluster, queue: str, victim: Node) -> str | None:
+    try:
+        return cluster.await_leader(queue, other_than=victim, within=LED_WITHIN).name
+    except InvariantNotUpheld:
+        return None

@@ -9,23 +9,21 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
 
 from experiments.clients import default_publisher as ordinary
 from experiments.clients.default_publisher import DefaultPublisherResult
+from experiments.node_failure.failover import Failover, await_failover, await_replicas, find_injection_time
 from experiments.probes import unreplicated_queues
-from experiments.probes.polling import poll_until
-from experiments.workloads.placement import place_publishers
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.waiting import await_match, seconds, with_grace
-from pytest_rmqha.workload.history import History
+from pytest_rmqha.waiting import await_match, poll_until, seconds, with_grace
+from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.workload import Workload
 
 PLAIN_PERSISTENT = 200
@@ -38,27 +36,28 @@ class LeaderKilled:
 
     history: History
     victim: str
-    mirrors_in_sync_before: frozenset[str]
-    mirror_promoted: str
-    quorum_leader_elected: str
-    leader_elsewhere_before: str
-    leader_elsewhere_after: str
+    failover: Failover
+    # A queue that another node leads, and its clients
+    leaders_elsewhere: tuple[str, str]  # before and after the kill
     clients_on_victim: tuple[str, ...]
-    reconnected: tuple[str, ...]
+    reconnected: set[str]
+    # The unreplicated queue
     plain_redeclared: str
-    plain_persistent_before: int
-    plain_counts_after: dict[str, int]
-    two_replicas_before: frozenset[str]
-    two_replicas_during: frozenset[str]
-    two_in_sync_during: frozenset[str]
+    plain_counts_after: dict[str, int]  # as each node reports it
+    # The queue with two replicas; None without mirroring
+    two_replicas_before: Replicas | None
+    two_replicas_during: Replicas | None
+    # The balancers
     backend_down_after: dict[str, float]  # empty without HAProxy
     others_stayed_up: bool
     clients_elsewhere: int
     broken_elsewhere: tuple[str, ...]
+    # Definitions
     declared_during: dict[str, frozenset[str]]
     exports_after: dict[str, dict[str, frozenset[str]]]
+    # Publishers
     unknown_after_kill: int
-    flood: Any
+    flood: Stream
     ordinary: DefaultPublisherResult
 
 
@@ -72,21 +71,20 @@ def the_leaders_node_is_killed(stage: Stage) -> LeaderKilled:
     plain = cluster.declare("plain.durable", home=victim)
     workload = stage.workload(ha, quorum, elsewhere)
     servers = _servers_of(stage, victim)
-    in_sync = cluster.replicas(ha).in_sync - {victim.name}
-    two_before = cluster.replicas(two).members if two else frozenset()
+    in_sync = cluster.replicas(ha).in_sync
+    two_before = cluster.replicas(two) if two else None
     workload.prepare()
     workload.publish_some(plain, PLAIN_PERSISTENT, stream="plain")
     if two:
         workload.publish_some(two, PLAIN_PERSISTENT, stream="two")
 
     with workload.running():
-        clients = place_publishers(victim, elsewhere, workload, cluster)
+        clients = stage.place_publishers(workload, elsewhere, victim)
         ordinary.begin(workload, quorum)
         placed = dict(cluster.clients(excluded=(victim,)))
         _flood(workload, flooded, victim)
         with stage.chaos.inject(killed(cluster, victim)):
-            promoted = cluster.await_leader(ha, other_than=victim, within=seconds(15))
-            elected = cluster.await_leader(quorum, other_than=victim, within=seconds(15))
+            failover = await_failover(cluster, victim, in_sync)
             workload.await_progress(within=seconds(15))
             reconnected = _await_reconnected(stage, clients)
             _, redeclared = unreplicated_queues.try_declarations(stage, workload, plain, victim)
@@ -98,47 +96,39 @@ def the_leaders_node_is_killed(stage: Stage) -> LeaderKilled:
         ordinary.end(workload)
         unknown = _count_unanswered(workload, "flood")
         workload.republish("flood", host=workload.access.host)
-        counts = _counts(cluster, plain)
+        counts = {str(node): cluster.settled_messages(plain, node) for node in cluster.nodes}
         for queue in filter(None, (plain, flooded, two)):
             workload.consume(queue)
     history = workload.history
     return LeaderKilled(
-        history.without_waits_of(ordinary.NAME),
-        victim.name,
-        in_sync,
-        promoted.name,
-        elected.name,
-        keeper.name,
-        elsewhere_after,
-        clients,
-        reconnected,
-        redeclared,
-        PLAIN_PERSISTENT,
-        counts,
-        two_before,
-        during.members if during else frozenset(),
-        during.in_sync if during else frozenset(),
-        down,
-        only_victim_was_down(stage, servers),
-        sum(node != victim.name for node in placed.values()),
-        _find_disconnected_elsewhere(stage, placed, victim),
-        declared,
-        {str(n): exported_names(n, cluster.vhost) for n in cluster.nodes},
-        unknown,
-        next(s for s in history.streams if s.name == "flood"),
-        ordinary.summarise(stage, history, served_at_last),
+        history=history.without_waits_of(ordinary.NAME),
+        victim=victim.name,
+        failover=failover,
+        leaders_elsewhere=(keeper.name, elsewhere_after),
+        clients_on_victim=clients,
+        reconnected=reconnected,
+        plain_redeclared=redeclared,
+        plain_counts_after=counts,
+        two_replicas_before=two_before,
+        two_replicas_during=during,
+        backend_down_after=down,
+        others_stayed_up=only_victim_was_down(stage, servers),
+        clients_elsewhere=sum(node != victim.name for node in placed.values()),
+        broken_elsewhere=_find_disconnected_elsewhere(stage, placed, victim),
+        declared_during=declared,
+        exports_after={str(n): exported_names(n, cluster.vhost) for n in cluster.nodes},
+        unknown_after_kill=unknown,
+        flood=next(s for s in history.streams if s.name == "flood"),
+        ordinary=ordinary.summarise(stage, history, served_at_last),
     )
 
 
 def _await_new_mirror(cluster: Cluster, queue: str, home: Node, victim: Node) -> Replicas:
-    return await_match(
-        lambda: cluster.replicas(queue),
-        lambda r: bool(r.members - {home.name, victim.name}) and victim.name not in r.members | r.in_sync,
-        what=f"a new mirror of {queue} to replace the one on {victim}",
-        within=seconds(15),
-        ignore=(ToolFailed, KeyError),
-        error=InvariantNotUpheld,
-    )
+    def is_replaced(replicas: Replicas) -> bool:
+        return bool(replicas.members - {home.name}) and victim.name not in replicas.members | replicas.in_sync
+
+    what = f"a new mirror of {queue} to replace the one on {victim}"
+    return await_replicas(cluster, queue, is_replaced, what, limit=15)
 
 
 def _declare_with_mirror_on(victim: Node, home: Node, stage: Stage) -> str:
@@ -167,17 +157,11 @@ def _count_unanswered(workload: Workload, stream: str) -> int:
     return int(counters["attempted"]) - int(counters["confirmed"]) - int(counters["nacked"]) - int(counters["returned"])
 
 
-def _reconnected(stage: Stage) -> tuple[str, ...]:
-    killed_at = next(e.at for e in stage.events if e.kind == "fault.injected")
-    return tuple(
-        sorted({e.subject for e in stage.events if e.kind == "client" and e.text == "connected" and e.at > killed_at})
-    )
-
-
-def _await_reconnected(stage: Stage, clients: tuple[str, ...]) -> tuple[str, ...]:
+def _await_reconnected(stage: Stage, clients: tuple[str, ...]) -> set[str]:
+    killed_at = find_injection_time(stage.events)
     return await_match(
-        lambda: _reconnected(stage),
-        lambda back: set(clients) <= set(back),
+        lambda: {e.subject for e in stage.events if e.kind == "client" and e.text == "connected" and e.at > killed_at},
+        lambda back: set(clients) <= back,
         what=f"{', '.join(clients)} to reconnect",
         within=with_grace(seconds(15)),
         error=InvariantNotUpheld,
@@ -186,7 +170,7 @@ def _await_reconnected(stage: Stage, clients: tuple[str, ...]) -> tuple[str, ...
 
 def _find_disconnected_elsewhere(stage: Stage, placed: Mapping[str, str], victim: Node) -> tuple[str, ...]:
     """Return the clients of other nodes that were disconnected while the victim was down, except by own timeouts."""
-    injected_at = next(e.at for e in stage.events if e.kind == "fault.injected")
+    injected_at = find_injection_time(stage.events)
     healed = next(e.at for e in stage.events if e.kind == "fault.healed")
     during = [e for e in stage.events if e.kind == "client" and injected_at < e.at < healed]
     timed_out = {e.subject for e in during if e.text in ("confirm_timeout", "delivery_timeout")}
@@ -196,7 +180,7 @@ def _find_disconnected_elsewhere(stage: Stage, placed: Mapping[str, str], victim
 
 def await_marked_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> dict[str, float]:
     """Return the seconds from the kill until each balancer had all its ``servers`` DOWN, or infinity on a timeout."""
-    injected_at = next(e.at for e in stage.events if e.kind == "fault.injected")
+    injected_at = find_injection_time(stage.events)
 
     def ask() -> dict[str, float]:
         first: dict[str, float] = {}
@@ -255,8 +239,3 @@ def exported_names(node: Node, vhost: str) -> dict[str, frozenset[str]]:
         f"{b['source']}→{b['destination']}" for b in export["bindings"] if b["vhost"] == vhost
     )
     return found
-
-
-def _counts(cluster: Cluster, queue: str) -> dict[str, int]:
-    """Return the queue's message count as each node reports it."""
-    return {str(node): cluster.settled_messages(queue, node) for node in cluster.nodes}

@@ -1,8 +1,8 @@
 """Kill the leader's node with messages in every state: just confirmed, unacknowledged, acknowledged and purged.
 
 Messages that must not reappear are published without confirms, ahead of confirmed ones in the same queue. Any that
-another replica restored would therefore be delivered first. The node also hosts unreplicated queues. N4, N7, N15, S13
-and S14 share this experiment.
+another replica restored would therefore be delivered first. The node also hosts unreplicated queues. N4, N7, N15, N18,
+S13 and S14 share this experiment.
 """
 
 from __future__ import annotations
@@ -10,14 +10,13 @@ from __future__ import annotations
 import dataclasses
 from dataclasses import dataclass
 
-from experiments.mirroring import policies as misnamed
-from experiments.node_failure import single_active_consumer as next_in_line
-from experiments.probes import unreplicated_queues as unmirrored
-from experiments.probes.unreplicated_queues import publish_unconfirmed
-from experiments.workloads import unacknowledged_batch
+from experiments.node_failure import unacknowledged_batch
+from experiments.node_failure.failover import await_connected, await_delivered
+from experiments.probes.unreplicated_queues import MisnamedQueue, UnreplicatedQueues, publish_unconfirmed
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld
+from pytest_rmqha.expectations.line import QUORUM_MEMBERS
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import killed
@@ -31,19 +30,100 @@ HALF, TO_PURGE, AFTER = 100, 200, 20
 SETTLED_STREAMS = ("halved.acked", "purged.before")
 ONE = ("ha.one", "quorum.one")
 BATCHES = ("ha.batch", "quorum.batch")
+IN_LINE, IN_LINE_MESSAGES = "quorum.in-line", 20  # the queue with a single active consumer
 
 
 @dataclass(frozen=True)
-class Settled:
-    """The outcome for messages that were acknowledged or purged before the kill."""
+class UnsettledMessages:
+    """Observations of messages in each state across the kill."""
 
+    history: History
+    victim: str
+    leaders: dict[str, str]  # queue -> its new leader
+    # The messages that were confirmed just before the kill
+    killed_after: float  # seconds from the last confirm until the node was down
+    one_delivered: dict[str, int]  # queue -> deliveries by the surviving nodes
+    # The unacknowledged batches
+    redelivered: int  # to a consumer that stayed connected
+    delivery_counts: dict[int, int]  # x-delivery-count -> messages of the quorum queue's batch
+    batches: dict[str, Stream]
+    # The acknowledged and the purged messages
     acked: int
-    kept_delivered_while_away: int
-    after_purge_delivered_while_away: int
+    remaining_delivered: tuple[int, ...]  # of the unacknowledged half, and of those published after the purge
     came_back: dict[str, int]  # stream -> deliveries
+    # The single active consumer
+    delivered_to_active: int
+    taken_over_after: float  # seconds from the kill until the waiting consumer had received every message
+    consumer_timeout: float  # the delay that the configuration allows
+    # Queues without replicas
+    unreplicated: UnreplicatedQueues
+    misnamed: MisnamedQueue | None  # None if the release series has no mirroring
 
 
-def settle(stage: Stage, workload: Workload, home: Node) -> int:
+@experiment(seconds=28)
+def kill_leader_with_unsettled_messages(stage: Stage) -> UnsettledMessages:
+    cluster = stage.cluster
+    keeper, victim, *_ = cluster.nodes
+    workload = stage.workload_led_by(victim)
+    for queue in ("ha.one", "ha.batch"):
+        stage.replicated(queue, home=victim)
+    for queue in ("quorum.one", "quorum.batch"):
+        stage.quorum(queue, home=victim)
+    misnamed = MisnamedQueue(cluster, victim) if stage.line.has_mirrors else None
+    workload.prepare()
+    unreplicated = UnreplicatedQueues(stage, workload, victim)
+    unreplicated.fill()
+    acked = _acknowledge_and_purge(stage, workload, victim)
+    unacknowledged_batch.hold_a_batch(workload, "ha.batch", keeper)
+    unacknowledged_batch.hold_a_batch(workload, "quorum.batch", victim, reconnect=False)
+    delivered_to_active = start_single_active_consumers(stage, workload, victim, keeper)
+    timeout = keeper.gives_up_consumers_after()
+
+    dead_at: list[float] = []
+    with workload.running():
+        with stage.chaos.inject(_kill_after_confirm(cluster, victim, workload, dead_at)):
+            queues = (*workload.queues, *ONE, *BATCHES)
+            leaders = {q: cluster.await_leader(q, other_than=victim, within=seconds(15)).name for q in queues}
+            one = _consume_single_messages(workload)
+            _await_takeover(workload, timeout)
+            taken_over_after = clock.now() - dead_at[0]
+            counts = unacknowledged_batch.delivery_counts(cluster, "quorum.batch", keeper, timeout)
+            remaining = _consume_remaining(workload)
+            redelivered = unacknowledged_batch.count_redelivered(stage, workload, "ha.batch")
+            unreplicated.probe_during_outage()
+            if misnamed is not None:
+                misnamed.probe_during_outage(workload)
+            workload.await_progress(within=seconds(15))
+        for queue in BATCHES:
+            unacknowledged_batch.release_batch(workload, queue)
+        unreplicated.probe_after_outage()
+
+    unreplicated.count_deliveries()
+    came_back = {s.name: s.delivered.count() for s in workload.history.streams if s.name in SETTLED_STREAMS}
+    workload.leave_out(lambda stream: stream in SETTLED_STREAMS)
+    history = workload.history.without_waits_of("in-line.first", "in-line.next")
+    first_confirms = (e for e in stage.events if e.kind == "client" and e.text == "first_confirm")
+    return UnsettledMessages(
+        history=history,
+        victim=victim.name,
+        leaders=leaders,
+        killed_after=dead_at[0] - max(e.at for e in first_confirms if e.subject in {f"one.{q}" for q in ONE}),
+        one_delivered=one,
+        redelivered=redelivered,
+        delivery_counts=counts,
+        batches={s.queue: s for s in history.streams if s.queue in BATCHES},
+        acked=acked,
+        remaining_delivered=remaining,
+        came_back=came_back,
+        delivered_to_active=delivered_to_active,
+        taken_over_after=taken_over_after,
+        consumer_timeout=timeout,
+        unreplicated=unreplicated,
+        misnamed=misnamed,
+    )
+
+
+def _acknowledge_and_purge(stage: Stage, workload: Workload, home: Node) -> int:
     """Fill two replicated queues, acknowledge half of one and purge the other. Return the number acknowledged."""
     cluster = stage.cluster
     for queue in (HALVED, PURGED):
@@ -61,105 +141,17 @@ def settle(stage: Stage, workload: Workload, home: Node) -> int:
     return acked
 
 
-def consume_during_outage(workload: Workload) -> tuple[int, int]:
+def _consume_remaining(workload: Workload) -> tuple[int, ...]:
     """Return how many of the remaining half, and of the messages sent after the purge, the new leaders deliver."""
     for queue in (HALVED, PURGED):
         workload.consume(queue)
     workload.publish_some(PURGED, AFTER, stream="purged.after")
-
-    def ask() -> tuple[int, int]:
-        progress = workload.progress()
-        return progress["halved.kept"][1], progress["purged.after"][1]
-
     return await_match(
-        ask,
+        lambda: tuple(workload.progress()[stream][1] for stream in ("halved.kept", "purged.after")),
         lambda seen: seen == (HALF, AFTER),
         what="the new leaders to deliver the remaining messages and those published after the purge",
         within=seconds(20),
         error=InvariantNotUpheld,
-    )
-
-
-def summarise_settled(workload: Workload, acked: int, while_away: tuple[int, int]) -> Settled:
-    """Summarise the finished load, and remove the acknowledged and purged streams from its history."""
-    came_back = {s.name: s.delivered.count() for s in workload.history.streams if s.name in SETTLED_STREAMS}
-    workload.leave_out(lambda stream: stream in SETTLED_STREAMS)
-    return Settled(acked, *while_away, came_back)
-
-
-@dataclass(frozen=True)
-class UnsettledMessages:
-    """Observations of messages in each state across the kill."""
-
-    history: History
-    victim: str
-    killed_after: float  # seconds from the last single confirm until the node was down
-    one_delivered: dict[str, int]  # queue -> deliveries by the surviving nodes
-    redelivered: int  # messages of the batch, to a consumer that stayed connected
-    delivery_counts: dict[int, int]  # x-delivery-count -> messages of the quorum queue's batch
-    batches: dict[str, Stream]
-    unmirrored: unmirrored.Unmirrored
-    misnamed: misnamed.PolicyMismatch | None  # None if the release series has no mirroring
-    settled: Settled
-    leaders: dict[str, str]
-    next_in_line: next_in_line.ConsumerTakeover
-
-
-@experiment(seconds=28)
-def the_leaders_node_is_killed_under_unsettled_messages(stage: Stage) -> UnsettledMessages:
-    keeper, victim, *_ = stage.cluster.nodes
-    cluster = stage.cluster
-    ha, quorum = stage.replicated("ha.load", home=victim), stage.quorum("quorum.load", home=victim)
-    for queue in ("ha.one", "ha.batch"):
-        stage.replicated(queue, home=victim)
-    for queue in ("quorum.one", "quorum.batch"):
-        stage.quorum(queue, home=victim)
-    pair = misnamed.declare(stage, victim) if stage.line.has_mirrors else None
-    workload = stage.workload(ha, quorum)
-    workload.prepare()
-    parked = unmirrored.park(stage, workload, victim)
-    acked = settle(stage, workload, victim)
-    unacknowledged_batch.hold_a_batch(workload, "ha.batch", keeper)
-    unacknowledged_batch.hold_a_batch(workload, "quorum.batch", victim, reconnect=False)
-    delivered_before = next_in_line.start_consumers(stage, workload, victim, keeper)
-    timeout = keeper.gives_up_consumers_after()
-
-    dead_at: list[float] = []
-    with workload.running():
-        with stage.chaos.inject(_kill_after_confirm(cluster, victim, workload, dead_at)):
-            leaders = {
-                q: cluster.await_leader(q, other_than=victim, within=seconds(15)).name
-                for q in (ha, quorum, *ONE, *BATCHES)
-            }
-            one = _consume_single_messages(workload)
-            taken_over = next_in_line.await_takeover(workload, delivered_before, dead_at[0], timeout)
-            counts = unacknowledged_batch.delivery_counts(cluster, "quorum.batch", keeper, timeout)
-            kept = consume_during_outage(workload)
-            redelivered = unacknowledged_batch.count_redelivered(stage, workload, "ha.batch")
-            away = unmirrored.probe_during_outage(stage, workload, victim)
-            if pair is not None:
-                pair = misnamed.probe_during_outage(pair, stage, workload, victim)
-            workload.await_progress(within=seconds(15))
-        for queue in BATCHES:
-            unacknowledged_batch.release_batch(workload, queue)
-        after = unmirrored.probe_after_outage(stage, workload)
-
-    plain = unmirrored.summarise(workload, victim, parked, away, after)
-    settled = summarise_settled(workload, acked, kept)
-    history = workload.history.without_waits_of("in-line.first", "in-line.next")
-    return UnsettledMessages(
-        history,
-        victim.name,
-        dead_at[0] - _last_single_confirm(stage),
-        one,
-        redelivered,
-        counts,
-        {s.queue: s for s in history.streams if s.queue in BATCHES},
-        plain,
-        pair,
-        settled,
-        leaders,
-        taken_over,
     )
 
 
@@ -195,6 +187,20 @@ def _consume_single_messages(workload: Workload) -> dict[str, int]:
     )
 
 
-def _last_single_confirm(stage: Stage) -> float:
-    streams = {f"one.{queue}" for queue in ONE}
-    return max(e.at for e in stage.events if e.kind == "client" and e.text == "first_confirm" and e.subject in streams)
+def start_single_active_consumers(stage: Stage, workload: Workload, lost: Node, keeper: Node) -> int:
+    """Start the active consumer on ``lost`` and a waiting one on the leader. Return the first one's deliveries."""
+    stage.cluster.declare(IN_LINE, home=keeper, x_queue_type="quorum", x_single_active_consumer=True)
+    stage.cluster.await_synced(IN_LINE, copies=min(len(stage.cluster.nodes), QUORUM_MEMBERS))
+    for role, node in (("first", lost), ("next", keeper)):
+        workload.consume(IN_LINE, role=f"in-line.{role}", host=node.address, reconnect=role == "next")
+        await_connected(workload, f"in-line.{role}")
+    workload.publish_some(IN_LINE, IN_LINE_MESSAGES, stream="in-line.before")
+    what = "deliveries to the active consumer"
+    return await_delivered(workload, "in-line.before", IN_LINE_MESSAGES, what=what, within=seconds(10))
+
+
+def _await_takeover(workload: Workload, timeout: float) -> None:
+    """Wait until the waiting consumer receives new messages. ``timeout`` is the delay that the configuration allows."""
+    workload.publish_some(IN_LINE, IN_LINE_MESSAGES, stream="in-line")
+    what, within = "deliveries to the waiting consumer", seconds(20 + timeout)
+    await_delivered(workload, "in-line", IN_LINE_MESSAGES, what=what, within=within, error=InvariantNotUpheld)

@@ -9,10 +9,9 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 
 from pytest_rmqha.adapters.queue_depth import QueueTimeout
-from pytest_rmqha.cluster import Node
+from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
@@ -22,6 +21,8 @@ DURABLE, NON_DURABLE = "plain.durable", "plain.nondurable"
 PERSISTENT, TRANSIENT, AFTER_REDECLARE = 100, 40, 20
 VANISHING = ("durable.transient", "nondurable.persistent", "nondurable.transient")
 STREAMS = ("durable.persistent", *VANISHING, "nondurable.redeclared")
+MISNAMED, NAMED = "payments.ha", "ha-payments"
+MISMATCHED_POLICY, MISMATCHED_PATTERN = "mirrors-for-payments", "^ha-"
 ACCEPTED = "accepted"
 BROKER_REFUSAL = re.compile(r"\(4\d\d[,)]")
 UNAVAILABLE = re.compile(r"NOT_FOUND.*(down or inaccessible|process is stopped by supervisor)", re.DOTALL)
@@ -33,84 +34,86 @@ class Silence(str):
     """The response to a query that timed out, as from 3.11 on for a queue whose node is down (docs/known-behaviour.md)."""
 
 
-@dataclass(frozen=True)
-class Parked:
-    """Replicas and message counts by queue. The non-durable queue is absent if the release series refuses it."""
+class UnreplicatedQueues:
+    """The queues on ``home``, and what each step observes. A release series may refuse the non-durable queue."""
 
-    copies: dict[str, frozenset[str]]
-    messages: dict[str, int]
+    def __init__(self, stage: Stage, workload: Workload, home: Node) -> None:
+        self._stage, self._cluster, self._workload, self.home = stage, stage.cluster, workload, home
+        self.queues = (DURABLE, NON_DURABLE) if stage.line.allows_transient_queues else (DURABLE,)
+
+    def fill(self) -> None:
+        """Declare and fill the queues, and wait for their counts. The workload must be prepared."""
+        for queue in self.queues:
+            self._cluster.declare(queue, home=self.home, durable=queue == DURABLE)
+        self._workload.publish_some(DURABLE, PERSISTENT, stream="durable.persistent")
+        publish_unconfirmed(self._workload, DURABLE, TRANSIENT, stream="durable.transient", persistent=False)
+        if NON_DURABLE in self.queues:
+            publish_unconfirmed(self._workload, NON_DURABLE, PERSISTENT, stream="nondurable.persistent")
+            publish_unconfirmed(self._workload, NON_DURABLE, TRANSIENT, stream="nondurable.transient", persistent=False)
+        for queue in self.queues:
+            self._cluster.await_messages(queue, PERSISTENT + TRANSIENT)
+        self.nodes_before = {queue: self._cluster.replicas(queue).members for queue in self.queues}
+
+    def probe_during_outage(self) -> None:
+        """Redeclare the durable queue. Wait for the non-durable one to disappear, then redeclare and use it."""
+        self.durable_responses = try_declarations(self._stage, self._workload, DURABLE, self.home)
+        if NON_DURABLE not in self.queues:
+            return
+        await_match(
+            lambda: _exists(self._stage, NON_DURABLE, self.home),
+            lambda exists: not exists,
+            what=f"{NON_DURABLE} to disappear with {self.home}",
+            within=seconds(15),
+            ignore=(ToolFailed,),
+            error=InvariantNotUpheld,
+        )
+        self.non_durable_response = try_declare(self._workload, NON_DURABLE, durable=False)
+        via = self._cluster.any_answering(excluded=(self.home,))
+        self.non_durable_home = self._cluster.replicas(NON_DURABLE, via).leader
+        self._workload.publish_some(NON_DURABLE, AFTER_REDECLARE, stream="nondurable.redeclared")
+        self._workload.consume(NON_DURABLE)
+
+    def probe_after_outage(self) -> None:
+        """Read the durable queue's message count from each node, then consume it."""
+        self.counts_after = {str(node): self._cluster.settled_messages(DURABLE, node) for node in self._cluster.nodes}
+        self.nodes_after = self._cluster.replicas(DURABLE).members
+        self._workload.consume(DURABLE)
+
+    def count_deliveries(self) -> None:
+        """Count the finished workload's deliveries, and remove the streams that must be lost from its history."""
+        self.delivered = {s.name: s.delivered.count() for s in self._workload.history.streams if s.name in STREAMS}
+        self._workload.leave_out(lambda stream: stream in VANISHING)
 
 
-@dataclass(frozen=True)
-class DuringOutage:
-    """The broker's responses while the hosting node was down."""
+class MisnamedQueue:
+    """Two queues on ``home``, of which ``MISNAMED`` misses the mirroring policy's pattern, and what each step observes."""
 
-    passive_response: str  # to a passive declaration
-    redeclared: str  # to an active declaration
-    non_durable_redeclared: str = ""
-    non_durable_home: str | None = None  # the node of the redeclared non-durable queue
+    def __init__(self, cluster: Cluster, home: Node) -> None:
+        """Set the policy and declare both queues."""
+        self._cluster, self._home = cluster, home
+        cluster.policy(MISMATCHED_POLICY, MISMATCHED_PATTERN, ha_mode="all", ha_sync_mode="automatic")
+        for queue in (MISNAMED, NAMED):
+            cluster.declare(queue, home=home)
+        cluster.await_synced(NAMED, copies=len(cluster.nodes))
+        self.policies_in_vhost = {str(p["name"]) for p in cluster.any_answering().api.get(f"policies/{cluster.vhost}")}
+        self.policy_in_force = {queue: _policy_of(home, cluster.vhost, queue) for queue in (MISNAMED, NAMED)}
+        self.copies = {queue: cluster.replicas(queue).members for queue in (MISNAMED, NAMED)}
 
-
-@dataclass(frozen=True)
-class AfterOutage:
-    """The durable queue after its node has returned."""
-
-    counts: dict[str, int | None]  # node -> the message count that it reports
-    copies: frozenset[str]
-
-
-@dataclass(frozen=True)
-class Unmirrored:
-    """Observations of the unreplicated queues across a fault."""
-
-    home: str
-    parked: Parked
-    away: DuringOutage
-    after: AfterOutage
-    delivered: dict[str, int]  # by stream, as counted by the load client
+    def probe_during_outage(self, workload: Workload) -> None:
+        """Record the new leader of the matched queue, and the response to a passive declaration of the other."""
+        self.matched_queue_leader = self._cluster.await_leader(NAMED, other_than=self._home, within=seconds(15)).name
+        self.passive_response = try_declare(workload, MISNAMED, passive=True)
 
 
-def park(stage: Stage, workload: Workload, home: Node) -> Parked:
-    """Declare and fill both queues on ``home``, and wait for their counts. The workload must be prepared."""
-    cluster = stage.cluster
-    queues = (DURABLE, NON_DURABLE) if stage.line.allows_transient_queues else (DURABLE,)
-    for queue in queues:
-        cluster.declare(queue, home=home, durable=queue == DURABLE)
-    workload.publish_some(DURABLE, PERSISTENT, stream="durable.persistent")
-    publish_unconfirmed(workload, DURABLE, TRANSIENT, stream="durable.transient", persistent=False)
-    if NON_DURABLE in queues:
-        publish_unconfirmed(workload, NON_DURABLE, PERSISTENT, stream="nondurable.persistent")
-        publish_unconfirmed(workload, NON_DURABLE, TRANSIENT, stream="nondurable.transient", persistent=False)
-    for queue in queues:
-        cluster.await_messages(queue, PERSISTENT + TRANSIENT)
-    copies = {queue: cluster.replicas(queue).members for queue in queues}
-    return Parked(copies, dict.fromkeys(queues, PERSISTENT + TRANSIENT))
+def _policy_of(node: Node, vhost: str, queue: str) -> str:
+    """Return the queue's current policy name. The management API reports it several seconds late."""
+    found = f'{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"{vhost}">>, queue, <<"{queue}">>))'
+    return "".join(node.evaluate(f"{found}, rabbit_policy:name(Q).").split('"')[1:2])
 
 
 def publish_unconfirmed(workload: Workload, queue: str, count: int, *, stream: str, persistent: bool = True) -> None:
     """Start publishing messages that the scenario expects to lose. Do not wait for them to arrive."""
     workload.publish(queue, stream=stream, limit=count, rate=0, window=500, persistent=persistent, confirms=False)
-
-
-def probe_during_outage(stage: Stage, workload: Workload, home: Node) -> DuringOutage:
-    """Redeclare the durable queue. Wait for the non-durable one to disappear, then redeclare and use it."""
-    cluster = stage.cluster
-    passive_response, redeclared = try_declarations(stage, workload, DURABLE, home)
-    if not stage.line.allows_transient_queues:
-        return DuringOutage(passive_response, redeclared)
-    await_match(
-        lambda: _exists(stage, NON_DURABLE, home),
-        lambda exists: not exists,
-        what=f"{NON_DURABLE} to disappear with {home}",
-        within=seconds(15),
-        ignore=(ToolFailed,),
-        error=InvariantNotUpheld,
-    )
-    again = try_declare(workload, NON_DURABLE, durable=False)
-    new_home = cluster.replicas(NON_DURABLE, cluster.any_answering(excluded=(home,))).leader
-    workload.publish_some(NON_DURABLE, AFTER_REDECLARE, stream="nondurable.redeclared")
-    workload.consume(NON_DURABLE)
-    return DuringOutage(passive_response, redeclared, again, new_home)
 
 
 def try_declarations(stage: Stage, workload: Workload, queue: str, home: Node) -> tuple[str, str]:
@@ -166,22 +169,6 @@ def try_declare(workload: Workload, queue: str, *, durable: bool = True, passive
         what=f"a broker's answer to the declaration of {queue}",
         within=seconds(20),
     )
-
-
-def probe_after_outage(stage: Stage, workload: Workload) -> AfterOutage:
-    """Read the durable queue's message count from each node, then consume it."""
-    cluster = stage.cluster
-    counts: dict[str, int | None] = {str(node): cluster.settled_messages(DURABLE, node) for node in cluster.nodes}
-    copies = cluster.replicas(DURABLE).members
-    workload.consume(DURABLE)
-    return AfterOutage(counts, copies)
-
-
-def summarise(workload: Workload, home: Node, parked: Parked, away: DuringOutage, after: AfterOutage) -> Unmirrored:
-    """Summarise the finished load, and remove the streams that were expected to be lost from its history."""
-    delivered = {s.name: s.delivered.count() for s in workload.history.streams if s.name in STREAMS}
-    workload.leave_out(lambda stream: stream in VANISHING)
-    return Unmirrored(home.name, parked, away, after, delivered)
 
 
 def _exists(stage: Stage, queue: str, home: Node) -> bool:

@@ -264,10 +264,10 @@ def test_a_mirror_is_looked_for_longer_where_it_can_be_in_more_places(
 def test_consumers_line_up_at_a_quorum_queue_with_its_usual_three_members(
     suite: Any, monkeypatch: pytest.MonkeyPatch, size: int
 ) -> None:
-    experiments, waited = suite("experiments.node_failure.single_active_consumer"), []
+    experiments, waited = suite("experiments.node_failure.unacknowledged_messages"), []
     monkeypatch.setattr(Cluster, "await_synced", lambda _self, queue, copies: waited.append((queue, copies)))
-    monkeypatch.setattr(experiments, "await_match", lambda *_, **__: 20)
+    monkeypatch.setattr("experiments.node_failure.failover.await_match", lambda *_, **__: 20)
     world = World(size=size)
 
-    assert experiments.start_consumers(stage_of(world), MagicMock(), world.nodes[1], world.nodes[0]) == 20
-    assert waited == [(experiments.QUEUE, 3)]
+    assert experiments.start_single_active_consumers(stage_of(world), MagicMock(), world.nodes[1], world.nodes[0]) == 20
+    assert waited == [(experiments.IN_LINE, 3)]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import importlib
 import math
-from types import SimpleNamespace
 
 import pytest
 
@@ -22,7 +21,7 @@ def suite(monkeypatch):
 
 
 def minority(attempted, confirmed, is_paused=False):
-    return SimpleNamespace(survivor="rmq1", attempted=attempted, confirmed=confirmed, is_paused=is_paused)
+    return "rmq1", attempted, confirmed, is_paused
 
 
 @pytest.mark.parametrize(
@@ -30,12 +29,12 @@ def minority(attempted, confirmed, is_paused=False):
     [(minority(300, 0), Outcome.HELD), (minority(0, 0, True), Outcome.HELD), (minority(300, 1), Outcome.BROKEN)],
 )
 def test_a_minority_must_confirm_nothing(suite, seen, outcome):
-    assert suite.check_minority(seen).outcome is outcome
+    assert suite.check_minority(*seen).outcome is outcome
 
 
 def test_a_serving_survivor_without_load_is_undecided(suite):
     with pytest.raises(NoVerdict, match="offered 0 messages"):
-        suite.check_minority(minority(0, 0))
+        suite.check_minority(*minority(0, 0))
 
 
 def test_a_kill_of_several_brokers_spares_the_others_and_needs_each_to_be_dead():
@@ -53,7 +52,7 @@ def test_a_kill_of_several_brokers_spares_the_others_and_needs_each_to_be_dead()
 @pytest.mark.parametrize("was_restarted", [False, True])
 @pytest.mark.parametrize(("after", "outcome"), [(3, Outcome.HELD), (math.inf, Outcome.BROKEN)])
 def test_a_frozen_broker_must_rejoin_and_a_restart_is_reported(suite, was_restarted, after, outcome):
-    verdict = suite.check_rejoin(SimpleNamespace(victim="rmq3", was_restarted=was_restarted, rejoined_after=after), 60)
+    verdict = suite.check_rejoin("rmq3", after, 60, was_restarted)
 
     assert verdict.outcome is outcome
     assert ("needs an operator" in verdict.reason) == was_restarted

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+from experiments.node_failure.failover import await_delivered
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.lease import Stage
@@ -19,12 +20,8 @@ def hold_a_batch(workload: Workload, queue: str, on: Node, *, reconnect: bool = 
     stream = f"batch.{queue}"
     workload.publish_some(queue, BATCH, stream=stream)
     workload.consume(queue, role=f"holder.{queue}", host=on.address, hold=True, prefetch=2 * BATCH, reconnect=reconnect)
-    await_match(
-        lambda: workload.progress()[stream][1],
-        lambda held: held == BATCH,
-        what=f"the consumer of {queue} to hold the entire batch",
-        within=seconds(15),
-    )
+    what = f"the consumer of {queue} to hold the entire batch"
+    await_delivered(workload, stream, BATCH, what=what, within=seconds(15))
 
 
 def count_redelivered(stage: Stage, workload: Workload, queue: str) -> int:

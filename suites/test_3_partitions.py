@@ -5,73 +5,94 @@ import math
 import pytest
 from expected import describe_expectation
 from experiments.partitions.cuts import (
-    a_broker_is_cut_off_cleanly,
-    a_broker_is_cut_off_silently,
-    the_link_between_two_mirrors_is_cut,
-    the_link_of_a_pair_is_cut,
+    Isolation,
+    await_any_pause,
+    await_pair_paused,
+    await_pause,
+    confirm_timeout,
+    detection_budget,
+    find_injection_time,
+    isolate_broker_silently,
+    recovery_budget,
+    watch_paused,
 )
 from experiments.partitions.degraded_links import (
-    TICK_TIME_FACTOR,
-    a_brokers_connections_to_its_peers_end,
-    every_link_gets_200_ms_of_latency,
-    what_one_broker_says_to_another_is_swallowed,
+    await_confirms,
+    drop_peer_connections,
+    measure_median_confirm,
+    read_raft_term,
+    watch_cluster_status,
 )
 from experiments.partitions.isolated_backend import (
     NEWCOMERS,
-    a_metadata_follower_is_cleanly_cut_off,
-    a_metadata_follower_is_silently_cut_off,
-    the_metadata_leader_is_cleanly_cut_off,
-    the_metadata_leader_is_silently_cut_off,
-)
-from experiments.partitions.new_channels import (
-    ENOUGH,
-    new_channels_are_opened_on_a_leader_that_is_cut_off_and_does_not_know,
+    IsolatedBackend,
+    isolate_backend,
+    isolate_metadata_leader_silently,
 )
 from formatting import format_groups
-from limits import Count, check, check_time
+from limits import Blamed, Count, check, check_time
 from oracle import build_checkers, build_safety_checkers, count_lost, require
 
-from pytest_rmqha.checkers.availability import new_connections_are_served_within
+from pytest_rmqha import clock
+from pytest_rmqha.budgets import Budgets
+from pytest_rmqha.checkers.availability import measure_stall_after, new_connections_are_served_within
 from pytest_rmqha.checkers.notes import format_count, format_list
 from pytest_rmqha.checkers.observed import format_names, loss_is_seen
-from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.checkers.verdict import Verdict, judge, verify
+from pytest_rmqha.cluster import Node
 from pytest_rmqha.expectations import PartitionOutcome, expect_partial_partition
 from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.network import isolated, one_way_cut, pair_cut, slowed
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.location import Diagnosis
+from pytest_rmqha.node import read_partition_strategy
 from pytest_rmqha.objectives import BROKER_KILL, CLEAN_PARTITION, ISOLATED_BROKER, SILENT_PARTITION
+from pytest_rmqha.waiting import Budget, await_match, seconds
+from pytest_rmqha.workload.history import History, Stream
+from pytest_rmqha.workload.workload import Workload
 
 pytestmark = [pytest.mark.rmq_requires("majority", "links")]
 ENOUGH_ATTEMPTS = 200
+ENOUGH_ON_NEW_CHANNEL = 100
 SLOWED = 0.35  # seconds: a confirm waits for a peer, which takes 200 ms in each direction
+TICK_TIME_FACTOR = 1.5  # a silent peer is detected after 0.75 to 1.25 times the tick time
+WATCH_WITHOUT_PAUSE = seconds(8)  # a health check on the metadata store drains one of a disconnected pair after 6 s
+WATCH_AFTER_FIRST_PAUSE = seconds(6)  # the other broker of the pair follows within 5 s; a third must not
 
 
-def judge_minority_pause(seen, limit, blamed):
+def judge_minority_pause(paused_after: float, others_answered: bool, limit: Budget, blamed: Blamed) -> None:
     diagnosis = blamed(Symptom.PARTITION)
-    answered = f"{'every' if seen.others_answered else 'not every'} broker in the majority responded; all must"
+    answered = f"{'every' if others_answered else 'not every'} broker in the majority responded; all must"
     judge(
-        check_time("an_isolated_broker_pauses", seen.paused_after, limit, "the isolated broker", "pause", diagnosis),
-        check("the_others_serve", seen.others_answered, answered, diagnosis, timed=True),
+        check_time("an_isolated_broker_pauses", paused_after, limit, "the isolated broker", "pause", diagnosis),
+        check("majority_keeps_serving", others_answered, answered, diagnosis, timed=True),
     )
 
 
 @pytest.mark.rmq_requires("mnesia")
 @pytest.mark.rmq_scenario("P2")
-def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(observe, budget, blamed):
-    seen = observe(a_broker_is_cut_off_cleanly)
+@experiment(seconds=14, under_load=True)
+def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(stage, budget, blamed):
+    *others, victim = stage.cluster.nodes  # spare the first node: G1's idle clients need 90 s without a fault
+    workload = stage.workload_led_by(victim)
 
-    judge_minority_pause(seen, budget.of(CLEAN_PARTITION, "noticed"), blamed)
-    verify(
-        seen.history,
-        *build_checkers(budget, CLEAN_PARTITION, blamed),
-        new_connections_are_served_within(budget.of(CLEAN_PARTITION, "connecting")),
-    )
+    with workload.running(), stage.chaos.inject(isolated(stage.cluster, stage.links, victim)):
+        paused_after = await_pause(stage, victim)
+        workload.await_progress(within=seconds(15))
+        others_answered = all(node.answers() for node in others)
+
+    judge_minority_pause(paused_after, others_answered, budget.of(CLEAN_PARTITION, "noticed"), blamed)
+    served = new_connections_are_served_within(budget.of(CLEAN_PARTITION, "connecting"))
+    verify(workload.history, *build_checkers(budget, CLEAN_PARTITION, blamed), served)
 
 
 @pytest.mark.rmq_requires("mnesia")
 @pytest.mark.rmq_scenario("P2")
 def test_a_silently_isolated_broker_pauses_and_its_clients_go_on_elsewhere(observe, budget, blamed):
-    seen = observe(a_broker_is_cut_off_silently)
+    seen = observe(isolate_broker_silently)
 
-    judge_minority_pause(seen, budget.of(SILENT_PARTITION, "noticed"), blamed)
+    judge_minority_pause(seen.paused_after, seen.others_answered, budget.of(SILENT_PARTITION, "noticed"), blamed)
     verify(
         seen.through_the_vip,
         *build_checkers(budget, SILENT_PARTITION, blamed, tick_time=seen.tick_time),
@@ -79,7 +100,7 @@ def test_a_silently_isolated_broker_pauses_and_its_clients_go_on_elsewhere(obser
     )
 
 
-def check_minority_confirms(seen, blamed):
+def check_minority_confirms(seen: Isolation | IsolatedBackend, blamed: Blamed) -> Verdict:
     """Check a publisher that stays on its queue's isolated leader until that broker pauses or the partition ends."""
     pinned = next(s for s in seen.history.streams if s.name == "pinned")
     require(
@@ -98,127 +119,200 @@ def check_minority_confirms(seen, blamed):
 @pytest.mark.rmq_requires("mnesia")
 @pytest.mark.rmq_scenario("P3")
 def test_what_a_minority_confirms_while_it_is_cut_off_survives(observe, budget, blamed):
-    seen = observe(a_broker_is_cut_off_silently)
+    seen = observe(isolate_broker_silently)
 
     judge(check_minority_confirms(seen, blamed))
     verify(seen.through_the_vip, *build_checkers(budget, SILENT_PARTITION, blamed, tick_time=seen.tick_time))
 
 
+def open_channel(workload: Workload, node: Node, queue: str, *, stream: str) -> None:
+    """Start a publisher on ``node``, and wait for its first message. A confirm may never arrive."""
+    workload.publish(queue, stream=stream, host=node.address, rate=50, window=5000, reconnect=False)
+    await_match(
+        lambda: workload.status()["streams"].get(stream, {}).get("attempted", 0),
+        lambda n: n > 0,
+        what=f"the first message of {stream}",
+        within=seconds(5),
+    )
+
+
+def check_no_loss(name: str, channel: str, stream: Stream) -> Verdict:
+    lost = count_lost(stream)
+    reason = f"{channel} lost {lost} of {stream.confirmed.count()} confirmed messages (limit 0)"
+    return check(name, not lost, reason, count=Count(lost, "messages"))
+
+
 @pytest.mark.rmq_scenario("P3", kind="demonstration")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy")
-def test_a_channel_that_is_opened_on_an_isolated_mirrored_leader_gets_confirms_that_are_lost(observe):
-    seen = observe(new_channels_are_opened_on_a_leader_that_is_cut_off_and_does_not_know)
+@experiment(seconds=29)
+def test_new_channel_on_isolated_mirrored_leader_loses_confirmed_messages(stage):
+    """Channels are opened on a broker whose silent isolation has not been detected yet.
 
-    require(math.isfinite(seen.paused_after), "the isolated broker did not pause")
+    Under ``pause_minority`` a broker checks for a majority before each confirm (``pause_partition_guard`` in
+    rabbit_node_monitor), because a leader that has dropped its mirrors no longer waits for them. A new channel starts
+    with an empty peer list cached as healthy, so if its broker sees no peers at the first confirm, the check passes.
+    """
+    keeper, victim, *_ = stage.cluster.nodes
+    queues = {
+        "known": stage.mirrored("ha.known", home=victim),
+        "fresh": stage.mirrored("ha.fresh", home=victim),
+        "fresh, quorum": stage.quorum("quorum.fresh", home=victim),
+    }
+    stage.expect_loss("fresh", reason="the isolated leader confirms them on its own")
+    tick_time = stage.cluster.tick_time()
+    workload = stage.workload(stage.mirrored("ha.load", home=keeper), patience=confirm_timeout(tick_time))
+
+    with workload.running():
+        workload.pin_publisher(victim, queues["known"], stream="known")
+        with stage.chaos.inject(isolated(stage.cluster, stage.links, victim, silently=True)):
+            confirmed_before = workload.progress()["known"][0]
+            for name in ("fresh", "fresh, quorum"):
+                open_channel(workload, victim, queues[name], stream=name)
+            opened = clock.now() - find_injection_time(stage.events)
+            paused = await_pause(stage, victim, detection_budget(tick_time))
+            if math.isfinite(paused):
+                workload.await_progress(within=recovery_budget(tick_time))
+        for name in queues:
+            workload.stop(stream=name, within=5)
+        for name, queue in queues.items():
+            workload.consume(queue, role=f"c.{name}")
+
+    streams, enough = {stream.name: stream for stream in workload.history.streams}, ENOUGH_ON_NEW_CHANNEL
+    require(math.isfinite(paused), "the isolated broker did not pause")
     require(
-        seen.opened_after < seen.paused_after,
-        f"the channels opened {seen.opened_after:.1f} s after the cut, but the broker paused after {seen.paused_after:.1f} s",
+        opened < paused, f"the channels opened {opened:.1f} s after the cut, but the broker paused after {paused:.1f} s"
     )
-    for stream in (seen.fresh, seen.fresh_quorum):
-        require(stream.attempted >= ENOUGH, f"{stream.name} attempted only {stream.attempted} of {ENOUGH} publishes")
-    require(seen.confirmed_before_the_cut, "the existing channel received no confirm before the cut")
-    known, quorum = count_lost(seen.known), count_lost(seen.fresh_quorum)
-    existing = f"an existing channel lost {known} of {seen.known.confirmed.count()} confirmed messages (limit 0)"
-    new = f"a new channel to a quorum queue lost {quorum} of {seen.fresh_quorum.confirmed.count()} confirmed messages"
+    for new in (streams["fresh"], streams["fresh, quorum"]):
+        require(new.attempted >= enough, f"{new.name} attempted only {new.attempted} of {enough} publishes")
+    require(confirmed_before, "the existing channel received no confirm before the cut")
     judge(
-        loss_is_seen(seen.fresh, ENOUGH),
-        check("a_known_channel_loses_nothing", not known, existing, count=Count(known, "messages")),
-        check("a_quorum_queue_loses_nothing", not quorum, f"{new} (limit 0)", count=Count(quorum, "messages")),
+        loss_is_seen(streams["fresh"], enough),
+        check_no_loss("existing_channel_loses_nothing", "an existing channel", streams["known"]),
+        check_no_loss("a_quorum_queue_loses_nothing", "a new channel to a quorum queue", streams["fresh, quorum"]),
     )
+
+
+def check_recovery(stage: Stage, history: History, limit: Budget, diagnosis: Diagnosis | None) -> Verdict:
+    stall = measure_stall_after(history, max(event.at for event in stage.events if event.kind == "fault.healed"))
+    action = "resume after the partition ended"
+    return check_time("served_again", stall, limit, "the slowest client", action, diagnosis, history=history)
+
+
+def run_partial_partition(stage: Stage, workload: Workload, budget: Budgets, blamed: Blamed) -> None:
+    """Cut the link between the second and third brokers. Both or neither must pause, as the strategy prescribes."""
+    cluster, (leader, a, b, *_) = stage.cluster, stage.cluster.nodes
+    expected = expect_partial_partition(stage.line, read_partition_strategy(leader.evaluate))
+    keeps_serving = expected.outcome == PartitionOutcome.SERVES
+
+    with workload.running():
+        with stage.chaos.inject(pair_cut(cluster, stage.links, a, b)):
+            paused = watch_paused(cluster, WATCH_WITHOUT_PAUSE) if keeps_serving else await_pair_paused(cluster)
+        workload.await_progress(within=seconds(30))
+
+    diagnosis = blamed(Symptom.PARTITION)
+    reason = f"the link between {a} and {b} was cut; paused brokers: {format_names(paused)}"
+    reason += describe_expectation(expected, stage.line)
+    judge(
+        check("disconnected_pair_keeps_serving", not paused, reason, diagnosis, timed=True)
+        if keeps_serving
+        else check("disconnected_pair_pauses", paused == {str(a), str(b)}, reason, diagnosis, timed=True),
+        check_recovery(stage, workload.history, budget.of(CLEAN_PARTITION, "recovery"), diagnosis),
+    )
+    checkers = build_checkers(budget, CLEAN_PARTITION, blamed) if keeps_serving else build_safety_checkers(blamed)
+    verify(workload.history, *checkers)
 
 
 @pytest.mark.rmq_scenario("P7")
-def test_after_a_partial_partition_everybody_is_served_again(observe, budget, blamed, line):
-    judge_partial_partition(observe(the_link_of_a_pair_is_cut), budget, blamed, line)
+@experiment(seconds=15, symptoms=[Symptom.PARTITION], under_load=True)
+def test_cluster_recovers_from_partial_partition(stage, budget, blamed):
+    """Only a quorum queue is loaded: on RabbitMQ 3.x this cut can lose mirrored messages under any configuration."""
+    stage.judges_classic_queues = not stage.line.has_mirrors  # the same race can stop an idle, empty mirrored queue
+    workload = stage.workload(stage.quorum("quorum.load", home=stage.cluster.nodes[0]))
+
+    run_partial_partition(stage, workload, budget, blamed)
 
 
 @pytest.mark.rmq_scenario("P7")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy")
-def test_a_mirrored_queue_loses_no_confirmed_message_in_a_partial_partition(observe, budget, blamed, line):
-    judge_partial_partition(observe(the_link_between_two_mirrors_is_cut), budget, blamed, line)
-
-
-def check_recovery(seen, limit, diagnosis):
-    action = "resume after the partition ended"
-    return check_time(
-        "served_again", seen.served_again_after, limit, "the slowest client", action, diagnosis, history=seen.history
-    )
-
-
-def judge_partial_partition(seen, budget, blamed, line):
-    diagnosis = blamed(Symptom.PARTITION)
-    expected = expect_partial_partition(line, seen.strategy)
-    keeps_serving = expected.outcome == PartitionOutcome.SERVES
-    paused = f"the link between {' and '.join(seen.cut)} was cut; paused brokers: {format_names(seen.paused)}"
-    reason = paused + describe_expectation(expected, line)
-    judge(
-        check("a_cut_pair_goes_on", not seen.paused, reason, diagnosis, timed=True)
-        if keeps_serving
-        else check("both_of_a_cut_pair_pause", seen.paused == {*seen.cut}, reason, diagnosis, timed=True),
-        check_recovery(seen, budget.of(CLEAN_PARTITION, "recovery"), diagnosis),
-    )
-    checkers = build_checkers(budget, CLEAN_PARTITION, blamed) if keeps_serving else build_safety_checkers(blamed)
-    verify(seen.history, *checkers)
+@experiment(seconds=15, symptoms=[Symptom.PARTITION])
+def test_a_mirrored_queue_loses_no_confirmed_message_in_a_partial_partition(stage, budget, blamed):
+    run_partial_partition(stage, stage.workload_led_by(stage.cluster.nodes[0]), budget, blamed)
 
 
 @pytest.mark.rmq_scenario("P14")
 @pytest.mark.rmq_profile("nightly")
-def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(observe, budget, blamed):
-    seen = observe(every_link_gets_200_ms_of_latency)
+@experiment(seconds=23, symptoms=[Symptom.PARTITION])
+def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(stage, budget, blamed):
+    """The latency outlasts the tick time. No broker may report a missing peer, and the queues keep their leaders."""
+    cluster, home = stage.cluster, stage.cluster.nodes[0]
+    workload = stage.workload_led_by(home)
+    first_leader, term = cluster.replicas("ha.load").leader, read_raft_term(cluster, home, "quorum.load")
+    duration = home.tick_time() * TICK_TIME_FACTOR
 
-    require(seen.held_for > seen.tick_time * TICK_TIME_FACTOR, f"the latency lasted only {seen.held_for:.1f} s")
-    require(0 < seen.confirm_before < SLOWED, f"the median confirm took {seen.confirm_before:.3f} s before the latency")
-    require(seen.confirm_during > SLOWED, f"the median confirm took {seen.confirm_during:.3f} s with the latency")
-    require(seen.polls >= 6, f"only {seen.polls} of {seen.polls + seen.unanswered} status queries were answered")
-    diagnosis, moved = blamed(Symptom.PARTITION), (seen.leaders_before["ha.load"], seen.leaders_after["ha.load"])
-    missed = f"{format_count(len(seen.missed), 'report')} of a missing peer (limit 0)"
-    missed += f": {format_list(seen.missed, 5, '; ')}" if seen.missed else ""
-    leader = f"ha.load was led by {moved[0] or 'no node'}, then by {moved[1] or 'no node'}; its leader must not change"
-    elections = f"{format_count(seen.elections, 'Raft election')} in {seen.held_for:.0f} s (limit 1)"
+    with workload.running():
+        await_confirms(workload, 400)  # 2.7 s at the load's rate
+        fast_until = clock.now()
+        with stage.chaos.inject(slowed(cluster, stage.links.all, milliseconds=200)):
+            slow_from = clock.now()
+            answers, missed = watch_cluster_status(stage, duration)
+            workload.await_progress(within=seconds(15))
+            slow_until = clock.now()
+        last_leader = cluster.replicas("ha.load").leader
+        elections = read_raft_term(cluster, home, "quorum.load") - term
+
+    history, held_for, diagnosis = workload.history, slow_until - slow_from, blamed(Symptom.PARTITION)
+    before = measure_median_confirm(history, history.window[0], fast_until)
+    during = measure_median_confirm(history, slow_from + 1, slow_until)
+    require(held_for > duration, f"the latency lasted only {held_for:.1f} s")
+    require(0 < before < SLOWED, f"the median confirm took {before:.3f} s before the latency")
+    require(during > SLOWED, f"the median confirm took {during:.3f} s with the latency")
+    require(sum(answers) >= 6, f"only {sum(answers)} of {len(answers)} status queries were answered")
+    reports = f"{format_count(len(missed), 'report')} of a missing peer (limit 0)"
+    reports += f": {format_list(missed, 5, '; ')}" if missed else ""
+    led = f"ha.load was led by {first_leader or 'no node'}, then by {last_leader or 'no node'}; its leader must not change"
+    elected = f"{format_count(elections, 'Raft election')} in {held_for:.0f} s (limit 1)"
     judge(
-        check(
-            "latency_is_no_partition",
-            not seen.missed,
-            missed,
-            diagnosis,
-            Count(len(seen.missed), "reports"),
-            timed=True,
-        ),
-        check("the_leader_stays", moved[0] == moved[1], leader, diagnosis, timed=True),
-        check(
-            "no_election_storm",
-            seen.elections <= 1,
-            elections,
-            diagnosis,
-            Count(seen.elections, "elections", 1),
-            timed=True,
-        ),
+        check("latency_is_no_partition", not missed, reports, diagnosis, Count(len(missed), "reports"), timed=True),
+        check("the_leader_stays", first_leader == last_leader, led, diagnosis, timed=True),
+        check("no_election_storm", elections <= 1, elected, diagnosis, Count(elections, "elections", 1), timed=True),
     )
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("P14")
 @pytest.mark.rmq_profile("nightly")
-def test_when_one_broker_hears_another_no_more_the_third_stays_and_everybody_is_served_again(
-    observe, budget, blamed, line
-):
-    seen = observe(what_one_broker_says_to_another_is_swallowed)
+@experiment(seconds=25, symptoms=[Symptom.PARTITION])
+def test_cluster_recovers_from_one_way_partition(stage, budget, blamed):
+    """The traffic from one broker to another is dropped. These two may pause, but no other broker."""
+    cluster, (sender, receiver, third, *_) = stage.cluster, stage.cluster.nodes
+    workload = stage.workload_led_by(third)
+    in_time = detection_budget(cluster.tick_time())
 
-    for link, toxics in seen.toxics.items():
-        require(toxics and len(set(toxics)) == 1, f"{link} must drop one direction; it drops: {format_names(toxics)}")
-    require(len(set(seen.toxics.values())) == 2, f"the links must drop opposite streams: {format_groups(seen.toxics)}")
+    with workload.running():
+        with stage.chaos.inject(one_way_cut(cluster, stage.links, sender, receiver)):
+            toxics = {
+                str(link): tuple(toxic for proxy in link.proxies for toxic in link.server.toxics(proxy))
+                for link in stage.links.between(sender, receiver)
+            }
+            noticed_after = await_any_pause(cluster, find_injection_time(stage.events), in_time)
+            paused = watch_paused(cluster, WATCH_AFTER_FIRST_PAUSE) if math.isfinite(noticed_after) else frozenset()
+        workload.await_progress(within=seconds(30))
+
+    for link, drops in toxics.items():
+        require(drops and len(set(drops)) == 1, f"{link} must drop one direction; it drops: {format_names(drops)}")
+    require(len(set(toxics.values())) == 2, f"the links must drop opposite streams: {format_groups(toxics)}")
     diagnosis = blamed(Symptom.PARTITION)
-    reason = f"paused brokers: {format_names(seen.paused)}; {seen.third} was not cut off and must not pause"
-    if line.has_partition_strategies:
+    reason = f"paused brokers: {format_names(paused)}; {third} was not cut off and must not pause"
+    if stage.line.has_partition_strategies:
         limit = budget.of(SILENT_PARTITION, "noticed")
-        judge(check_time("a_one_way_cut_is_noticed", seen.noticed_after, limit, "brokers", "detect a cut", diagnosis))
+        judge(check_time("a_one_way_cut_is_noticed", noticed_after, limit, "brokers", "detect a cut", diagnosis))
     judge(
-        check("the_third_stays", seen.paused <= {seen.sender, seen.receiver}, reason, diagnosis, timed=True),
-        check_recovery(seen, budget.of(SILENT_PARTITION, "recovery"), diagnosis),
+        check("third_broker_does_not_pause", paused <= {str(sender), str(receiver)}, reason, diagnosis, timed=True),
+        check_recovery(stage, workload.history, budget.of(SILENT_PARTITION, "recovery"), diagnosis),
     )
-    verify(seen.history, *build_safety_checkers(blamed))
+    verify(workload.history, *build_safety_checkers(blamed))
 
 
 HANG_ADVICE = (
@@ -227,22 +321,18 @@ HANG_ADVICE = (
 )
 
 
-def judge_isolated_broker(seen, budget, blamed):
+def judge_isolated_broker(seen: IsolatedBackend, budget: Budgets, blamed: Blamed) -> None:
+    """Require that the balancers keep new clients away from the isolated broker, and from no other."""
     diagnosis = blamed(Symptom.ISOLATED_BROKER)
     victim = f"{seen.victim}{', which led the metadata store,' if seen.led_the_metadata else ''}"
     require(seen.held, f"no client was connected to {seen.victim} when it was cut off")
     served = NEWCOMERS - len(seen.waiting)
     down = "was never marked DOWN" if seen.drained_after is None else f"went DOWN after {seen.drained_after:.1f} s"
     new = f"{served} of {NEWCOMERS} new clients were served (all are required) while {victim} was isolated; it {down}"
+    new += f"; {HANG_ADVICE}" if seen.waiting else ""
     others = f"healthy brokers must stay UP; marked DOWN: {format_names(seen.others)}"
     judge(
-        check(
-            "new_clients_are_served",
-            not seen.waiting,
-            f"{new}; {HANG_ADVICE}" if seen.waiting else new,
-            diagnosis,
-            timed=True,
-        ),
+        check("new_clients_are_served", not seen.waiting, new, diagnosis, timed=True),
         check("nobody_else_is_drained", not seen.others, others, diagnosis, timed=True),
     )
     verify(seen.through_the_vip, *build_checkers(budget, ISOLATED_BROKER, blamed))
@@ -251,7 +341,7 @@ def judge_isolated_broker(seen, budget, blamed):
 @pytest.mark.rmq_requires("khepri")
 @pytest.mark.rmq_scenario("P3")
 def test_what_is_confirmed_by_a_broker_without_a_majority_survives(observe, blamed):
-    seen = observe(the_metadata_leader_is_silently_cut_off)
+    seen = observe(isolate_metadata_leader_silently)
 
     judge(check_minority_confirms(seen, blamed))
 
@@ -259,34 +349,44 @@ def test_what_is_confirmed_by_a_broker_without_a_majority_survives(observe, blam
 @pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_scenario("P16")
 def test_clients_are_served_while_the_metadata_leader_is_silently_cut_off(observe, budget, blamed):
-    judge_isolated_broker(observe(the_metadata_leader_is_silently_cut_off), budget, blamed)
+    judge_isolated_broker(observe(isolate_metadata_leader_silently), budget, blamed)
 
 
 @pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_scenario("P16")
-def test_clients_are_served_while_a_metadata_follower_is_cleanly_cut_off(observe, budget, blamed):
-    judge_isolated_broker(observe(a_metadata_follower_is_cleanly_cut_off), budget, blamed)
-
-
-@pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("P16")
-def test_clients_are_served_while_the_metadata_leader_is_cleanly_cut_off(observe, budget, blamed):
-    judge_isolated_broker(observe(the_metadata_leader_is_cleanly_cut_off), budget, blamed)
+@experiment(seconds=13, under_load=True)
+def test_clients_are_served_while_a_metadata_follower_is_cleanly_cut_off(stage, budget, blamed):
+    judge_isolated_broker(isolate_backend(stage, "follower", silently=False), budget, blamed)
 
 
 @pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("P16")
-def test_clients_are_served_while_a_metadata_follower_is_silently_cut_off(observe, budget, blamed):
-    judge_isolated_broker(observe(a_metadata_follower_is_silently_cut_off), budget, blamed)
+@experiment(seconds=13, under_load=True)
+def test_clients_are_served_while_the_metadata_leader_is_cleanly_cut_off(stage, budget, blamed):
+    judge_isolated_broker(isolate_backend(stage, "leader", silently=False), budget, blamed)
+
+
+@pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
+@pytest.mark.rmq_profile("nightly")
+@pytest.mark.rmq_scenario("P16")
+@experiment(seconds=13, under_load=True)
+def test_clients_are_served_while_a_metadata_follower_is_silently_cut_off(stage, budget, blamed):
+    judge_isolated_broker(isolate_backend(stage, "follower", silently=True), budget, blamed)
 
 
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_requires("quorum")
 @pytest.mark.rmq_scenario("P17")
-def test_after_a_blink_between_a_broker_and_its_peers_the_cluster_is_whole_by_itself(observe, budget, blamed):
-    history = observe(a_brokers_connections_to_its_peers_end)
+@experiment(seconds=45)
+def test_cluster_recovers_from_momentary_disconnection_of_a_broker(stage, budget, blamed):
+    keeper, victim, *_ = stage.cluster.nodes
+    workload = stage.workload_led_by(victim, quorum_home=keeper)
+
+    with workload.running():
+        with stage.chaos.inject(drop_peer_connections(stage, victim)):
+            pass
+        workload.await_progress(within=seconds(30))
 
     served = new_connections_are_served_within(budget.of(CLEAN_PARTITION, "connecting"))
-    verify(history, *build_checkers(budget, CLEAN_PARTITION, blamed), served)
+    verify(workload.history, *build_checkers(budget, CLEAN_PARTITION, blamed), served)

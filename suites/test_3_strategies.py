@@ -2,54 +2,141 @@
 
 from __future__ import annotations
 
+import dataclasses
+
 import pytest
-from experiments.partitions.strategies import (
-    Healed,
-    both_sides_go_on,
-    the_broker_cut_off_loses,
-    the_broker_cut_off_wins,
-    the_only_listed_broker_is_killed,
-)
 from formatting import format_groups
 from oracle import require
 
 from pytest_rmqha.checkers.observed import format_names, loss_is_seen, observed
-from pytest_rmqha.checkers.verdict import Verdict, judge
+from pytest_rmqha.checkers.verdict import judge
+from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.network import isolated
+from pytest_rmqha.faults.node import killed
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.waiting import await_match, poll_until, seconds
+from pytest_rmqha.workload.history import Stream
 
 pytestmark = [pytest.mark.rmq_requires("three_nodes", "mirrors", "links"), pytest.mark.rmq_profile("weekly")]
+MORE = 200
+WINNER_CLIENTS = 20
 
 
-def check_losing_side(seen: Healed) -> Verdict:
-    require(seen.confirmed_while_cut, f"the losing side confirmed nothing while {seen.new_leader} also led the queue")
-    return loss_is_seen(seen.pinned, 1)
+def confirm_on_both_sides(stage: Stage, cut: Fault, *, loser: Node, winner: Node) -> Stream:
+    """Keep publishing to a queue on ``loser`` after the side of ``winner`` has promoted its own leader.
+
+    Return that publisher's messages. The winner gets more clients, because ``autoheal`` restarts the side with fewer.
+    """
+    queue, load = stage.replicated("ha.pinned", home=loser), stage.replicated("ha.load", home=winner)
+    workload = stage.workload(load)
+    # The balancer may route the standard publisher to either side.
+    stage.expect_loss("pinned", workload.stream_of(load), reason="the losing side of the partition confirms them")
+
+    with workload.running():
+        for number in range(WINNER_CLIENTS):
+            workload.publish(load, stream=f"with.the.winner.{number}", host=winner.address, rate=5, window=100)
+        workload.pin_publisher(loser, queue)
+        with stage.chaos.inject(cut):
+            new_leader = await_leader_on_side(loser, queue, winner, stage.cluster)
+            before = workload.count_messages()[1]
+            await_match(
+                lambda: workload.count_messages()[1],
+                lambda confirmed: confirmed >= before + MORE,
+                what=f"{MORE} confirms from the losing side",
+                within=seconds(15),
+            )
+            confirmed = workload.count_messages()[1] - before
+        workload.stop(stream="pinned", within=22)
+        workload.consume(queue, role="c.pinned")
+    require(confirmed, f"the losing side confirmed nothing while {new_leader} also led the queue")
+    return next(stream for stream in workload.history.streams if stream.name == "pinned")
+
+
+def await_leader_on_side(loser: Node, queue: str, side: Node, cluster: Cluster) -> str:
+    """Wait until ``side`` reports a leader other than ``loser``, and return it."""
+    return await_match(
+        lambda: str(side.api.queue(cluster.vhost, queue)["node"]),
+        lambda name: name != loser.name,
+        what=f"a leader of {queue} other than {loser} in the view of {side}",
+        within=seconds(15),
+        ignore=(ToolFailed, KeyError),
+    )
+
+
+def await_partition_reported(cluster: Cluster) -> dict[str, frozenset[str]]:
+    def partitions() -> dict[str, frozenset[str]]:
+        views = {str(node): node.view().get(node.name, {}) for node in cluster.nodes}
+        return {node: frozenset(map(str, view.get("partitions") or ())) for node, view in views.items()}
+
+    return poll_until(
+        partitions,
+        lambda split: all(split.values()),
+        what="every broker to report the partition",
+        within=seconds(30),
+        every=0.5,
+        ignore=(ToolFailed,),
+    )
 
 
 @pytest.mark.rmq_scenario("P1")
 @pytest.mark.rmq_variant("ignore")
-def test_a_cluster_that_ignores_a_cut_stays_split_until_one_side_is_restarted_and_loses(observe):
-    seen = observe(both_sides_go_on)
+@experiment(seconds=90)
+def test_ignore_strategy_stays_partitioned_and_restart_loses_messages(stage):
+    """The sides stay split after the links are restored. Restarting one discards what it had confirmed."""
+    keeper, cut_off, _ = stage.cluster.nodes
+    cut = isolated(stage.cluster, stage.links, cut_off)
+    partitions = {}
 
-    split = {node: sorted(peers) for node, peers in seen.still_split.items()}
+    def heal_and_restart_one_side() -> None:
+        cut.heal()
+        partitions.update(await_partition_reported(stage.cluster))
+        cut_off.stop_app()
+        cut_off.start_app()
+
+    fault = dataclasses.replace(cut, title=f"{cut}, then restarted", heal=heal_and_restart_one_side)
+    pinned = confirm_on_both_sides(stage, fault, loser=cut_off, winner=keeper)
+
+    split = {node: sorted(peers) for node, peers in partitions.items()}
     reason = f"each node must still report a partition after the links are restored: {format_groups(split)}"
-    judge(observed("it_stays_split", split and all(split.values()), reason), check_losing_side(seen.sides))
+    judge(observed("cluster_stays_partitioned", bool(split) and all(split.values()), reason), loss_is_seen(pinned, 1))
 
 
 @pytest.mark.rmq_scenario("P4")
 @pytest.mark.rmq_variant("autoheal")
-def test_autoheal_drops_what_the_losing_side_had_confirmed(observe):
-    judge(check_losing_side(observe(the_broker_cut_off_loses)))
+@experiment(seconds=90)
+def test_autoheal_drops_what_the_losing_side_had_confirmed(stage):
+    keeper, cut_off, _ = stage.cluster.nodes
+
+    pinned = confirm_on_both_sides(stage, isolated(stage.cluster, stage.links, cut_off), loser=cut_off, winner=keeper)
+
+    judge(loss_is_seen(pinned, 1))
 
 
 @pytest.mark.rmq_scenario("P5")
 @pytest.mark.rmq_variant("autoheal")
-def test_autoheal_lets_a_single_broker_win_that_has_most_clients(observe):
-    judge(check_losing_side(observe(the_broker_cut_off_wins)))
+@experiment(seconds=90)
+def test_autoheal_lets_a_single_broker_win_that_has_most_clients(stage):
+    keeper, cut_off, _ = stage.cluster.nodes
+
+    pinned = confirm_on_both_sides(stage, isolated(stage.cluster, stage.links, cut_off), loser=keeper, winner=cut_off)
+
+    judge(loss_is_seen(pinned, 1))
 
 
 @pytest.mark.rmq_scenario("P6")
 @pytest.mark.rmq_variant("pause-if-all-down")
-def test_two_healthy_brokers_pause_when_the_only_listed_one_dies(observe):
-    seen = observe(the_only_listed_broker_is_killed)
+@experiment(seconds=80)
+def test_two_healthy_brokers_pause_when_the_only_listed_one_dies(stage):
+    """``pause_if_all_down`` lists only the last broker."""
+    cluster, (*others, listed) = stage.cluster, stage.cluster.nodes
 
-    reason = f"{format_names(seen.others)} must pause without {seen.victim}; paused: {format_names(seen.refusing)}"
-    judge(observed("the_majority_pauses", seen.others <= seen.refusing, reason))
+    with stage.chaos.inject(killed(cluster, listed)):
+        what, count = "every broker to pause", len(cluster.nodes)
+        paused = poll_until(cluster.find_paused, lambda nodes: len(nodes) == count, what=what, within=seconds(20))
+
+    healthy = frozenset(map(str, others))
+    reason = f"{format_names(healthy)} must pause without {listed}; paused: {format_names(paused)}"
+    judge(observed("the_majority_pauses", healthy <= paused, reason))

@@ -1,44 +1,54 @@
 """Chapter 8, clients: what a client can rely on, and what it must handle itself."""
 
 import dataclasses
+import math
 
 import pytest
-from experiments.clients.reconnection import the_clients_broker_is_killed
-from experiments.clients.stale_sessions import the_vip_leaves_consumers_behind
+from experiments.balancers.failover import await_takeover
+from experiments.clients.default_publisher import DefaultPublisherResult
+from experiments.clients.reconnection import kill_broker_of_clients
+from experiments.clients.stale_sessions import await_more_subscriptions, await_stable_subscriptions
 from experiments.clients.unsafe_clients import (
+    BACKLOG,
     BESIDE,
     SENT_WHILE_FROZEN,
     is_not_found,
-    unsafe_clients_share_a_broker_that_dies,
+    kill_broker_of_unsafe_clients,
 )
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
+from experiments.partitions.cuts import find_injection_time
 from formatting import format_seconds
 from limits import check, check_time
 from oracle import build_checkers, build_safety_checkers, require
 
+from pytest_rmqha import clock
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.observed import loss_is_seen, observed
-from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.vip import keepalived_stopped
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL
+from pytest_rmqha.waiting import seconds
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum")
 
 
 @pytest.mark.rmq_scenario("K1")
-def test_a_publish_whose_connection_died_is_unknown_and_a_republish_settles_it(observe, budget, blamed):
+def test_unconfirmed_messages_arrive_when_republished_after_broker_kill(observe, budget, blamed):
     seen = observe(the_leaders_node_is_killed)
 
-    flood = seen.flood
-    require(seen.unknown_after_kill, "no publish was awaiting its confirm at the kill")
-    assert flood.republished.count() == seen.unknown_after_kill, (
-        f"{flood.republished.count()} of {seen.unknown_after_kill} unconfirmed messages were republished; all are required"
-    )
-    assert flood.unknown.count() == 0, f"{format_count(flood.unknown.count(), 'republished message')} got no confirm"
-    arrived_twice = (flood.republished & flood.repeated).count()
-    arrived = (flood.republished & flood.delivered).count()
-    assert arrived == seen.unknown_after_kill, (
-        f"{arrived} of {seen.unknown_after_kill} republished messages arrived ({arrived_twice} twice); all are required"
+    flood, unknown = seen.flood, seen.unknown_after_kill
+    require(unknown, "no publish was awaiting its confirm at the kill")
+    republished, unanswered = flood.republished.count(), flood.unknown.count()
+    arrived, twice = (flood.republished & flood.delivered).count(), (flood.republished & flood.repeated).count()
+    sent = f"{republished} of {unknown} unconfirmed messages were republished; all are required"
+    confirmed = f"{format_count(unanswered, 'republished message')} got no confirm (limit 0)"
+    delivered = f"{arrived} of {unknown} republished messages arrived ({twice} twice); all are required"
+    judge(
+        check("unconfirmed_messages_are_republished", republished == unknown, sent),
+        check("republished_messages_are_confirmed", not unanswered, confirmed),
+        check("republished_messages_arrive", arrived == unknown, delivered),
     )
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
@@ -46,7 +56,7 @@ def test_a_publish_whose_connection_died_is_unknown_and_a_republish_settles_it(o
 PUBLISHER = "a publisher with default client settings"
 
 
-def describe_outage(ordinary):
+def describe_outage(ordinary: DefaultPublisherResult) -> str:
     duration = f"{ordinary.outage:.1f} s" if ordinary.outage else "less than 0.25 s"
     return (
         f"{PUBLISHER} had no confirm for {duration} after its queue's leader was killed, reconnected "
@@ -54,53 +64,45 @@ def describe_outage(ordinary):
     )
 
 
-def show_in_summary(verdict):
+def show_in_summary(verdict: Verdict) -> Verdict:
     """Show the verdict's message in the summary, whatever the outcome."""
     return dataclasses.replace(verdict, cost=verdict.reason)
 
 
 @pytest.mark.rmq_scenario("K12")
 @pytest.mark.rmq_requires("no_stranded_publishers")
-def test_an_ordinary_publisher_is_served_again_after_its_queues_leader_was_killed(observe, budget, blamed):
+def test_default_publisher_resumes_after_leader_kill(observe, budget, blamed):
     ordinary = observe(the_leaders_node_is_killed).ordinary
 
     limit = budget.of(BROKER_KILL, "publishing")
     diagnosis = blamed(Symptom.SESSIONS)
-    recovered = check(
-        "an_ordinary_publisher_is_served_in_the_end", ordinary.served_at_last, describe_outage(ordinary), timed=True
-    )
+    recovered = check("default_publisher_recovers", ordinary.served_at_last, describe_outage(ordinary), timed=True)
     judge(
-        check_time("an_ordinary_publisher_goes_on", ordinary.outage, limit, PUBLISHER, "get a confirm", diagnosis),
+        check_time("default_publisher_resumes_in_time", ordinary.outage, limit, PUBLISHER, "get a confirm", diagnosis),
         show_in_summary(recovered),
     )
 
 
 @pytest.mark.rmq_scenario("K12", kind="demonstration")
 @pytest.mark.rmq_requires("stranded_publishers")
-def test_what_the_death_of_a_quorum_queues_leader_costs_an_ordinary_publisher(observe):
+def test_default_publisher_outage_after_quorum_leader_kill_is_measured(observe):
     ordinary = observe(the_leaders_node_is_killed).ordinary
 
     measured = ordinary.outage > 0 or ordinary.served_at_last  # a new leader may be there before the next message
-    judge(show_in_summary(observed("an_ordinary_publishers_outage", measured, describe_outage(ordinary))))
+    judge(show_in_summary(observed("default_publisher_outage", measured, describe_outage(ordinary))))
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K4")
 def test_a_consumer_whose_broker_died_is_subscribed_once_again_and_gets_deliveries(observe, budget, blamed):
-    seen = observe(the_clients_broker_is_killed)
+    seen = observe(kill_broker_of_clients)
 
     require(seen.consumers_before == seen.wanted, f"{seen.consumers_before} of {seen.wanted} consumers were subscribed")
     limit = budget.of(BROKER_KILL, "recovery")
     reason = f"the broker counts {format_count(seen.consumers_after, 'consumer')}; expected {seen.wanted}"
+    took, action = seen.delivered_again_after, "get a delivery again"
     judge(
-        check_time(
-            "deliveries_flow_again",
-            seen.delivered_again_after,
-            limit,
-            seen.returned,
-            "get a delivery again",
-            history=seen.history,
-        ),
+        check_time("deliveries_flow_again", took, limit, seen.returned, action, history=seen.history),
         check("subscribed_once_again", seen.consumers_after == seen.wanted, reason, timed=True),
     )
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
@@ -109,44 +111,51 @@ def test_a_consumer_whose_broker_died_is_subscribed_once_again_and_gets_deliveri
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K4")
 @pytest.mark.rmq_requires("vip_amqp", "two_balancers")
-def test_a_consumer_whose_vip_moved_away_is_subscribed_again_and_leaves_no_zombie_behind(observe, budget, blamed):
-    seen = observe(the_vip_leaves_consumers_behind)
+@experiment(seconds=43)
+def test_consumers_resubscribe_after_vip_move_and_stale_ones_expire(stage, budget, blamed):
+    """The VIP moves away from a running HAProxy, whose sessions stay on the brokers until their heartbeats expire."""
+    cluster, holder = stage.cluster, stage.vip.holder()
+    workload = stage.workload_led_by(cluster.nodes[0], quorum_home=cluster.nodes[1]).shorten_heartbeats()
+    consumers = len(workload.queues) + 1  # one per queue, plus the one that holds messages
 
-    require(seen.before == seen.consumers, f"{seen.before} of {seen.consumers} consumers were subscribed under load")
-    require(seen.again, "no consumer had to subscribe again when the VIP moved")
-    left = f"{format_count(seen.at_last, 'subscription')} {seen.gone_after:.1f} s after the fault"
-    reason = f"{left} (at most {seen.most} meanwhile); expected {seen.before}, as before it"
-    judge(check("no_zombie_consumer", seen.at_last == seen.before, reason, timed=True))
-    verify(seen.history, *build_checkers(budget, BALANCER_FAILOVER, blamed))
+    with workload.running():
+        before = await_more_subscriptions(cluster, workload.queues, than=consumers - 1)
+        with stage.chaos.inject(keepalived_stopped(holder, stage.vip)):
+            moved_at = find_injection_time(stage.events)
+            if await_takeover(stage, stage.vip.other(holder)):
+                workload.await_progress(within=seconds(15))
+            most = await_more_subscriptions(cluster, workload.queues, than=before)
+            after = await_stable_subscriptions(cluster, workload.queues, before)
+            gone_after = clock.now() - moved_at if after == before else math.inf
+        workload.await_progress(within=seconds(15))
+
+    back = {e.subject for e in stage.events if e.kind == "client" and e.text == "connected" and e.at > moved_at}
+    require(before == consumers, f"{before} of {consumers} consumers were subscribed under load")
+    require(any(name.startswith("c.") for name in back), "no consumer had to subscribe again when the VIP moved")
+    left = f"{format_count(after, 'subscription')} {gone_after:.1f} s after the fault"
+    reason = f"{left} (at most {most} meanwhile); expected {before}, as before it"
+    judge(check("no_zombie_consumer", after == before, reason, timed=True))
+    verify(workload.history, *build_checkers(budget, BALANCER_FAILOVER, blamed))
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K9")
-def test_a_list_of_brokers_a_short_lived_name_and_the_vip_each_lead_back_in_time(observe, budget, blamed):
-    seen = observe(the_clients_broker_is_killed)
+def test_clients_reconnect_by_node_list_dns_name_and_entry_point(observe, budget, blamed):
+    seen = observe(kill_broker_of_clients)
 
     for way, was_connected in seen.on_victim_before.items():
         require(was_connected, f"the client that connects {way} was not on the killed broker")
     detail = format_seconds({**seen.back_after, "name change": seen.name_changed_after})
     slowest, limit = max(seen.back_after.values()), budget.of(BROKER_KILL, "recovery")
-    judge(
-        check_time(
-            "each_way_leads_back",
-            slowest,
-            limit,
-            "the slowest client",
-            "get a confirm again",
-            detail=detail,
-            history=seen.history,
-        )
-    )
+    subject, action = "the slowest client", "get a confirm again"
+    judge(check_time("clients_reconnect_in_time", slowest, limit, subject, action, detail=detail, history=seen.history))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K11")
 def test_publishing_without_confirms_loses_messages_and_nobody_is_told(observe):
-    seen = observe(unsafe_clients_share_a_broker_that_dies)
+    seen = observe(kill_broker_of_unsafe_clients)
 
     sent = f"{format_count(seen.sent_while_frozen, 'message')} went to the frozen broker"
     require(seen.sent_while_frozen >= SENT_WHILE_FROZEN, f"only {sent}")
@@ -159,11 +168,11 @@ def test_publishing_without_confirms_loses_messages_and_nobody_is_told(observe):
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K11")
 def test_automatic_acknowledgement_loses_what_was_on_its_way_to_the_consumer(observe):
-    seen = observe(unsafe_clients_share_a_broker_that_dies)
+    seen = observe(kill_broker_of_unsafe_clients)
 
     require(
-        0 < seen.taken_before_freeze < seen.backlog,
-        f"the consumer had {seen.taken_before_freeze} of {seen.backlog} messages when the broker froze",
+        0 < seen.taken_before_freeze < BACKLOG,
+        f"the consumer had {seen.taken_before_freeze} of {BACKLOG} messages when the broker froze",
     )
     require(not seen.left, f"the queue still holds {format_count(seen.left, 'message')}")
     judge(loss_is_seen(seen.auto_acked, 1))
@@ -172,7 +181,7 @@ def test_automatic_acknowledgement_loses_what_was_on_its_way_to_the_consumer(obs
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K11")
 def test_transient_messages_in_a_durable_queue_are_gone_with_their_broker_although_confirmed(observe):
-    seen = observe(unsafe_clients_share_a_broker_that_dies)
+    seen = observe(kill_broker_of_unsafe_clients)
 
     delivered = seen.beside.delivered.count()
     require(delivered == BESIDE, f"the queue was not drained: {delivered} of {BESIDE} persistent messages arrived")
@@ -181,21 +190,21 @@ def test_transient_messages_in_a_durable_queue_are_gone_with_their_broker_althou
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K11")
-def test_a_message_to_an_exchange_without_bindings_is_taken_and_goes_nowhere(observe):
-    unroutable = observe(unsafe_clients_share_a_broker_that_dies).unroutable
+def test_exchange_without_bindings_accepts_and_drops_a_message(observe):
+    unroutable = observe(kill_broker_of_unsafe_clients).unroutable
 
     is_unrouted = unroutable.published == {"routed": False}
     routed = f"the broker {'reported' if is_unrouted else 'did not report'} the message as accepted but unrouted"
     refusal = f"a get from an undeclared queue must be refused as not found; the response was: {unroutable.got}"
     judge(
-        observed("nobody_gets_it", is_unrouted, routed),
+        observed("message_is_unrouted", is_unrouted, routed),
         observed("an_undeclared_queue_is_refused", is_not_found(unroutable.got), refusal),
     )
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K11", kind="promise")
-def test_a_careful_client_of_the_same_broker_loses_nothing(observe, blamed):
-    seen = observe(unsafe_clients_share_a_broker_that_dies)
+def test_client_with_confirms_and_acks_loses_nothing_in_broker_kill(observe, blamed):
+    seen = observe(kill_broker_of_unsafe_clients)
 
     verify(seen.careful, *build_safety_checkers(blamed))

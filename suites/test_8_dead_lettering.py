@@ -1,17 +1,94 @@
 """Chapter 8, clients: dead-lettering during a partition."""
 
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+
 import pytest
-from experiments.partitions.dead_lettering import the_leader_of_a_dead_lettering_queue_is_isolated
 
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost
 from pytest_rmqha.checkers.verdict import verify
+from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.network import isolated
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.waiting import matches_in_time, seconds
+
+SOURCE, TARGET = "quorum.source", "quorum.dead"
+ARGUMENTS = {
+    "x_queue_type": "quorum",
+    "x_message_ttl": 300,
+    "x_dead_letter_exchange": "",
+    "x_dead_letter_routing_key": TARGET,
+    "x_dead_letter_strategy": "at-least-once",
+    "x_overflow": "reject-publish",  # otherwise the strategy silently falls back to at-most-once
+}
+RETRY = "dead_letter_worker_publisher_confirm_timeout"
+"""The milliseconds after which an unconfirmed dead letter is sent again (rabbit_fifo_dlx_worker.erl; default: 3 minutes)."""
 
 
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("K7")
 @pytest.mark.rmq_requires("majority", "links", "quorum", "safe_dead_lettering")
-def test_at_least_once_dead_lettering_loses_nothing_in_a_partition(observe):
-    """A dead letter that is sent again is a new message to its target, so unflagged duplicates and reordering are allowed."""
-    history = observe(the_leader_of_a_dead_lettering_queue_is_isolated)
+@experiment(seconds=22)
+def test_at_least_once_dead_lettering_loses_nothing_in_a_partition(stage):
+    """Messages expire from one quorum queue into another, while the broker that leads both is isolated.
 
-    verify(history, nothing_confirmed_is_lost, nothing_comes_from_nowhere)
+    Nobody consumes the source, so a message reaches the consumer only by expiring. The clients connect directly to a
+    broker in the majority, because the balancers' reaction to a partition has its own scenarios.
+    """
+    cluster, (keeper, *_, victim) = stage.cluster, stage.cluster.nodes
+    for node in cluster.nodes:
+        _shorten_retry(stage, node)
+    stage.quorum(TARGET, home=victim)
+    cluster.declare(SOURCE, home=victim, x_quorum_initial_group_size=len(cluster.nodes), **ARGUMENTS)
+    cluster.await_synced(SOURCE, copies=len(cluster.nodes))
+
+    def holds(queues: Sequence[str]) -> bool:
+        return _may_retain_messages(cluster) or cluster.holds_messages(queues)
+
+    workload = stage.workload(TARGET, host=keeper.address, holds=holds)
+    workload.prepare()
+
+    workload.consume(TARGET)
+    workload.publish(TARGET, routing_key=SOURCE, rate=workload.rate)
+    workload.await_progress(within=seconds(20))
+    with stage.chaos.inject(isolated(cluster, stage.links, victim)):
+        for queue in (SOURCE, TARGET):
+            cluster.await_leader(queue, other_than=victim, within=seconds(15))
+        workload.await_progress(within=seconds(30))
+    workload.await_progress(within=seconds(30))
+
+    if any(stream.lost.count() for stream in workload.collect().streams) and not _empties(cluster):
+        stage.timeline.add("note", SOURCE, "still holds messages, so those that are missing may not be lost")
+        workload.mark_unread([TARGET])
+    # A dead letter that is sent again is a new message to its target, so unflagged duplicates and reordering are allowed.
+    verify(workload.history, nothing_confirmed_is_lost, nothing_comes_from_nowhere)
+
+
+def _shorten_retry(stage: Stage, node: Node) -> None:
+    """Retry after 5 s until the scenario ends. A worker reads the setting when it starts."""
+    before = int(node.evaluate(f"application:get_env(rabbit, {RETRY}, 180000)."))
+
+    def restore() -> None:
+        with contextlib.suppress(HarnessError):  # a broker that is down reads its own value at the next boot
+            node.evaluate(f"application:set_env(rabbit, {RETRY}, {before}).")
+
+    stage.clean_up.callback(restore)
+    node.evaluate(f"application:set_env(rabbit, {RETRY}, 5000).")
+
+
+def _empties(cluster: Cluster) -> bool:
+    """Wait for the source to be empty, because its statistics lag."""
+    what = f"{SOURCE} to be empty"
+    return matches_in_time(lambda: not _may_retain_messages(cluster), bool, what=what, within=seconds(15))
+
+
+def _may_retain_messages(cluster: Cluster) -> bool:
+    """Return whether the source may have messages. Its total includes dead letters that await their confirm."""
+    try:
+        return cluster.replicas(SOURCE).messages != 0
+    except HarnessError:
+        return True

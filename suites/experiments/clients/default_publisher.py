@@ -8,9 +8,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from experiments.probes.polling import matches_in_time
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.waiting import await_match, matches_in_time, seconds
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
@@ -57,4 +56,6 @@ def summarise(stage: Stage, history: History, served_at_last: bool) -> DefaultPu
     injected_at = next(e.at for e in stage.events if e.kind == "fault.injected")
     gaps = [gap.end - max(gap.start, injected_at) for gap in history.gaps if gap.role == NAME and gap.end > injected_at]
     again = [c for c in history.connects if c.role == NAME and c.ok and c.at > injected_at]
-    return DefaultPublisherResult(max(gaps, default=0.0), len(again), served_at_last)
+    return DefaultPublisherResult(
+        outage=max(gaps, default=0.0), connected_again=len(again), served_at_last=served_at_last
+    )

@@ -11,20 +11,17 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
-from experiments.probes.polling import matches_in_time, poll_until
-from experiments.workloads.placement import place_publishers
+from experiments.partitions.cuts import find_injection_time
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import NoVerdict, ToolFailed
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.outside import Containers
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.waiting import await_match, matches_in_time, poll_until, seconds
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
-CLIENT = "rmqha-client"
 LIST, NAME = "brokers.rmqha", "broker.rmqha"
 BY_LIST, BY_NAME, BY_ENTRY_POINT = "by a list of brokers", "by a DNS name with a short TTL", "by the entry point"
 MAX_CONSUMERS = 12
@@ -48,57 +45,57 @@ class Reconnections:
 
 
 @experiment(seconds=25)
-def the_clients_broker_is_killed(stage: Stage) -> Reconnections:
+def kill_broker_of_clients(stage: Stage) -> Reconnections:
     keeper, victim, third, *_ = stage.cluster.nodes
-    cluster, containers = stage.cluster, keeper.containers
+    cluster = stage.cluster
     elsewhere, consumed = stage.replicated("ha.load", home=keeper), stage.replicated(QUEUE, home=keeper)
     workload = stage.workload(elsewhere, consumed)
     try:
-        _write_hosts(containers, {LIST: (victim, keeper, third), NAME: (victim,)})
+        _write_hosts(stage, {LIST: (victim, keeper, third), NAME: (victim,)})
         with workload.running():
-            methods = _start_publishers(workload, cluster, victim)
+            methods = _start_publishers(stage, workload, victim)
             where = cluster.clients()
             on_victim = {method: where.get(stream) == victim.name for method, stream in methods.items()}
             consumer, wanted = _place_consumer(victim, workload, cluster)
             before = _await_consumers(cluster, wanted)
             with stage.chaos.inject(killed(cluster, victim)):
-                killed_at = next(e.at for e in stage.events if e.kind == "fault.injected")
+                killed_at = find_injection_time(stage.events)
                 _await_down(stage, victim)
-                _write_hosts(containers, {LIST: (victim, keeper, third), NAME: (keeper,)})
+                _write_hosts(stage, {LIST: (victim, keeper, third), NAME: (keeper,)})
                 changed_at = clock.now()
                 back = _await_events(stage, "first_confirm", tuple(methods.values()), killed_at)
                 again = _await_events(stage, "first_delivery", (consumer,), killed_at)
             workload.await_progress(within=seconds(15))
             after = _await_consumers(cluster, wanted)
     finally:
-        _write_hosts(containers, {})
+        _write_hosts(stage, {})
     return Reconnections(
-        workload.history,
-        {method: back[stream] - killed_at for method, stream in methods.items()},
-        changed_at - killed_at,
-        on_victim,
-        consumer,
-        wanted,
-        before,
-        after,
-        again[consumer] - killed_at,
+        history=workload.history,
+        back_after={method: back[stream] - killed_at for method, stream in methods.items()},
+        name_changed_after=changed_at - killed_at,
+        on_victim_before=on_victim,
+        returned=consumer,
+        wanted=wanted,
+        consumers_before=before,
+        consumers_after=after,
+        delivered_again_after=again[consumer] - killed_at,
     )
 
 
-def _write_hosts(containers: Containers, names: dict[str, tuple[Node, ...]]) -> None:
+def _write_hosts(stage: Stage, names: dict[str, tuple[Node, ...]]) -> None:
     """Replace the load client's ``.rmqha`` host entries. The file is a mount, so it is written in place."""
     lines = "".join(f"{node.address} {name}\\n" for name, nodes in names.items() for node in nodes)
     script = f"grep -v '\\.rmqha$' /etc/hosts >/tmp/hosts; printf '{lines}' >>/tmp/hosts; cat /tmp/hosts >/etc/hosts"
-    containers.must(CLIENT, "sh", "-c", f"echo 'multi on' >/etc/host.conf; {script}")
+    stage.stack.client.run("sh", "-c", f"echo 'multi on' >/etc/host.conf; {script}")
 
 
-def _start_publishers(workload: Workload, cluster: Cluster, victim: Node) -> dict[str, str]:
+def _start_publishers(stage: Stage, workload: Workload, victim: Node) -> dict[str, str]:
     """Return a publisher's stream per connection method. Their queue is led elsewhere, to time only reconnection."""
     for stream, host in (("by.list", LIST), ("by.name", NAME)):
         workload.publish("ha.load", stream=stream, host=host, rate=20, window=100)
     for stream in ("by.list", "by.name"):
-        _await_connected(cluster, stream)
-    placed = place_publishers(victim, "ha.load", workload, cluster)
+        _await_connected(stage.cluster, stream)
+    placed = stage.place_publishers(workload, "ha.load", victim)
     if not placed:
         raise NoVerdict(f"none of 20 connections through the entry point was routed to {victim}")
     return {BY_LIST: "by.list", BY_NAME: "by.name", BY_ENTRY_POINT: placed[0]}
@@ -133,12 +130,8 @@ def _place_consumer(victim: Node, workload: Workload, cluster: Cluster) -> tuple
 
 def _await_consumers(cluster: Cluster, wanted: int) -> int:
     """Return the broker's consumer count once it equals ``wanted``, or on a timeout. Stale consumers inflate it."""
-
-    def ask() -> int:
-        return cluster.any_answering().api.consumers(cluster.vhost, QUEUE)
-
     return poll_until(
-        ask,
+        lambda: cluster.any_answering().api.consumers(cluster.vhost, QUEUE),
         lambda count: count == wanted,
         what=f"exactly {wanted} consumers on {QUEUE}",
         within=seconds(25),

@@ -52,7 +52,7 @@ def publish_and_get(cluster: Cluster) -> UnroutableResult:
         got = f"NOT_FOUND: {' '.join(getattr(missing, '__notes__', ()))}"
     except ToolFailed as refused:
         got = str(refused)
-    return UnroutableResult(dict(published), got)
+    return UnroutableResult(published=dict(published), got=got)
 
 
 def is_not_found(answer: str) -> bool:
@@ -68,7 +68,6 @@ class UnsafeClients:
     sent_while_frozen: int  # by the publisher without confirms
     never_arrived: int  # out of all that publisher's messages
     auto_acked: Stream
-    backlog: int
     taken_before_freeze: int  # backlog messages that the auto-acknowledging consumer had received
     transient: Stream
     beside: Stream  # persistent messages in the same queue as the transient ones
@@ -77,7 +76,7 @@ class UnsafeClients:
 
 
 @experiment(seconds=22)
-def unsafe_clients_share_a_broker_that_dies(stage: Stage) -> UnsafeClients:
+def kill_broker_of_unsafe_clients(stage: Stage) -> UnsafeClients:
     keeper, victim, *_ = stage.cluster.nodes
     unroutable = publish_and_get(stage.cluster)
     workload = _prepare(stage, keeper, victim)
@@ -94,22 +93,21 @@ def unsafe_clients_share_a_broker_that_dies(stage: Stage) -> UnsafeClients:
             sent = _count(workload, UNCONFIRMED, "attempted") - already
     for queue in (UNCONFIRMED, TRANSIENT):
         workload.consume(queue)
-    _await_new_confirms(workload)
+    _await(workload, CAREFUL, "confirmed", _count(workload, CAREFUL, "confirmed") + 1)  # the safe client has resumed
     history = workload.collect()
     streams = {stream.name: stream for stream in history.streams}
     unconfirmed = streams[UNCONFIRMED]
     return UnsafeClients(
-        dataclasses.replace(history, streams=(streams[CAREFUL],)),
-        unconfirmed,
-        sent,
-        (Bitmap.first(unconfirmed.attempted) - unconfirmed.delivered).count(),
-        streams[AUTO_ACKED],
-        BACKLOG,
-        taken,
-        streams[TRANSIENT],
-        streams[PERSISTENT],
-        sum(stage.cluster.settled_messages(queue, keeper) for queue in workload.queues),
-        unroutable,
+        careful=dataclasses.replace(history, streams=(streams[CAREFUL],)),
+        unconfirmed=unconfirmed,
+        sent_while_frozen=sent,
+        never_arrived=(Bitmap.first(unconfirmed.attempted) - unconfirmed.delivered).count(),
+        auto_acked=streams[AUTO_ACKED],
+        taken_before_freeze=taken,
+        transient=streams[TRANSIENT],
+        beside=streams[PERSISTENT],
+        left=sum(stage.cluster.settled_messages(queue, keeper) for queue in workload.queues),
+        unroutable=unroutable,
     )
 
 
@@ -149,8 +147,3 @@ def _await(workload: Workload, stream: str, what: str, least: int) -> None:
         within=seconds(15),
         every=0.02,
     )
-
-
-def _await_new_confirms(workload: Workload) -> None:
-    """Wait until the safe client has resumed publishing."""
-    _await(workload, CAREFUL, "confirmed", _count(workload, CAREFUL, "confirmed") + 1)

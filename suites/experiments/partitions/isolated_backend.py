@@ -10,10 +10,9 @@ import contextlib
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Literal
 
-from experiments.partitions.cuts import pin_a_publisher, pinned_counts
-from experiments.probes.polling import poll_until
-from experiments.workloads.placement import place_publishers
+from experiments.partitions.cuts import find_injection_time
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Cluster, Node
@@ -21,7 +20,7 @@ from pytest_rmqha.errors import BudgetSpent, HarnessError, ToolFailed
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.network import isolated
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.waiting import await_match, matches_in_time, poll_until, seconds
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Counters
 
@@ -43,9 +42,7 @@ class IsolatedBackend:
     history: History
     victim: str
     led_the_metadata: bool
-    drained_after: (
-        float | None
-    )  # seconds until every balancer had the victim DOWN; None on a timeout or without HAProxy
+    drained_after: float | None  # seconds until every balancer had it DOWN; None on a timeout or without HAProxy
     waiting: tuple[str, ...]  # clients that connected after that and had no confirm 5 s later
     held: tuple[str, ...]  # publishers that were on the victim when it was isolated
     others: tuple[str, ...]  # servers of healthy brokers that were marked DOWN
@@ -58,50 +55,47 @@ class IsolatedBackend:
 
 
 @experiment(seconds=13, under_load=True)
-def the_metadata_leader_is_silently_cut_off(stage: Stage) -> IsolatedBackend:
-    return _cut_off(stage, lambda leader, _follower: leader, silently=True)
+def isolate_metadata_leader_silently(stage: Stage) -> IsolatedBackend:
+    return isolate_backend(stage, "leader", silently=True)
 
 
-@experiment(seconds=13, under_load=True)
-def a_metadata_follower_is_cleanly_cut_off(stage: Stage) -> IsolatedBackend:
-    return _cut_off(stage, lambda _leader, follower: follower, silently=False)
-
-
-@experiment(seconds=13, under_load=True)
-def the_metadata_leader_is_cleanly_cut_off(stage: Stage) -> IsolatedBackend:
-    return _cut_off(stage, lambda leader, _follower: leader, silently=False)
-
-
-@experiment(seconds=13, under_load=True)
-def a_metadata_follower_is_silently_cut_off(stage: Stage) -> IsolatedBackend:
-    return _cut_off(stage, lambda _leader, follower: follower, silently=True)
-
-
-def _cut_off(stage: Stage, choose: Callable[[Node, Node], Node], *, silently: bool) -> IsolatedBackend:
+def isolate_backend(stage: Stage, role: Literal["leader", "follower"], *, silently: bool) -> IsolatedBackend:
+    """Isolate a broker with this role in the metadata store, wait for the balancers, and then connect new clients."""
     cluster = stage.cluster
     leader = move_metadata_leader_from(cluster.nodes[0], cluster)
     keeper, follower, *_ = cluster.others(leader)
-    victim = choose(leader, follower)
+    victim = leader if role == "leader" else follower
     workload = stage.workload(stage.quorum("quorum.load", home=keeper), patience=CONFIRM_TIMEOUT)
     pinned_queue = stage.quorum("quorum.pinned", home=victim)
 
     with workload.running():
-        pin_a_publisher(workload, "pinned", pinned_queue, victim)
-        held = place_publishers(victim, "quorum.load", workload, cluster, patience=CONFIRM_TIMEOUT)
-        before = pinned_counts(workload)  # a silent cut is confirmed only seconds after it begins
+        workload.pin_publisher(victim, pinned_queue)
+        held = stage.place_publishers(workload, "quorum.load", victim, patience=CONFIRM_TIMEOUT)
+        before = workload.count_messages()  # a silent cut is confirmed only seconds after it begins
         with stage.chaos.inject(isolated(cluster, stage.links, victim, silently=silently)):
-            cut = next(e.at for e in stage.events if e.kind == "fault.injected")
-            drained_after = _await_drained(stage, victim, cut) if stage.balancers else _hold_cut(cut)
+            cut = find_injection_time(stage.events)
+            drained_after = _await_drained(stage, victim, cut) if stage.balancers else None
+            if not stage.balancers:
+                until = cut + HOLD_WITHOUT_HAPROXY.seconds
+                await_match(clock.now, lambda at: at >= until, what="the end of the partition", within=DRAINED_WITHIN)
             newcomers = [f"new.{number}" for number in range(NEWCOMERS)]
             for name in newcomers:
                 workload.publish("quorum.load", stream=name, limit=1, rate=0, window=1, patience=CONFIRM_TIMEOUT)
             waiting = _find_unconfirmed(newcomers, workload.progress)
             others = _others_down(stage, victim, cut)
-            attempted, confirmed = (now - then for now, then in zip(pinned_counts(workload), before, strict=True))
+            attempted, confirmed = (now - then for now, then in zip(workload.count_messages(), before, strict=True))
         workload.stop(stream="pinned", within=22)
         workload.consume(pinned_queue, role="c.pinned")
     return IsolatedBackend(
-        workload.history, str(victim), victim == leader, drained_after, waiting, held, others, attempted, confirmed
+        history=workload.history,
+        victim=str(victim),
+        led_the_metadata=victim == leader,
+        drained_after=drained_after,
+        waiting=waiting,
+        held=held,
+        others=others,
+        attempted_while_cut=attempted,
+        confirmed_while_cut=confirmed,
     )
 
 
@@ -136,22 +130,14 @@ def give_metadata_leadership(successor: Node, cluster: Cluster) -> None:
 
 def _await_drained(stage: Stage, victim: Node, cut: float) -> float | None:
     servers = {balancer: balancer.servers_of(victim, victim.services.amqp.port) for balancer in stage.balancers}
-    try:
-        await_match(
-            lambda: [str(b) for b, own in servers.items() if not _is_down(b, own)],
-            lambda still: not still,
-            what=f"{victim} to be marked DOWN on every balancer",
-            within=DRAINED_WITHIN,
-            ignore=(HarnessError,),
-        )
-    except BudgetSpent:
-        return None
-    return clock.now() - cut
-
-
-def _hold_cut(cut: float) -> None:
-    until = cut + HOLD_WITHOUT_HAPROXY.seconds
-    await_match(clock.now, lambda at: at >= until, what="the end of the partition", within=DRAINED_WITHIN)
+    is_drained = matches_in_time(
+        lambda: [str(b) for b, own in servers.items() if not _is_down(b, own)],
+        lambda still: not still,
+        what=f"{victim} to be marked DOWN on every balancer",
+        within=DRAINED_WITHIN,
+        ignore=(HarnessError,),
+    )
+    return clock.now() - cut if is_drained else None
 
 
 def _is_down(balancer: Balancer, servers: frozenset[str]) -> bool:

@@ -20,19 +20,22 @@ class Cut:
 
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         patch.syspath_prepend(str(SUITES))
-        self.experiment: Any = importlib.import_module("experiments.partitions.degraded_links")
         self.hands = Hands()
         self.refuses: dict[str, tuple[float, float]] = {}
         self.partitions: Any = importlib.import_module("experiments.partitions.cuts")
+        self.watch = importlib.import_module("test_3_partitions").WATCH_AFTER_FIRST_PAUSE
         waits = functools.partial(await_match, clock=self.hands.now, sleep=self.hands.sleep)
-        for experiment in (self.experiment, self.partitions):
-            patch.setattr(experiment, "await_match", waits)
-            patch.setattr(experiment, "clock", SimpleNamespace(now=self.hands.now))
-        patch.setattr(self.partitions, "_listens", self.takes_clients)
-        self.stage = SimpleNamespace(cluster=World().cluster)
+        patch.setattr(self.partitions, "await_match", waits)
+        patch.setattr("pytest_rmqha.waiting.await_match", waits)
+        patch.setattr(self.partitions, "clock", SimpleNamespace(now=self.hands.now))
+        self.cluster = World().cluster
+        nodes = {node.address: node for node in self.cluster.nodes}
+        patch.setattr(
+            "pytest_rmqha.dialling.probe", lambda at, _: "open" if self.takes_clients(nodes[at]) else "refused"
+        )
 
     def watch_paused(self) -> frozenset[str]:
-        found: frozenset[str] = self.partitions.watch_paused(self.stage, self.experiment.WATCH_AFTER_PAUSE)
+        found: frozenset[str] = self.partitions.watch_paused(self.cluster, self.watch)
         return found
 
     def takes_clients(self, node: object) -> bool:
@@ -46,18 +49,18 @@ def cut(monkeypatch: pytest.MonkeyPatch) -> Cut:
 
 
 def test_a_cut_that_nobody_notices_is_noticed_never(cut: Cut) -> None:
-    assert cut.experiment._await_any_pause(cut.stage, 100.0, seconds(30)) == math.inf
+    assert cut.partitions.await_any_pause(cut.cluster, 100.0, seconds(30)) == math.inf
 
 
 def test_it_is_noticed_when_the_first_one_pauses(cut: Cut) -> None:
     cut.refuses = {"rmq1": (8, 99), "rmq2": (10, 99)}
-    assert cut.experiment._await_any_pause(cut.stage, 100.0, seconds(30)) == pytest.approx(8, abs=0.3)
+    assert cut.partitions.await_any_pause(cut.cluster, 100.0, seconds(30)) == pytest.approx(8, abs=0.3)
 
 
 def test_the_default_tick_time_is_waited_for(cut: Cut) -> None:
     cut.refuses = {"rmq1": (74, 999)}
     within = cut.partitions.detection_budget(60)
-    assert cut.experiment._await_any_pause(cut.stage, 100.0, within) == pytest.approx(74, abs=0.3)
+    assert cut.partitions.await_any_pause(cut.cluster, 100.0, within) == pytest.approx(74, abs=0.3)
 
 
 def test_a_third_that_pauses_for_a_moment_is_seen(cut: Cut) -> None:
@@ -68,4 +71,4 @@ def test_a_third_that_pauses_for_a_moment_is_seen(cut: Cut) -> None:
 def test_the_pair_alone_is_watched_to_the_end(cut: Cut) -> None:
     cut.refuses = {"rmq1": (0, 99), "rmq2": (5, 99)}
     assert cut.watch_paused() == {"rmq1", "rmq2"}
-    assert cut.hands.at - 100 == pytest.approx(cut.experiment.WATCH_AFTER_PAUSE.seconds, abs=0.3)
+    assert cut.hands.at - 100 == pytest.approx(cut.watch.seconds, abs=0.3)

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.checkers.availability import measure_stall_after
 from pytest_rmqha.workload.history import Gap, History
 from tests.mutation.scenarios import SUITES
 
@@ -31,21 +32,19 @@ HEALED = 10.0
         (Gap("c", "deliver", 49.5, 90), 0),
     ],
 )
-def test_served_again_is_the_longest_stretch_after_the_heal_whenever_it_began(
-    partitions: Any, gap: Gap, after: float
-) -> None:
+def test_served_again_is_the_longest_stretch_after_the_heal_whenever_it_began(gap: Gap, after: float) -> None:
     history = History(streams=(), gaps=(gap,), rates={"publish": ((50.0, 3),)}, window=(0, 50))
 
-    assert partitions.served_again_after(history, HEALED) == pytest.approx(after)
+    assert measure_stall_after(history, HEALED) == pytest.approx(after)
 
 
-def test_nobody_stood_still_after_the_heal(partitions: Any) -> None:
-    assert partitions.served_again_after(History(streams=()), HEALED) == 0
+def test_nobody_stood_still_after_the_heal() -> None:
+    assert measure_stall_after(History(streams=()), HEALED) == 0
 
 
 def test_the_pinned_publisher_and_its_consumer_are_no_clients_of_the_vip(partitions: Any) -> None:
     gaps = (Gap("pinned", "publish", 1, 9), Gap("c.pinned", "deliver", 2, 40), Gap("c.ha.load", "deliver", 3, 4))
-    seen = partitions.Isolation(History(streams=(), gaps=gaps), 5.0, True)
+    seen = partitions.Isolation(History(streams=(), gaps=gaps), 5.0, True, 0, 0, 8.0)
 
     assert seen.through_the_vip.gaps == gaps[2:]
 

@@ -1,0 +1,100 @@
+"""Which brokers the partition scenarios cut off, and which they ask, in clusters of three and five."""
+
+import contextlib
+import importlib
+from types import SimpleNamespace
+from unittest.mock import MagicMock
+
+import pytest
+
+from pytest_rmqha.errors import InvariantNotUpheld
+from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.waiting import seconds
+from pytest_rmqha.workload.history import History
+from tests.mutation.scenarios import SUITES
+from tests.support.fakes import Answer, World
+
+BUDGET = SimpleNamespace(of=lambda *_: seconds(10), following=lambda *_: seconds(10))
+
+
+@pytest.fixture(params=[3, 5])
+def world(request):
+    return World(size=request.param)
+
+
+@pytest.fixture
+def suite(monkeypatch):
+    monkeypatch.syspath_prepend(str(SUITES))
+    return importlib.import_module
+
+
+@pytest.fixture
+def chapter(suite, monkeypatch):
+    """Provide the partition tests, without their checks of the history."""
+    module = suite("test_3_partitions")
+    monkeypatch.setattr(module, "verify", lambda *_: None)
+    return module
+
+
+def no_diagnosis(_symptom):
+    return None
+
+
+def make_stage(world, output, line="3.10"):
+    """Return a stage whose brokers print ``output``. Faults are only listed, in ``injected``."""
+    world.containers.says = lambda _service, _command: Answer(out=output)
+    workload = MagicMock(history=History(streams=()))
+    workload.running.return_value = contextlib.nullcontext()
+    workload.count_messages.return_value = (0, 0)
+    stage = MagicMock(cluster=world.cluster, links=world.links, line=Line(line), balancers=(), injected=[])
+    stage.events = [SimpleNamespace(kind=kind, at=-100.0, data={}) for kind in ("fault.injected", "fault.healed")]
+    stage.workload.return_value = stage.workload_led_by.return_value = workload
+    stage.chaos.inject = lambda fault: contextlib.nullcontext(stage.injected.append(fault.title))
+    return stage
+
+
+def test_whole_majority_must_answer_in_a_clean_isolation(chapter, world, monkeypatch):
+    monkeypatch.setattr(chapter, "await_pause", lambda *_: 3.0)
+    stage, scenario = (
+        make_stage(world, "60"),
+        chapter.test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere,
+    )
+
+    scenario(stage, BUDGET, no_diagnosis)
+
+    assert stage.injected == [f"rmq{len(world.nodes)} cleanly cut off from its peers"]
+    world.apis[-2].mute = True
+    with pytest.raises(InvariantNotUpheld, match="not every broker in the majority"):
+        scenario(stage, BUDGET, no_diagnosis)
+
+
+def test_whole_majority_must_answer_in_a_silent_isolation(suite, world, monkeypatch):
+    cuts, stage = suite("experiments.partitions.cuts"), make_stage(world, "60")
+    monkeypatch.setattr(cuts, "await_pause", lambda *_: 3.0)
+
+    assert cuts.isolate_broker_silently(stage).others_answered
+    assert stage.injected == ["rmq2 silently cut off from its peers"]
+    world.apis[-1].mute = True
+    assert not cuts.isolate_broker_silently(stage).others_answered
+
+
+def test_partial_partition_must_pause_exactly_its_two_brokers(chapter, world, monkeypatch):
+    stage, paused = make_stage(world, "pause_minority"), {"rmq2", "rmq3"}
+    monkeypatch.setattr(chapter, "await_pair_paused", lambda _cluster: frozenset(paused))
+
+    chapter.test_cluster_recovers_from_partial_partition(stage, BUDGET, no_diagnosis)
+
+    assert stage.injected == ["link rmq2–rmq3 cleanly cut"]
+    paused.add("rmq1")
+    with pytest.raises(InvariantNotUpheld, match="between rmq2 and rmq3 was cut"):
+        chapter.test_cluster_recovers_from_partial_partition(stage, BUDGET, no_diagnosis)
+
+
+@pytest.mark.parametrize(("role", "silently", "victim"), [("leader", True, "rmq2"), ("follower", False, "rmq3")])
+def test_backend_is_chosen_by_its_role_in_the_metadata_store(suite, world, monkeypatch, role, silently, victim):
+    module = suite("experiments.partitions.isolated_backend")
+    monkeypatch.setattr(module, "_find_unconfirmed", lambda *_: ())
+    stage = make_stage(world, "{rabbitmq_metadata,rabbit@host2}", "4.3")
+
+    assert module.isolate_backend(stage, role, silently=silently).victim == victim
+    assert stage.injected == [f"{victim} {'silently' if silently else 'cleanly'} cut off from its peers"]

@@ -1,0 +1,105 @@
+"""The waits of the scenarios in which clients reconnect and consumers subscribe again."""
+
+from __future__ import annotations
+
+import functools
+import importlib
+import math
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_rmqha import waiting
+from tests.mutation.scenarios import SUITES
+from tests.support.fakes import Hands, World
+
+
+@pytest.fixture
+def hands():
+    return Hands()
+
+
+@pytest.fixture
+def suite(monkeypatch, hands):
+    """Import a module of the suites, whose waits pass on ``hands``."""
+    monkeypatch.syspath_prepend(str(SUITES))
+
+    def load(name):
+        module = importlib.import_module(name)
+        monkeypatch.setattr(
+            waiting, "await_match", functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
+        )
+        monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now))
+        return module
+
+    return load
+
+
+def test_a_short_lived_name_waits_no_longer_than_its_monitor(suite: Any, hands: Hands) -> None:
+    ways, world = suite("experiments.clients.reconnection"), World()
+    stage, began = SimpleNamespace(balancers=world.balancers), hands.at
+    world.pages["lb1"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "DOWN"}
+
+    assert ways._await_down(stage, world.nodes[1]) is False
+    assert hands.at - began == pytest.approx(8.0)
+
+    world.pages["lb2"].servers = None
+    assert ways._await_down(stage, world.nodes[1]) is False, "a page that does not answer says nothing"
+
+    world.pages["lb2"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "DOWN"}
+    assert ways._await_down(stage, world.nodes[1]) is True
+
+
+def test_who_does_not_come_back_never_does(suite: Any) -> None:
+    ways, event = (
+        suite("experiments.clients.reconnection"),
+        SimpleNamespace(kind="client", text="first_confirm", subject="a", at=5.0),
+    )
+
+    found = ways._await_events(SimpleNamespace(events=(event,)), "first_confirm", ("a", "b"), 1.0)
+
+    assert found == {"a": 5.0, "b": math.inf}
+
+
+@pytest.mark.parametrize(("consumers", "seen"), [(3, 3), (4, 4)])
+def test_consumers_are_counted_whatever_they_are(suite: Any, consumers: int, seen: int) -> None:
+    ways, world = suite("experiments.clients.reconnection"), World()
+    world.has_queue(ways.QUEUE, consumers=consumers)
+
+    assert ways._await_consumers(world.cluster, 3) == seen
+
+
+# subscriptions that a VIP leaves behind
+
+
+@pytest.mark.parametrize(("goes_after", "count", "took"), [(12.0, 1, 16.0), (math.inf, 2, 26.0)])
+def test_a_zombie_is_waited_for_as_long_as_its_heartbeats_may_take(
+    suite: Any, hands: Hands, goes_after: float, count: int, took: float
+) -> None:
+    left_behind, world = suite("experiments.clients.stale_sessions"), World()
+    queue, began = world.has_queue("ha.load", consumers=2), hands.at
+    world.has_queue("quorum.load")
+
+    def passes() -> None:
+        queue["consumers"] = 1 + int(hands.at - began < goes_after)
+
+    hands.then = passes
+
+    seen = left_behind.await_stable_subscriptions(world.cluster, ("ha.load", "quorum.load"), 1)
+    assert seen == count
+    assert hands.at - began == pytest.approx(took, abs=0.6)
+
+
+def test_a_count_that_is_right_for_a_moment_is_not_the_end_of_a_zombie(suite: Any, hands: Hands) -> None:
+    left_behind, world = suite("experiments.clients.stale_sessions"), World()
+    queue, began = world.has_queue("ha.load", consumers=1), hands.at
+    world.has_queue("quorum.load")
+
+    def passes() -> None:
+        queue["consumers"] = 2 if 3 <= hands.at - began < 15 else 1
+
+    hands.then = passes
+
+    assert left_behind.await_stable_subscriptions(world.cluster, ("ha.load", "quorum.load"), 1) == 1
+    assert hands.at - began == pytest.approx(19, abs=0.6)

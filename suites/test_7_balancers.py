@@ -1,127 +1,110 @@
 """Chapter 7, balancers and VIP: the VIP fails over once, to one holder, and health checks follow the brokers' state."""
 
+import math
+from collections.abc import Mapping
+
 import pytest
-from experiments.balancers.failover import (
-    BLACK_HOLE,
-    MOVED_WITHIN,
-    a_broker_is_frozen,
-    haproxy_freezes_behind_a_check_of_the_process_table,
-    haproxy_freezes_on_the_holder,
-    haproxy_is_killed_on_the_holder,
-    keepalived_alone_is_killed,
-    keepalived_is_stopped_on_the_holder,
-    the_balancers_no_longer_hear_each_other,
-    the_holders_host_is_killed,
-)
-from experiments.balancers.preemption import (
-    the_failed_master_returns_and_takes_over,
-    the_failed_master_returns_and_waits_its_turn,
-)
+from experiments.balancers import frozen_broker, preemption
+from experiments.balancers.failover import await_takeover, run_failover, takeover_time, watch_holders_during_outage
+from experiments.balancers.split_brain import TwoHolders, drop_vrrp_packets, kill_keepalived
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
+from experiments.partitions.isolated_backend import move_metadata_leader_from
 from formatting import format_groups, format_seconds
-from limits import Count, attach_diagnosis, blame, check, check_time
+from limits import Blamed, Count, attach_diagnosis, blame, check, check_time
 from oracle import build_checkers, build_safety_checkers, require
 
+from pytest_rmqha import clock
+from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.checkers.availability import new_connections_are_served_within
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.observed import format_names, observed
 from pytest_rmqha.checkers.verdict import judge, verify
-from pytest_rmqha.checkers.vip import TRANSITION, one_holder_outside_transitions
+from pytest_rmqha.checkers.vip import (
+    TRANSITION,
+    find_slow_balancer,
+    interruptions,
+    one_holder_outside_transitions,
+    stretches,
+)
 from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.vip import haproxy_frozen, haproxy_killed, keepalived_stopped, killed
+from pytest_rmqha.lease import Stage
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BALANCER_HANDOVER, BROKER_FREEZE, BROKER_KILL
-from pytest_rmqha.waiting import with_grace
+from pytest_rmqha.waiting import Budget, seconds, with_grace
+from pytest_rmqha.workload.history import History
 
 pytestmark = pytest.mark.rmq_requires("quorum")
 REQUIRES_KEEPALIVED = pytest.mark.rmq_requires("vip", "two_balancers")
 PREEMPT_DELAY = 10.0  # compose/variants/preempt-delay
-
-
-def find_fault_targets(seen):
-    """Return the targets of the last fault."""
-    return next(e.data["targets"] for e in reversed(seen.events) if e.kind == "fault.injected")
-
-
-def find_late_hosts(seconds_by_host, limit):
-    return [host for host, took in seconds_by_host.items() if took >= limit.seconds]
-
-
-def judge_failover(seen, budget, blamed, moves_within=None):
-    limit = moves_within or budget.of(BALANCER_FAILOVER, "failover")
-    moves = f"the VIP had {format_count(seen.interruptions, 'interruption')}; expected exactly 1 failover"
-    # The time without a holder is a service level. The reference configuration must finish within one transition.
-    unheld = None if budget.objectives.is_reference else with_grace(limit)
-    take_over = blamed(Symptom.TAKE_OVER, host=seen.slow_host if seen.moved_after >= limit.seconds else None)
-    cause = blamed(Symptom.RETURN, host=find_fault_targets(seen)) if seen.interruptions > 1 else take_over
-    judge(
-        check("the_vip_moves_once", seen.interruptions == 1, moves, cause, timed=True),
-        check_time("the_vip_is_taken_over", seen.moved_after, limit, "the VIP", "fail over", take_over),
-        blame(
-            one_holder_outside_transitions(seen.events, TRANSITION, window=seen.window, unheld=unheld),
-            take_over if seen.moved_after >= limit.seconds else blamed(Symptom.ONE_HOLDER),
-        ),
-    )
-    served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
-    served = attach_diagnosis(served, blamed, Symptom.CONNECTIONS_SERVED)
-    verify(seen.history, *build_checkers(budget, BALANCER_FAILOVER, blamed), served)
+CONFIRM_TIMEOUT = 60.0  # seconds; longer than a freeze, so a client that reconnects was disconnected by a balancer
+BLACK_HOLE = 12.0  # seconds; longer than any outage that a balancer promise allows
 
 
 @pytest.mark.rmq_scenario("V1")
 @REQUIRES_KEEPALIVED
-def test_stopping_keepalived_moves_the_vip_within_a_second(observe, budget, blamed):
-    limit = budget.of(BALANCER_HANDOVER, "failover")
-    judge_failover(observe(keepalived_is_stopped_on_the_holder), budget, blamed, limit)
+@experiment(seconds=14, under_load=True)
+def test_stopping_keepalived_moves_the_vip_within_a_second(stage, budget, blamed):
+    workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
+
+    old_holder = run_failover(stage, workload, keepalived_stopped)
+
+    judge_failover(stage, workload.history, old_holder, budget, blamed, BALANCER_HANDOVER)
 
 
 @pytest.mark.rmq_scenario("V2")
 @REQUIRES_KEEPALIVED
-def test_killing_the_holders_host_moves_the_vip_once(observe, budget, blamed):
-    judge_failover(observe(the_holders_host_is_killed), budget, blamed)
+@experiment(seconds=8, under_load=True)
+def test_killing_the_holders_host_moves_the_vip_once(stage, budget, blamed):
+    workload = stage.workload_led_by(*stage.cluster.nodes[:2])
+
+    old_holder = run_failover(stage, workload, killed)
+
+    judge_failover(stage, workload.history, old_holder, budget, blamed, BALANCER_FAILOVER)
 
 
 @pytest.mark.rmq_scenario("V4")
 @REQUIRES_KEEPALIVED
-def test_killing_haproxy_on_the_holder_moves_the_vip(observe, budget, blamed):
-    judge_failover(observe(haproxy_is_killed_on_the_holder), budget, blamed)
+@experiment(seconds=6, under_load=True)
+def test_killing_haproxy_on_the_holder_moves_the_vip(stage, budget, blamed):
+    workload = stage.workload_led_by(*stage.cluster.nodes[:2])
+
+    old_holder = run_failover(stage, workload, haproxy_killed)
+
+    judge_failover(stage, workload.history, old_holder, budget, blamed, BALANCER_FAILOVER)
 
 
-def judge_split_brain_recovery(seen, budget, blamed):
-    """Judge the recovery from a split brain, whatever caused it. ``recovery`` begins when the fault is healed."""
-    require(len(seen.during) == 2, f"the VIP was never on two hosts at once (holders: {format_names(seen.during)})")
-    one = one_holder_outside_transitions(seen.events, TRANSITION, window=seen.recovery)
-    holders = format_names(seen.after)
-    cache = f"the client's ARP cache {'points' if seen.neighbour_is_holder else 'does not point'} to the VIP's holder ({holders})"
-    diagnosis = blamed(Symptom.ONE_HOLDER)
-    stale = blamed(Symptom.ONE_HOLDER, host=None if seen.neighbour_is_holder else seen.after)
-    took, limit = seen.served_again_after, budget.of(BALANCER_FAILOVER, "recovery")
+def judge_failover(
+    stage: Stage, history: History, old: Balancer, budget: Budgets, blamed: Blamed, situation: str
+) -> None:
+    """Check that the VIP moved once, within the limit for ``situation``, and that clients were served again in time."""
+    window, events, moves = (stage.started, clock.now()), tuple(stage.timeline.events), stage.count_vip_moves()
+    fault, new = next(e for e in stage.events if e.kind == "fault.injected"), stage.vip.other(old)
+    took, limit = takeover_time(stage, new, fault.at) - fault.at, budget.of(situation, "failover")
+    is_late = took >= limit.seconds
+    slow = find_slow_balancer(stage.events, stage.vip.address, old.service, new.service)
+    reason = f"the VIP had {format_count(moves, 'interruption')}; expected exactly 1 failover"
+    # The time without a holder is a service level. The reference configuration must finish within one transition.
+    unheld = None if budget.objectives.is_reference else with_grace(limit)
+    take_over = blamed(Symptom.TAKE_OVER, host=slow if is_late else None)
+    cause = blamed(Symptom.RETURN, host=old.service) if moves > 1 else take_over
+    one_holder = one_holder_outside_transitions(events, TRANSITION, window=window, unheld=unheld)
     judge(
-        blame(one, diagnosis),
-        check(
-            "one_holder_is_left",
-            len(seen.after) == 1,
-            f"VIP holders: {holders}; expected exactly 1",
-            diagnosis,
-            timed=True,
-        ),
-        check("clients_know_the_holder", seen.neighbour_is_holder, cache, stale, timed=True),
-        check_time(
-            "clients_are_served_again",
-            took,
-            limit,
-            "publishers",
-            "resume after the split",
-            diagnosis,
-            history=seen.history,
-        ),
+        check("the_vip_moves_once", moves == 1, reason, cause, timed=True),
+        check_time("the_vip_is_taken_over", took, limit, "the VIP", "fail over", take_over),
+        blame(one_holder, take_over if is_late else blamed(Symptom.ONE_HOLDER)),
     )
-    served = new_connections_are_served_within(budget.of(BROKER_KILL, "connecting"))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed), served)
+    served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
+    served = attach_diagnosis(served, blamed, Symptom.CONNECTIONS_SERVED)
+    verify(history, *build_checkers(budget, BALANCER_FAILOVER, blamed), served)
 
 
 @pytest.mark.rmq_scenario("V6")
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
-def test_balancers_deaf_to_each_other_both_hold_the_vip(observe, budget, blamed):
-    seen = observe(the_balancers_no_longer_hear_each_other)
+def test_both_balancers_hold_the_vip_while_vrrp_is_dropped(observe, budget, blamed):
+    seen = observe(drop_vrrp_packets)
 
     holders = f"holders of the VIP while VRRP was dropped: {format_names(seen.during)}; expected 2"
     judge(check("two_holders_are_seen", len(seen.during) == 2, holders, timed=True))
@@ -131,8 +114,28 @@ def test_balancers_deaf_to_each_other_both_hold_the_vip(observe, budget, blamed)
 @pytest.mark.rmq_scenario("V6", kind="promise")
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
-def test_balancers_that_hear_each_other_again_leave_the_vip_to_one_and_its_clients_find_it(observe, budget, blamed):
-    judge_split_brain_recovery(observe(the_balancers_no_longer_hear_each_other), budget, blamed)
+def test_vip_returns_to_one_holder_after_vrrp_is_restored(observe, budget, blamed):
+    judge_split_brain_recovery(observe(drop_vrrp_packets), budget, blamed)
+
+
+def judge_split_brain_recovery(seen: TwoHolders, budget: Budgets, blamed: Blamed) -> None:
+    """Judge the recovery from a split brain, whatever caused it. ``recovery`` begins when the fault is healed."""
+    require(len(seen.during) == 2, f"the VIP was never on two hosts at once (holders: {format_names(seen.during)})")
+    one = one_holder_outside_transitions(seen.events, TRANSITION, window=seen.recovery)
+    holders = format_names(seen.after)
+    cache = f"the client's ARP cache {'points' if seen.neighbour_is_holder else 'does not point'} to the VIP's holder ({holders})"
+    diagnosis = blamed(Symptom.ONE_HOLDER)
+    stale = blamed(Symptom.ONE_HOLDER, host=None if seen.neighbour_is_holder else seen.after)
+    took, limit = seen.served_again_after, budget.of(BALANCER_FAILOVER, "recovery")
+    left, action = f"VIP holders: {holders}; expected exactly 1", "resume after the split"
+    judge(
+        blame(one, diagnosis),
+        check("one_holder_is_left", len(seen.after) == 1, left, diagnosis, timed=True),
+        check("clients_know_the_holder", seen.neighbour_is_holder, cache, stale, timed=True),
+        check_time("clients_are_served_again", took, limit, "publishers", action, diagnosis, history=seen.history),
+    )
+    served = new_connections_are_served_within(budget.of(BROKER_KILL, "connecting"))
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed), served)
 
 
 @pytest.mark.rmq_scenario("V11")
@@ -151,43 +154,54 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(observe,
     require(seen.clients_elsewhere, "every client was on the killed broker")
     cut = f"clients of other brokers must stay connected; disconnected: {format_names(seen.broken_elsewhere)}"
     count = Count(len(seen.broken_elsewhere), "clients")
-    judge(
-        check(
-            "only_its_own_sessions_break", not seen.broken_elsewhere, cut, blamed(Symptom.SESSIONS), count, timed=True
-        )
-    )
+    diagnosis = blamed(Symptom.SESSIONS)
+    judge(check("only_its_own_sessions_break", not seen.broken_elsewhere, cut, diagnosis, count, timed=True))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_scenario("V12")
 @pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
-def test_a_frozen_broker_is_marked_down_and_its_clients_move(observe, budget, blamed):
-    seen = observe(a_broker_is_frozen)
+@experiment(seconds=10, symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS])
+def test_a_frozen_broker_is_marked_down_and_its_clients_move(stage, budget, blamed):
+    """A frozen broker closes no connection, so HAProxy must notice the freeze and disconnect the broker's clients."""
+    keeper, *_, victim = stage.cluster.nodes
+    if stage.line.metadata_needs_majority:  # freezing the metadata leader affects more than its clients
+        victim = move_metadata_leader_from(keeper, stage.cluster)
+    workload = stage.workload_led_by(keeper)
+    amqp = {balancer: frozen_broker.amqp_servers(balancer, victim) for balancer in stage.balancers}
+    healthy = frozen_broker.list_other_servers(stage, victim)
 
-    require(seen.clients_on_victim, "no client was connected to the frozen broker")
-    stayed = sorted(set(seen.clients_on_victim) - set(seen.moved))
-    last, limit = max(seen.down_after.values()), budget.of(BROKER_FREEZE, "noticed")
-    action = f"mark the AMQP port of the frozen {seen.victim} DOWN on every balancer"
-    detail = f"{format_seconds(seen.down_after)}; its other ports: {format_groups(seen.elsewhere)}"
-    clients = f"clients of the frozen {seen.victim} must move within {MOVED_WITHIN}; not moved: {format_names(stayed)}"
-    others = f"healthy brokers must stay UP; marked DOWN: {format_names(seen.drained)}"
-    late = blamed(Symptom.MARKED_DOWN, host=find_late_hosts(seen.down_after, limit))
-    sessions = blamed(Symptom.SESSIONS, host=seen.serving if stayed else None)
-    drained = blamed(Symptom.MARKED_DOWN, host={server.partition("/")[0] for server in seen.drained})
+    with workload.running():
+        serving = tuple(map(str, stage.find_serving_balancers()))
+        clients = stage.place_publishers(workload, "ha.load", victim, patience=CONFIRM_TIMEOUT)
+        with stage.chaos.inject(frozen_broker.freeze_broker(stage, victim)):
+            frozen_at = next(e.at for e in stage.events if e.kind == "fault.injected")
+            times = frozen_broker.await_down(amqp, frozen_at)
+            # The broker's other ports may have other health checks, so they are only reported.
+            ports = {str(b): frozen_broker.read_states(b, b.servers_of(victim) - amqp[b]) for b in stage.balancers}
+            stayed = set(clients) - frozen_broker.await_reconnected(stage, clients, frozen_at)
+            down = healthy & {e.subject for e in stage.events if e.kind == "backend" and e.data.get("state") == "DOWN"}
+
+    require(clients, "no client was connected to the frozen broker")
+    last, limit = max(times.values()), budget.of(BROKER_FREEZE, "noticed")
+    action = f"mark the AMQP port of the frozen {victim} DOWN on every balancer"
+    detail = f"{format_seconds(times)}; its other ports: {format_groups(ports)}"
+    move = f"clients of the frozen {victim} must move within {frozen_broker.MOVED_WITHIN}; not moved: {format_names(stayed)}"
+    others = f"healthy brokers must stay UP; marked DOWN: {format_names(down)}"
+    late = blamed(Symptom.MARKED_DOWN, host=find_late_hosts(times, limit))
+    sessions = blamed(Symptom.SESSIONS, host=serving if stayed else None)
+    drained = blamed(Symptom.MARKED_DOWN, host={server.partition("/")[0] for server in down})
     judge(
         check_time("a_frozen_broker_is_marked_down", last, limit, "HAProxy", action, late, detail),
-        check("its_clients_move", not stayed, clients, sessions, Count(len(stayed), "clients"), timed=True),
-        check(
-            "no_other_is_marked_down",
-            not seen.drained,
-            others,
-            drained,
-            Count(len(seen.drained), "servers"),
-            timed=True,
-        ),
+        check("its_clients_move", not stayed, move, sessions, Count(len(stayed), "clients"), timed=True),
+        check("no_other_is_marked_down", not down, others, drained, Count(len(down), "servers"), timed=True),
     )
     served = new_connections_are_served_within(budget.of(BROKER_KILL, "connecting"))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed), served)
+    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed), served)
+
+
+def find_late_hosts(seconds_by_host: Mapping[str, float], limit: Budget) -> list[str]:
+    return [host for host, took in seconds_by_host.items() if took >= limit.seconds]
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -195,7 +209,7 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(observe, budget, bl
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
 def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(observe, budget, blamed):
-    seen = observe(keepalived_alone_is_killed)
+    seen = observe(kill_keepalived)
 
     holders = f"holders of the VIP after keepalived was killed: {format_names(seen.during)}; expected {seen.before} and its peer"
     judge(check("two_holders_are_seen", len(seen.during) == 2 and seen.before in seen.during, holders, timed=True))
@@ -206,86 +220,114 @@ def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(observe, budget, bl
 @pytest.mark.rmq_scenario("V3", kind="promise")
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
-def test_keepalived_that_is_started_again_leaves_the_vip_to_one_and_its_clients_find_it(observe, budget, blamed):
-    judge_split_brain_recovery(observe(keepalived_alone_is_killed), budget, blamed)
+def test_vip_returns_to_one_holder_after_keepalived_restarts(observe, budget, blamed):
+    judge_split_brain_recovery(observe(kill_keepalived), budget, blamed)
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V5", kind="promise")
 @REQUIRES_KEEPALIVED
-def test_a_frozen_haproxy_loses_the_vip_because_the_check_asks_it_for_an_answer(observe, budget, blamed):
-    judge_failover(observe(haproxy_freezes_on_the_holder), budget, blamed)
+@experiment(seconds=18)
+def test_freezing_haproxy_on_the_holder_moves_the_vip(stage, budget, blamed):
+    """The process still exists, so keepalived's check notices the freeze only if it asks HAProxy for an answer."""
+    holder = stage.vip.holder()
+    workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
+
+    with workload.running():
+        with stage.chaos.inject(haproxy_frozen(holder, stage.vip)):
+            if await_takeover(stage, stage.vip.other(holder)):
+                workload.await_progress(within=seconds(15))
+        workload.await_progress(within=seconds(15))
+
+    judge_failover(stage, workload.history, holder, budget, blamed, BALANCER_FAILOVER)
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_variant("killall-check")
 @pytest.mark.rmq_scenario("V5", kind="demonstration")
 @REQUIRES_KEEPALIVED
-def test_a_frozen_haproxy_keeps_the_vip_and_serves_nobody_when_the_check_asks_the_process_table(observe, blamed):
-    seen = observe(haproxy_freezes_behind_a_check_of_the_process_table)
+@experiment(seconds=53)
+def test_frozen_haproxy_keeps_the_vip_under_a_killall_check(stage, blamed):
+    """``killall -0`` only checks that a process exists, so the VIP stays on a balancer that serves no client."""
+    holder = stage.vip.holder()
+    workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
 
-    require(seen.process_was_there, "the HAProxy process had exited instead of being frozen")
-    assert seen.holders == {seen.frozen}, f"the VIP must stay on {seen.frozen}; holders: {format_names(seen.holders)}"
-    reason = f"a publisher waited {seen.longest_wait:.1f} s for a confirm (expected at least {BLACK_HOLE:g} s)"
-    judge(observed("an_outage_is_seen", seen.longest_wait >= BLACK_HOLE, reason))
-    verify(seen.history, *build_safety_checkers(blamed))
+    with workload.running():
+        with stage.chaos.inject(haproxy_frozen(holder, stage.vip)):
+            holders = watch_holders_during_outage(stage, workload, BLACK_HOLE)
+            process_exists = holder.try_run("killall", "-0", "haproxy").code == 0
+        workload.await_progress(within=seconds(30))
+
+    require(process_exists, "the HAProxy process had exited instead of being frozen")
+    stays = f"the VIP must stay on {holder}; holders: {format_names(holders)}"
+    judge(check("the_vip_stays", holders == {str(holder)}, stays))
+    longest = max((gap.seconds for gap in workload.history.gaps if gap.kind == "publish"), default=0.0)
+    reason = f"a publisher waited {longest:.1f} s for a confirm (expected at least {BLACK_HOLE:g} s)"
+    judge(observed("an_outage_is_seen", longest >= BLACK_HOLE, reason))
+    verify(workload.history, *build_safety_checkers(blamed))
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V8")
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("reference")
-def test_a_failed_master_that_returns_under_nopreempt_interrupts_nobody_a_second_time(observe, budget, blamed):
-    seen = observe(the_failed_master_returns_and_waits_its_turn)
+@experiment(seconds=14)
+def test_restarted_master_leaves_the_vip_alone_under_nopreempt(stage, budget, blamed):
+    master = preemption.find_master(stage.balancers)
+    preemption.move_vip_to(stage, master)
+    workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
 
-    require(seen.settings == {"nopreempt"}, f"the master's preemption settings: {format_names(seen.settings)}")
-    is_back = seen.holder_at_the_end == seen.master or seen.returned_after is not None
-    back = f"{seen.master} {'took' if is_back else 'did not take'} the VIP back; under nopreempt it must not"
-    moves = f"{format_count(seen.interruptions, 'interruption')}; expected only the failover"
+    window = preemption.kill_and_restart(stage, workload, master, takes_over=False)
+
+    moves = interruptions(stretches(tuple(stage.timeline.events), stage.vip.address, window))
+    is_back = stage.vip.holder() == master or math.isfinite(preemption.measure_preemption(stage, master))
+    require_preemption_settings(master, {"nopreempt"})
+    back = f"{master} {'took' if is_back else 'did not take'} the VIP back; under nopreempt it must not"
+    reason = f"{format_count(moves, 'interruption')}; expected only the failover"
     judge(
-        check("the_master_waits_its_turn", not is_back, back, timed=True),
-        check("the_vip_moves_once", seen.interruptions == 1, moves, timed=True),
+        check("the_master_does_not_preempt", not is_back, back, timed=True),
+        check("the_vip_moves_once", moves == 1, reason, timed=True),
     )
-    judge_return(seen, budget, blamed)
+    judge_return(stage, workload.history, window, budget, blamed)
 
 
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_variant("preempt")
 @pytest.mark.rmq_scenario("V8", kind="demonstration")
 @REQUIRES_KEEPALIVED
-def test_a_failed_master_that_returns_and_preempts_interrupts_clients_a_second_time(observe, budget, blamed):
-    seen = observe(the_failed_master_returns_and_takes_over)
+@pytest.mark.parametrize(
+    "is_delayed",
+    [
+        pytest.param(False, id="at_once", marks=pytest.mark.rmq_variant("preempt")),
+        pytest.param(True, id="delayed", marks=pytest.mark.rmq_variant("preempt-delay")),
+    ],
+)
+@experiment(seconds=60, variant_seconds={"preempt-delay": 73})
+def test_restarted_master_preempts_and_interrupts_clients_again(stage, budget, blamed, is_delayed):
+    """Without ``nopreempt``, one failure moves the VIP twice. ``preempt_delay`` only postpones the second move."""
+    master = preemption.find_master(stage.balancers)
+    preemption.move_vip_to(stage, master)
+    workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
 
-    require(not seen.settings, f"the master's preemption settings: {format_names(seen.settings)}")
-    assert seen.holder_at_the_end == seen.master, f"{seen.master} did not take the VIP back"
-    judge(check_second_interruption(seen))
-    assert seen.returned_after < PREEMPT_DELAY, f"preemption took {seen.returned_after:.1f} s, despite no delay"
-    judge_return(seen, budget, blamed)
+    window = preemption.kill_and_restart(stage, workload, master, takes_over=True)
 
-
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_variant("preempt-delay")
-@pytest.mark.rmq_scenario("V8", kind="demonstration")
-@REQUIRES_KEEPALIVED
-def test_a_failed_master_that_returns_with_a_delay_interrupts_clients_a_second_time_and_later(observe, budget, blamed):
-    seen = observe(the_failed_master_returns_and_takes_over)
-
-    require(
-        seen.settings == {f"preempt_delay {PREEMPT_DELAY:g}"},
-        f"the master's preemption settings: {format_names(seen.settings)}",
-    )
-    assert seen.holder_at_the_end == seen.master, f"{seen.master} did not take the VIP back"
-    judge(check_second_interruption(seen))
-    assert seen.returned_after >= PREEMPT_DELAY, f"preemption after {seen.returned_after:.1f} s ignored the delay"
-    judge_return(seen, budget, blamed)
-
-
-def check_second_interruption(seen):
-    reason = f"{format_count(seen.interruptions, 'interruption')}; expected 2: the failover and the return"
-    return observed("a_second_interruption_is_seen", seen.interruptions == 2, reason)
+    moves = interruptions(stretches(tuple(stage.timeline.events), stage.vip.address, window))
+    holder, took = stage.vip.holder(), preemption.measure_preemption(stage, master)
+    require_preemption_settings(master, {f"preempt_delay {PREEMPT_DELAY:g}"} if is_delayed else set())
+    judge(check("the_master_preempts", holder == master, f"{master} must take the VIP back; {holder} holds it"))
+    reason = f"{format_count(moves, 'interruption')}; expected 2: the failover and the return"
+    judge(observed("a_second_interruption_is_seen", moves == 2, reason))
+    require(math.isfinite(took), f"the timeline does not show when {master} took the VIP back")
+    reason = f"preemption took {took:.1f} s; expected {'at least' if is_delayed else 'under'} {PREEMPT_DELAY:g} s"
+    judge(check("preemption_follows_preempt_delay", (took >= PREEMPT_DELAY) == is_delayed, reason))
+    judge_return(stage, workload.history, window, budget, blamed)
 
 
-def judge_return(seen, budget, blamed):
-    judge(one_holder_outside_transitions(seen.events, TRANSITION, window=seen.window))
+def require_preemption_settings(master: Balancer, expected: set[str]) -> None:
+    settings = preemption.read_preemption_settings(master)
+    require(settings == expected, f"the master's preemption settings: {format_names(settings)}")
+
+
+def judge_return(stage: Stage, history: History, window: tuple[float, float], budget: Budgets, blamed: Blamed) -> None:
+    judge(one_holder_outside_transitions(tuple(stage.timeline.events), TRANSITION, window=window))
     served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
-    verify(seen.history, *build_checkers(budget, BALANCER_FAILOVER, blamed), served)
+    verify(history, *build_checkers(budget, BALANCER_FAILOVER, blamed), served)

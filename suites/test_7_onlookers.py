@@ -1,18 +1,22 @@
 """Chapter 7, monitoring: logins, statistics pages and logs while a broker is killed and returns, and HAProxy is killed."""
 
+from collections.abc import Mapping, Sequence
+
 import pytest
+from experiments.balancers.balancer_logs import SessionLogCheck
 from experiments.balancers.monitoring import (
     BACK,
     BEFORE,
     DEAD,
+    LONGEST_RAMP,
     MINIMUM_SHARE,
     MOVED,
     NEW_CONNECTIONS,
-    a_broker_and_then_haproxy_die_while_everybody_looks_on,
     describe_imbalance,
     expected_page,
+    kill_broker_then_haproxy,
 )
-from experiments.probes.logins import IN_A_ROW
+from experiments.probes.logins import IN_A_ROW, Login
 from formatting import format_groups, format_seconds
 from limits import Count, check, check_time
 from oracle import build_checkers, require
@@ -20,8 +24,9 @@ from oracle import build_checkers, require
 from pytest_rmqha import clock
 from pytest_rmqha.checkers.notes import format_count, format_list
 from pytest_rmqha.checkers.observed import format_names
-from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL
 from pytest_rmqha.waiting import seconds
 
@@ -32,17 +37,18 @@ WRITTEN_WITHIN = seconds(2)
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V18")
 @pytest.mark.rmq_requires("proxy_amqp")
-def test_new_connections_spread_over_all_brokers_before_a_broker_dies_and_after_it_is_back(observe, budget, blamed):
-    seen = observe(a_broker_and_then_haproxy_die_while_everybody_looks_on)
+def test_new_connections_are_balanced_before_and_after_a_broker_restart(observe, budget, blamed):
+    seen = observe(kill_broker_then_haproxy)
 
-    require(not seen.ramp_is_longer, seen.ramp_is_longer)
-    require(not seen.waiting, "some brokers are backups, so connections are not spread; G5 and G6 cover backups")
+    ramp = f"slowstart takes {seen.slowstart:g} s, but the scenario waits at most {LONGEST_RAMP:g} s"
+    require(seen.slowstart <= LONGEST_RAMP, ramp)
+    require(not seen.has_backups, "some brokers are backups, so connections are not spread; G5 and G6 cover backups")
     before, back = seen.shares[BEFORE], seen.shares[BACK]
     few = [node for node, count in before.items() if count < MINIMUM_SHARE]
     wrong = (
         f"{', '.join(few)} received fewer than {MINIMUM_SHARE} before the fault"
         if few
-        else describe_imbalance(back, seen.lasting, seen.victims_node)
+        else describe_imbalance(back, seen.lasting, seen.victim.name)
     )
     shares = f"{format_names(before)} before the fault; {format_names(back)} after it (existing: {format_names(seen.lasting)})"
     reason = f"{NEW_CONNECTIONS} new connections must be spread over all brokers: {shares}"
@@ -54,10 +60,8 @@ def test_new_connections_spread_over_all_brokers_before_a_broker_dies_and_after_
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V19")
 @pytest.mark.rmq_requires("vip_management", "two_balancers")
-def test_the_management_api_behind_the_vip_lets_one_log_in_before_during_and_after_each_failover(
-    observe, budget, blamed
-):
-    seen = observe(a_broker_and_then_haproxy_die_while_everybody_looks_on)
+def test_management_login_through_the_vip_survives_each_failover(observe, budget, blamed):
+    seen = observe(kill_broker_then_haproxy)
 
     logins = {when: snapshot.login for when, snapshot in seen.snapshots.items()}
     diagnosis = blamed(Symptom.CONNECTIONS_SERVED)
@@ -66,13 +70,15 @@ def test_the_management_api_behind_the_vip_lets_one_log_in_before_during_and_aft
     api, action = "the management API", f"accept {IN_A_ROW} consecutive logins after the kill of"
     judge(
         *check_management(logins, seen.cluster_names, diagnosis),
-        check_time("login_after_a_brokers_death", times[DEAD], killed, api, f"{action} a broker", diagnosis),
-        check_time("login_after_haproxys_death", times[MOVED], moved, api, f"{action} HAProxy", diagnosis),
+        check_time("login_after_broker_kill", times[DEAD], killed, api, f"{action} a broker", diagnosis),
+        check_time("login_after_haproxy_kill", times[MOVED], moved, api, f"{action} HAProxy", diagnosis),
     )
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
-def check_management(logins, cluster_names, diagnosis):
+def check_management(
+    logins: Mapping[str, Login], cluster_names: frozenset[str], diagnosis: Diagnosis | None
+) -> tuple[Verdict, ...]:
     took = format_seconds({when: login.after for when, login in logins.items() if login.worked})
     refused = [f"{when}: {login.why}" for when, login in logins.items() if not login.worked]
     others = [
@@ -85,64 +91,47 @@ def check_management(logins, cluster_names, diagnosis):
     reason += f"failed: {'; '.join(refused)}" if refused else f"they began after: {took}"
     page = f"the VIP must serve the management UI at / in every phase; missing: {format_names(without)}"
     names = f"the VIP must lead to the cluster {format_names(cluster_names)}; other names: {format_names(others)}"
+    refusals, missing = Count(len(refused), "phases"), Count(len(without), "phases")
     return (
-        check(
-            "the_management_api_follows_the_vip",
-            not refused,
-            reason,
-            diagnosis,
-            Count(len(refused), "phases"),
-            timed=True,
-        ),
-        check(
-            "the_management_page_follows_the_vip",
-            not without,
-            page,
-            diagnosis,
-            Count(len(without), "phases"),
-            timed=True,
-        ),
+        check("the_management_api_follows_the_vip", not refused, reason, diagnosis, refusals, timed=True),
+        check("the_management_page_follows_the_vip", not without, page, diagnosis, missing, timed=True),
         check("the_vip_leads_to_this_cluster", not others, names),
     )
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V20")
-def test_each_statistics_page_says_of_each_broker_what_it_does(observe, budget, blamed):
-    seen = observe(a_broker_and_then_haproxy_die_while_everybody_looks_on)
+def test_haproxy_statistics_match_the_state_of_each_broker(observe, budget, blamed):
+    seen = observe(kill_broker_then_haproxy)
 
-    require(not seen.snapshots[DEAD].serving[seen.victim], f"{seen.victim} still served clients after the kill")
+    require(not seen.snapshots[DEAD].serving[str(seen.victim)], f"{seen.victim} still served clients after the kill")
     wrong = [
-        f"{when}: {balancer} shows {format_groups(page)} instead of {format_groups(expected_page(snapshot.serving))}"
+        (balancer, f"{when}: {balancer} shows {format_groups(page)} instead of {format_groups(expected)}")
         for when, snapshot in seen.snapshots.items()
         for balancer, page in snapshot.pages.items()
-        if page != expected_page(snapshot.serving)
+        if page != (expected := expected_page(snapshot.serving))
     ]
+    mismatches = format_findings([finding for _, finding in wrong])
     pages = sum(len(snapshot.pages) for snapshot in seen.snapshots.values())
-    reason = f"{format_count(pages, 'statistics page')} must match the brokers; mismatches: {format_findings(wrong)}"
-    hosts = {
-        host
-        for snapshot in seen.snapshots.values()
-        for host, page in snapshot.pages.items()
-        if page != expected_page(snapshot.serving)
-    }
-    diagnosis = blamed(Symptom.MARKED_DOWN, host=hosts)
-    judge(check("pages_tell_the_truth", not wrong, reason, diagnosis, Count(len(wrong), "pages"), timed=True))
+    reason = f"{format_count(pages, 'statistics page')} must match the brokers; mismatches: {mismatches}"
+    diagnosis = blamed(Symptom.MARKED_DOWN, host={balancer for balancer, _ in wrong})
+    judge(check("statistics_match_state", not wrong, reason, diagnosis, Count(len(wrong), "pages"), timed=True))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V21")
 @pytest.mark.rmq_requires("reference", "vip", "two_balancers")
-def test_the_notify_script_writes_each_transition_of_both_balancers_completely_and_in_order(observe, budget, blamed):
-    seen = observe(a_broker_and_then_haproxy_die_while_everybody_looks_on)
+def test_keepalived_notify_script_logs_each_transition_in_order(observe, budget, blamed):
+    seen = observe(kill_broker_then_haproxy)
 
-    old, new = seen.notified[seen.old_holder], seen.notified[seen.new_holder]
-    assert [notice.state for notice in old] == ["FAULT", "BACKUP"], describe_notices("FAULT, BACKUP", old)
-    assert [notice.state for notice in new] == ["MASTER"], describe_notices("MASTER", new)
-    (fault, backup), (master,) = old, new
-    assert fault.at <= master.at <= backup.at, describe_notices("ascending times", (fault, master, backup))
-    late = abs((master.at - clock.utc(seen.taken_at)).total_seconds())
+    old, new = seen.logs.old_holder_notices, seen.logs.new_holder_notices
+    states = [notice.state for notice in old], [notice.state for notice in new]
+    written = " and ".join(format_findings([notice.line for notice in notices]) for notices in (old, new))
+    rule = "the notify script must write FAULT and BACKUP on the old holder, and between them MASTER on the new one"
+    is_ordered = states == (["FAULT", "BACKUP"], ["MASTER"]) and old[0].at <= new[0].at <= old[1].at
+    judge(check("transitions_are_notified_in_order", is_ordered, f"{rule}; it wrote: {written}"))
+    late = abs((new[0].at - clock.utc(seen.logs.taken_at)).total_seconds())
     reason = f"MASTER was logged {late:.1f} s from the VIP's move (limit {WRITTEN_WITHIN})"
     judge(check("notify_writes_each_transition", late < WRITTEN_WITHIN.seconds, reason, timed=True))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
@@ -151,25 +140,25 @@ def test_the_notify_script_writes_each_transition_of_both_balancers_completely_a
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V23")
 @pytest.mark.rmq_requires("reference", "vip", "two_balancers")
-def test_haproxys_log_has_each_transition_of_a_broker_and_each_session_of_a_client(observe, budget, blamed):
-    seen = observe(a_broker_and_then_haproxy_die_while_everybody_looks_on)
+def test_haproxy_logs_each_broker_transition_and_client_session(observe, budget, blamed):
+    seen = observe(kill_broker_then_haproxy)
 
-    for balancer, transitions in seen.transitions_seen.items():
+    for balancer, transitions in seen.logs.transitions_seen.items():
         down_and_up = [server for server, states in transitions.items() if states == ("DOWN", "UP")]
         shown = f"{balancer} showed {format_transitions(transitions)}"
         require(len(down_and_up) == 2, f"{shown}; expected both servers of {seen.victim} to go DOWN and UP")
         only_victim = all(server.endswith(f"/{seen.victim}") for server in transitions)
         judge(check("no_other_is_marked_down", only_victim, f"{shown}; expected only {seen.victim}", timed=True))
-        assert seen.transitions_logged[balancer] == transitions, (
-            f"{shown}, but logged {format_transitions(seen.transitions_logged[balancer])}"
-        )
-    for balancer, logged in seen.sessions.items():
+        logged = seen.logs.transitions_logged[balancer]
+        reason = f"{shown}; its log must agree, and has {format_transitions(logged)}"
+        judge(check("each_transition_is_logged", logged == transitions, reason))
+    for balancer, logged in seen.logs.sessions.items():
         require(logged.made > 5, f"only {format_count(logged.made, 'session')} went through {balancer}")
-    judge(*check_session_log(seen.sessions))
+    judge(*check_session_log(seen.logs.sessions))
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
-def check_session_log(sessions):
+def check_session_log(sessions: Mapping[str, SessionLogCheck]) -> tuple[Verdict, ...]:
     made = ", ".join(f"{balancer}: {logged.made}" for balancer, logged in sessions.items())
     missing = [f"{balancer}: {session}" for balancer, logged in sessions.items() for session in logged.missing]
     disordered = [f"{balancer}: {line}" for balancer, logged in sessions.items() for line in logged.disordered]
@@ -181,13 +170,9 @@ def check_session_log(sessions):
     )
 
 
-def format_findings(found):
+def format_findings(found: Sequence[str]) -> str:
     return format_list(found, 5, "; ") or "none"
 
 
-def format_transitions(transitions):
+def format_transitions(transitions: Mapping[str, Sequence[str]]) -> str:
     return format_names({server: " then ".join(states) for server, states in transitions.items()})
-
-
-def describe_notices(expected, notices):
-    return f"the notify script must write {expected}; it wrote: {format_findings([one.line for one in notices])}"

@@ -1,31 +1,58 @@
 """Chapter 7, balancers and VIP: a reload of HAProxy, and an outage of every proxy at once."""
 
+import math
+from collections.abc import Sequence
+from functools import partial
+
 import pytest
-from experiments.balancers.outage import every_proxy_is_killed_and_one_returns
-from experiments.balancers.reload import WATCH, haproxy_is_reloaded
+from experiments.maintenance.rolling_upgrade import await_healthy
 from limits import Count, check, check_time, check_vip_stays
 from oracle import ALLOW_FAILED_BOOT, build_checkers, build_safety_checkers, require
 
+from pytest_rmqha import clock, dialling
+from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.observed import format_names
-from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.checkers.verdict import Verdict, judge, verify
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.combine import together
+from pytest_rmqha.faults.vip import haproxy_reloaded, proxy_killed
+from pytest_rmqha.lease import Stage
 from pytest_rmqha.objectives import BALANCER_FAILOVER
-from pytest_rmqha.workload.history import PROBER
+from pytest_rmqha.waiting import await_match, matches_in_time, seconds, watch_for, with_grace
+from pytest_rmqha.workload.history import PROBER, Connect
+from pytest_rmqha.workload.workload import Workload
 
 pytestmark = pytest.mark.rmq_requires("proxy_amqp", "quorum")
+WATCH = 5.0  # seconds for keepalived's check to fail twice; a longer hard-stop-after ends the sessions unobserved
+CONFIRM_TIMEOUT = 4.0  # seconds; a publisher notices a dead host only by its missing confirms
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V10")
 @pytest.mark.rmq_requires("haproxy")
-def test_reloading_haproxy_keeps_the_established_sessions(observe, budget, blamed):
-    seen = observe(haproxy_is_reloaded)
+@experiment(seconds=9)
+def test_reloading_haproxy_keeps_the_established_sessions(stage, budget, blamed):
+    """The old worker keeps the established sessions, and a new worker accepts new ones."""
+    holder = stage.find_vip_holder()
+    workload = stage.workload(stage.quorum("quorum.load"))
 
-    judge(check_sessions(seen.history.connects, seen.reloaded_at), *check_vip_stays(seen.holders, seen.vip_moves))
-    verify(seen.history, *build_checkers(budget, BALANCER_FAILOVER, blamed))
+    with workload.running():
+        reload = together(*map(haproxy_reloaded, stage.find_serving_balancers()))
+        reloaded_at = clock.now()
+        with stage.chaos.inject(reload), stage.timeline.waiting("the effects of the reload"):
+            watch_for(WATCH, "the effects of the reload")
+            if not reload.in_effect():  # from 3.1 on, a worker is forked before it reads the configuration
+                raise NoVerdict("the new HAProxy worker has exited, so the reload failed; see the balancer's log")
+            workload.await_progress(within=seconds(15))
+
+    vip_stays = check_vip_stays((holder, stage.find_vip_holder()), stage.count_vip_moves())
+    judge(check_sessions(workload.history.connects, reloaded_at), *vip_stays)
+    verify(workload.history, *build_checkers(budget, BALANCER_FAILOVER, blamed))
 
 
-def check_sessions(connects, reloaded_at):
+def check_sessions(connects: Sequence[Connect], reloaded_at: float) -> Verdict:
     """Check that no client that was connected at the reload had to connect again."""
     before = {c.role for c in connects if c.ok and c.at + c.seconds < reloaded_at} - {PROBER}
     require(before, "no client was connected when HAProxy was reloaded")
@@ -40,23 +67,59 @@ def check_sessions(connects, reloaded_at):
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V17")
-def test_clients_return_when_one_proxy_does_after_all_were_down(observe, budget, blamed):
-    seen = observe(every_proxy_is_killed_and_one_returns)
+@experiment(seconds=28)
+def test_clients_return_when_one_proxy_does_after_all_were_down(stage, budget, blamed):
+    """Kill every proxy's host. Start the former standby first, because it must claim the VIP without a peer."""
+    proxies, holder = stage.entry_proxies, stage.find_vip_holder()
+    standby = next((proxy for proxy in proxies if str(proxy) != holder), proxies[0])
+    workload = stage.workload(stage.quorum("quorum.load"), patience=CONFIRM_TIMEOUT).shorten_heartbeats()
+    if kills_brokers := any(proxy.shares_host for proxy in proxies):
+        stage.cluster.await_written(workload.queue)
+    kills = (proxy_killed(proxy, partial(is_listening, stage, proxy)) for proxy in proxies)
 
-    for verdict in check_return(seen, budget.of(BALANCER_FAILOVER, "recovery")):
-        judge(verdict)
-    verify(seen.history, *build_safety_checkers(blamed))
+    with workload.running():
+        with stage.chaos.inject(together(*kills)):
+            confirmed = workload.count_confirms_within(2, after=0.5)
+            # Brokers that share the proxies' hosts must boot first, so the return is not timed.
+            took = None if kills_brokers else start_and_time_confirm(stage, workload, standby)
+        await_healthy(stage)
+
+    history, limit = workload.history, budget.of(BALANCER_FAILOVER, "recovery")
+    bypass = f"the clients bypass the proxies: {format_count(confirmed, 'message')} confirmed while all were down"
+    require(not confirmed, bypass)
+    if took is not None:
+        action = f"resume once {standby} accepted connections"
+        judge(check_time("clients_return_with_one_proxy", took, limit, "the publisher", action, history=history))
+    verify(history, *build_safety_checkers(blamed))
 
 
-def check_return(seen, limit):
-    """Check the time to resume. There is no verdict if brokers share the proxies' hosts, because they must boot first."""
-    confirmed = format_count(seen.confirmed_while_down, "message")
-    require(not seen.confirmed_while_down, f"the clients bypass the proxies: {confirmed} confirmed while all were down")
-    if seen.served_after is None:
-        return ()
-    action = f"resume once {seen.returned} accepted connections"
-    return (
-        check_time(
-            "clients_return_with_one_proxy", seen.served_after, limit, "the publisher", action, history=seen.history
-        ),
-    )
+def is_listening(stage: Stage, proxy: Balancer) -> bool:
+    address = stage.stack.vip.address if stage.stack.vip else proxy.address
+    return dialling.probe(address, stage.services.front.port, 0.5) == "open"
+
+
+def start_and_time_confirm(stage: Stage, workload: Workload, proxy: Balancer) -> float:
+    """Start the proxy, and return the seconds from the opening of the entry point to the next confirm, or infinity."""
+    stream = workload.stream_of(workload.queue)
+    before = workload.progress()[stream][0]
+    stage.timeline.add("note", str(proxy), "started while every other proxy stays down")
+    proxy.start()
+    what = f"{proxy} alone to accept connections at the entry point"
+    with stage.timeline.waiting(what):
+        await_match(
+            lambda: is_listening(stage, proxy),
+            bool,
+            what=what,
+            within=with_grace(seconds(30)),
+            error=InvariantNotUpheld,
+        )
+    opened_at, what = clock.now(), f"a confirm through {proxy}"
+    with stage.timeline.waiting(what):
+        is_served = matches_in_time(
+            lambda: workload.progress()[stream][0], lambda n: n > before, what=what, within=with_grace(seconds(20))
+        )
+    if not is_served:
+        return math.inf
+    served_after = clock.now() - opened_at
+    workload.await_progress(within=seconds(30))
+    return served_after

@@ -1,63 +1,193 @@
 """Chapter 9, load: a large backlog, and many clients that reconnect at once."""
 
+import ipaddress
 import math
+import re
+import sys
 
 import pytest
-from experiments.backlog import a_backlog_meets_a_leader_kill_and_a_restart
-from experiments.balancers.storm import the_vip_moves_under_a_thousand_clients
+from experiments.balancers.failover import takeover_time
 from limits import Count, check, check_time
-from oracle import ALLOW_FAILED_BOOT, build_safety_checkers
+from oracle import ALLOW_FAILED_BOOT, build_safety_checkers, require
 
-from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha import clock
+from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.checkers.verdict import Verdict, judge, verify
+from pytest_rmqha.cluster import Cluster
+from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.cluster import stopped_at_once
+from pytest_rmqha.faults.node import killed
+from pytest_rmqha.faults.vip import host_killed
+from pytest_rmqha.lease import Stage
 from pytest_rmqha.objectives import BALANCER_FAILOVER, COLD_START, REJOIN
 from pytest_rmqha.session.overload import excuse_time_limit
+from pytest_rmqha.waiting import Budget, matches_in_time, poll_until, seconds, with_grace
+from pytest_rmqha.workload.workload import Workload
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum")
+QUEUE, MESSAGES = "quorum.backlog", 100_000
+MISSED = 2000  # messages that the killed broker has to catch up on
+WINDOW = 2000
+LIVE = "live"  # a publisher that runs throughout
+LOG_INDEX = re.compile(r'Log Index">>,\s*(\d+)')
+ROLE, CLIENTS = "storm", 1000
+COUNT_MATCHES = 'cat /proc/net/tcp* | grep -c -e "$1" || true'
 
 
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("L10")
 @pytest.mark.rmq_requires("all_disc")
-def test_a_large_backlog_survives_a_leader_kill_and_a_cluster_restart(observe, budget, blamed):
-    seen = observe(a_backlog_meets_a_leader_kill_and_a_restart)
+@experiment(seconds=85)
+def test_a_large_backlog_survives_a_leader_kill_and_a_cluster_restart(stage, budget, blamed):
+    """Use a quorum queue on every release series: filling a mirrored one takes twice as long."""
+    stage.judges_classic_queues = not stage.line.has_mirrors
+    cluster, leader = stage.cluster, stage.cluster.nodes[-1]
+    workload = stage.workload(stage.quorum(QUEUE, home=leader), window=WINDOW)
+    workload.prepare()
+    workload.publish_some(QUEUE, MESSAGES, stream="backlog", host=leader.address, within=seconds(120), patience=60)
+    cluster.await_written(QUEUE)
+    require_all_confirmed(workload, "backlog", MESSAGES)
+    depth = cluster.settled_messages(QUEUE, leader)
+    require(depth >= MESSAGES, f"{QUEUE} held {depth} of {MESSAGES} messages before the fault")
+    require(cluster.leader_of(QUEUE) == leader, f"{leader} was not killed, because it no longer leads {QUEUE}")
+    workload.publish(QUEUE, stream=LIVE, rate=20)
+    workload.await_progress(within=seconds(20), deliveries=False, streams=[LIVE])
+
+    with stage.chaos.inject(killed(cluster, leader)):
+        successor = cluster.await_leader(QUEUE, other_than=leader, within=seconds(30))
+        workload.publish_some(QUEUE, MISSED, stream="missed", host=successor.address, patience=60)
+        require_all_confirmed(workload, "missed", MISSED)
+        indexes, running = read_log_indexes(cluster), len(cluster.nodes) - 1
+        require(len(indexes) == running, f"the log index of {QUEUE} could not be read on every running broker")
+        started_at = clock.now()
+    synced = await_replicas(stage, max(indexes)) - started_at
+    with stage.chaos.inject(stopped_at_once(cluster)):
+        confirmed, started_at = workload.progress()[LIVE][0], clock.now()
+    booted = await_confirm(stage, workload, confirmed) - started_at
+    workload.consume(QUEUE, prefetch=WINDOW, timed=False)
+    history = workload.collect(settle=seconds(120))
 
     sync, boot = budget.of(REJOIN, "recovery"), budget.of(COLD_START, "boot")
-    held = f"the queue held {seen.depth} messages"
+    held = f"the queue held {depth} messages"
     judge(
-        *(checker(seen.history) for checker in build_safety_checkers(blamed)),
-        check_time("the_replica_catches_up", seen.synced_after, sync, "the killed broker", "catch up", detail=held),
-        check_time(
-            "the_backlog_boots",
-            seen.booted_after,
-            boot,
-            "the cluster",
-            "confirm again",
-            detail=held,
-            history=seen.history,
-        ),
+        *(checker(history) for checker in build_safety_checkers(blamed)),
+        check_time("the_replica_catches_up", synced, sync, "the killed broker", "catch up", detail=held),
+        check_time("the_backlog_boots", booted, boot, "the cluster", "confirm again", detail=held, history=history),
     )
+
+
+def read_log_indexes(cluster: Cluster) -> list[int]:
+    """Return the last log index of each running replica. The management API calls a replica online before it has caught up."""
+    status = cluster.any_answering().evaluate(f'rabbit_quorum_queue:status(<<"{cluster.vhost}">>, <<"{QUEUE}">>).')
+    return [int(index) for index in LOG_INDEX.findall(status)]
+
+
+def require_all_confirmed(workload: Workload, stream: str, sent: int) -> None:
+    """``publish_some`` also accepts rejections as answers, and a rejected message can be neither lost nor caught up on."""
+    confirmed = workload.progress()[stream][0]
+    require(confirmed >= sent, f"{QUEUE} confirmed {confirmed} of the {sent} messages of stream {stream}; expected all")
+
+
+def await_replicas(stage: Stage, last: int) -> float:
+    """Return the time at which every replica's log had reached the index ``last``, or infinity."""
+    what = f"every replica of {QUEUE} to catch up"
+    with stage.timeline.waiting(what):
+        is_synced = matches_in_time(
+            lambda: sum(index >= last for index in read_log_indexes(stage.cluster)),
+            lambda replicas: replicas == len(stage.cluster.nodes),
+            what=what,
+            within=with_grace(seconds(60)),
+            ignore=(HarnessError,),
+        )
+    return clock.now() if is_synced else math.inf
+
+
+def await_confirm(stage: Stage, workload: Workload, before: int) -> float:
+    what = f"a confirm from {QUEUE}"
+    with stage.timeline.waiting(what):
+        is_served = matches_in_time(
+            lambda: workload.progress()[LIVE][0], lambda n: n > before, what=what, within=with_grace(seconds(120))
+        )
+    return clock.now() if is_served else math.inf
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("L6")
 @pytest.mark.rmq_requires("vip", "vip_amqp", "two_balancers")
-def test_a_thousand_clients_reconnect_after_the_vip_moves(observe, budget, blamed):
-    seen = observe(the_vip_moves_under_a_thousand_clients)
+@experiment(seconds=30)
+def test_a_thousand_clients_reconnect_after_the_vip_moves(stage, budget, blamed):
+    """Kill the VIP holder's host, so that all its clients reconnect at once."""
+    holder = stage.vip.holder()
+    successor = stage.vip.other(holder)
+    workload = stage.workload(stage.quorum("quorum.load"), quiet_clients=False).shorten_heartbeats()
 
-    verify(seen.history, *build_safety_checkers(blamed))
-    judge(*check_storm(seen, budget.of(BALANCER_FAILOVER, "recovery")))
+    with workload.running():
+        began = clock.now()
+        workload.crowd(ROLE, CLIENTS)
+        before = await_clients(workload, stale=frozenset())
+        baseline = clock.now() - began
+        require_clients_through(stage, workload, holder, before)
+        before |= workload.census(ROLE)[0]  # a client may have reconnected meanwhile
+        with stage.chaos.inject(host_killed(holder, stage.vip)):
+            stage.vip.await_holder(successor, within=seconds(10))
+            moved_at = min(takeover_time(stage, successor, began), clock.now())
+            after = await_clients(workload, stale=before)
+            took = clock.now() - moved_at if len(after) == CLIENTS else math.inf
+            error = workload.census(ROLE)[1]
+            listed = poll_until(
+                lambda: len((workload.census(ROLE)[0] - before) & stage.cluster.clients().keys()),
+                lambda count: count >= len(after),
+                what="the brokers to list the new connections",
+                within=seconds(5),
+            )
+            workload.stop(role=ROLE)
+
+    verify(workload.history, *build_safety_checkers(blamed))
+    limit = budget.of(BALANCER_FAILOVER, "recovery")
+    judge(*check_reconnection(successor, took, limit, listed=listed, baseline=baseline, error=error))
 
 
-def check_storm(seen, limit):
+def check_reconnection(
+    successor: Balancer, took: float, limit: Budget, *, listed: int, baseline: float, error: str
+) -> tuple[Verdict, ...]:
     """Check that all clients returned in time. A late return is undecided if connecting was slow even without a fault."""
-    subject, action = f"{seen.clients} clients", f"reconnect through {seen.successor}"
-    detail = "" if math.isfinite(seen.back_after) else f"last error: {seen.error or 'none'}"
-    in_time = check_time("all_clients_reconnect", seen.back_after, limit, subject, action, detail=detail)
-    listed = f"the brokers listed a new connection for {seen.at_brokers} of {subject}; all are required"
-    count = Count(seen.at_brokers, "connections", seen.clients, is_minimum=True)
-    counted = check("the_brokers_list_every_client", seen.at_brokers == seen.clients, listed, count=count, timed=True)
-    if seen.connected_after < limit.seconds / 2:
+    subject, action = f"{CLIENTS} clients", f"reconnect through {successor}"
+    detail = "" if math.isfinite(took) else f"last error: {error or 'none'}"
+    in_time = check_time("all_clients_reconnect", took, limit, subject, action, detail=detail)
+    reason = f"the brokers listed a new connection for {listed} of {subject}; all are required"
+    count = Count(listed, "connections", CLIENTS, is_minimum=True)
+    counted = check("the_brokers_list_every_client", listed == CLIENTS, reason, count=count, timed=True)
+    if baseline < limit.seconds / 2:
         return in_time, counted
-    slow = f"this machine needed {seen.connected_after:.1f} s to connect {subject} without a fault"
-    return (excuse_time_limit(in_time, slow), *([counted] if math.isfinite(seen.back_after) else []))
+    slow = f"this machine needed {baseline:.1f} s to connect {subject} without a fault"
+    return (excuse_time_limit(in_time, slow), *([counted] if math.isfinite(took) else []))
+
+
+def require_clients_through(stage: Stage, workload: Workload, holder: Balancer, connections: frozenset[str]) -> None:
+    served = min(len(connections & stage.cluster.clients().keys()), count_sessions(stage, holder))
+    require(
+        served >= CLIENTS,
+        f"only {served} of {CLIENTS} clients were connected through {holder} before the fault (last error: "
+        f"{workload.census(ROLE)[1] or 'none'}); check maxconn, connection limits and the limits of open files",
+    )
+
+
+def count_sessions(stage: Stage, balancer: Balancer) -> int:
+    """Count the established connections to the VIP's AMQP port in the kernel of the balancer's host."""
+    address = int.from_bytes(ipaddress.IPv4Address(stage.vip.address).packed, sys.byteorder)
+    established = f"{address:08X}:{stage.services.front.port:04X} [0-9A-F:]* 01 "
+    return int(balancer.run("sh", "-c", COUNT_MATCHES, "sh", established))
+
+
+def await_clients(workload: Workload, stale: frozenset[str]) -> frozenset[str]:
+    """Return the names of the connections that are not ``stale``, once every client has one or the wait has ended."""
+    what = f"{CLIENTS} clients to connect"
+    with workload.timeline.waiting(what):
+        return poll_until(
+            lambda: workload.census(ROLE)[0] - stale,
+            lambda names: len(names) == CLIENTS,
+            what=what,
+            within=with_grace(seconds(20)),
+        )

@@ -1,65 +1,154 @@
 """Chapter 9, resources: the effect of one broker's resource alarm on every client."""
 
 import pytest
-from experiments.disk_alarm import the_leader_is_killed_during_a_disk_alarm
-from experiments.resources import one_broker_has_a_memory_alarm
+from experiments.probes.stability import await_stable, count_confirms
 from limits import check, check_time
 from oracle import build_safety_checkers, require
 
-from pytest_rmqha.checkers.availability import new_connections_are_served_within
+from pytest_rmqha import clock
+from pytest_rmqha.checkers.availability import measure_stall_after, new_connections_are_served_within
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.node import killed
+from pytest_rmqha.faults.resource import disk_alarm, memory_alarm
+from pytest_rmqha.lease import Stage
 from pytest_rmqha.objectives import BROKER_KILL, MEMORY_ALARM
+from pytest_rmqha.waiting import await_match, poll_until, seconds
+from pytest_rmqha.workload.workload import Workload
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum")
+QUEUE, BACKLOG = "ha.backlog", 500
+QUIET_PERIOD = 1.5
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("L1")
-def test_a_memory_alarm_on_one_broker_blocks_publishers_on_all_and_consumers_on_none(observe, budget, blamed):
-    seen = observe(one_broker_has_a_memory_alarm)
+@experiment(seconds=11)
+def test_memory_alarm_blocks_all_publishers_but_no_consumer(stage, budget, blamed):
+    """An alarm on one broker blocks the publishers of every broker, while a backlog can still be consumed."""
+    keeper, *_, alarmed = stage.cluster.nodes
+    workload = stage.workload_led_by(keeper)
+    stage.replicated(QUEUE, home=keeper)
+    workload.prepare()
+    workload.publish_some(QUEUE, BACKLOG, stream="backlog")
 
-    reached = {c.peer for c in seen.history.connects if c.ok and c.role in seen.on_each}
-    require(len(reached) == len(seen.on_each), f"the direct publishers reached only {format_names(reached)}")
-    assert seen.blocked >= seen.publishers, f"the alarm did not block {format_names(seen.publishers - seen.blocked)}"
-    assert seen.confirmed_while_blocked == 0, (
-        f"{format_count(seen.confirmed_while_blocked, 'message')} confirmed during the alarm; expected 0"
+    with workload.running():
+        direct = publish_on_each_broker(stage, workload, "ha.load", "on")
+        workload.await_progress(within=seconds(10), streams=list(direct))
+        publishers = {*direct, *map(workload.stream_of, workload.queues)}
+        with stage.chaos.inject(memory_alarm(stage.cluster, alarmed)):
+            raised_at = next(e.at for e in stage.events if e.kind == "fault.injected")
+            await_all_notified(stage, "blocked", publishers, raised_at)
+            before = await_last_confirm(workload)
+            consumed = consume_backlog(workload)
+            confirmed = count_confirms(workload) - before
+        cleared_at = next(e.at for e in stage.events if e.kind == "fault.healed")
+        took = await_all_notified(stage, "unblocked", publishers, cleared_at) - cleared_at
+        workload.await_progress(within=seconds(15), streams=sorted(publishers), deliveries=False)
+
+    reached = {c.peer for c in workload.history.connects if c.ok and c.role in direct}
+    require(len(reached) == len(direct), f"the direct publishers reached only {format_names(reached)}")
+    confirms = f"{format_count(confirmed, 'message')} confirmed during the alarm; expected 0"
+    deliveries = f"{consumed} of {BACKLOG} messages were consumed during the alarm; all are required"
+    judge(
+        check("nothing_is_confirmed_during_the_alarm", confirmed == 0, confirms),
+        check("consumers_continue_during_the_alarm", consumed == BACKLOG, deliveries),
     )
-    assert seen.consumed_while_blocked == seen.backlog, (
-        f"{seen.consumed_while_blocked} of {seen.backlog} messages were consumed during the alarm; all are required"
-    )
-    assert seen.unblocked >= seen.publishers, f"still blocked: {format_names(seen.publishers - seen.unblocked)}"
     limit = budget.of(MEMORY_ALARM, "recovery")
-    judge(check_time("publishers_are_let_on", seen.unblocked_after, limit, "publishers", "resume after the alarm"))
-    verify(
-        seen.history,
-        *build_safety_checkers(blamed),
-        new_connections_are_served_within(budget.of(MEMORY_ALARM, "connecting")),
-    )
+    judge(check_time("publishers_are_let_on", took, limit, "publishers", "resume after the alarm"))
+    served = new_connections_are_served_within(budget.of(MEMORY_ALARM, "connecting"))
+    verify(workload.history, *build_safety_checkers(blamed), served)
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("L2")
 @pytest.mark.rmq_requires("all_disc")
-def test_a_disk_alarm_blocks_publishers_on_every_broker_even_after_the_leader_was_killed(observe, budget, blamed):
-    seen = observe(the_leader_is_killed_during_a_disk_alarm)
+@experiment(seconds=28)
+def test_disk_alarm_blocks_all_publishers_even_after_a_leader_kill(stage, budget, blamed):
+    """Load only a quorum queue: a mirror does not synchronise during an alarm."""
+    cluster, (*_, leader, alarmed) = stage.cluster, stage.cluster.nodes
+    workload = stage.workload(stage.quorum("quorum.load", home=leader))
+    cluster.await_written(workload.queue)
 
-    limit = budget.of(BROKER_KILL, "recovery")
+    with workload.running():
+        with stage.chaos.inject(disk_alarm(cluster, alarmed)):
+            before = find_unblocked(stage, workload, "before")
+            with stage.chaos.inject(killed(cluster, leader)):
+                cluster.await_leader(workload.queue, other_than=leader, within=seconds(15))
+            after = find_unblocked(stage, workload, "after")
+            cleared_at = clock.now()
+        workload.await_progress(within=seconds(30), streams=list(workload.progress()))
+
+    history, limit = workload.history, budget.of(BROKER_KILL, "recovery")
+    took = measure_stall_after(history, cleared_at)
+    rule = f"every broker must block new publishers during a disk alarm on {alarmed}"
+    blocks = f"{rule}; not blocking: {format_names(before)}"
+    still_blocks = f"{rule}, also after a restart of {leader}; not blocking: {format_names(after)}"
     judge(
-        *check_disk_alarm(seen),
-        check_time(
-            "publishers_are_let_on", seen.served_after, limit, "clients", "resume after the alarm", history=seen.history
-        ),
+        check("a_disk_alarm_blocks_every_broker", not before, blocks, timed=True),
+        check("the_alarm_outlasts_a_restart", not after, still_blocks, timed=True),
+        check_time("publishers_are_let_on", took, limit, "clients", "resume after the alarm", history=history),
     )
-    verify(seen.history, *build_safety_checkers(blamed))
+    verify(history, *build_safety_checkers(blamed))
 
 
-def check_disk_alarm(seen):
-    rule = f"every broker must block new publishers during a disk alarm on {seen.alarmed}"
-    before = f"{rule}; not blocking: {format_names(seen.unblocked_before)}"
-    after = f"{rule}, also after a restart of {seen.killed}; not blocking: {format_names(seen.unblocked_after)}"
-    return (
-        check("a_disk_alarm_blocks_every_broker", not seen.unblocked_before, before, timed=True),
-        check("the_alarm_outlasts_a_restart", not seen.unblocked_after, after, timed=True),
+def publish_on_each_broker(stage: Stage, workload: Workload, queue: str, prefix: str) -> dict[str, Node]:
+    """Connect a publisher directly to each broker, because one alarm must block them all. Return them by stream."""
+    brokers = {f"{prefix}.{node}": node for node in stage.cluster.nodes}
+    for stream, node in brokers.items():
+        workload.publish(queue, stream=stream, host=node.address, rate=20, window=100)
+    return brokers
+
+
+def await_all_notified(stage: Stage, method: str, publishers: set[str], since: float) -> float:
+    """Return when the last publisher received ``connection.blocked`` or ``connection.unblocked``. Fail if one does not."""
+
+    def ask() -> dict[str, float]:
+        events = (e for e in stage.events if e.kind == "client" and e.text == method and e.at > since)
+        return {event.subject: event.at for event in events if event.subject in publishers}
+
+    what = f"every publisher to be {method}"
+    times = await_match(ask, lambda by: set(by) >= publishers, what=what, within=seconds(15), error=InvariantNotUpheld)
+    return max(times.values())
+
+
+def await_last_confirm(workload: Workload) -> int:
+    """Return the confirm count once it is stable, so that messages in flight are included."""
+    what = f"{QUIET_PERIOD:g} s without a new confirm"
+    return await_stable(
+        lambda: count_confirms(workload), QUIET_PERIOD, what=what, within=seconds(15), error=InvariantNotUpheld
     )
+
+
+def consume_backlog(workload: Workload) -> int:
+    workload.consume(QUEUE)
+    return await_match(
+        lambda: workload.progress()["backlog"][1],
+        lambda n: n >= BACKLOG,
+        what=f"{BACKLOG} messages to be consumed while publishers are blocked",
+        within=seconds(15),
+        error=InvariantNotUpheld,
+    )
+
+
+def find_unblocked(stage: Stage, workload: Workload, name: str) -> tuple[str, ...]:
+    """Connect a new publisher directly to each broker, and return the brokers that do not send ``connection.blocked``."""
+    brokers = publish_on_each_broker(stage, workload, workload.queue, name)
+
+    def list_idle() -> list[str]:
+        streams = workload.status()["streams"]
+        return [stream for stream in brokers if not streams[stream]["attempted"]]
+
+    def list_unblocked() -> tuple[str, ...]:
+        blocked = {event.subject for event in stage.events if event.kind == "client" and event.text == "blocked"}
+        return tuple(str(node) for stream, node in brokers.items() if stream not in blocked)
+
+    what = "every broker to block a new publisher"
+    with stage.timeline.waiting(what):
+        # A broker blocks only connections that publish.
+        await_match(list_idle, lambda idle: not idle, what="a first publish", within=seconds(20), error=NoVerdict)
+        return poll_until(list_unblocked, lambda found: not found, what=what, within=seconds(10))

@@ -5,8 +5,6 @@ during the client's connection attempt. Each line matches one session. Limitatio
 a session that is missing within the same half second.
 """
 
-from __future__ import annotations
-
 import contextlib
 import heapq
 import re
@@ -14,13 +12,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from experiments.probes.logs import lines_since
-from experiments.probes.polling import poll_until
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.waiting import poll_until, seconds
 from pytest_rmqha.workload.history import PROBER, Connect, History
 
 NOTIFY_LOG = "/var/log/keepalived/notify.log"
@@ -43,9 +39,11 @@ class Notice:
 
 
 def read_notices(balancer: Balancer, since: float) -> tuple[Notice, ...]:
-    """Return the lines of the notify log since ``since``, in file order."""
+    """Return the lines of the notify log since ``since``, in file order. There are none if no script writes it."""
+    if balancer.try_run("test", "-e", NOTIFY_LOG).code != 0:
+        return ()
     from_utc, found = balancer.containers.clock.from_utc, []
-    for line in balancer.containers.must(balancer.service, "cat", NOTIFY_LOG).splitlines():
+    for line in balancer.run("cat", NOTIFY_LOG).splitlines():
         match = NOTICE.fullmatch(line.strip())
         at = from_utc(datetime.fromisoformat(match["at"])) if match else clock.now()
         if at >= since:
@@ -56,9 +54,7 @@ def read_notices(balancer: Balancer, since: float) -> tuple[Notice, ...]:
 def logged_transitions(balancer: Balancer, since: float) -> dict[str, tuple[str, ...]]:
     """Return the UP and DOWN transitions that HAProxy logged for each server, ignoring its console copies."""
     return _group_by_server(
-        (match["server"], match["state"])
-        for line in lines_since(balancer.containers, balancer.service, since)
-        if (match := TRANSITION.match(line))
+        (match["server"], match["state"]) for line in balancer.read_log(since) if (match := TRANSITION.match(line))
     )
 
 
@@ -122,7 +118,7 @@ def check_session_log(balancer: Balancer, sessions: Sequence[Connect], since: fl
     """Compare ``sessions`` with the balancer's log, waiting for lines that are written late."""
 
     def ask() -> SessionLogCheck:
-        lines = parse_sessions(lines_since(balancer.containers, balancer.service, since), balancer.containers.clock)
+        lines = parse_sessions(balancer.read_log(since), balancer.containers.clock)
         missing = (f"{c.role} at +{c.at - since:.1f} s" for c in find_unmatched(sessions, lines))
         return SessionLogCheck(len(sessions), tuple(missing), find_out_of_order(lines, since))
 

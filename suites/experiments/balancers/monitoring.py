@@ -5,30 +5,16 @@ the HAProxy log (V23) and the distribution of connections (V18). Without two bal
 broker is killed, and only V18 and V20 apply.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass
 
-from experiments.balancers.balancer_logs import (
-    NOTIFY_LOG,
-    Notice,
-    SessionLogCheck,
-    check_session_log,
-    logged_transitions,
-    observed_transitions,
-    read_notices,
-    sessions_ended_before,
-    sessions_through,
-)
+from experiments.balancers import balancer_logs as logs
 from experiments.balancers.failover import takeover_time
 from experiments.probes.backup_servers import backup_brokers
 from experiments.probes.logins import Login, probe_login
-from experiments.probes.polling import poll_until
-from experiments.workloads.placement import load_led_by
 from pytest_rmqha import clock, dialling
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Node
@@ -39,7 +25,7 @@ from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults import node as node_faults
 from pytest_rmqha.faults.vip import haproxy_killed
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.waiting import await_match, poll_until, seconds, watch_for
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
@@ -63,36 +49,41 @@ class Snapshot:
 
 
 @dataclass(frozen=True)
+class BalancerLogs:
+    """What the balancers logged, and what happened according to the timeline. Dictionaries are keyed by balancer."""
+
+    old_holder_notices: tuple[logs.Notice, ...]
+    new_holder_notices: tuple[logs.Notice, ...]
+    taken_at: float  # when the new holder was first seen with the VIP, in monotonic seconds
+    transitions_seen: Transitions
+    transitions_logged: Transitions
+    sessions: dict[str, logs.SessionLogCheck]
+
+
+@dataclass(frozen=True)
 class MonitoringResult:
     """Observations of the monitoring interfaces across both faults."""
 
     history: History
-    victim: str
-    victims_node: str
+    victim: Node
     cluster_names: frozenset[str]
     snapshots: dict[str, Snapshot]
     shares: dict[str, dict[str, int]]  # step -> node name -> new connections that it received
     lasting: dict[str, int]  # node name -> connections from before the kill, counted after the restart
-    ramp_is_longer: str = ""  # why the distribution after the restart was measured too early to judge
-    waiting: str = ""
-    old_holder: str = ""  # this and the following fields require a VIP failover
-    new_holder: str = ""
-    notified: dict[str, tuple[Notice, ...]] = field(default_factory=dict)
-    taken_at: float = math.inf  # when the new holder was first seen with the VIP, in monotonic seconds
-    transitions_seen: Transitions = field(default_factory=dict)
-    transitions_logged: Transitions = field(default_factory=dict)
-    sessions: dict[str, SessionLogCheck] = field(default_factory=dict)  # by balancer
+    slowstart: float  # seconds; beyond LONGEST_RAMP, the distribution after the restart was measured too early
+    has_backups: bool
+    logs: BalancerLogs | None  # None without a VIP failover
 
 
 @experiment(seconds=25, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.CONNECTIONS_SPREAD, Symptom.MARKED_DOWN])
-def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> MonitoringResult:
+def kill_broker_then_haproxy(stage: Stage) -> MonitoringResult:
     keeper, victim, *_ = stage.cluster.nodes
-    workload = load_led_by(stage, keeper)
+    workload = stage.workload_led_by(keeper)
     holder = stage.vip.holder() if _has_vip_pair(stage) else None
     ramp = slowstart(
         line for b in stage.balancers for file in stage.stack.config_files[b.service] for line in file.lines
     )
-    waiting = ", ".join(map(str, backup_brokers(stage)))
+    has_backups = bool(backup_brokers(stage))
     snapshots: dict[str, Snapshot] = {}
     shares: dict[str, dict[str, int]] = {}
 
@@ -109,24 +100,24 @@ def a_broker_and_then_haproxy_die_while_everybody_looks_on(stage: Stage) -> Moni
         )
         snapshots[BACK] = _snapshot(stage, snapshots, stage.balancers, clock.now())
         if 0 < ramp <= LONGEST_RAMP:
-            _await_slowstart(stage, ramp)
+            with stage.timeline.waiting(what := "the restarted broker to reach its full weight (slowstart)"):
+                watch_for(ramp, what)
         shares[BACK] = _open_connections(stage, workload, BACK)
         lasting = _count_connections(stage, BEFORE)
         undisturbed = clock.now()
         if holder:
             _kill_haproxy(stage, workload, holder, snapshots)
-    seen = MonitoringResult(
-        workload.history,
-        str(victim),
-        victim.name,
-        frozenset(str(node.api.get("cluster-name")["name"]) for node in stage.cluster.nodes),
-        snapshots,
-        shares,
-        lasting,
-        f"slowstart takes {ramp:g} s, but the scenario waits at most {LONGEST_RAMP:g} s" if ramp > LONGEST_RAMP else "",
-        waiting,
+    return MonitoringResult(
+        history=workload.history,
+        victim=victim,
+        cluster_names=frozenset(str(node.api.get("cluster-name")["name"]) for node in stage.cluster.nodes),
+        snapshots=snapshots,
+        shares=shares,
+        lasting=lasting,
+        slowstart=ramp,
+        has_backups=has_backups,
+        logs=_read_logs(stage, workload.history, holder, undisturbed) if holder else None,
     )
-    return _add_failover(stage, seen, holder, undisturbed) if holder else seen
 
 
 def _kill_haproxy(stage: Stage, workload: Workload, holder: Balancer, snapshots: dict[str, Snapshot]) -> None:
@@ -139,25 +130,23 @@ def _kill_haproxy(stage: Stage, workload: Workload, holder: Balancer, snapshots:
     workload.await_progress(within=seconds(15))
 
 
-def _add_failover(stage: Stage, seen: MonitoringResult, holder: Balancer, undisturbed: float) -> MonitoringResult:
-    """Add the balancers' logs. HAProxy was killed on ``holder`` after the time ``undisturbed``."""
+def _read_logs(stage: Stage, history: History, holder: Balancer, undisturbed: float) -> BalancerLogs:
+    """Read the balancers' logs. HAProxy was killed on ``holder`` after the time ``undisturbed``."""
     other, address = stage.vip.other(holder), f"{stage.vip.address}:{stage.services.front.port}"
     injected = max((e for e in stage.events if e.kind == "fault.injected"), key=lambda e: e.at)
     killed = injected.at + float(str(injected.data["took"]))
     quiet = tuple(e for e in stage.events if e.at < undisturbed)
-    earlier = sessions_ended_before(seen.history, address, undisturbed)
-    later = [session for session in sessions_through(seen.history, address) if session.at > killed]
-    return replace(
-        seen,
-        old_holder=str(holder),
-        new_holder=str(other),
-        notified={str(b): _read_notify_log(b, stage.started) for b in stage.balancers},
+    earlier = logs.sessions_ended_before(history, address, undisturbed)
+    later = [session for session in logs.sessions_through(history, address) if session.at > killed]
+    return BalancerLogs(
+        old_holder_notices=logs.read_notices(holder, stage.started),
+        new_holder_notices=logs.read_notices(other, stage.started),
         taken_at=takeover_time(stage, other, injected.at),
-        transitions_seen={str(b): observed_transitions(b, quiet) for b in stage.balancers},
-        transitions_logged={str(b): logged_transitions(b, stage.started) for b in stage.balancers},
+        transitions_seen={str(b): logs.observed_transitions(b, quiet) for b in stage.balancers},
+        transitions_logged={str(b): logs.logged_transitions(b, stage.started) for b in stage.balancers},
         sessions={
-            str(holder): check_session_log(holder, earlier, stage.started),
-            str(other): check_session_log(other, later, stage.started),
+            str(holder): logs.check_session_log(holder, earlier, stage.started),
+            str(other): logs.check_session_log(other, later, stage.started),
         },
     )
 
@@ -170,12 +159,6 @@ def slowstart(lines: Iterable[str]) -> float:
     """Return the longest ``slowstart`` in the configuration, in seconds, or 0 if none is set."""
     stated = (match for line in lines if (match := _SLOWSTART.search(line.split("#")[0])))
     return max((int(match[1]) * SECONDS[match[2]] for match in stated), default=0.0)
-
-
-def _await_slowstart(stage: Stage, ramp: float) -> None:
-    until, label = clock.now() + ramp, "the restarted broker to reach its full weight (slowstart)"
-    with stage.timeline.waiting(label):
-        await_match(clock.now, lambda at: at >= until, what=label, within=seconds(ramp + 5), every=0.5)
 
 
 def _snapshot(stage: Stage, before: dict[str, Snapshot], balancers: Sequence[Balancer], since: float) -> Snapshot:
@@ -250,12 +233,6 @@ def describe_imbalance(shares: dict[str, int], lasting: dict[str, int], back: st
     if min(shares.values()) < MINIMUM_SHARE and min(total.values()) < sum(total.values()) // 6:
         return "neither the new connections nor the total are evenly distributed"
     return ""
-
-
-def _read_notify_log(balancer: Balancer, since: float) -> tuple[Notice, ...]:
-    """Return the notify log, or nothing if no script writes one: the other scenarios do not need it."""
-    exists = balancer.containers.exec(balancer.service, "test", "-e", NOTIFY_LOG).code == 0
-    return read_notices(balancer, since) if exists else ()
 
 
 def _injected_at(stage: Stage) -> float:

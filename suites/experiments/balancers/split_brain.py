@@ -4,22 +4,21 @@ With slow VRRP (``advert_int 10``) the second holder appears after half a minute
 The recovery is only measured; the scenarios judge it.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from experiments.probes.polling import matches_in_time
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.vip import keepalived_killed, vrrp_dropped
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.vip import Vip
-from pytest_rmqha.waiting import Budget, seconds
+from pytest_rmqha.waiting import Budget, matches_in_time, seconds
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
@@ -42,28 +41,38 @@ class TwoHolders:
     recovery: tuple[float, float]  # from the end of the heal to the end of the experiment
 
 
-def two_balancers_hold_the_vip(
-    stage: Stage, workload: Workload, make_fault: Callable[[Balancer, Vip], Fault]
-) -> TwoHolders:
+@experiment(seconds=19)
+def drop_vrrp_packets(stage: Stage) -> TwoHolders:
+    return _run_split_brain(stage, vrrp_dropped)
+
+
+@experiment(seconds=15)
+def kill_keepalived(stage: Stage) -> TwoHolders:
+    return _run_split_brain(stage, keepalived_killed)
+
+
+def _run_split_brain(stage: Stage, make_fault: Callable[[Balancer, Vip], Fault]) -> TwoHolders:
+    workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
     holder = stage.vip.holder()
 
     with workload.running():
-        with stage.chaos.inject(make_fault(holder, stage.vip)):
+        with stage.chaos.inject(stage.expect_two_holders(make_fault(holder, stage.vip))):
             during = _await_holders(stage, 2, SPLIT_WITHIN)
             _await_progress(workload, seconds(15))
         after = _await_holders(stage, 1, ONE_AGAIN_WITHIN)
         _await_progress(workload, SERVED_AGAIN_WITHIN)
         neighbour = len(after) == 1 and _arp_cache_points_to(stage, after[0])
-    began, healed = _heal_interval(stage)
+
+    heal = max((e for e in stage.events if e.kind == "fault.healed"), key=lambda e: e.at)
     return TwoHolders(
-        workload.history,
-        str(holder),
-        frozenset(map(str, during)),
-        frozenset(map(str, after)),
-        longest_publish_stall(workload.history, began),
-        neighbour,
-        tuple(stage.timeline.events),
-        (healed, clock.now()),
+        history=workload.history,
+        before=str(holder),
+        during=frozenset(map(str, during)),
+        after=frozenset(map(str, after)),
+        served_again_after=longest_publish_stall(workload.history, heal.at),
+        neighbour_is_holder=neighbour,
+        events=tuple(stage.timeline.events),
+        recovery=(heal.at + float(str(heal.data.get("took", 0))), clock.now()),
     )
 
 
@@ -87,22 +96,12 @@ def _await_progress(workload: Workload, within: Budget) -> None:
         workload.await_progress(within=within)
 
 
-def _heal_interval(stage: Stage) -> tuple[float, float]:
-    """Return when the last heal began and ended."""
-    event = max((e for e in stage.events if e.kind == "fault.healed"), key=lambda e: e.at)
-    return event.at, event.at + float(str(event.data.get("took", 0)))
-
-
 def _arp_cache_points_to(stage: Stage, holder: Balancer) -> bool:
     """Return whether the load client's ARP cache maps the VIP to the holder's MAC address."""
     interface = next(host.interface for host in stage.stack.topology.hosts if host.address == holder.address)
-    mac = holder.containers.must(holder.service, "cat", f"/sys/class/net/{interface}/address").strip()
-
-    def cached() -> str:
-        return holder.containers.exec("rmqha-client", "ip", "neigh", "show", stage.vip.address).out
-
+    mac = holder.run("cat", f"/sys/class/net/{interface}/address").strip()
     return matches_in_time(
-        cached,
+        lambda: stage.stack.client.try_run("ip", "neigh", "show", stage.vip.address).out,
         lambda text: mac in text,
         what=f"{stage.vip.address} at {mac} in the client's ARP cache",
         within=seconds(15),

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import importlib
-from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.checkers.verdict import Outcome, recording
+from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.faults.resource import disk_alarm
 from tests.mutation.scenarios import SUITES
 
@@ -40,8 +41,14 @@ def test_the_alarm_follows_the_limit_and_the_heal_restores_it():
 )
 def test_every_broker_must_block_publishers_before_and_after_the_kill(monkeypatch, before, after, broken):
     monkeypatch.syspath_prepend(str(SUITES))
-    seen = SimpleNamespace(alarmed="rmq3", killed="rmq2", unblocked_before=before, unblocked_after=after)
+    suite, stage = importlib.import_module("test_9_resources"), MagicMock()
+    stage.cluster.nodes = (Mock(), Mock(), Mock())
+    monkeypatch.setattr(suite, "find_unblocked", Mock(side_effect=[before, after]))
+    monkeypatch.setattr(suite, "measure_stall_after", lambda *_: 1.0)
+    monkeypatch.setattr(suite, "verify", Mock())
 
-    verdicts = importlib.import_module("test_9_resources").check_disk_alarm(seen)
+    with recording() as verdicts, contextlib.suppress(InvariantNotUpheld):
+        suite.test_disk_alarm_blocks_all_publishers_even_after_a_leader_kill(stage, Mock(of=lambda *_: 10), Mock())
 
+    assert len(verdicts) == 3
     assert [verdict.checker for verdict in verdicts if verdict.outcome is not Outcome.HELD] == broken

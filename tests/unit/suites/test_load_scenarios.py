@@ -33,18 +33,17 @@ def load_module(monkeypatch):
     ],
 )
 def test_a_late_return_fails_unless_the_machine_is_slow(load_module, connected_after, back_after, at_brokers, outcomes):
-    seen = load_module("experiments.balancers.storm").Storm(
-        None, 1000, connected_after, "lb2", back_after, at_brokers, ""
+    verdicts = load_module("test_9_load").check_reconnection(
+        "lb2", back_after, seconds(10), listed=at_brokers, baseline=connected_after, error=""
     )
 
-    assert [one.word for one in load_module("test_9_load").check_storm(seen, seconds(10))] == outcomes
+    assert [one.word for one in verdicts] == outcomes
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_only_established_sessions_to_the_vip_are_counted(load_module):
-    count_sessions = load_module("experiments.balancers.storm").count_sessions
-    containers = SimpleNamespace(must=lambda _service, *command: subprocess.check_output(command, text=True))
-    balancer = SimpleNamespace(service="lb1", containers=containers)
+    count_sessions = load_module("test_9_load").count_sessions
+    balancer = SimpleNamespace(run=lambda *command: subprocess.check_output(command, text=True))
     with socket.create_server(("127.0.0.1", 0)) as listener:
         front = SimpleNamespace(port=listener.getsockname()[1])
         stage = SimpleNamespace(vip=SimpleNamespace(address="127.0.0.1"), services=SimpleNamespace(front=front))
@@ -58,4 +57,4 @@ def test_a_replica_that_is_down_has_no_log_index(load_module, key):
     status = f'[[{{<<"{key}">>,102003}},{{<<"Commit Index">>,7}}],\n [{{<<"{key}">>,<<>>}}]]'
     cluster = SimpleNamespace(vhost="v", any_answering=lambda: SimpleNamespace(evaluate=lambda _expression: status))
 
-    assert load_module("experiments.backlog").read_log_indexes(cluster) == [102003]
+    assert load_module("test_9_load").read_log_indexes(cluster) == [102003]

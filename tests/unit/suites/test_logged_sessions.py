@@ -129,9 +129,11 @@ def test_a_line_may_lag_behind_but_not_for_ever(
 ) -> None:
     hands = Hands()
     waits = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
-    monkeypatch.setattr("experiments.probes.polling.await_match", waits)
-    monkeypatch.setattr(experiment, "lines_since", lambda *_: [line(1005.0)] if hands.at > 100 + late else [])
-    balancer = SimpleNamespace(containers=SimpleNamespace(clock=clock.RemoteClock()), service="lb1")
+    monkeypatch.setattr(waiting, "await_match", waits)
+    balancer = SimpleNamespace(
+        containers=SimpleNamespace(clock=clock.RemoteClock()),
+        read_log=lambda _since: [line(1005.0)] if hands.at > 100 + late else [],
+    )
 
     seen = experiment.check_session_log(balancer, [made(1005.0)], since=1000.0)
 

@@ -30,8 +30,8 @@ def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
     def imported(name: str) -> Any:
         module = importlib.import_module(f"experiments.{name}")
         patched = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
-        monkeypatch.setattr(module, "await_match", patched)
-        monkeypatch.setattr("experiments.probes.polling.await_match", patched)
+        monkeypatch.setattr(module, "await_match", patched, raising=False)
+        monkeypatch.setattr(waiting, "await_match", patched)
         monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now))
         return module
 
@@ -45,19 +45,19 @@ def balancers(world: World, amqp: str, web: str) -> list[Any]:
 
 
 def test_a_frozen_broker_counts_as_down_by_its_amqp_servers_alone(experiment: Any) -> None:
-    world, experiments = World(), experiment("balancers.failover")
+    world, experiments = World(), experiment("balancers.frozen_broker")
     both = balancers(world, "DOWN", "UP")
     servers = {b: experiments.amqp_servers(b, world.nodes[2]) for b in both}
 
     assert set(servers.values()) == {frozenset({"rabbit/n3"})}
-    assert experiments._await_down(servers, since=98.0) == {"lb1": 2.0, "lb2": 2.0}
+    assert experiments.await_down(servers, since=98.0) == {"lb1": 2.0, "lb2": 2.0}
 
 
 def test_management_that_is_down_does_not_stand_for_amqp_that_stays_up(experiment: Any) -> None:
-    world, experiments = World(), experiment("balancers.failover")
+    world, experiments = World(), experiment("balancers.frozen_broker")
     both = balancers(world, "UP", "DOWN")
 
-    seen = experiments._await_down({b: experiments.amqp_servers(b, world.nodes[2]) for b in both}, since=98.0)
+    seen = experiments.await_down({b: experiments.amqp_servers(b, world.nodes[2]) for b in both}, since=98.0)
 
     assert seen == {"lb1": math.inf, "lb2": math.inf}
 
@@ -66,7 +66,7 @@ def test_a_broker_that_no_server_leads_to_is_no_verdict(experiment: Any) -> None
     world = World()
 
     with pytest.raises(NoVerdict, match=r"lb1 has no server at 192\.0\.2\.1"):
-        experiment("balancers.failover").amqp_servers(balancers(world, "UP", "UP")[0], world.nodes[0])
+        experiment("balancers.frozen_broker").amqp_servers(balancers(world, "UP", "UP")[0], world.nodes[0])
 
 
 def down(at: float, server: str) -> Event:

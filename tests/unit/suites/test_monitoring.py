@@ -36,7 +36,7 @@ def suite(monkeypatch: pytest.MonkeyPatch, hands: Hands) -> Callable[[str], Any]
         if name.startswith("experiments."):
             patched = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
             monkeypatch.setattr(module, "await_match", patched, raising=False)
-            monkeypatch.setattr("experiments.probes.polling.await_match", patched)
+            monkeypatch.setattr(waiting, "await_match", patched)
             monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now), raising=False)
         return module
 
@@ -267,7 +267,7 @@ def test_a_count_that_is_right_for_a_moment_is_not_the_end_of_a_zombie(suite: An
 
 
 def test_a_configuration_without_a_notify_script_has_no_notices(suite: Any) -> None:
-    views, world = suite("experiments.balancers.monitoring"), World()
+    views, world = suite("experiments.balancers.balancer_logs"), World()
     asked: list[tuple[str, ...]] = []
 
     def says(_: str, command: tuple[str, ...]) -> Answer:
@@ -276,5 +276,5 @@ def test_a_configuration_without_a_notify_script_has_no_notices(suite: Any) -> N
 
     world.containers.says = says
 
-    assert views._read_notify_log(world.balancers[0], 0.0) == ()
+    assert views.read_notices(world.balancers[0], 0.0) == ()
     assert asked == [("test", "-e", "/var/log/keepalived/notify.log")]

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import importlib
 import math
-from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.checkers.verdict import Outcome, recording
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.faults.vip import haproxy_reloaded
 from pytest_rmqha.workload.history import PROBER, Connect
 from tests.mutation.scenarios import SUITES
@@ -49,15 +49,25 @@ def test_a_reload_is_in_effect_only_with_a_new_process():
     assert fault.in_effect()
 
 
+def run_outage(suite, monkeypatch, *, confirmed, served_after):
+    stage = MagicMock(entry_proxies=(Mock(shares_host=False), Mock(shares_host=False)))
+    stage.workload().shorten_heartbeats().count_confirms_within.return_value = confirmed
+    monkeypatch.setattr(suite, "start_and_time_confirm", lambda *_: served_after)
+    monkeypatch.setattr("limits.excuse_slow_return", lambda verdict, _history: verdict)
+    for name in ("together", "await_healthy", "verify"):
+        monkeypatch.setattr(suite, name, Mock())
+    with recording() as verdicts, contextlib.suppress(InvariantNotUpheld):
+        suite.test_clients_return_when_one_proxy_does_after_all_were_down(stage, Mock(of=lambda *_: 10), Mock())
+    return verdicts
+
+
 @pytest.mark.parametrize(("after", "outcome"), [(2, Outcome.HELD), (11, Outcome.BROKEN), (math.inf, Outcome.BROKEN)])
-def test_clients_must_return_in_time(suite, after, outcome):
-    (verdict,) = suite.check_return(
-        SimpleNamespace(confirmed_while_down=0, returned="lb2", served_after=after, history=None), 10
-    )
+def test_clients_must_return_in_time(suite, monkeypatch, after, outcome):
+    (verdict,) = run_outage(suite, monkeypatch, confirmed=0, served_after=after)
 
     assert verdict.outcome is outcome
 
 
-def test_an_outage_that_clients_did_not_feel_is_undecided(suite):
+def test_an_outage_that_clients_did_not_feel_is_undecided(suite, monkeypatch):
     with pytest.raises(NoVerdict, match="bypass the proxies"):
-        suite.check_return(SimpleNamespace(confirmed_while_down=3, returned="lb2", served_after=1), 10)
+        run_outage(suite, monkeypatch, confirmed=3, served_after=1)

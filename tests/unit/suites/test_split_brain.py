@@ -29,7 +29,7 @@ def experiments(monkeypatch: pytest.MonkeyPatch) -> Any:
     module = importlib.import_module("experiments.balancers.split_brain")
     hands = Hands()
     waits = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
-    monkeypatch.setattr("experiments.probes.polling.await_match", waits)
+    monkeypatch.setattr(waiting, "await_match", waits)
     monkeypatch.setattr(vips, "await_match", waits)
     monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now))
     monkeypatch.setattr(module, "gaps_under_load", lambda history, kind: history if kind == "publish" else ())
@@ -43,11 +43,13 @@ class Split:
         self.world, self.left, self.cached, self.served = World(), left, cached, served
         self.vip, self.chaos, self.timeline = self.world.vip, self, SimpleNamespace(events=())
         hosts = [HostSpec(one.hostname, one.address, "ens192") for one in self.world.balancers]
-        self.stack = SimpleNamespace(topology=SimpleNamespace(hosts=hosts))
+        client = SimpleNamespace(try_run=lambda *command: self.says("client", command))
+        self.stack = SimpleNamespace(topology=SimpleNamespace(hosts=hosts), client=client)
+        self.cluster, self.expect_two_holders = self.world.cluster, lambda fault: fault
+        self.workload_led_by = self.shorten_heartbeats = lambda *_: self
         self.events = (Event(HEALED, "fault.healed", "split", "", {"took": 2.0}),)
         spans = ((HEALED - 9, HEALED - 1), (HEALED - 3, HEALED + 2), (HEALED + 0.4, HEALED + 49.4))
         self.history = tuple(SimpleNamespace(start=start, end=end) for start, end in spans)
-        self.world.containers.states["rmqha-client"] = "running"
         self.said, self.world.containers.says = self.world.containers.says, self.says
 
     def says(self, service: str, command: tuple[str, ...]) -> Answer:
@@ -73,7 +75,7 @@ class Split:
 
 
 def seen(experiments: Any, split: Split) -> Any:
-    return experiments.two_balancers_hold_the_vip(split, split, lambda *_: None)
+    return experiments._run_split_brain(split, lambda *_: None)
 
 
 def test_a_recovery_is_measured_from_the_end_of_the_heal(experiments: Any) -> None:

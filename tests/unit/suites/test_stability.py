@@ -1,0 +1,36 @@
+"""The wait for a value that no longer changes."""
+
+import importlib
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha.errors import BudgetSpent
+from pytest_rmqha.waiting import seconds
+from tests.mutation.scenarios import SUITES
+from tests.support.fakes import Hands
+
+
+@pytest.fixture
+def wait(monkeypatch):
+    """Provide a wait for 3 s of stability, which passes the elapsed time to ``ask`` and returns it with the answer."""
+    monkeypatch.syspath_prepend(str(SUITES))
+    module, hands = importlib.import_module("experiments.probes.stability"), Hands()
+    monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now))
+    began, options = (
+        hands.at,
+        {"what": "x", "within": seconds(10), "every": 1, "clock": hands.now, "sleep": hands.sleep},
+    )
+    return lambda ask, *more: (
+        module.await_stable(lambda: ask(hands.at - began), 3, *more, **options),
+        hands.at - began,
+    )
+
+
+def test_a_change_restarts_the_period(wait):
+    assert wait(lambda elapsed: min(elapsed, 4)) == (4, 7)
+
+
+def test_a_stable_answer_that_is_not_accepted_times_out(wait):
+    with pytest.raises(BudgetSpent):
+        wait(lambda _: "lb1", lambda holder: holder == "lb2")

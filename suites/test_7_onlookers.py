@@ -149,9 +149,9 @@ def test_haproxy_logs_each_broker_transition_and_client_session(observe, budget,
         require(len(down_and_up) == 2, f"{shown}; expected both servers of {seen.victim} to go DOWN and UP")
         only_victim = all(server.endswith(f"/{seen.victim}") for server in transitions)
         judge(check("no_other_is_marked_down", only_victim, f"{shown}; expected only {seen.victim}", timed=True))
-        logged = seen.logs.transitions_logged[balancer]
-        reason = f"{shown}; its log must agree, and has {format_transitions(logged)}"
-        judge(check("each_transition_is_logged", logged == transitions, reason))
+        written = seen.logs.transitions_logged[balancer]
+        reason = f"{shown}; its log must agree, and has {format_transitions(written)}"
+        judge(check("each_transition_is_logged", written == transitions, reason))
     for balancer, logged in seen.logs.sessions.items():
         require(logged.made > 5, f"only {format_count(logged.made, 'session')} went through {balancer}")
     judge(*check_session_log(seen.logs.sessions))

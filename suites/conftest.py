@@ -8,7 +8,10 @@ from typing import Any
 import limits
 import pytest
 
+from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.catalogue import SHIPPED
+from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.lease import Stage
 from pytest_rmqha.session.mirroring import may_mirror
 from pytest_rmqha.session.notes import add_notes
 
@@ -28,18 +31,18 @@ def observe(rmq_observe: Callable[..., Any]) -> Callable[..., Any]:
 
 
 @pytest.fixture
-def stage(rmq_stage: Any) -> Any:
+def stage(rmq_stage: Stage) -> Stage:
     return rmq_stage
 
 
 @pytest.fixture
-def line(request: pytest.FixtureRequest, rmq_stack: Any) -> Any:
+def line(request: pytest.FixtureRequest, rmq_stack: Any) -> Line:
     """Provide the capabilities of the RabbitMQ release series under test, as ``stage.line`` does."""
     return replace(rmq_stack.line, may_mirror=may_mirror(request.config, rmq_stack))
 
 
 @pytest.fixture
-def budget(rmq_budget: Any) -> Any:
+def budget(rmq_budget: Budgets) -> Budgets:
     return rmq_budget
 
 

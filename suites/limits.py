@@ -6,7 +6,7 @@ import functools
 import math
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Any, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 import pytest
 
@@ -19,6 +19,7 @@ from pytest_rmqha.config.diagnosis.fallback import locate_files
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.lease import LeasedStack
 from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.objectives import describe_tick_time_cost
 from pytest_rmqha.waiting import Budget
@@ -39,7 +40,7 @@ class Count(NamedTuple):
 
 
 @pytest.fixture
-def blamed(rmq_stack: Any) -> Blamed:
+def blamed(rmq_stack: LeasedStack) -> Blamed:
     """Provide ``blamed(symptom)``, which finds the suspect lines.
 
     ``host`` is the service that misbehaved, or several. The diagnosis then quotes that host's log or check result, shows where its
@@ -48,7 +49,7 @@ def blamed(rmq_stack: Any) -> Blamed:
 
     def diagnose(symptom: Symptom, host: str | Iterable[str] | None = None) -> Diagnosis:
         if host:
-            found: Diagnosis = rmq_stack.diagnose([symptom], [host] if isinstance(host, str) else host)
+            found = rmq_stack.diagnose([symptom], [host] if isinstance(host, str) else host)
             if symptom == Symptom.TAKE_OVER and not any(one.rule for one in found.locations):
                 # A check that both balancers share is no difference between them, and no rule knows every faulty one.
                 scripts = locate_files([CHECK_SCRIPTS], list(rmq_stack.config_files.values()))

@@ -49,6 +49,7 @@ test: images sshd  ## run ruff, mypy and the unit, plugin, contract and sabotage
 	.venv/bin/ruff check .
 	.venv/bin/ruff format --check .
 	.venv/bin/mypy
+	.venv/bin/mypy suites/conftest.py
 	$(PYTEST) tests/unit tests/plugin -q -n auto --dist loadgroup
 	$(PYTEST) tests/contract -q
 	$(PYTEST) tests/sabotage -q

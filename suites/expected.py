@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from limits import check
 
 from pytest_rmqha.checkers.observed import format_names
@@ -9,6 +11,9 @@ from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.expectations import Expectation, Line, expect_promotion
 from pytest_rmqha.expectations.queues import QueueOutcome
 from pytest_rmqha.expectations.scenarios import MIRRORED
+
+if TYPE_CHECKING:
+    from experiments.node_failure.failover import Failover
 
 ACTIONS = {QueueOutcome.ELECTED: "elected", QueueOutcome.PROMOTED: "promoted"}
 
@@ -18,7 +23,7 @@ def describe_expectation(expected: Expectation, line: Line) -> str:
     return f"; expected on {line}: {expected.outcome.replace('_', ' ')} ({expected.reason})"
 
 
-def check_new_leaders(seen, line: Line, *, ends: str = "crash") -> tuple[Verdict, Verdict]:
+def check_new_leaders(seen: Failover, line: Line, *, ends: str = "crash") -> tuple[Verdict, Verdict]:
     """Check the new leaders of the replicated queue (mirrored, if the series has mirrors) and of the quorum queue."""
     kind, policy = ("classic", MIRRORED) if line.has_mirrors else ("quorum", {})
     expected = expect_promotion(line, kind, policy, ends=ends)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Any
 
 from experiments.baseline.queue_leader_killed import LED_WITHIN, SYNCED_WITHIN, Round
 from experiments.workloads.queue_load import Messages
@@ -15,6 +14,7 @@ from pytest_rmqha.checkers.ignored_settings import IgnoredSetting
 from pytest_rmqha.checkers.notes import KNOWN_RISK, Note, format_count, format_list
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.lease import LeasedStack
 from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.queues.overflow import LENGTH_LIMITS, drops_by_definition, format_duration
 from pytest_rmqha.queues.plan import ABSENCE, Target
@@ -44,7 +44,7 @@ def _cannot_reject(queue: Queue) -> bool:
 
 @dataclass(frozen=True)
 class QueueChecks:
-    stack: Any
+    stack: LeasedStack
 
     def check_replicas(self, queues: Sequence[Queue], brokers: int) -> Verdict:
         short = [queue for queue in queues if len(queue.replicas.in_sync) < queue.replicas_required(brokers)]
@@ -67,7 +67,7 @@ class QueueChecks:
                 f"{format_count(len(seen.led_after), 'queue')} had a new leader after {slowest:.1f} s (limit {limit})"
             )
         diagnosis = self.diagnose_replication(seen.leaderless)
-        return mark_time_limit(check("each_queue_outlives_its_home", not seen.leaderless, text, diagnosis), limit)
+        return mark_time_limit(check("each_queue_gets_a_new_leader", not seen.leaderless, text, diagnosis), limit)
 
     def check_synchronised(self, seen: Round, diagnosis: Diagnosis | None) -> Verdict:
         late = format_list([f"{queue} {state}" for queue, state in seen.behind.items()], SHOWN, "; ")

@@ -3,41 +3,48 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Any
 
 import pytest
-from experiments.baseline import declared_resources
-from experiments.baseline.balancer_failover import each_balancer_has_its_turn
-from experiments.baseline.entry_ports import take_down_each_broker
-from experiments.baseline.healthy_stack import CONNECTIONS, nobody_does_any_harm
+from experiments.baseline.balancer_failover import fail_over_each_balancer
+from experiments.baseline.declared_resources import DeclaredResources, inspect_resources
+from experiments.baseline.entry_ports import check_ports, find_unserved_without, is_served
+from experiments.baseline.healthy_stack import CONNECTIONS, inspect_healthy_stack
 from experiments.baseline.idle_connections import IdleClients
-from experiments.baseline.length_limits import fill_bounded_queues
-from experiments.baseline.proxy_killed import each_proxy_is_killed
+from experiments.baseline.length_limits import list_fill_coverage, overfill, read_warnings
+from experiments.baseline.proxy_killed import CONFIRM_TIMEOUT, RESUMED_WITHIN, kill_proxy_and_check
 from experiments.baseline.queue_leader_killed import (
     CROWD,
     CROWD_WITHIN,
     SERVED_WITHIN,
-    the_home_of_queues_like_theirs_is_killed,
+    LeaderKills,
+    kill_leaders_of_user_queues,
 )
-from experiments.baseline.routes import publish_on_every_route
-from limits import Count, blame, check, check_time, mark_time_limit
+from experiments.baseline.routes import check_exchange_types, check_routes, find_missing_types, publish_on_routes
+from experiments.probes.amqp_ports import list_amqp_ports
+from experiments.probes.certificates import check_certificates, list_certificate_notes
+from experiments.workloads.user_queues import read_inventory, user_queues
+from limits import Blamed, Count, blame, check, check_time, mark_time_limit
 from oracle import build_checkers, build_safety_checkers, require, require_testable
 from queue_checks import QueueChecks, list_overflow_risks
-from route_checks import check_certificates, check_exchange_types, check_ports, check_routes, list_certificate_notes
 
-from pytest_rmqha.checkers.notes import ASSUMPTION, Note, format_count, format_list
+from pytest_rmqha.budgets import Budgets
+from pytest_rmqha.checkers.notes import ASSUMPTION, NOT_TESTED, TESTED, Note, format_count, format_list
 from pytest_rmqha.checkers.observed import format_names, observed
-from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.checkers.verdict import Checker, judge, verify
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
+from pytest_rmqha.lease import LeasedStack
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL, SILENT_CLIENT
+from pytest_rmqha.queues.overflow import is_bounded, plan_fills
+from pytest_rmqha.queues.plan import make_plan
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.stash import AGREEMENT
+from pytest_rmqha.timeline import Event
 from pytest_rmqha.waiting import seconds, with_grace
 from pytest_rmqha.workload.load import Load
 
@@ -45,10 +52,11 @@ pytestmark = pytest.mark.rmq_requires("two_nodes")
 
 SURVIVED = seconds(90)
 BUSIEST_SHARE = 67
+REFUSED = "it did not serve the test client, and may select its clients by address, server name or certificate"
 
 
 @pytest.fixture(scope="session")
-def idle_clients(request: pytest.FixtureRequest, rmq_stack: Any) -> Iterator[IdleClients]:
+def idle_clients(request: pytest.FixtureRequest, rmq_stack: LeasedStack) -> Iterator[IdleClients]:
     """Provide idle and silent clients, which connect during the first scenario and are checked in the last."""
     clients = IdleClients(rmq_stack, silent_for=seconds(get_objectives(request.config)(SILENT_CLIENT, "noticed")))
     clients.begin()
@@ -58,14 +66,14 @@ def idle_clients(request: pytest.FixtureRequest, rmq_stack: Any) -> Iterator[Idl
 
 
 @pytest.fixture
-def queues(rmq_stack: Any) -> QueueChecks:
+def queues(rmq_stack: LeasedStack) -> QueueChecks:
     return QueueChecks(rmq_stack)
 
 
 @pytest.fixture
-def resources(request: pytest.FixtureRequest, rmq_stack: Any, note: Any) -> declared_resources.DeclaredResources:
+def resources(request: pytest.FixtureRequest, rmq_stack: LeasedStack, note: Callable[..., None]) -> DeclaredResources:
     require(not rmq_stack.worn, "an earlier scenario left the stack unhealthy; see its result")
-    seen = declared_resources.inspect_resources(rmq_stack, request.config.stash[AGREEMENT].lossy_queues)
+    seen = inspect_resources(rmq_stack, request.config.stash[AGREEMENT].lossy_queues)
     if not seen.declares_users and not seen.permitted_users:
         note(Note(ASSUMPTION, "the configuration declares no application user; one is assumed to be added later"))
     return seen
@@ -73,34 +81,34 @@ def resources(request: pytest.FixtureRequest, rmq_stack: Any, note: Any) -> decl
 
 @pytest.mark.rmq_scenario("G10")
 @experiment(seconds=1)
-def test_everything_that_the_files_declare_is_on_every_node(resources, idle_clients, blamed):
+def test_declared_resources_exist_on_every_node(resources, idle_clients, blamed):
     judge_resources(resources, blamed)
 
 
 @pytest.mark.rmq_scenario("G3")
 def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(observe, queues, note):
-    seen = observe(nobody_does_any_harm)
+    seen = observe(inspect_healthy_stack)
 
     note(*seen.notes)
     require_testable(seen.queues, "lossy_queues in the agreement matches every queue")
-    judge(queues.check_replicas(seen.queues, seen.brokers))
+    judge(queues.check_replicas(seen.queues, len(seen.nodes)))
 
 
 @pytest.mark.rmq_scenario("G6")
 @pytest.mark.rmq_requires("proxy_amqp")
 def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(observe, blamed):
-    seen = observe(nobody_does_any_harm)
+    seen = observe(inspect_healthy_stack)
 
     require(seen.direct, "a broker could not be reached directly, so the entry point cannot be judged")
-    is_served = seen.served == CONNECTIONS
+    all_served = seen.served == CONNECTIONS
     reason = f"{seen.served} of {CONNECTIONS} connections through the entry point were opened; all are required"
-    diagnosis = None if is_served else blamed(Symptom.CONNECTIONS_SERVED, seen.holders)
+    diagnosis = None if all_served else blamed(Symptom.CONNECTIONS_SERVED, seen.holders)
     count = Count(seen.served, "connections", CONNECTIONS, is_minimum=True)
-    judge(check("connections_through_the_vip", is_served, reason, diagnosis, count, timed=True))
+    judge(check("connections_through_the_vip", all_served, reason, diagnosis, count, timed=True))
     if seen.waiting:  # G5 checks that backups take over, by killing the active broker
         rule = f"backup brokers ({', '.join(seen.waiting)}) must be UP on every balancer"
         reason = f"{rule}: {'; '.join(seen.not_ready) or 'all are UP'}"
-        judge(check("the_others_stand_ready", not seen.not_ready, reason, blamed(Symptom.MARKED_DOWN), timed=True))
+        judge(check("backup_brokers_are_up", not seen.not_ready, reason, blamed(Symptom.MARKED_DOWN), timed=True))
     imbalance = seen.describe_imbalance(BUSIEST_SHARE)
     shares = f"connections by broker: {format_names(seen.by_broker)}"
     reason = "; ".join((*(imbalance or ["every active broker received a share"]), shares))
@@ -109,8 +117,8 @@ def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(obse
 
 
 @pytest.mark.rmq_scenario("G9")
-def test_no_default_login_and_no_open_page_through_the_vip(observe, blamed):
-    seen = observe(nobody_does_any_harm)
+def test_entry_point_requires_a_login_and_refuses_guest(observe, blamed):
+    seen = observe(inspect_healthy_stack)
 
     require(seen.endpoints_answered, "no endpoint responded")
     require(seen.guest_by_amqp != "unknown", "the broker's response did not show whether guest can log in over AMQP")
@@ -124,45 +132,72 @@ def test_no_default_login_and_no_open_page_through_the_vip(observe, blamed):
 
 
 @pytest.mark.rmq_scenario("G15")
-def test_every_route_works_through_every_broker(observe, rmq_stack, note):
-    seen = observe(publish_on_every_route)
+@experiment(seconds=2)
+def test_every_route_works_through_every_broker(stage, note):
+    """One message is published on each of the user's bindings through each broker. The brokers must route it alike."""
+    with user_queues(stage) as found:
+        inventory = read_inventory(stage, found.queues)
+        results, notes = publish_on_routes(stage, inventory)
+    missing_types = find_missing_types(stage.cluster.nodes, inventory)
 
-    note(*seen.notes)
-    judge(check_exchange_types(seen, rmq_stack), check_routes(seen))
+    note(*notes)
+    judge(check_exchange_types(missing_types, stage.stack), check_routes(results))
 
 
 @pytest.mark.rmq_scenario("G17")
 def test_certificates_are_within_their_validity_period(observe, note):
-    ports, now = observe(nobody_does_any_harm).tls_ports, datetime.now(UTC)
+    ports, now = observe(inspect_healthy_stack).tls_ports, datetime.now(UTC)
 
     note(*list_certificate_notes(ports, now))
     judge(check_certificates(ports, now))
 
 
 @pytest.mark.rmq_scenario("G18")
-def test_full_queue_behaves_as_defined(request, observe, budget, queues, note):
+@experiment(seconds=2)
+def test_full_queue_behaves_as_defined(request, stage, budget, queues, note):
+    """The user's bounded queues are filled beyond their length limit. Only those defined to drop messages may do so."""
     load, failover = request.config.stash[AGREEMENT].load, budget.objectives(BROKER_KILL, "delivery")
-    seen = observe(fill_bounded_queues)
 
-    note(*seen.notes, *list_overflow_risks(seen.bounded, load or Load()))
+    with user_queues(stage) as found:
+        plan = make_plan(read_inventory(stage, found.queues), stage.lossy_queues)
+        # One at a time, because a queue may dead-letter to another bounded one.
+        filled = [(fill, overfill(stage, fill)) for fill in plan_fills(plan)]
+    bounded = tuple(filter(is_bounded, plan.targets))
+    warnings, warning_notes = read_warnings(stage.cluster.nodes, found.queues)
+
+    note(*list_fill_coverage(bounded, filled), *warning_notes, *list_overflow_risks(bounded, load or Load()))
     judge(
-        queues.check_full_queues(seen.filled),
-        queues.check_overflow_settings(seen.bounded, seen.warnings),
-        queues.check_headroom(seen.bounded, load, failover),
+        queues.check_full_queues([(fill.target, stream) for fill, stream in filled]),
+        queues.check_overflow_settings(bounded, warnings),
+        queues.check_headroom(bounded, load, failover),
     )
 
 
 @pytest.mark.rmq_scenario("G16")
-def test_every_amqp_port_serves_clients_while_each_broker_is_down(observe, note):
-    seen = observe(take_down_each_broker)
+@experiment(seconds=11, symptoms=[Symptom.CONNECTIONS_SERVED])
+def test_every_amqp_port_serves_clients_while_each_broker_is_down(stage, note):
+    """Each broker is taken down in turn, while a client logs in at every AMQP port of the entry point."""
+    workload, within = stage.workload(), seconds(stage.objectives(BROKER_KILL, "connecting"))
+    workload.prepare()
+    ports, notes = list_amqp_ports(stage)
+    dead = [port for port in ports if not is_served(stage, workload, port, seconds(3) if port.may_refuse else within)]
+    working = [port for port in ports if port not in dead]
 
-    note(*seen.notes)
-    judge(check_ports(seen))
+    unserved = defaultdict(list)
+    for node in stage.cluster.nodes:
+        for port in find_unserved_without(stage, node, workload, working, within):
+            unserved[port].append(str(node))
+
+    notes += [Note(NOT_TESTED, REFUSED, (str(port),)) for port in dead if port.may_refuse]
+    notes += [Note(TESTED, "tried while each broker was down", (str(port),)) for port in working]
+    note(*notes)
+    judge(check_ports(working, [port for port in dead if not port.may_refuse], unserved, within))
 
 
 @pytest.mark.rmq_scenario("G4")
-def test_each_durable_queue_outlives_its_home_node(observe, budget, blamed, queues, note):
-    seen = observe(the_home_of_queues_like_theirs_is_killed)
+def test_each_durable_queue_survives_the_loss_of_its_leader(observe, budget, blamed, queues, note):
+    """The leader of one user queue of each kind is killed under load. Each must fail over, resynchronise and lose nothing."""
+    seen = observe(kill_leaders_of_user_queues)
 
     note(*seen.notes)
     for kill in seen.rounds:
@@ -176,8 +211,9 @@ def test_each_durable_queue_outlives_its_home_node(observe, budget, blamed, queu
 
 
 @pytest.mark.rmq_scenario("G12")
-def test_confirmed_messages_wait_for_their_consumers_as_long_as_a_fail_over_may_take(observe, budget, queues, note):
-    seen = observe(the_home_of_queues_like_theirs_is_killed)
+def test_backlog_is_kept_while_consumers_fail_over(observe, budget, queues, note):
+    """While the leader is down, the consumers leave a backlog. No TTL, expiry or limit may drop it before they return."""
+    seen = observe(kill_leaders_of_user_queues)
 
     note(*seen.notes)
     judge(queues.check_backlog(seen.rounds), queues.check_timers(seen.plan.targets, *budget.objectives.longest_absence))
@@ -185,16 +221,17 @@ def test_confirmed_messages_wait_for_their_consumers_as_long_as_a_fail_over_may_
 
 
 @pytest.mark.rmq_scenario("G5")
-def test_the_remaining_brokers_carry_everybody(observe, budget, blamed, queues):
-    seen = observe(the_home_of_queues_like_theirs_is_killed)
+def test_remaining_brokers_serve_all_clients(observe, budget, blamed, queues):
+    """While a queue leader's broker is down, running publishers get confirms and a crowd of new clients connects."""
+    seen = observe(kill_leaders_of_user_queues)
 
     for kill in seen.rounds:
         crowd = f"{kill.crowd} of {CROWD} new clients were served while {kill.victim} was down; all are required"
         served = f"publishers were {'' if kill.served_again else 'not '}served within {with_grace(SERVED_WITHIN)}"
         # No balancer can serve the publishers of a queue without a leader.
         cause = queues.diagnose_replication(kill.leaderless) if kill.leaderless else blamed(Symptom.SESSIONS)
-        clients = check("the_others_carry_new_clients", kill.crowd == CROWD, crowd, blamed(Symptom.CONNECTIONS_SERVED))
-        load = check("the_others_carry_the_load", kill.served_again, f"{served} while {kill.victim} was down", cause)
+        clients = check("survivors_accept_clients", kill.crowd == CROWD, crowd, blamed(Symptom.CONNECTIONS_SERVED))
+        load = check("survivors_serve_publishers", kill.served_again, f"{served} while {kill.victim} was down", cause)
         judge(
             mark_time_limit(clients, CROWD_WITHIN),
             mark_time_limit(load, SERVED_WITHIN),
@@ -203,21 +240,22 @@ def test_the_remaining_brokers_carry_everybody(observe, budget, blamed, queues):
         verify(kill.history, *build_checkers_except_loss(budget, blamed))
 
 
-def build_checkers_except_loss(budget, blamed):
+def build_checkers_except_loss(budget: Budgets, blamed: Blamed) -> list[Checker]:
     """Omit the check for loss: ``QueueChecks`` makes it, and can name the queue's own lines."""
     _loss, *others = build_checkers(budget, BROKER_KILL, blamed, prober=False)
     return others
 
 
-def require_every_kind(seen):
+def require_every_kind(seen: LeaderKills) -> None:
     require(not seen.skipped, f"{format_list(seen.skipped)} could not be loaded; the summary has the reasons")
     require_testable(seen.plan.kinds, "none of the queues can be loaded; the summary lists them with the reasons")
 
 
 @pytest.mark.rmq_scenario("G7")
 @pytest.mark.rmq_requires("vip", "two_balancers")
-def test_each_balancer_carries_the_load_when_it_is_its_turn(observe, budget, blamed):
-    seen = observe(each_balancer_has_its_turn)
+def test_each_balancer_takes_over_the_vip_and_serves_clients(observe, budget, blamed):
+    """The VIP holder's host is killed, then HAProxy is frozen on each holder. The other balancer must take over."""
+    seen = observe(fail_over_each_balancer)
 
     for turn in seen.turns:
         took = math.inf if turn.taken_after is None else turn.taken_after
@@ -238,8 +276,9 @@ def test_each_balancer_carries_the_load_when_it_is_its_turn(observe, budget, bla
 
 @pytest.mark.rmq_scenario("G8")
 @pytest.mark.rmq_requires("vip", "two_balancers")
-def test_a_balancers_return_costs_no_outage_of_its_own(observe, blamed):
-    seen = observe(each_balancer_has_its_turn)
+def test_restarted_balancer_does_not_interrupt_clients(observe, blamed):
+    """After its host has restarted, the former VIP holder must not preempt its successor."""
+    seen = observe(fail_over_each_balancer)
 
     require(not seen.unseen, seen.unseen)
     count = seen.interrupted_by_return
@@ -253,28 +292,23 @@ def test_a_balancers_return_costs_no_outage_of_its_own(observe, blamed):
 
 @pytest.mark.rmq_scenario("G13")
 @pytest.mark.rmq_requires("proxy_amqp", "no_vip_pair")
-def test_the_entry_point_has_no_single_point_of_failure(observe, blamed):
-    seen = observe(each_proxy_is_killed)
+@experiment(seconds=14, under_load=True)
+def test_the_entry_point_has_no_single_point_of_failure(stage, blamed):
+    """The host of each proxy is killed in turn. Running and new publishers must be served without it."""
+    queue = stage.quorum("quorum.entry", home=stage.cluster.nodes[0])
+    workload = stage.workload(queue)
+    workload.prepare()
+    workload.publish(queue, rate=50, window=500, patience=CONFIRM_TIMEOUT)
+    workload.await_progress(within=seconds(20), deliveries=False)
 
-    judge(*(check_proxy_kill(kill, is_alone=len(seen.kills) == 1) for kill in seen.kills))
-    verify(seen.history, *build_safety_checkers(blamed))
+    verdicts = [kill_proxy_and_check(stage, workload, proxy) for proxy in stage.entry_proxies]
+    # Only now: a consumer's session would outlive its proxy, and hold messages until its heartbeat expires.
+    workload.consume(queue)
+    workload.await_progress(within=RESUMED_WITHIN)
+    history = workload.collect()
 
-
-def check_proxy_kill(kill, *, is_alone):
-    """Check that clients were served. A failure carries the observed outage, so that an agreement can accept it."""
-    name, down = "clients_are_served_without_the_proxy", f"while the host of {kill.proxy} ({kill.address}) was down"
-    if kill.is_served:
-        return check(name, True, f"running and new clients were served {down}")
-    remedy = (
-        "Add a second proxy, and share a VIP between the two or give clients both addresses"
-        if is_alone
-        else "Check that the other proxies reach the brokers, and that a majority of brokers runs on other hosts"
-    )
-    reason = f"{kill.proxy} is a single point of failure: clients were not served in {kill.within} {down}"
-    deviation = f"scenario: G13, measure: failover, seconds: {kill.within.stated:g}"
-    fix = f"{remedy}. To accept the risk, add a deviation to the agreement ({deviation})."
-    verdict = check(name, False, reason, timed=not is_alone)
-    return replace(verdict, measured=kill.within.seconds, budget=0, measure="failover", unit="s", fix=fix)
+    judge(*verdicts)
+    verify(history, *build_safety_checkers(blamed))
 
 
 @pytest.mark.rmq_scenario("G1")
@@ -285,25 +319,26 @@ def test_an_idle_client_survives_ninety_seconds(idle_clients, blamed):
 
 @pytest.mark.rmq_scenario("G2")
 @experiment(seconds=4, symptoms=[Symptom.SILENT_CLIENT])
-def test_a_client_that_falls_silent_is_noticed(idle_clients, budget, blamed):
+def test_silent_client_is_disconnected(idle_clients, budget, blamed):
+    """A client that stops sending heartbeats must be disconnected in time."""
     verdict = idle_clients.measure_detection(budget.of(SILENT_CLIENT, "noticed"))
     judge(blame(verdict, blamed(Symptom.SILENT_CLIENT)))
 
 
 @pytest.mark.rmq_scenario("G11")
 @experiment(seconds=1)
-def test_everything_that_the_files_declare_is_still_on_every_node_at_the_end(resources, rmq_stack, blamed):
+def test_declared_resources_still_exist_after_the_faults(resources, rmq_stack, blamed):
     faults = find_faults_since_build(rmq_stack.timeline.events)
     require(faults, "no fault has been injected into this stack; run this test after scenarios that inject one")
     judge_resources(resources, blamed)
 
 
-def find_faults_since_build(events):
+def find_faults_since_build(events: Sequence[Event]) -> list[Event]:
     built = max((e.at for e in events if e.kind == "note" and e.subject == "stack"), default=0.0)
     return [e for e in events if e.kind == "fault.gone" and e.at > built]
 
 
-def judge_resources(seen, blamed):
+def judge_resources(seen: DeclaredResources, blamed: Blamed) -> None:
     largest = max(seen.members.values(), key=len)
     isolated = [node for node, peers in seen.members.items() if peers != largest or len(peers) < len(seen.members)]
     missing = seen.missing

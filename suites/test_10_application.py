@@ -1,68 +1,193 @@
-"""The user's application (``--rmq-app``) under faults that are aimed at it."""
+"""The user's application (``--rmq-app``) under faults that are aimed at it.
+
+Each scenario starts a fresh instance, and proves that the fault hit it.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from functools import partial
 
 import pytest
-from experiments import application
-from oracle import ALLOW_FAILED_BOOT
+from experiments.application import (
+    check_recovery,
+    find_last,
+    finish_checks,
+    has_passed,
+    hit_each,
+    hold_fault,
+    list_missed,
+    locate_connections,
+)
+from experiments.partitions.isolated_backend import give_metadata_leadership
+from oracle import ALLOW_FAILED_BOOT, require
 
+from pytest_rmqha.applications.activity import ACK, AUTO_ACK, ROUTED, Activity
+from pytest_rmqha.applications.application import CONNECT_WITHIN
+from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.checkers.verdict import judge
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.expectations.line import KHEPRI
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.cluster import stopped_at_once
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.network import isolated
+from pytest_rmqha.faults.node import killed
+from pytest_rmqha.faults.resource import memory_alarm
+from pytest_rmqha.faults.vip import host_killed
+from pytest_rmqha.objectives import (
+    BALANCER_FAILOVER,
+    BROKER_KILL,
+    COLD_START,
+    ISOLATED_BROKER,
+    MEMORY_ALARM,
+    SILENT_PARTITION,
+)
+from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.session.inapplicable import deselect
+from pytest_rmqha.waiting import matches_in_time, poll_until, seconds
 
 pytestmark = pytest.mark.rmq_requires("app")
 
 
-@pytest.fixture
-def report(request: pytest.FixtureRequest, note: Callable[..., None]) -> Callable[[application.Result], None]:
-    def report_result(result: application.Result) -> None:
-        if result.inapplicable:
-            deselect(request.node, result.inapplicable)
-        note(*result.notes)
-        judge(*result.verdicts)
-
-    return report_result
-
-
 @pytest.mark.rmq_scenario("A1")
 @pytest.mark.rmq_requires("majority")
-def test_its_broker_is_killed(observe, report):
-    report(observe(application.application_loses_its_broker))
+@experiment(seconds=40)
+def test_application_recovers_when_its_broker_is_killed(stage, note):
+    """Each broker to which the application has a working connection is killed in turn."""
+    application = stage.start_application()
+
+    def kill(node: Node) -> Fault:
+        # The harder case: the exclusive queues of a killed metadata leader are not deleted until it returns (4.3.6).
+        if stage.line.store == KHEPRI:
+            give_metadata_leadership(node, stage.cluster)
+        return killed(stage.cluster, node)
+
+    verdicts, missed = hit_each(stage, application, partial(locate_connections, application.profile), kill, BROKER_KILL)
+
+    note(*application.list_notes(), *missed)
+    judge(*verdicts)
 
 
 @pytest.mark.rmq_scenario("A2")
 @pytest.mark.rmq_requires("majority")
-def test_its_queue_leader_is_killed(observe, report):
-    report(observe(application.application_loses_its_queue_leader))
+@experiment(seconds=30)
+def test_application_recovers_when_its_queue_leader_is_killed(request, stage, note):
+    application = stage.start_application()
+    if not application.profile.queues:
+        deselect(request.node, "requires an application that uses a queue which outlives its connection")
+
+    def locate_leaders(activity: Activity) -> dict[str, str]:
+        api, queues = stage.cluster.any_answering().api, application.profile.queues
+        busy = [one.resource for one in activity.counters if one.kind in (ACK, AUTO_ACK, ROUTED)]
+        chosen = [queue for queue in queues if queue in busy] or queues
+        return {f"queue {queue[1]}": leader for queue in chosen if (leader := Replicas.of(api.queue(*queue)).leader)}
+
+    verdicts, missed = hit_each(stage, application, locate_leaders, partial(killed, stage.cluster), BROKER_KILL)
+
+    note(*application.list_notes(), *missed)
+    judge(*verdicts)
 
 
 @pytest.mark.rmq_scenario("A3")
 @pytest.mark.rmq_requires("majority", "links")
-def test_its_broker_is_silently_isolated(observe, report):
-    report(observe(application.application_broker_is_silently_isolated))
+@experiment(seconds=50)
+def test_application_recovers_when_its_broker_is_silently_isolated(stage, note):
+    """Each broker to which the application has a working connection loses its peers in turn, without a TCP reset."""
+    application = stage.start_application()
+    situation = ISOLATED_BROKER if stage.line.store == KHEPRI else SILENT_PARTITION
+    locate = partial(locate_connections, application.profile)
+
+    isolate = partial(isolated, stage.cluster, stage.links, silently=True)
+    verdicts, missed = hit_each(stage, application, locate, isolate, situation)
+
+    note(*application.list_notes(), *missed)
+    judge(*verdicts)
 
 
 @pytest.mark.rmq_scenario("A4")
 @pytest.mark.rmq_requires("vip_amqp", "two_balancers")
-def test_the_vip_holder_is_killed(observe, report):
-    report(observe(application.application_loses_the_vip_holder))
+@experiment(seconds=20)
+def test_application_recovers_when_the_vip_holder_is_killed(stage, note):
+    application, holder = stage.start_application(), stage.vip.holder()
+    activity = application.read()
+    severed = {one.id for one in activity.connections if one.peer in (holder.address, stage.vip.address)}
+    is_hit = any(one.id in severed for one in activity.working)
+    require(is_hit, f"no working connection of the application came through {holder}; it must connect to $AMQP_URL")
+
+    with stage.chaos.inject(host_killed(holder, stage.vip)):
+        verdicts = check_recovery(stage, application, BALANCER_FAILOVER, f"after {holder} was killed", severed=severed)
+    verdicts = finish_checks(stage, application, verdicts, again=BALANCER_FAILOVER)
+
+    note(*application.list_notes())
+    judge(*verdicts)
 
 
 @pytest.mark.rmq_scenario("A5")
 @pytest.mark.rmq_requires("all_disc")
 @ALLOW_FAILED_BOOT
-def test_the_cluster_is_restarted(observe, report):
-    report(observe(application.application_sees_the_cluster_restart))
+@experiment(seconds=35)
+def test_application_recovers_from_a_cluster_restart(stage, note):
+    application = stage.start_application()
+    require(application.read().connections, "the application was not connected")
+
+    with stage.chaos.inject(stopped_at_once(stage.cluster)):
+        hold_fault(stage)
+    verdicts = check_recovery(stage, application, COLD_START, "after the cluster was restarted")
+    verdicts = finish_checks(stage, application, verdicts)
+
+    note(*application.list_notes())
+    judge(*verdicts)
 
 
 @pytest.mark.rmq_scenario("A6")
-def test_a_memory_alarm_blocks_it(observe, report):
-    report(observe(application.application_meets_a_memory_alarm))
+@experiment(seconds=25)
+def test_application_recovers_from_a_memory_alarm(request, stage, note):
+    application = stage.start_application()
+    publishers = application.profile.publishers
+    if not publishers:
+        deselect(request.node, "requires an application that publishes steadily, as an alarm blocks only publishers")
+    blocked: set[str] = set()
+
+    def find_blocked() -> set[str]:
+        blocked.update(one.service for one in application.read(with_state=True).connections if one.is_blocked)
+        return blocked
+
+    with stage.chaos.inject(memory_alarm(stage.cluster, application.broker)):
+        what = "the application's publishers to be blocked"
+        poll_until(find_blocked, publishers.issubset, what=what, within=seconds(15), every=0.5, ignore=(ToolFailed,))
+        hold_fault(stage)
+    limit, cleared = Budgets(objectives=stage.objectives).of(MEMORY_ALARM, "recovery"), find_last(stage, "fault.healed")
+    verdicts = application.check_recovery(cleared, limit, limit, when="after the alarm cleared")
+    has_recovered = has_passed(verdicts)
+    verdicts = finish_checks(stage, application, verdicts)  # first, so that the lease sees a loss whatever is required
+
+    require(blocked & publishers or not has_recovered, "the alarm did not block any of its publishers")
+    note(*application.list_notes(), *list_missed("was not blocked by the memory alarm", publishers - blocked))
+    judge(*verdicts)
 
 
 @pytest.mark.rmq_scenario("A7")
 @pytest.mark.rmq_requires("all_disc")
 @ALLOW_FAILED_BOOT
-def test_it_starts_while_the_brokers_are_down(observe, report):
-    report(observe(application.application_starts_before_the_brokers))
+@experiment(seconds=45)
+def test_application_that_starts_before_the_brokers_connects_later(stage, note):
+    """A first instance shows what the application does. A second one starts while every broker is down."""
+    profile = stage.start_application().profile
+    application = stage.create_application()
+    application.profile, services = profile, application.containers
+
+    def has_tried() -> bool:
+        return all(services.count_attempts(one) or services.find_exit_code(one) is not None for one in services.judged)
+
+    with stage.chaos.inject(stopped_at_once(stage.cluster)):
+        services.start()
+        what = "the application to try to connect"
+        tried = matches_in_time(has_tried, bool, what=what, within=CONNECT_WITHIN, every=0.5)
+        hold_fault(stage)
+    require(tried, f"the application did not try to connect within {CONNECT_WITHIN} while the brokers were down")
+    verdicts = check_recovery(stage, application, COLD_START, "after it had started before the brokers")
+    verdicts = finish_checks(stage, application, verdicts)
+
+    note(*application.list_notes())
+    judge(*verdicts)

@@ -4,10 +4,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 import pytest
-from experiments.maintenance.rollout import MAX_HOLD, Backlog, Pass, the_change_is_rolled_out_and_back
+from experiments.maintenance.rollout import MAX_HOLD, Backlog, Pass, RolloutAndRollback, StepResult, roll_out_and_back
 from limits import blame, check
 from oracle import UNIVERSAL, build_checkers, require
 
+from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, TESTED, Note, format_count, format_list
@@ -30,7 +31,7 @@ BY_HAND = "An import neither deletes anything nor alters an existing queue or ex
 
 @pytest.mark.rmq_scenario("R7")
 def test_every_step_of_the_rollout_keeps_the_service(observe, budget, note, request):
-    seen = observe(the_change_is_rolled_out_and_back)
+    seen = observe(roll_out_and_back)
 
     add_runbook(request.node, *(describe_step(seen, one) for one in seen.forward.outcomes))
     note(*seen.notes, *list_short_holds(seen.forward))
@@ -41,7 +42,7 @@ def test_every_step_of_the_rollout_keeps_the_service(observe, budget, note, requ
 
 @pytest.mark.rmq_scenario("R10")
 def test_the_rollout_ends_like_a_fresh_boot(observe, note):
-    seen = observe(the_change_is_rolled_out_and_back)
+    seen = observe(roll_out_and_back)
 
     require(seen.applied is not None, "the rollout stopped before its end (R7)")
     note(*list_compared(seen.forward, seen.applied))
@@ -50,7 +51,7 @@ def test_the_rollout_ends_like_a_fresh_boot(observe, note):
 
 @pytest.mark.rmq_scenario("R11")
 def test_every_step_of_the_rollback_keeps_the_service(observe, budget, note, request):
-    seen = observe(the_change_is_rolled_out_and_back)
+    seen = observe(roll_out_and_back)
 
     add_runbook(request.node, *(describe_step(seen, one) for one in seen.back.outcomes))
     if left := seen.restored and seen.restored.differences:
@@ -109,7 +110,7 @@ def list_compared(run: Pass, found: Comparison) -> list[Note]:
     return [note for note in notes if note.names]
 
 
-def check_healthy(run, name):
+def check_healthy(run: Pass, name: str) -> Verdict:
     stop, steps = run.describe_stop(name), format_count(len(run.outcomes), "step")
     reason = stop or f"the stack was healthy after each step of the {name} ({steps})"
     return check(
@@ -117,13 +118,13 @@ def check_healthy(run, name):
     )
 
 
-def check_steps(seen, run, budget, name):
+def check_steps(seen: RolloutAndRollback, run: Pass, budget: Budgets, name: str) -> tuple[Verdict, ...]:
     """Judge each step under the limits of its kind, and return the worst verdict of each check."""
     by_check = zip(*(check_step(seen, outcome, budget) for outcome in run.outcomes), strict=True)
     return check_healthy(run, name), *(max(same, key=lambda v: (v.outcome, v.measured or 0)) for same in by_check)
 
 
-def check_step(seen, outcome, budget):
+def check_step(seen: RolloutAndRollback, outcome: StepResult, budget: Budgets) -> list[Verdict]:
     situation = BALANCER_FAILOVER if outcome.step.phase == PROXIES else BROKER_KILL
     history = seen.history.during(*outcome.window)
     verdicts = [checker(history) for checker in build_checkers(budget, situation)[len(UNIVERSAL) :]]
@@ -134,7 +135,7 @@ def check_step(seen, outcome, budget):
     return [blame(replace(one, reason=f"at “{outcome.step}”, {one.reason}"), diagnosis) for one in verdicts]
 
 
-def describe_step(seen, outcome):
+def describe_step(seen: RolloutAndRollback, outcome: StepResult) -> RunbookStep:
     step, history = outcome.step, seen.history.during(*outcome.window)
     gaps = (*gaps_under_load(history, "publish"), *gaps_under_load(history, "deliver"))
     return RunbookStep(
@@ -148,7 +149,7 @@ def describe_step(seen, outcome):
     )
 
 
-def list_short_holds(run):
+def list_short_holds(run: Pass) -> list[Note]:
     return [
         Note(NOT_TESTED, f"a timer of {one.timers:g} s; no step is held for more than {MAX_HOLD:g} s", (str(one.step),))
         for one in run.outcomes

@@ -1,64 +1,121 @@
 """Chapter 6, planned maintenance: routine operations on the brokers under load."""
 
+from collections.abc import Mapping, Sequence
+
 import pytest
-from experiments.maintenance.routine import (
-    BACKLOG,
-    MESSAGES,
-    a_broker_is_drained_and_revived,
-    every_broker_is_restarted_in_turn,
-    is_spread,
-    the_leaders_of_one_broker_are_rebalanced,
-)
+from experiments.maintenance.rolling_upgrade import await_healthy, await_quorum_without
 from limits import check, check_vip_stays
 from oracle import build_checkers, require_confirmed
 
+from pytest_rmqha import dialling
 from pytest_rmqha.checkers.observed import format_names
-from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.checkers.verdict import Verdict, judge, verify
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.maintenance import drained, rebalance, rebalanced
+from pytest_rmqha.faults.node import stopped
 from pytest_rmqha.objectives import BROKER_KILL
+from pytest_rmqha.waiting import poll_until, seconds
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum")
+
+BACKLOG, MESSAGES = "ha.backlog", 500
+DIRECT = "direct"
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("R1")
 @pytest.mark.rmq_requires("all_disc")
-def test_a_rolling_restart_loses_nothing(observe, budget, blamed):
-    seen = observe(every_broker_is_restarted_in_turn)
+@experiment(seconds=55)
+def test_a_rolling_restart_loses_nothing(stage, budget, blamed):
+    """Each broker is restarted once the stack is healthy. A backlog stays queued, so every replica must catch up."""
+    cluster, holder = stage.cluster, stage.find_vip_holder()
+    workload = stage.workload_led_by(cluster.nodes[0])
+    stage.replicated(BACKLOG, home=cluster.nodes[0])
+    workload.prepare()
+    workload.publish_some(BACKLOG, MESSAGES, stream=BACKLOG)
 
-    require_confirmed({s.name: s.confirmed.count() for s in seen.history.streams if s.name == BACKLOG}, MESSAGES)
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
-    if verdicts := check_vip_stays(seen.holders, seen.vip_moves):
-        judge(*verdicts)
+    with workload.running():
+        for node in cluster.nodes:
+            await_quorum_without(stage, node)
+            with stage.chaos.inject(stopped(cluster, node)):
+                workload.await_progress(within=seconds(30))
+            await_healthy(stage)
+        workload.consume(BACKLOG)
+    vip_verdicts = check_vip_stays((holder, stage.find_vip_holder()), stage.count_vip_moves())
+
+    require_confirmed({s.name: s.confirmed.count() for s in workload.history.streams if s.name == BACKLOG}, MESSAGES)
+    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
+    if vip_verdicts:
+        judge(*vip_verdicts)
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("R4")
-def test_a_drained_broker_hands_over_its_clients_and_leaders_and_serves_again_when_revived(observe, budget, blamed):
-    seen = observe(a_broker_is_drained_and_revived)
+@experiment(seconds=15)
+def test_drained_broker_hands_over_clients_and_serves_when_revived(stage, budget, blamed):
+    """The leaders' broker enters maintenance mode. Only quorum queues must move: mirrored leaders stay in place."""
+    cluster, node = stage.cluster, stage.cluster.nodes[-1]
+    workload = stage.workload_led_by(node)
 
-    judge(*check_drain(seen))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    def list_clients() -> tuple[str, ...]:
+        return tuple(name for name, at in cluster.clients(excluded=(node,)).items() if at == node.name)
+
+    with workload.running():
+        workload.publish("quorum.load", stream=DIRECT, host=node.address, rate=20, window=100)
+        workload.await_progress(within=seconds(10), streams=[DIRECT])
+        with stage.chaos.inject(drained(node)):
+            cluster.await_leader("quorum.load", other_than=node, within=seconds(15))
+            what = f"{node} to close its connections"
+            clients = poll_until(list_clients, lambda names: not names, what=what, within=seconds(10))
+            port = dialling.probe(node.address, node.services.amqp.port)
+            if port != "open":  # otherwise a consumer may have reconnected to it, and the checks name the cause
+                workload.await_progress(within=seconds(20))
+        workload.await_progress(within=seconds(20), streams=[DIRECT])
+        await_healthy(stage)
+
+    judge(*check_drain(str(node), port, clients))
+    # The direct publisher can connect to no other broker, so its waits are no outage.
+    verify(workload.history.without_waits_of(DIRECT), *build_checkers(budget, BROKER_KILL, blamed))
 
 
-def check_drain(seen):
-    port = f"the AMQP port of the drained {seen.broker} must refuse connections; a connection attempt was {seen.port}"
-    clients = f"the drained {seen.broker} must close every client connection; left: {format_names(seen.clients)}"
+def check_drain(broker: str, port: str, clients: Sequence[str]) -> tuple[Verdict, Verdict]:
+    refuses = f"the AMQP port of the drained {broker} must refuse connections; a connection attempt was {port}"
+    closes = f"the drained {broker} must close every client connection; left: {format_names(clients)}"
     return (
-        check("a_drained_broker_refuses_clients", seen.port == "refused", port, timed=seen.port == "silent"),
-        check("a_drained_broker_closes_its_connections", not seen.clients, clients, timed=True),
+        check("a_drained_broker_refuses_clients", port == "refused", refuses, timed=port == "silent"),
+        check("a_drained_broker_closes_its_connections", not clients, closes, timed=True),
     )
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("R6")
-def test_a_rebalance_spreads_the_leaders_and_loses_nothing(observe, budget, blamed):
-    seen = observe(the_leaders_of_one_broker_are_rebalanced)
+@experiment(seconds=10)
+def test_a_rebalance_spreads_the_leaders_and_loses_nothing(stage, budget, blamed):
+    cluster = stage.cluster
+    queues = [stage.quorum(f"quorum.{number}", home=cluster.nodes[0]) for number in range(len(cluster.nodes))]
+    workload = stage.workload(*queues, rate=50)
 
-    judge(check_spread(seen.leaders))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    def read_or_repeat() -> Mapping[str, str | None]:
+        """Repeat the command if needed: it tries each queue once, and under load another member may win the election."""
+        leaders = {queue: cluster.replicas(queue).leader for queue in queues}
+        if not is_spread(leaders):
+            stage.timeline.add("note", "rebalance", "the leaders are not spread yet, so the command is repeated")
+            rebalance(cluster)
+        return leaders
+
+    with workload.running(), stage.chaos.inject(rebalanced(cluster, queues)):
+        leaders = poll_until(read_or_repeat, is_spread, what="one leader on each broker", within=seconds(20), every=1)
+
+    judge(check_spread(leaders))
+    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
-def check_spread(leaders):
+def is_spread(leaders: Mapping[str, str | None]) -> bool:
+    """Return whether every queue has a leader on a broker of its own."""
+    return len(set(leaders.values()) - {None}) == len(leaders)
+
+
+def check_spread(leaders: Mapping[str, str | None]) -> Verdict:
     found = format_names({queue: leader or "no leader" for queue, leader in leaders.items()})
     return check(
         "the_leaders_are_spread", is_spread(leaders), f"each broker must lead one queue; leaders: {found}", timed=True

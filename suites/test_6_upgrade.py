@@ -1,39 +1,101 @@
-"""Chapter 6, planned maintenance: a rolling upgrade of the brokers under load."""
+"""Chapter 6, planned maintenance: a rolling upgrade of the brokers under load.
+
+See https://www.rabbitmq.com/docs/rolling-upgrade, https://www.rabbitmq.com/docs/upgrade and
+docs/from-mirrored-to-quorum.md.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 import pytest
-from experiments.maintenance.rolling_upgrade import MESSAGES, PARKED, UpgradeResult, every_broker_is_upgraded_in_turn
+from experiments.maintenance.rolling_upgrade import await_healthy, await_quorum_without
+from experiments.probes.effective_policies import EFFECTIVE_POLICY
+from experiments.workloads.user_queues import with_policies
 from limits import check, check_vip_stays
 from oracle import build_checkers, require
 
+from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.expectations.line import find_series
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.upgrade import upgraded
+from pytest_rmqha.lease import Stage
 from pytest_rmqha.objectives import BROKER_KILL
+from pytest_rmqha.steady import VHOST_PREFIX
+from pytest_rmqha.waiting import seconds
+from pytest_rmqha.workload.history import History
 
 pytestmark = pytest.mark.rmq_requires("upgrade", "majority", "quorum", "all_disc")
+
+QUORUM, MIRRORED, PARKED = "upgrade.quorum", "upgrade.mirrored", "upgrade.parked"
+MESSAGES = 500
 
 
 @pytest.mark.rmq_fresh_cluster()
 @pytest.mark.rmq_scenario("R9")
-def test_a_rolling_upgrade_loses_nothing_and_ends_with_every_broker_on_the_new_version(observe, budget, blamed):
-    seen = observe(every_broker_is_upgraded_in_turn)
+@experiment(seconds=180)
+def test_rolling_upgrade_loses_nothing(stage, budget, blamed):
+    """Feature flags are enabled before and after the brokers' upgrade. Messages wait in an unreplicated queue."""
+    cluster, target = stage.cluster, stage.upgrade_line
+    home, other, *_ = cluster.nodes
+    if stage.line.has_mirrors and not target.has_mirrors:
+        _refuse_mirrors(stage)
+    queues = [stage.quorum(QUORUM, home=home)]
+    queues += [stage.mirrored(MIRRORED, home=other)] if stage.line.has_mirrors and target.has_mirrors else []
+    cluster.declare(PARKED, home=home)
+    workload = stage.workload(*queues)
+    workload.prepare()
+    workload.publish_some(PARKED, MESSAGES, stream=PARKED)
+    before, holder = {str(node): node.version for node in cluster.nodes}, stage.find_vip_holder()
 
-    judge(*check_upgrade(seen))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    with workload.running():
+        home.run("rabbitmqctl", "enable_feature_flag", "all")
+        for node in cluster.nodes:
+            await_quorum_without(stage, node)
+            with stage.chaos.inject(upgraded(cluster, node, stage.upgrade)):
+                workload.await_progress(within=seconds(30))
+            await_healthy(stage)
+        home.run("rabbitmqctl", "enable_feature_flag", "all")
+        await_healthy(stage)
+        versions = {str(node): (before[str(node)], node.version) for node in cluster.nodes}
+        parked = cluster.settled_messages(PARKED, home)
+        workload.consume(PARKED)
+    moves, holders = stage.count_vip_moves(), (holder, stage.find_vip_holder())
 
-
-def check_upgrade(seen: UpgradeResult) -> tuple[Verdict, ...]:
-    """Check that every broker runs the new version, an unreplicated queue kept its messages, and the VIP did not move."""
-    confirmed = {stream.name: stream.confirmed.count() for stream in seen.history.streams}.get(PARKED, 0)
-    require(confirmed == MESSAGES, f"{confirmed} of {MESSAGES} messages were confirmed before the upgrade")
-    versions = ", ".join(f"{name} went from {before} to {after}" for name, (before, after) in seen.versions.items())
-    after = {after for _, after in seen.versions.values()}
-    are_new = all(before != after for before, after in seen.versions.values())
-    is_target = len(after) == 1 and find_series(min(after)) == seen.target
-    left = f"{seen.parked} of {MESSAGES} messages in an unreplicated queue survived the upgrade; all are required"
-    return (
-        check("every_broker_runs_the_new_version", are_new and is_target, f"{versions}; expected {seen.target}"),
-        check("the_data_comes_along", seen.parked == MESSAGES, left),
-        *check_vip_stays(seen.holders, seen.vip_moves),
+    judge(
+        check_versions(versions, target.name), check_parked(workload.history, parked), *check_vip_stays(holders, moves)
     )
+    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
+
+
+def check_versions(versions: Mapping[str, tuple[str, str]], series: str) -> Verdict:
+    """Check each broker's version before and after: all must have changed to the same one, of this release series."""
+    changes = ", ".join(f"{name} went from {before} to {after}" for name, (before, after) in versions.items())
+    after = {after for _, after in versions.values()}
+    are_new = all(before != after for before, after in versions.values())
+    is_target = len(after) == 1 and find_series(min(after)) == series
+    return check("every_broker_runs_the_new_version", are_new and is_target, f"{changes}; expected {series}")
+
+
+def check_parked(history: History, parked: int) -> Verdict:
+    confirmed = {stream.name: stream.confirmed.count() for stream in history.streams}.get(PARKED, 0)
+    require(confirmed == MESSAGES, f"{confirmed} of {MESSAGES} messages were confirmed before the upgrade")
+    left = f"{parked} of {MESSAGES} messages in an unreplicated queue survived the upgrade; all are required"
+    return check("unreplicated_queue_keeps_its_messages", parked == MESSAGES, left)
+
+
+def _refuse_mirrors(stage: Stage) -> None:
+    """Raise InvariantNotUpheld if a user queue is mirrored: the upgrade would leave it with a single replica."""
+    queues = with_policies(stage.cluster, lambda queue: not queue["vhost"].startswith(VHOST_PREFIX))
+    if unknown := [queue["name"] for queue in queues if EFFECTIVE_POLICY not in queue]:
+        raise NoVerdict(
+            f"cannot determine whether queues are mirrored: no broker reported the policies of {format_list(unknown)}"
+        )
+    mirrored = [f"{q['name']} in {q['vhost']}" for q in queues if "ha-mode" in (q[EFFECTIVE_POLICY] or {})]
+    if mirrored:
+        raise InvariantNotUpheld(
+            f"RabbitMQ {stage.upgrade_line.name} has no mirrored queues and would leave a single copy of "
+            f"{format_list(mirrored)}: move them to quorum queues first (docs/from-mirrored-to-quorum.md)"
+        )

@@ -3,6 +3,7 @@
 import itertools
 import time
 from dataclasses import replace
+from typing import Any
 
 import pytest
 from experiments.episode import run_episode
@@ -10,6 +11,7 @@ from oracle import ALLOW_FAILED_BOOT
 
 from pytest_rmqha.campaign.draw import draw_schedules
 from pytest_rmqha.campaign.reader import read_schedule
+from pytest_rmqha.campaign.schedule import Schedule
 from pytest_rmqha.campaign.shrink import shrink
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.results.model import Reduction
@@ -19,7 +21,7 @@ from pytest_rmqha.session.stash import SETTINGS
 ATTEMPTS = 3
 
 
-def pytest_generate_tests(metafunc):
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     """Give each shard or worker a campaign of its own. The test's name is part of its seed."""
     settings = metafunc.config.stash[SETTINGS]
     if "stream" in metafunc.fixturenames and settings.campaign and settings.shard:
@@ -29,12 +31,12 @@ def pytest_generate_tests(metafunc):
 
 
 @pytest.fixture
-def stream():
+def stream() -> str:
     return ""
 
 
 @pytest.fixture
-def episodes(request, rmq_stack):
+def episodes(request: pytest.FixtureRequest, rmq_stack: Any) -> Episodes:
     return Episodes(request.node, rmq_stack, run_episode)
 
 
@@ -64,7 +66,7 @@ def test_the_replay_of_a_schedule_loses_nothing(episodes, rmq_settings):
             episodes.require_check(episodes.run("replay", schedule))
 
 
-def shrink_failure(episodes, schedule, until):
+def shrink_failure(episodes: Episodes, schedule: Schedule, until: float) -> None:
     """Reproduce the failure, then save the shortest schedule that was seen to fail the same check."""
     for attempt in range(1, ATTEMPTS + 1):
         episode = episodes.run(f"replay-{attempt}", schedule)
@@ -79,7 +81,7 @@ def shrink_failure(episodes, schedule, until):
         return
     trials = itertools.count(1)
 
-    def fails(candidate):
+    def fails(candidate: Schedule) -> bool:
         return episodes.run(f"trial-{next(trials)}", candidate, is_trial=True).fails(check)
 
     found = shrink(replace(schedule, check=check), fails, until - time.monotonic(), time.monotonic)

@@ -12,11 +12,8 @@ from limits import blame, check
 from oracle import UNIVERSAL
 from queue_checks import QueueChecks
 
-from experiments import application as application_checks
-from experiments.probes.polling import matches_in_time, watch_for
-from experiments.probes.stored_state import await_written
+from experiments.application import check_recovery, finish_checks
 from experiments.workloads.queue_load import QueueLoad, choose_lasting, list_coverage, to_target
-from experiments.workloads.short_heartbeats import shorten_heartbeats
 from experiments.workloads.user_queues import load_access, user_queues
 from pytest_rmqha import clock
 from pytest_rmqha.budgets import Budgets
@@ -32,10 +29,10 @@ from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.faults.node import all_nodes_joined
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.location import Diagnosis
-from pytest_rmqha.objectives import COLD_START, REJOIN
+from pytest_rmqha.objectives import BROKER_KILL, COLD_START, REJOIN
 from pytest_rmqha.queues.size import extend_for_queues, slow_down_for_queues
 from pytest_rmqha.session.episodes import RAN, RECOVERS, Episode
-from pytest_rmqha.waiting import Budget, seconds
+from pytest_rmqha.waiting import Budget, matches_in_time, seconds, watch_for
 from pytest_rmqha.workload.workload import NoProgress
 
 TRANSITION = seconds(5)
@@ -86,9 +83,9 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
     if recovery.outcome is not Outcome.HELD:
         raise InvariantNotUpheld(recovery.reason)
     if application:
-        result = application_checks.check_after_recovery(stage, application, ended)
-        episode.verdicts += result.verdicts
-        episode.notes += result.notes
+        recovered = check_recovery(stage, application, BROKER_KILL, "after the stack had recovered", since=ended)
+        episode.verdicts += finish_checks(stage, application, recovered)
+        episode.notes += application.list_notes()
 
 
 @contextlib.contextmanager
@@ -101,14 +98,14 @@ def _load(stage: Stage, episode: Episode) -> Iterator[tuple[QueueLoad, Node]]:
     with user_queues(stage) as found:
         own = choose_lasting(stage, found.queues)
         episode.notes += [*found.notes, *list_coverage(found.queues, own, "the schedules")]
-        leader = cluster.node(own[0].queue.replicas.leader) if own else cluster.nodes[-1]
+        leader = cluster.node(str(own[0].queue.replicas.leader)) if own else cluster.nodes[-1]
         live, backlog = (stage.quorum(name, home=leader) for name in ("quorum.load", "quorum.backlog"))
-        await_written(cluster, backlog)
+        cluster.await_written(backlog)
         standard, test_queue = (to_target(leader.api.queue(cluster.vhost, name)) for name in (live, backlog))
         filled = [*own, test_queue]
         with load_access(stage, {queue for target in own for queue in target.affected_queues}):
             load = QueueLoad(stage, [*filled, standard], [live])
-            workload = shorten_heartbeats(load.workload)
+            workload = load.workload.shorten_heartbeats()
             workload.open()
             workload.consume(live)
             workload.publish(live, rate=workload.rate)

@@ -11,10 +11,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
+from typing import cast
 
-from experiments.probes.polling import matches_in_time
-from experiments.workloads.short_heartbeats import HEARTBEAT
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
@@ -26,7 +25,7 @@ from pytest_rmqha.faults import vip as vip_faults
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.vip import Vip
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.waiting import await_match, matches_in_time, seconds
 from pytest_rmqha.workload.history import PROBER, History
 from pytest_rmqha.workload.workload import Workload
 
@@ -66,13 +65,12 @@ class Takeovers:
 
 
 @experiment(seconds=29, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.RETURN, Symptom.TAKE_OVER], under_load=True)
-def each_balancer_has_its_turn(stage: Stage) -> Takeovers:
+def fail_over_each_balancer(stage: Stage) -> Takeovers:
     vip = stage.vip
     watched = _preemption_window(stage)
     _await_pending_preemption(stage, watched)
     queue = stage.quorum("quorum.turns", home=stage.cluster.nodes[0])
-    workload = stage.workload(queue)
-    workload.access = replace(workload.access, heartbeat=HEARTBEAT)
+    workload = stage.workload(queue).shorten_heartbeats()
     workload.prepare()
     workload.consume(queue)
     workload.publish(queue, rate=workload.rate, window=500)
@@ -92,7 +90,13 @@ def each_balancer_has_its_turn(stage: Stage) -> Takeovers:
         frozen = vip_faults.haproxy_frozen(holder, vip)
         turns.append(_run_takeover(stage, workload, frozen, "haproxy frozen", holder, vip.other(holder)))
 
-    return Takeovers(workload.collect(), tuple(turns), interrupted, watched, unseen)
+    return Takeovers(
+        history=workload.collect(),
+        turns=tuple(turns),
+        interrupted_by_return=interrupted,
+        watched=watched,
+        unseen=unseen,
+    )
 
 
 def _run_takeover(
@@ -107,7 +111,9 @@ def _run_takeover(
             others = {other.address: _await_takeover(other, successor, began) for other in moving}
         served = taken is not None and _is_served(stage, workload)
     slow_host = find_slow_balancer(stage.events, stage.vip.address, str(failed), str(successor))
-    return Takeover(str(failed), how, str(successor), taken, served, others, slow_host)
+    return Takeover(
+        str(failed), how, str(successor), taken_after=taken, served=served, others=others, slow_host=slow_host
+    )
 
 
 def _await_takeover(vip: Vip, successor: Balancer, since: float) -> float | None:
@@ -121,19 +127,15 @@ def _await_takeover(vip: Vip, successor: Balancer, since: float) -> float | None
 def _is_served(stage: Stage, workload: Workload) -> bool:
     """Return whether clients make progress or, if AMQP is not behind the VIP, whether the management API answers."""
     if stage.services.amqp_at_vip is None:
-        return _management_answers(stage)
+        label = "the management API to answer through the VIP"
+        return matches_in_time(
+            stage.name_through_the_vip, bool, what=label, within=seconds(10), ignore=(ToolFailed, KeyError)
+        )
     try:
         workload.await_progress(within=seconds(10))
     except (InvariantNotUpheld, NoVerdict):
         return False
     return True
-
-
-def _management_answers(stage: Stage) -> bool:
-    label = "the management API to answer through the VIP"
-    return matches_in_time(
-        stage.name_through_the_vip, bool, what=label, within=seconds(10), ignore=(ToolFailed, KeyError)
-    )
 
 
 def _await_pending_preemption(stage: Stage, within: float) -> None:
@@ -142,7 +144,9 @@ def _await_pending_preemption(stage: Stage, within: float) -> None:
         return
     services = {balancer.service for balancer in stage.balancers}
     events = stage.timeline.events
-    returned = [e.at for e in events if e.kind == "fault.gone" and services & set(e.data["targets"])]
+    returned = [
+        e.at for e in events if e.kind == "fault.gone" and services & set(cast("Iterable[str]", e.data["targets"]))
+    ]
     built = [e.at for e in events if e.kind == "note" and e.subject == "stack"] or [events[0].at]
     _await_end_of(stage, max(returned + built), within)
 

@@ -8,10 +8,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.cluster import Node
 from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, matches_queue, read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, Export
+from pytest_rmqha.lease import LeasedStack
 from pytest_rmqha.queues.queue import LossyQueues
 
 Declared = tuple[ConfigFile, str, Mapping[str, Any]]  # file, section and entry
@@ -39,22 +40,21 @@ class DeclaredResources:
     declares_users: bool
 
 
-def inspect_resources(stack: Any, lossy: Sequence[LossyQueues] = ()) -> DeclaredResources:
-    cluster: Cluster = stack.cluster
-    files = stack.configuration.definitions
+def inspect_resources(stack: LeasedStack, lossy: Sequence[LossyQueues] = ()) -> DeclaredResources:
+    cluster, files = stack.cluster, stack.configuration.definitions
     expected = [*expected_entries(files, lossy, stack.deleted_queues)]
     missing = [f"{resource} on {node}" for node in cluster.nodes for resource in missing_on(node, expected)]
     export = cluster.nodes[0].api.definitions()
     return DeclaredResources(
-        len(expected),
-        tuple(missing),
-        frozenset({p["user"] for p in export["permissions"]} - {*HARNESS_USERS, DEFAULT_USER}),
-        {str(node): node.running_peers() for node in cluster.nodes},
-        any(section == "users" and entry.get("name") != DEFAULT_USER for _, section, entry in expected),
+        declared=len(expected),
+        missing=tuple(missing),
+        permitted_users=frozenset({p["user"] for p in export["permissions"]} - {*HARNESS_USERS, DEFAULT_USER}),
+        members={str(node): node.running_peers() for node in cluster.nodes},
+        declares_users=any(section == "users" and entry.get("name") != DEFAULT_USER for _, section, entry in expected),
     )
 
 
-def self_deleting_queues(files: Sequence[ConfigFile]) -> set[tuple[str, str]]:
+def self_deleting_queues(files: Sequence[ConfigFile]) -> set[tuple[Any, Any]]:
     """Return the vhost and name of each declared queue that the broker deletes when unused. G12 judges those."""
     expiring = [policy for file in files for _, _, policy in iter_policies(file) if "expires" in policy["definition"]]
     return {

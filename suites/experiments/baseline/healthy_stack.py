@@ -6,13 +6,10 @@ import json
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any
 from urllib.parse import urlsplit
 
 from experiments.probes.backup_servers import backup_brokers, describe_unready
 from experiments.probes.certificates import TlsPort, read_tls_ports
-from experiments.probes.entry_point import find_serving_balancers
-from experiments.probes.polling import poll_until
 from experiments.workloads.user_queues import is_judged, user_queues
 from pytest_rmqha.checkers.notes import Note, format_count
 from pytest_rmqha.config.haproxy.binds import ListeningPorts, listens
@@ -22,8 +19,9 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.lease import Stage
+from pytest_rmqha.outside import ClientWire
 from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.waiting import poll_until, seconds
 
 CONNECTIONS = 12
 SERVED_WITHIN = seconds(10)
@@ -85,10 +83,6 @@ class HealthyStack:
     holders: tuple[str, ...] = ()
     tls_ports: tuple[TlsPort, ...] = ()
 
-    @property
-    def brokers(self) -> int:
-        return len(self.nodes)
-
     def describe_imbalance(self, busiest_share: int) -> tuple[str, ...]:
         """Describe each broker with too few or too many connections. ``busiest_share`` is the limit in per cent."""
         serving = [node for node in self.nodes if node not in self.waiting]
@@ -106,7 +100,7 @@ class HealthyStack:
     seconds=6,
     symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.CONNECTIONS_SPREAD, Symptom.MARKED_DOWN, Symptom.OPEN_ENDPOINTS],
 )
-def nobody_does_any_harm(stage: Stage) -> HealthyStack:
+def inspect_healthy_stack(stage: Stage) -> HealthyStack:
     workload = stage.workload()
     workload.prepare()
     served = _connect_idle_clients(workload.wire, {f"fan.{number}": None for number in range(CONNECTIONS)})
@@ -117,23 +111,26 @@ def nobody_does_any_harm(stage: Stage) -> HealthyStack:
     waiting = backup_brokers(stage)
     with user_queues(stage) as found:
         queues = tuple(queue for queue in found.queues if is_judged(stage, queue))
+    open_endpoints, endpoints_answered, guest_by_amqp = _probe_endpoints(stage)
     return HealthyStack(
-        queues,
-        tuple(node.name for node in stage.cluster.nodes),
-        served,
-        direct,
-        by_broker,
-        *_probe_endpoints(stage),
-        unread,
-        tuple(node.name for node in waiting),
-        describe_unready(stage, waiting),
-        found.notes,
-        tuple(map(str, find_serving_balancers(stage))),
-        read_tls_ports(stage.stack),
+        queues=queues,
+        nodes=tuple(node.name for node in stage.cluster.nodes),
+        served=served,
+        direct=direct,
+        by_broker=by_broker,
+        open_endpoints=open_endpoints,
+        endpoints_answered=endpoints_answered,
+        guest_by_amqp=guest_by_amqp,
+        unread=unread,
+        waiting=tuple(node.name for node in waiting),
+        not_ready=describe_unready(stage, waiting),
+        notes=found.notes,
+        holders=tuple(map(str, stage.find_serving_balancers())),
+        tls_ports=read_tls_ports(stage.stack),
     )
 
 
-def _connect_idle_clients(wire: Any, roles: Mapping[str, str | None]) -> int:
+def _connect_idle_clients(wire: ClientWire, roles: Mapping[str, str | None]) -> int:
     """Connect an idle client per role to its host (None: the entry point). Return how many connected in time."""
     for role, host in roles.items():
         wire.ask("idle", role=role, **({"host": host} if host else {}))
@@ -168,10 +165,10 @@ def _read_listeners(stage: Stage) -> ListeningPorts:
 
 def _probe_endpoints(stage: Stage) -> tuple[tuple[str, ...], int, str]:
     """Probe every address of the entry point. Return the findings, the number of answers, and whether guest got in."""
-    containers, endpoint = stage.cluster.nodes[0].containers, stage.services.front
+    client, endpoint = stage.stack.client, stage.services.front
     requests = [request for address in stage.entry_addresses for request in _list_requests(stage, address)]
     timeout = 20 + 2.0 * len(requests)  # enough even if every request times out
-    output = containers.must("rmqha-client", "python3", "-c", PROBE_HTTP, json.dumps(requests), within=timeout)
+    output = client.run("python3", "-c", PROBE_HTTP, json.dumps(requests), within=timeout)
     answers = [json.loads(line) for line in output.splitlines()]
     pages = {urlsplit(url).netloc: url for url, _, _, is_statistics in reversed(answers) if is_statistics}
     # "stats uri /" serves the same page under every path.
@@ -179,7 +176,7 @@ def _probe_endpoints(stage: Stage) -> tuple[tuple[str, ...], int, str]:
     logins = []
     for host in stage.stack.front.split(","):
         place = json.dumps({"host": host, "port": endpoint.port, "tls": endpoint.tls})
-        logins.append(containers.must("rmqha-client", "python3", "-c", GUEST_BY_AMQP, place).partition(" ")[0].strip())
+        logins.append(client.run("python3", "-c", GUEST_BY_AMQP, place).partition(" ")[0].strip())
         if logins[-1] == "in":
             found.append(f"guest can log in with the default password at {host}:{endpoint.port}")
     answered = sum(code > 0 for _, _, code, _ in answers) + sum(login in ("in", "out") for login in logins)

@@ -6,11 +6,8 @@ import json
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any
 
-from experiments.probes.polling import poll_until
 from pytest_rmqha import clock
-from pytest_rmqha.adapters.engine import FileToPut
 from pytest_rmqha.checkers.patience import (
     FaultInterval,
     Wait,
@@ -22,10 +19,10 @@ from pytest_rmqha.checkers.patience import (
 )
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.lease import LOAD_USER
-from pytest_rmqha.waiting import Budget, seconds
+from pytest_rmqha.lease import LOAD_USER, LeasedStack
+from pytest_rmqha.waiting import Budget, poll_until, seconds
 
-VHOST, CLIENT = "rmqha.patience", "rmqha-client"
+VHOST = "rmqha.patience"
 REQUEST_FILE, RESULT_FILE = "/run/rmqha/patience.json", "/run/rmqha/patience.jsonl"
 IDLE, SILENT = 3, 1  # one idle client per broker; few, because autoheal counts connections
 GRACE = 20.0  # seconds that a silent client waits beyond its limit
@@ -35,9 +32,9 @@ Check = Callable[[Sequence[Wait], Sequence[FaultInterval], float, Budget], Verdi
 
 
 class IdleClients:
-    """The idle and silent clients of one session. They run in a separate process in the load client's container."""
+    """The idle and silent clients of one session. They run in a separate process on the load client's host."""
 
-    def __init__(self, stack: Any, *, silent_for: Budget) -> None:
+    def __init__(self, stack: LeasedStack, *, silent_for: Budget) -> None:
         """``silent_for`` is the time within which a silent client must be disconnected."""
         self._stack = stack
         self._give_up = seconds(silent_for.stated + GRACE)
@@ -48,7 +45,7 @@ class IdleClients:
         for user in ("rmqha-admin", LOAD_USER):
             api.put_permissions(VHOST, user)
         self._write_request(idle=IDLE, silent=SILENT, give_up=self._give_up.seconds)
-        self._stack.engine.must(CLIENT, "sh", "-c", f"{PROGRAM} {RESULT_FILE} </dev/null >/dev/null 2>&1 &")
+        self._stack.client.run("sh", "-c", f"{PROGRAM} {RESULT_FILE} </dev/null >/dev/null 2>&1 &")
 
     def _write_request(self, **clients: float) -> None:
         endpoint = self._stack.services.front
@@ -61,25 +58,25 @@ class IdleClients:
             "vhost": VHOST,
             **clients,
         }
-        self._stack.engine.put(CLIENT, [FileToPut(REQUEST_FILE, json.dumps(request).encode(), 0o600)])
+        self._stack.client.write_file(REQUEST_FILE, json.dumps(request).encode(), 0o600)
 
     def end(self) -> None:
         """Stop the clients and delete their vhost."""
-        self._stack.engine.exec(CLIENT, "pkill", "-f", "rmqha_client.patience")
+        self._stack.client.try_run("pkill", "-f", "rmqha_client.patience")
         self._stack.cluster.any_answering().api.delete_vhost(VHOST)
 
     def waits(self) -> tuple[Wait, ...]:
         """Return every connection so far. If a rebuild of the stack ended the clients, restart them and raise."""
-        if self._stack.engine.exec(CLIENT, "pgrep", "-f", "rmqha_client.patience").code != 0:
+        if self._stack.client.try_run("pgrep", "-f", "rmqha_client.patience").code != 0:
             self.begin()
             raise HarnessError("the idle clients were no longer running and have been restarted")
         return self._read(RESULT_FILE)
 
     def _read(self, path: str) -> tuple[Wait, ...]:
         """Return the connections on the run's clock, without those whose times a step of a clock may have changed."""
-        output = self._stack.engine.exec(CLIENT, "cat", path)
+        output = self._stack.client.try_run("cat", path)
         last = {line["name"]: Wait(**line) for line in map(json.loads, output.out.splitlines()) if line}
-        remote = self._stack.engine_clock
+        remote = self._stack.clock
         waits = (
             replace(wait, opened=remote.to_local(wait.opened), cut=wait.cut and remote.to_local(wait.cut))
             for wait in last.values()
@@ -93,7 +90,7 @@ class IdleClients:
         """Run one client per broker with a short heartbeat timeout. Return nothing unless all of them connected."""
         count = len(self._stack.cluster.nodes)
         self._write_request(**{"idle": 0, "silent": 0, kind: count}, give_up=SHORT_WAIT, heartbeat=SHORT_HEARTBEAT)
-        self._stack.engine.must(CLIENT, "sh", "-c", f"{PROGRAM} {SHORT_RESULT_FILE}")
+        self._stack.client.run("sh", "-c", f"{PROGRAM} {SHORT_RESULT_FILE}")
         short = self._read(SHORT_RESULT_FILE)
         return short if len(short) == count else ()
 

@@ -3,48 +3,23 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
 
 from experiments.workloads.queue_load import QueueLoad
-from experiments.workloads.user_queues import load_access, read_inventory, restore_deleted, user_queues
+from experiments.workloads.user_queues import load_access, restore_deleted
 from pytest_rmqha.checkers.ignored_settings import IgnoredSetting, find_ignored_settings, shows_warnings
 from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, TESTED, Note
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.experiment import experiment
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, is_bounded, plan_fills
-from pytest_rmqha.queues.plan import Target, limits_in_reach, make_plan
-from pytest_rmqha.queues.queue import describe
+from pytest_rmqha.node import Node
+from pytest_rmqha.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition
+from pytest_rmqha.queues.plan import Target, limits_in_reach
+from pytest_rmqha.queues.queue import Queue, describe
 from pytest_rmqha.workload.history import Stream
 
 
-@dataclass(frozen=True)
-class FullQueues:
-    """``bounded`` holds every queue with a length limit, and ``filled`` the messages of those that were filled."""
-
-    bounded: tuple[Target, ...]
-    filled: tuple[tuple[Target, Stream], ...]
-    warnings: tuple[IgnoredSetting, ...]
-    notes: tuple[Note, ...]
-
-
-@experiment(seconds=2)
-def fill_bounded_queues(stage: Stage) -> FullQueues:
-    with user_queues(stage) as found:
-        plan = make_plan(read_inventory(stage, found.queues), stage.lossy_queues)
-        # One at a time, because a queue may dead-letter to another bounded one.
-        filled = [(fill, _overfill(stage, fill)) for fill in plan_fills(plan)]
-    bounded = tuple(filter(is_bounded, plan.targets))
-    engine = stage.stack.engine
-    logs = {str(node): engine.logs(node.service, since=engine.clock.to_utc(0)) for node in stage.cluster.nodes}
-    names = {(queue.vhost, queue.name) for queue in found.queues}
-    warnings = [one for one in find_ignored_settings("\n".join(logs.values())) if (one.vhost, one.queue) in names]
-    notes = (*_list_coverage(bounded, filled), *_list_warnings(warnings, logs))
-    return FullQueues(bounded, tuple((fill.target, stream) for fill, stream in filled), tuple(warnings), notes)
-
-
-def _overfill(stage: Stage, fill: Fill) -> Stream:
+def overfill(stage: Stage, fill: Fill) -> Stream:
+    """Publish beyond the queue's length limit, then drain it. Return what became of the messages."""
     role = "dropping" if drops_by_definition(fill.target) else "backlog"
     if role == "dropping":
         stage.expect_loss("dropping.*", reason=f"{fill.target.queue} is defined to drop messages when it is full")
@@ -61,7 +36,7 @@ def _overfill(stage: Stage, fill: Fill) -> Stream:
     return stream
 
 
-def _list_coverage(bounded: Sequence[Target], filled: Sequence[tuple[Fill, Stream]]) -> Iterator[Note]:
+def list_fill_coverage(bounded: Sequence[Target], filled: Sequence[tuple[Fill, Stream]]) -> Iterator[Note]:
     reached = [fill for fill, stream in filled if (stream.nacked | stream.lost | stream.late).count()]
     covered = {target.queue for fill in reached for target in fill.kind}
     yield from (Note(TESTED, "filled to its length limit", (str(fill.target.queue),)) for fill in reached)
@@ -70,8 +45,13 @@ def _list_coverage(bounded: Sequence[Target], filled: Sequence[tuple[Fill, Strea
             yield Note(NOT_TESTED, "what happens at its length limit, which the workload does not reach", (str(queue),))
 
 
-def _list_warnings(warnings: Sequence[IgnoredSetting], logs: Mapping[str, str]) -> Iterator[Note]:
-    for one in warnings:
-        yield Note(KNOWN_RISK, f"a broker warns: {one.text}", (describe("queue", one.vhost, one.queue),))
+def read_warnings(nodes: Sequence[Node], queues: Sequence[Queue]) -> tuple[list[IgnoredSetting], list[Note]]:
+    """Return the brokers' warnings that they ignore a setting of these queues, and the notes on them."""
+    logs = {str(node): node.read_whole_log() for node in nodes}
+    names = {(queue.vhost, queue.name) for queue in queues}
+    warnings = [one for one in find_ignored_settings("\n".join(logs.values())) if (one.vhost, one.queue) in names]
+    notes = [Note(KNOWN_RISK, f"a broker warns: {w.text}", (describe("queue", w.vhost, w.queue),)) for w in warnings]
     if silent := tuple(broker for broker, log in logs.items() if not shows_warnings(log)):
-        yield Note(NOT_TESTED, "warnings about queue settings, because the console log may not include them", silent)
+        text = "warnings about queue settings, because the console log may not include them"
+        notes.append(Note(NOT_TESTED, text, silent))
+    return warnings, notes

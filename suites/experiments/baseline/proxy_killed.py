@@ -1,22 +1,18 @@
-"""Kill the host of each proxy in turn under load, where no second balancer shares a VIP with it.
-
-The queue is consumed only afterwards. A consumer's session would outlive its proxy on the broker, and hold messages until
-its heartbeat expires.
-"""
+"""The loss of a proxy's host, where no second balancer shares a VIP with it."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import replace
 
-from experiments.probes.polling import matches_in_time
+from limits import check
+
 from pytest_rmqha import dialling
 from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults import vip as vip_faults
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import Budget, seconds
-from pytest_rmqha.workload.history import History
+from pytest_rmqha.waiting import Budget, matches_in_time, seconds
 from pytest_rmqha.workload.workload import Workload
 
 SERVED_WITHIN = seconds(15)
@@ -26,40 +22,11 @@ RESUMED_WITHIN = seconds(30)
 CONFIRM_TIMEOUT = 4.0  # seconds; a publisher notices a dead host only by its missing confirms
 
 
-@dataclass(frozen=True)
-class ProxyKill:
-    """The effect of the loss of one proxy's host."""
-
-    proxy: str
-    address: str
-    is_served: bool  # whether the running publisher and every new one received a confirm meanwhile
-    within: Budget
-
-
-@dataclass(frozen=True)
-class ProxyKills:
-    """Observations of all kills."""
-
-    history: History
-    kills: tuple[ProxyKill, ...]
-
-
-@experiment(seconds=14, under_load=True)
-def each_proxy_is_killed(stage: Stage) -> ProxyKills:
-    queue = stage.quorum("quorum.entry", home=stage.cluster.nodes[0])
-    workload = stage.workload(queue)
-    workload.prepare()
-    workload.publish(queue, rate=50, window=500, patience=CONFIRM_TIMEOUT)
-    workload.await_progress(within=seconds(20), deliveries=False)
-    kills = tuple(_kill(stage, workload, proxy) for proxy in stage.entry_proxies)
-    workload.consume(queue)
-    workload.await_progress(within=RESUMED_WITHIN)
-    return ProxyKills(workload.collect(), kills)
-
-
-def _kill(stage: Stage, workload: Workload, proxy: Balancer) -> ProxyKill:
+def kill_proxy_and_check(stage: Stage, workload: Workload, proxy: Balancer) -> Verdict:
+    """Kill the proxy's host, and check that the running publisher and every new one receive a confirm meanwhile."""
     address = stage.stack.vip.address if stage.stack.vip else proxy.address
-    within = SERVED_WITHIN if len(stage.entry_proxies) > 1 else WATCH_WITHOUT_PROXY
+    is_alone = len(stage.entry_proxies) == 1
+    within = WATCH_WITHOUT_PROXY if is_alone else SERVED_WITHIN
     # Each client starts at the next address, so one of them tries the dead proxy first.
     newcomers = [f"without.{proxy}.{number}" for number in range(len(stage.entry_addresses))]
     streams = (workload.stream_of(workload.queue), *newcomers)
@@ -85,4 +52,21 @@ def _kill(stage: Stage, workload: Workload, proxy: Balancer) -> ProxyKill:
     # An outage is the proxy's only if the same clients are served once it is back.
     workload.await_progress(within=RESUMED_WITHIN, deliveries=False, streams=streams)
     stage.stack.steady.wait(within=seconds(60), error=NoVerdict, what=f"a healthy stack after the return of {proxy}")
-    return ProxyKill(str(proxy), proxy.address, is_served, within)
+    return _check_service(proxy, within, is_served=is_served, is_alone=is_alone)
+
+
+def _check_service(proxy: Balancer, within: Budget, *, is_served: bool, is_alone: bool) -> Verdict:
+    """Check that clients were served. A failure carries the observed outage, so that an agreement can accept it."""
+    name, down = "clients_are_served_without_the_proxy", f"while the host of {proxy} ({proxy.address}) was down"
+    if is_served:
+        return check(name, True, f"running and new clients were served {down}")
+    remedy = (
+        "Add a second proxy, and share a VIP between the two or give clients both addresses"
+        if is_alone
+        else "Check that the other proxies reach the brokers, and that a majority of brokers runs on other hosts"
+    )
+    reason = f"{proxy} is a single point of failure: clients were not served in {within} {down}"
+    deviation = f"scenario: G13, measure: failover, seconds: {within.stated:g}"
+    fix = f"{remedy}. To accept the risk, add a deviation to the agreement ({deviation})."
+    verdict = check(name, False, reason, timed=not is_alone)
+    return replace(verdict, measured=within.seconds, budget=0, measure="failover", unit="s", fix=fix)

@@ -71,7 +71,7 @@ class LeaderKills:
 
 
 @experiment(seconds=28, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.SESSIONS, Symptom.SYNCHRONISED], under_load=True)
-def the_home_of_queues_like_theirs_is_killed(stage: Stage) -> LeaderKills:
+def kill_leaders_of_user_queues(stage: Stage) -> LeaderKills:
     with user_queues(stage) as found:
         plan = make_plan(read_inventory(stage, found.queues), stage.lossy_queues)
         pending: list[Kind] = [*plan.kinds]
@@ -90,7 +90,7 @@ def the_home_of_queues_like_theirs_is_killed(stage: Stage) -> LeaderKills:
     skipped = (str(target.queue) for kind in (*pending, plan.excess) for target in kind)
     unread = (Note(NOT_TESTED, "the broker did not report its settings", (name,)) for name in found.unread)
     notes = (*found.notes, *unread, *plan.coverage([one.target for one in messages], moved))
-    return LeaderKills(plan, tuple(rounds), (*found.unread, *skipped), notes)
+    return LeaderKills(plan=plan, rounds=tuple(rounds), skipped=(*found.unread, *skipped), notes=notes)
 
 
 def _choose_victim(stage: Stage, kinds: Sequence[Kind], victim: Node | None) -> tuple[Node, list[Target]]:
@@ -156,8 +156,15 @@ def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
     with stage.timeline.waiting("the period without consumers"):
         await_match(clock.now, lambda now: now >= due, what="the consumers' return", within=seconds(ABSENCE + 10))
     history, messages = load.collect()
-    of_user = tuple(one for one in messages if one.target in targets)
-    return Round(str(victim), history, of_user, {queue: led[queue] for queue in before}, behind, crowd, served_again)
+    return Round(
+        victim=str(victim),
+        history=history,
+        messages=tuple(one for one in messages if one.target in targets),
+        led_after={queue: led[queue] for queue in before},
+        behind=behind,
+        crowd=crowd,
+        served_again=served_again,
+    )
 
 
 def _declare_test_queue(stage: Stage, home: Node) -> Target:

@@ -11,13 +11,17 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from urllib.parse import quote
 
-from experiments.workloads.user_queues import TIMEOUT, delete, read_inventory, user_queues
-from pytest_rmqha.adapters.management import NoAnswer
-from pytest_rmqha.checkers.notes import NOT_TESTED, TESTED, Note
+from limits import Count, check
+
+from experiments.workloads.user_queues import TIMEOUT, delete
+from pytest_rmqha.checkers.notes import NOT_TESTED, TESTED, Note, format_count, format_list
+from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.cluster import Node
-from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.lease import Stage
+from pytest_rmqha.config.diagnosis.suspects import locate
+from pytest_rmqha.config.source.config_file import ConfigFile, find_file
+from pytest_rmqha.errors import NoAnswer, ToolFailed
+from pytest_rmqha.lease import LeasedStack, Stage
+from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.queues.plan import Inventory, build_routers
 from pytest_rmqha.queues.queue import describe
 from pytest_rmqha.queues.routing import BUILT_IN, Route, Router
@@ -54,36 +58,24 @@ class RouteResult:
         return f'{describe("exchange", self.vhost, self.route.exchange or "amq.default")} with key "{self.route.key}"'
 
 
-@dataclass(frozen=True)
-class Routes:
-    """``missing_types`` maps a broker to the types of the user's exchanges that only other brokers have."""
-
-    results: tuple[RouteResult, ...]
-    missing_types: Mapping[str, Sequence[str]]
-    notes: tuple[Note, ...]
-
-
-@experiment(seconds=2)
-def publish_on_every_route(stage: Stage) -> Routes:
-    nodes = stage.cluster.nodes
-    with user_queues(stage) as found:
-        inventory = read_inventory(stage, found.queues)
-        routers = build_routers(inventory)
-        routes = _order_routes(routers)
-        chosen = routes[:MAX_ROUTES]
-        try:
-            with ThreadPoolExecutor(len(nodes)) as pool:
-                answers = list(pool.map(lambda node: [_publish(node, *route) for route in chosen], nodes))
-        finally:
-            _purge(stage, inventory)
-    results = tuple(
+def publish_on_routes(stage: Stage, inventory: Inventory) -> tuple[list[RouteResult], list[Note]]:
+    """Publish on each route through every broker, then empty the queues. The notes say which exchanges that covered."""
+    nodes, routers = stage.cluster.nodes, build_routers(inventory)
+    routes = _order_routes(routers)
+    chosen = routes[:MAX_ROUTES]
+    try:
+        with ThreadPoolExecutor(len(nodes)) as pool:
+            answers = list(pool.map(lambda node: [_publish(node, *route) for route in chosen], nodes))
+    finally:
+        _purge(stage, inventory)
+    results = [
         RouteResult(vhost, route, routers[vhost], dict(zip(map(str, nodes), by_broker, strict=True)))
         for (vhost, route), *by_broker in zip(chosen, *answers, strict=True)
-    )
+    ]
     notes = [*_list_coverage(inventory, results)]
     if omitted := len(routes) - len(chosen):
         notes.append(Note(NOT_TESTED, f"{omitted} of {len(routes)} routes: at most {MAX_ROUTES} are published on"))
-    return Routes(results, _find_missing_types(nodes, inventory), tuple(notes))
+    return results, notes
 
 
 def _order_routes(routers: Mapping[str, Router]) -> list[tuple[str, Route]]:
@@ -119,8 +111,8 @@ def _purge(stage: Stage, inventory: Inventory) -> None:
         delete(stage, "queues", queue.vhost, queue.name, "contents")
 
 
-def _find_missing_types(nodes: Sequence[Node], inventory: Inventory) -> dict[str, list[str]]:
-    """Compare the brokers' exchange types, which also covers the internal exchanges that no route passes through."""
+def find_missing_types(nodes: Sequence[Node], inventory: Inventory) -> dict[str, list[str]]:
+    """Return the exchange types in use that each broker lacks. This also covers internal exchanges without a route."""
     known = {str(node): {one["name"] for one in node.api.get("overview", TIMEOUT)["exchange_types"]} for node in nodes}
     used = {exchange["type"] for exchange in inventory.exchanges} & set().union(*known.values())
     return {broker: sorted(used - types) for broker, types in known.items() if used - types}
@@ -134,3 +126,33 @@ def _list_coverage(inventory: Inventory, results: Sequence[RouteResult]) -> Iter
             yield Note(TESTED, "routed a message through every broker", (describe("exchange", *key),))
         elif key in sources or not key[1].startswith("amq."):
             yield Note(NOT_TESTED, "routed no test message to a queue on every broker", (describe("exchange", *key),))
+
+
+def check_routes(results: Sequence[RouteResult]) -> Verdict:
+    name = "every_broker_routes_alike"
+    failed = [one for one in results if one.failures]
+    differing = [one for one in failed if len(one.failures) < len(one.answers)]
+    found = [
+        f"{one} failed through {' and '.join(one.failures)}: {next(iter(one.failures.values()))}"
+        for one in differing or failed
+    ]
+    if failed and not differing:  # the test message may be at fault
+        return Verdict(Outcome.UNDECIDED, name, format_list(found, 3, "; "))
+    if not any(one.is_routed for one in results) and not failed:
+        return Verdict(Outcome.UNDECIDED, name, "no test message was routed to a queue through every broker")
+    reason = format_list(found, 3, "; ") or f"no broker failed on {format_count(len(results), 'route')}"
+    return check(name, not found, reason, count=Count(len(found), "routes"))
+
+
+def check_exchange_types(missing: Mapping[str, Sequence[str]], stack: LeasedStack) -> Verdict:
+    found = [f"{broker} lacks the exchange type {format_list(types)}" for broker, types in missing.items()]
+    reason = "; ".join(found) or "every broker has the type of every exchange"
+    files = (find_file(stack.config_files[broker], "enabled_plugins") for broker in missing)
+    diagnosis = Diagnosis(tuple(_locate_plugins(file) for file in files if file))
+    return check("every_broker_has_the_exchange_types", not found, reason, diagnosis)
+
+
+def _locate_plugins(file: ConfigFile) -> Location:
+    number, text = next(((number, text) for number, text in file.bare_lines if "[" in text), (0, ""))
+    why = "a broker cannot route through an exchange whose plugin it has not enabled"
+    return locate(file, number, text.strip(), why, "Enable the same plugins on every broker.")

@@ -1,28 +1,17 @@
-"""Migration of a mirrored queue to a quorum queue with a shovel, under load and without a fault.
-
-The shovel plugin is enabled on the running brokers. Consumers move first, the shovel forwards the old queue's messages,
-publishers follow, and the old queue and its policy are deleted. See docs/from-mirrored-to-quorum.md.
-"""
+"""The steps that move a mirrored queue to a quorum queue with a shovel. See docs/from-mirrored-to-quorum.md."""
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
-from dataclasses import dataclass
 from urllib.parse import quote
 
-from experiments.probes.entry_point import count_vip_moves, find_holder
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.waiting import await_match, seconds
-from pytest_rmqha.workload.history import History
 
 OLD, NEW, SHOVEL = "orders.mirrored", "orders.quorum", "old-to-new"
 PLUGIN = "rabbitmq_shovel"
-BACKLOG, MESSAGES, RATE = "backlog", 2000, 150
 IS_PLUGIN_RUNNING = f"lists:keymember({PLUGIN}, 1, application:which_applications())."
 ENABLED_PLUGINS = "element(2, application:get_env(rabbit, enabled_plugins_file))."
 DISABLE_PLUGIN = f'[ ! -e "$1.kept" ] || {{ rabbitmq-plugins disable {PLUGIN}; mv "$1.kept" "$1"; }}'
@@ -31,70 +20,26 @@ COUNT_MESSAGES = "{ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<VHOST>>, queu
 """Counts ready and unacknowledged messages. The management API reports them several seconds late."""
 
 
-@dataclass(frozen=True)
-class Migration:
-    """Observations of the migration."""
-
-    history: History
-    switched_on: dict[str, bool]  # broker that lacked the plugin -> whether it was enabled without a restart
-    before: Replicas  # of the old queue
-    after: Replicas  # of the new queue
-    left: int  # messages in the old queue when the shovel was removed
-    remains: tuple[str, ...]  # what the brokers still list of the deleted queue and policy
-    holders: tuple[str, str]  # of the VIP, at the start and at the end; empty without a VIP
-    vip_moves: int
-
-
-@experiment(seconds=90)
-def a_mirrored_queue_is_moved_to_a_quorum_queue(stage: Stage) -> Migration:
-    cluster = stage.cluster
-    home, other, *_ = cluster.nodes
-    stage.mirrored(OLD, home=home)
-    workload = stage.workload(stage.quorum("quorum.load", home=other))
-    before, holder = cluster.replicas(OLD), find_holder(stage)
-
-    with workload.running(), _shovel_plugin_enabled(cluster) as switched_on:
-        workload.publish(OLD, rate=RATE)
-        workload.consume(OLD)
-        workload.await_progress(within=seconds(15), streams=[workload.stream_of(OLD)])
-
-        stage.quorum(NEW, home=other)
-        workload.stop(role=f"c.{OLD}")
-        workload.publish_some(OLD, MESSAGES, stream=BACKLOG)
-        workload.consume(NEW)
-        with _shovel(cluster):
-            workload.await_progress(within=seconds(30), streams=[workload.stream_of(OLD)])
-            workload.stop(stream=workload.stream_of(OLD))
-            left = _await_empty(cluster, OLD)
-        workload.publish(NEW, rate=RATE)
-        workload.await_progress(within=seconds(15), streams=[workload.stream_of(NEW)])
-        after = cluster.replicas(NEW)
-        remains = _delete_old_queue(cluster)
-        workload.await_progress(
-            within=seconds(15), streams=[workload.stream_of(NEW), *map(workload.stream_of, workload.queues)]
-        )
-    moves = count_vip_moves(stage)
-    holders = (holder, find_holder(stage))
-    return Migration(workload.history, switched_on, before, after, left, remains, holders, moves)
-
-
 @contextlib.contextmanager
-def _shovel_plugin_enabled(cluster: Cluster) -> Iterator[dict[str, bool]]:
-    """Enable the shovel plugin within the block, one broker at a time, where it is disabled."""
+def shovel_plugin_enabled(cluster: Cluster) -> Iterator[dict[str, bool]]:
+    """Enable the shovel plugin within the block, one broker at a time, where it is disabled.
+
+    Yield for each of those brokers whether the plugin started without a restart.
+    """
     without = [node for node in cluster.nodes if not _runs_shovels(node)]
     processes = {node: _process_id(node) for node in without}
     try:
         for node in without:
             file = _enabled_plugins(node)
-            node.containers.must(node.service, "cp", "-p", file, f"{file}.kept")
-            node.containers.must(node.service, "rabbitmq-plugins", "enable", PLUGIN)
+            node.run("cp", "-p", file, f"{file}.kept")
+            node.run("rabbitmq-plugins", "enable", PLUGIN)
         yield {str(node): _runs_shovels(node) and _process_id(node) == process for node, process in processes.items()}
     finally:
         cluster.at_once(_disable_plugin, without)
 
 
 def _disable_plugin(node: Node) -> None:
-    node.containers.must(node.service, "sh", "-ec", DISABLE_PLUGIN, "sh", _enabled_plugins(node))
+    node.run("sh", "-ec", DISABLE_PLUGIN, "sh", _enabled_plugins(node))
 
 
 def _runs_shovels(node: Node) -> bool:
@@ -110,7 +55,7 @@ def _enabled_plugins(node: Node) -> str:
 
 
 @contextlib.contextmanager
-def _shovel(cluster: Cluster) -> Iterator[None]:
+def shovel_running(cluster: Cluster) -> Iterator[None]:
     """Run a shovel from the old queue to the new one. A URI without a host bypasses balancers and logins."""
     vhost = quote(cluster.vhost, safe="")
     path, here = f"parameters/shovel/{vhost}/{SHOVEL}", f"amqp:///{vhost}"
@@ -130,7 +75,7 @@ def _shovel(cluster: Cluster) -> Iterator[None]:
         cluster.any_answering().api.ask("DELETE", path, timeout=15)
 
 
-def _await_empty(cluster: Cluster, queue: str) -> int:
+def await_empty(cluster: Cluster, queue: str) -> int:
     """Wait until the queue has no ready or unacknowledged messages, and return its count."""
     return await_match(
         lambda: count_messages(cluster, queue),
@@ -142,7 +87,7 @@ def _await_empty(cluster: Cluster, queue: str) -> int:
     )
 
 
-def _delete_old_queue(cluster: Cluster) -> tuple[str, ...]:
+def delete_old_queue(cluster: Cluster) -> tuple[str, ...]:
     """Delete the empty old queue and its policy. Return what any broker still lists of them."""
     vhost = quote(cluster.vhost, safe="")
     queue, policy = f"queues/{vhost}/{OLD}", f"policies/{vhost}/for-{OLD}"

@@ -10,8 +10,6 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from experiments.maintenance.rolling_upgrade import await_quorum_without
-from experiments.probes.entry_point import find_holder
-from experiments.probes.polling import watch_for
 from experiments.workloads.queue_load import FILLING, MAX_FILLED, QueueLoad, list_coverage, to_target
 from experiments.workloads.user_queues import load_access, read_inventory, user_queues, with_policies
 from pytest_rmqha import clock
@@ -26,15 +24,17 @@ from pytest_rmqha.faults.vip import haproxy_reloaded, keepalived_reloaded
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.node import Node
 from pytest_rmqha.objectives import LATEST
+from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.queues.plan import MESSAGE_BYTES, Target, make_plan
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.rollout.backlog import get_lifetime, may_drop
 from pytest_rmqha.rollout.state import Comparison, State, compare_states, find_temporary
 from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, PROXIES, Step, plan_start, plan_steps
 from pytest_rmqha.rollout.timers import time_health_checks, time_vrrp
+from pytest_rmqha.stack.parts import Release
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.topology import HAPROXY
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.waiting import seconds, watch_for
 from pytest_rmqha.workload.history import History
 
 MIN_HOLD, MAX_HOLD = 3.0, 120.0
@@ -45,7 +45,7 @@ IMPORTED_FIRST = "Definitions are imported first, so a plugin that they need mus
 
 
 @dataclass(frozen=True)
-class Outcome:
+class StepResult:
     """One step as it ran. ``timers`` are the seconds that its mixed state needed, and ``problem`` is why it failed."""
 
     step: Step
@@ -62,7 +62,7 @@ class Outcome:
 class Pass:
     """The rollout or the rollback. ``state`` is the state at its end, or None if it stopped before."""
 
-    outcomes: tuple[Outcome, ...]
+    outcomes: tuple[StepResult, ...]
     state: State | None
 
     def describe_stop(self, name: str) -> str:
@@ -99,7 +99,7 @@ class RolloutAndRollback:
 
 
 @experiment(seconds=150, under_load=True)
-def the_change_is_rolled_out_and_back(stage: Stage) -> RolloutAndRollback:
+def roll_out_and_back(stage: Stage) -> RolloutAndRollback:
     rollout = stage.rollout
     old, new = rollout.deployed, rollout.tested
     with _load(stage) as (load, filled, queues, began):
@@ -131,10 +131,17 @@ def the_change_is_rolled_out_and_back(stage: Stage) -> RolloutAndRollback:
     held = [target for target in filled if any(one.queue == target.queue and one.is_evidence for one in backlogs)]
     notes = list_coverage([queue for queue in queues if all(queue != one.queue for one in exempt)], held, "the rollout")
     notes += [Note(NOT_TESTED, MAY_DROP, (str(one.queue),)) for one in exempt]
-    applied = _compare(forward, *boots, back.state, temporary)
-    restored = _compare(back, *reversed(boots), forward.state, temporary)
-    events = tuple(stage.timeline.events)
-    return RolloutAndRollback(forward, back, history, standard, events, tuple(notes), backlogs, applied, restored)
+    return RolloutAndRollback(
+        forward=forward,
+        back=back,
+        history=history,
+        standard_streams=standard,
+        events=tuple(stage.timeline.events),
+        notes=tuple(notes),
+        backlogs=backlogs,
+        applied=_compare(forward, rollout.deployed_state, rollout.tested_state, back.state, temporary),
+        restored=_compare(back, rollout.tested_state, rollout.deployed_state, forward.state, temporary),
+    )
 
 
 @contextlib.contextmanager
@@ -219,15 +226,15 @@ def _compare(run: Pass, before: State, wanted: State, restored: State | None, te
 
 
 def _put_standby_first(stage: Stage, steps: Sequence[Step]) -> list[Step]:
-    holder = find_holder(stage)
+    holder = stage.find_vip_holder()
     return sorted(steps, key=lambda step: (step.phase, step.member == holder))
 
 
-def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[Step], release) -> Pass:
+def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[Step], release: Release) -> Pass:
     outcomes = []
     for step in steps:
         began, timers, problem = clock.now(), 0.0, ""
-        if step.member and stage.stack.engine.state(step.member) != "running":
+        if step.member and _get_member(stage, step).state() != ServiceState.RUNNING:
             step = plan_start(step, release.configuration)
         try:
             _apply(stage, step, release)
@@ -238,30 +245,35 @@ def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[Step], release) -> 
             load.workload.await_progress(within=seconds(30))
         except InvariantNotUpheld as error:
             problem = str(error.args[0])
-        outcomes.append(Outcome(step, (began, clock.now()), timers, problem))
+        outcomes.append(StepResult(step, (began, clock.now()), timers, problem))
         if problem:
             return Pass(tuple(outcomes), None)
     return Pass(tuple(outcomes), stage.stack.read_state())
 
 
-def _apply(stage: Stage, step: Step, release) -> None:
+def _get_member(stage: Stage, step: Step) -> Balancer | Node:
+    return next((one for one in stage.entry_proxies if one.service == step.member), None) or stage.cluster.node(
+        step.member
+    )
+
+
+def _apply(stage: Stage, step: Step, release: Release) -> None:
     rollout = stage.rollout
     if step.phase == DEFINITIONS:
         _import(stage, release)
         return
-    proxy = next((one for one in stage.entry_proxies if one.service == step.member), None)
-    node = None if proxy else stage.cluster.node(step.member)
-    stop = proxy_stopped(proxy) if proxy else drained_and_stopped(stage.cluster, node)
-    if (proxy or node).state() != "running":
-        with stage.chaos.inject(_kept_down(stop, proxy or node)):
+    member = _get_member(stage, step)
+    stop = drained_and_stopped(stage.cluster, member) if isinstance(member, Node) else proxy_stopped(member)
+    if member.state() != ServiceState.RUNNING:
+        with stage.chaos.inject(_kept_down(stop, member)):
             rollout.prepare_start(step, release, is_installed=False)
         return
-    if node and node.answers():
-        await_quorum_without(stage, node)
+    if isinstance(member, Node) and member.answers():
+        await_quorum_without(stage, member)
     rollout.install(step)
-    if step.reloads:
+    if step.reloads and isinstance(member, Balancer):
         reloads = (haproxy_reloaded if program == HAPROXY else keepalived_reloaded for program in step.reloads)
-        with stage.chaos.inject(together(*(reload(proxy) for reload in reloads))):
+        with stage.chaos.inject(together(*(reload(member) for reload in reloads))):
             return
     with stage.chaos.inject(stop):
         rollout.prepare_start(step, release)
@@ -269,16 +281,20 @@ def _apply(stage: Stage, step: Step, release) -> None:
 
 def _kept_down(stop: Fault, member: Balancer | Node) -> Fault:
     """Keep a member that has exited from restarting while it gets its files, and heal by starting it."""
-    stops: list[None] = []
+    is_stopped = False
+
+    def keep_down() -> None:
+        nonlocal is_stopped
+        member.containers.stop(member.service)  # Node.stop would first ask the broker for its grace period
+        is_stopped = True
+
+    title = f"{member} started after it had exited"
     return replace(
-        stop,
-        title=f"{member} started after it had exited",
-        inject=lambda: stops.append(member.containers.stop(member.service)),
-        in_effect=lambda: bool(stops) and member.state() != "running",
+        stop, title=title, inject=keep_down, in_effect=lambda: is_stopped and member.state() != ServiceState.RUNNING
     )
 
 
-def _import(stage: Stage, release) -> None:
+def _import(stage: Stage, release: Release) -> None:
     """Import as a fault, so that reports show it with its outage. The end state proves what it changed."""
     answers: list[str] = []
     fault = Fault(

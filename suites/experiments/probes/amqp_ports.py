@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note
 from pytest_rmqha.config.diagnosis.suspects import locate
@@ -14,7 +13,7 @@ from pytest_rmqha.config.haproxy.parser import list_backends, read_sections
 from pytest_rmqha.config.loading.nginx_streams import find_forwarded
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, read_listeners
-from pytest_rmqha.lease import Stage
+from pytest_rmqha.lease import LeasedStack, Stage
 from pytest_rmqha.location import Location
 from pytest_rmqha.topology import ServiceEndpoint
 
@@ -36,11 +35,11 @@ class AmqpPort:
         return f"port {self.endpoint} of {self.name}"
 
 
-def list_binds(stack: Any, service: str) -> list[Bind]:
+def list_binds(stack: LeasedStack, service: str) -> list[Bind]:
     return list(read_binds(stack.config_files[service], dict(stack.topology.member(service).environment)))
 
 
-def list_listeners(stack: Any) -> list[ServiceEndpoint]:
+def list_listeners(stack: LeasedStack) -> list[ServiceEndpoint]:
     brokers = [(stack.config_files[one.service], dict(one.environment)) for one in stack.topology.brokers]
     return [*dict.fromkeys(one for broker in brokers for one in read_listeners(*broker).amqp)]
 
@@ -90,7 +89,7 @@ def list_amqp_ports(stage: Stage) -> tuple[list[AmqpPort], list[Note]]:
     return list(dict.fromkeys(ports)), notes
 
 
-def _checks_revocation(stack: Any) -> bool:
+def _checks_revocation(stack: LeasedStack) -> bool:
     """Return whether a broker wants a revocation list for the test clients' certificate, which it cannot fetch."""
     settings = (read_settings(stack.config_files[one.service]).values for one in stack.topology.brokers)
     return any((one := values.get("ssl_options.crl_check")) and one.value in ("true", "peer") for values in settings)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from experiments.probes.entry_point import find_serving_balancers
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.config.haproxy.parser import find_backup_servers
@@ -14,7 +13,7 @@ from pytest_rmqha.lease import Stage
 
 def backup_brokers(stage: Stage) -> tuple[Node, ...]:
     """Return the brokers whose AMQP servers are all backups on every balancer that clients reach."""
-    holders = find_serving_balancers(stage)
+    holders = stage.find_serving_balancers()
     return tuple(node for node in stage.cluster.nodes if holders and all(_is_backup(stage, b, node) for b in holders))
 
 

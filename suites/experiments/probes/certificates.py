@@ -7,19 +7,25 @@ standby does not hold, behind the PROXY protocol, and for other server names.
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import PurePosixPath
-from typing import Any
+
+from limits import Count, check
 
 from experiments.probes.amqp_ports import list_binds, list_listeners
 from pytest_rmqha import dialling
-from pytest_rmqha.checkers.certificates import Certificate, read_chain
+from pytest_rmqha.checkers.certificates import Certificate, format_date, read_chain
+from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, Note, format_count, format_list
+from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.client.tls import create_unverified_context
 from pytest_rmqha.config.loading.haproxy_paths import find_haproxy_paths, read_crt_list
 from pytest_rmqha.config.loading.nginx_streams import find_forwarded
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.lease import LeasedStack
+from pytest_rmqha.location import Diagnosis, Location
 
 TIMEOUT = 2.0
 CERTIFICATE_KEYS = {"amqp/ssl": "ssl_options.certfile", "https": "management.ssl.certfile"}
@@ -37,11 +43,11 @@ class TlsPort:
         return f"port {self.port} of {self.member}"
 
 
-def read_tls_ports(stack: Any) -> tuple[TlsPort, ...]:
+def read_tls_ports(stack: LeasedStack) -> tuple[TlsPort, ...]:
     return (*_read_proxies(stack), *_read_brokers(stack))
 
 
-def _read_proxies(stack: Any) -> Iterator[TlsPort]:
+def _read_proxies(stack: LeasedStack) -> Iterator[TlsPort]:
     for proxy in stack.entry_proxies:
         files = stack.config_files[proxy.service]
         if proxy not in stack.balancers:
@@ -54,7 +60,9 @@ def _read_proxies(stack: Any) -> Iterator[TlsPort]:
                 yield _describe(proxy.service, port, _fetch(proxy.address, port), files, ())
             continue
         paths = find_haproxy_paths(files, dict(stack.topology.member(proxy.service).environment))
-        for bind in (bind for bind in list_binds(stack, proxy.service) if "ssl" in bind.options and bind.port):
+        for bind in list_binds(stack, proxy.service):
+            if "ssl" not in bind.options or not bind.port:
+                continue
             options = [(key, str(PurePosixPath(paths.crt_base, to))) for key, to in itertools.pairwise(bind.options)]
             named = [path for key, path in options if key in ("crt", "default-crt")]
             listed = {value for key, value in itertools.pairwise(bind.options) if key == "crt-list"}
@@ -67,7 +75,7 @@ def _read_proxies(stack: Any) -> Iterator[TlsPort]:
             yield _describe(proxy.service, bind.port, served, files, named)
 
 
-def _read_brokers(stack: Any) -> Iterator[TlsPort]:
+def _read_brokers(stack: LeasedStack) -> Iterator[TlsPort]:
     listeners = stack.cluster.any_answering().api.get("overview", 30)["listeners"]
     for node in stack.cluster.nodes:
         files = stack.config_files[node.service]
@@ -103,3 +111,32 @@ def _describe(
         else:
             found |= {one: file for one in served[1:] if one in chain and found[one] is None}
     return TlsPort(member, port, tuple(found.items()))
+
+
+def check_certificates(ports: Sequence[TlsPort], now: datetime) -> Verdict:
+    found, locations = [], []
+    for port in ports:
+        for certificate, file in port.certificates:
+            if not certificate.is_generated and (problem := certificate.describe_invalidity(now)):
+                found.append(f"{_name_certificate(port, file)} {problem}")
+                fix = "Replace the certificate."
+                locations += [Location(str(file.origin), None, f"a certificate {problem}", fix=fix)] if file else []
+    reason = format_list(found, 3, "; ") or f"none is out of date on {format_count(len(ports), 'TLS port')}"
+    diagnosis = Diagnosis(tuple(dict.fromkeys(locations)))
+    return check("certificates_are_valid", not found, reason, diagnosis, Count(len(found), "certificates"))
+
+
+def list_certificate_notes(ports: Iterable[TlsPort], now: datetime) -> Iterator[Note]:
+    for port in ports:
+        own = [(certificate, file) for certificate, file in port.certificates if not certificate.is_generated]
+        if not own:
+            why = "the run generated its certificate" if port.certificates else "its certificate could not be read"
+            yield Note(NOT_TESTED, f"certificate dates: {why}", (str(port),))
+        for certificate, file in own:
+            if certificate.expires_soon(now):
+                text = f"expires on {format_date(certificate.not_after)}"
+                yield Note(KNOWN_RISK, text, (_name_certificate(port, file),))
+
+
+def _name_certificate(port: TlsPort, file: ConfigFile | None) -> str:
+    return f"a certificate in {file.origin} ({port})" if file else f"the certificate on {port}"

@@ -11,7 +11,7 @@ from pytest_rmqha.client.tls import create_unverified_context
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.topology import ServiceEndpoint
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.waiting import await_match, matches_in_time, seconds
 
 IN_A_ROW = 4  # the first login, and one more per broker
 LOGIN_WITHIN = seconds(20)  # longer than any limit on the first login
@@ -67,21 +67,19 @@ def probe_login(stage: Stage, since: float) -> Login:
 
 def _await_page(stage: Stage) -> bool:
     endpoint = stage.services.management_at_vip
-    try:
-        return await_match(
-            lambda: endpoint is not None and is_management_page(stage.entry_addresses[0], endpoint),
-            bool,
-            what="the management UI through the entry point",
-            within=PAGE_WITHIN,
-            ignore=(OSError, http.client.HTTPException),
-        )
-    except BudgetSpent:
-        return False
+    return matches_in_time(
+        lambda: endpoint is not None and is_management_page(stage.entry_addresses[0], endpoint),
+        bool,
+        what="the management UI through the entry point",
+        within=PAGE_WITHIN,
+        ignore=(OSError, http.client.HTTPException),
+    )
 
 
 def is_management_page(address: str, endpoint: ServiceEndpoint) -> bool:
     """Return whether / serves the management UI, which needs no login (3.8 to 4.3). Raise OSError if unreachable."""
     host, port = dialling.locate(address, endpoint.port, 3)
+    connection: http.client.HTTPConnection
     if endpoint.tls:
         connection = http.client.HTTPSConnection(host, port, timeout=3, context=create_unverified_context())
     else:

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from experiments.probes.polling import matches_in_time
 from experiments.workloads.queue_loss import QueueLoss
 from experiments.workloads.user_queues import read_inventory
 from pytest_rmqha.checkers.notes import NOT_TESTED, TESTED, Note
@@ -18,7 +17,7 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.node import count_unacknowledged
 from pytest_rmqha.queues.plan import MESSAGE_BYTES, Inventory, Target, make_plan
 from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.waiting import Budget, await_match, seconds
+from pytest_rmqha.waiting import Budget, await_match, matches_in_time, seconds
 from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.workload import HOLDS, Counters
 
@@ -49,7 +48,7 @@ def keeps_all(queue: Queue) -> bool:
     return not queue.auto_delete and all(queue.limit(key) == float("inf") for key in LIMITS)
 
 
-def to_target(entry: dict) -> Target:
+def to_target(entry: Mapping[str, Any]) -> Target:
     return make_plan(Inventory([Queue.from_api(entry)])).targets[0]
 
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
 
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
 from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.lease import LeasedStack
 from pytest_rmqha.location import Location
 from pytest_rmqha.queues.overflow import MESSAGE_SIZES
 from pytest_rmqha.queues.plan import LONG_TIMER, Target, limits_in_reach
@@ -26,7 +26,7 @@ SHOWN = 3
 
 @dataclass(frozen=True)
 class QueueLoss:
-    stack: Any
+    stack: LeasedStack
 
     def check(
         self, history: History, streams: Sequence[tuple[Target, Stream]], when: str, deleted: Collection[Queue] = ()

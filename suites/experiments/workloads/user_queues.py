@@ -10,7 +10,6 @@ from urllib.parse import quote
 
 from experiments.baseline.declared_resources import self_deleting_queues
 from experiments.probes.effective_policies import EFFECTIVE_POLICY, fill_in_policies
-from experiments.probes.polling import poll_until
 from pytest_rmqha.checkers.notes import ASSUMPTION, Note
 from pytest_rmqha.cluster import Cluster
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
@@ -20,7 +19,7 @@ from pytest_rmqha.queues.assumed import EXPLANATION, assumed_definitions
 from pytest_rmqha.queues.plan import Inventory
 from pytest_rmqha.queues.queue import Queue, describe
 from pytest_rmqha.steady import VHOST_PREFIX
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.waiting import poll_until, seconds
 
 REPORTED_WITHIN = seconds(10)
 TIMEOUT = 30
@@ -84,11 +83,10 @@ def with_policies(cluster: Cluster, wanted: Callable[[Entry], bool]) -> Sequence
 def read_inventory(stage: Stage, queues: Sequence[Queue]) -> Inventory:
     consumers = stage.cluster.any_answering().api.get("consumers", TIMEOUT)
     consumed = {(one["queue"]["vhost"], one["queue"]["name"]) for one in consumers}
-    return Inventory(
-        queues,
-        *(_list(stage, section) for section in ("exchanges", "bindings", "policies", "parameters")),
-        {queue for queue in queues if (queue.vhost, queue.name) in consumed},
-    )
+    sections = ("exchanges", "bindings", "policies", "parameters")
+    exchanges, bindings, policies, parameters = (_list(stage, section) for section in sections)
+    with_consumers = {queue for queue in queues if (queue.vhost, queue.name) in consumed}
+    return Inventory(queues, exchanges, bindings, policies, parameters, with_consumers)
 
 
 def restore_deleted(stage: Stage) -> set[tuple[str, str]]:

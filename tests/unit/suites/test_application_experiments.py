@@ -19,7 +19,7 @@ ORDERS = ("vhost", "orders")
 @pytest.fixture
 def experiments(monkeypatch):
     monkeypatch.syspath_prepend(str(shipped.suites_folder()))
-    return importlib.import_module("experiments.application")
+    return importlib.import_module("test_10_application")
 
 
 def build_stage(profile):
@@ -42,19 +42,19 @@ def build_publishers(*nodes):
     ("experiment", "profile", "reason"),
     [
         (
-            "application_meets_a_memory_alarm",
+            "test_application_recovers_from_a_memory_alarm",
             Profile({Duty("a", SUBSCRIBE, ORDERS): 0}),
             "publishes steadily",
         ),
-        ("application_loses_its_queue_leader", Profile({Duty("a", LISTEN): 0}), "uses a queue"),
+        ("test_application_recovers_when_its_queue_leader_is_killed", Profile({Duty("a", LISTEN): 0}), "uses a queue"),
     ],
 )
 def test_a_fault_that_cannot_affect_the_application_does_not_apply(experiments, experiment, profile, reason):
     stage = build_stage(profile)
 
-    result = getattr(experiments, experiment)(stage)
+    with pytest.raises(pytest.skip.Exception, match=reason):
+        getattr(experiments, experiment)(MagicMock(), stage, MagicMock())
 
-    assert reason in result.inapplicable and not result.verdicts
     stage.chaos.inject.assert_not_called()
 
 
@@ -65,9 +65,10 @@ def test_the_broker_of_each_working_connection_is_killed(experiments, monkeypatc
     stage.cluster.node.side_effect = lambda name: type("Node", (), {"name": name})
     monkeypatch.setattr(experiments, "killed", lambda cluster, node: victims.append(node.name))
 
-    result = experiments.application_loses_its_broker(stage)
+    notes = []
+    experiments.test_application_recovers_when_its_broker_is_killed(stage, lambda *given: notes.extend(given))
 
-    assert (victims, [note.names for note in result.notes]) == (nodes[:3], missed)
+    assert (victims, [note.names for note in notes]) == (nodes[:3], missed)
 
 
 def test_an_idle_connection_through_the_vip_holder_proves_nothing(experiments):
@@ -78,15 +79,15 @@ def test_an_idle_connection_through_the_vip_holder_proves_nothing(experiments):
     stage.start_application.return_value.read.return_value = activity
 
     with pytest.raises(NoVerdict, match="no working connection"):
-        experiments.application_loses_the_vip_holder(stage)
+        experiments.test_application_recovers_when_the_vip_holder_is_killed(stage, MagicMock())
 
 
 def test_messages_are_checked_although_the_alarm_blocked_no_publisher(experiments, monkeypatch):
     stage = build_stage(build_publishers("rmq1"))
-    for name in ("_hold", "poll_until", "matches_in_time"):
+    for name in ("hold_fault", "poll_until", "matches_in_time"):
         monkeypatch.setattr(experiments, name, MagicMock())
 
     with pytest.raises(NoVerdict, match="did not block"):
-        experiments.application_meets_a_memory_alarm(stage)
+        experiments.test_application_recovers_from_a_memory_alarm(MagicMock(), stage, MagicMock())
 
     stage.start_application.return_value.check_messages.assert_called_once()

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.lease import Stage
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import World
 from tests.support.rewritten import file
@@ -30,7 +31,9 @@ def stage(*backups: int, other: tuple[int, ...] | None = None) -> Any:
         files[name] = [file("haproxy.cfg", f"listen amqp\n bind :5672\n{servers}")]
         world.pages[name].servers = {f"amqp/rmq{n}": "UP" for n in (1, 2, 3)}
     stack = SimpleNamespace(config_files=files, vip=world.vip)
-    return SimpleNamespace(cluster=world.cluster, balancers=world.balancers, vip=world.vip, stack=stack, world=world)
+    made = SimpleNamespace(cluster=world.cluster, balancers=world.balancers, vip=world.vip, stack=stack, world=world)
+    made.find_serving_balancers = lambda: Stage.find_serving_balancers(made)
+    return made
 
 
 @pytest.mark.parametrize(

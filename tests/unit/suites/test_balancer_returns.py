@@ -88,8 +88,7 @@ def hands(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> Hands:
     found, module = Hands(), experiment("baseline.balancer_failover")
     found.at = 110.0
     found.hold(monkeypatch, "waiting")
-    for waiter in (module, experiment("probes.polling")):
-        monkeypatch.setattr(waiter, "await_match", importlib.import_module("pytest_rmqha.waiting").await_match)
+    monkeypatch.setattr(module, "await_match", importlib.import_module("pytest_rmqha.waiting").await_match)
     monkeypatch.setattr(module, "clock", SimpleNamespace(now=found.now))
     return found
 

@@ -17,6 +17,7 @@ from pytest_rmqha import waiting
 from pytest_rmqha.agreement.terms import Agreement, Deviation, apply_deviations
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.lease import Stage
 from pytest_rmqha.timeline import Event, Timeline
 from pytest_rmqha.topology import ServiceEndpoint, Services
 from tests.mutation.scenarios import SUITES
@@ -30,7 +31,7 @@ def suite(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
     hands = Hands()
     waits = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
-    monkeypatch.setattr("experiments.probes.polling.await_match", waits)
+    monkeypatch.setattr("pytest_rmqha.waiting.await_match", waits)
     monkeypatch.setattr("pytest_rmqha.faults.vip.proxy_killed", lambda proxy, _served: proxy, raising=False)
     return importlib.import_module
 
@@ -70,8 +71,7 @@ class ProxiedLoad:
 
 
 def judge_kill(suite: Any, load: ProxiedLoad) -> Any:
-    kill = suite("experiments.baseline.proxy_killed")._kill(load, load, load.entry_proxies[0])
-    return suite("test_0_promises").check_proxy_kill(kill, is_alone=len(load.entry_proxies) == 1)
+    return suite("experiments.baseline.proxy_killed").kill_proxy_and_check(load, load, load.entry_proxies[0])
 
 
 def test_an_only_proxy_fails_with_its_name_and_a_deviation_that_accepts_it(suite: Any) -> None:
@@ -114,9 +114,13 @@ def probe_brokers(suite: Any, logins: tuple[str, ...], open_api: str = "") -> An
         return "\n".join(json.dumps([url, user, 200 if url == open_api else 401, False]) for url, user in request)
 
     stage = SimpleNamespace(
-        cluster=SimpleNamespace(nodes=[SimpleNamespace(containers=SimpleNamespace(must=run))]),
         services=Services(management=ServiceEndpoint(8080), amqp_at_vip=None, management_at_vip=None),
-        stack=SimpleNamespace(front=",".join(BROKERS), config_files={}, topology=SimpleNamespace(balancers=())),
+        stack=SimpleNamespace(
+            client=SimpleNamespace(run=run),
+            front=",".join(BROKERS),
+            config_files={},
+            topology=SimpleNamespace(balancers=()),
+        ),
         entry_addresses=BROKERS,
         balancers=(),
     )
@@ -144,10 +148,10 @@ def test_without_haproxy_no_broker_is_awaited_to_be_marked_down(suite: Any) -> N
 
 
 def test_without_a_vip_there_is_no_verdict_that_it_stayed(suite: Any) -> None:
-    probes, check = suite("experiments.probes.entry_point"), suite("limits").check_vip_stays
+    check = suite("limits").check_vip_stays
     stage = SimpleNamespace(stack=SimpleNamespace(vip=None))
 
-    assert check((probes.find_holder(stage),) * 2, probes.count_vip_moves(stage)) == ()
+    assert check((Stage.find_vip_holder(stage),) * 2, Stage.count_vip_moves(stage)) == ()
     assert [verdict.outcome for verdict in check(("lb1", "lb2"), 1)] == [Outcome.BROKEN]
 
 

@@ -16,9 +16,9 @@ import pytest
 
 from pytest_rmqha import dialling
 from pytest_rmqha.checkers.certificates import read_chain
-from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.checkers.verdict import Outcome, recording
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.errors import FaultNotInjected, ToolFailed
+from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.listeners import ports_closed
 from pytest_rmqha.timeline import Timeline
@@ -87,14 +87,18 @@ class Simulation:
 @pytest.fixture
 def checks(monkeypatch):
     monkeypatch.syspath_prepend(str(SUITES))
-    monkeypatch.setattr("experiments.baseline.entry_ports.seconds", lambda _: seconds(0))
+    monkeypatch.setattr("test_0_promises.seconds", lambda _: seconds(0))
     monkeypatch.setattr("experiments.baseline.entry_ports.NOTICED_WITHIN", seconds(0))
-    return importlib.import_module("route_checks")
+    return importlib.import_module("experiments.probes.certificates")
 
 
 def run(checks, stage):
-    seen = importlib.import_module("experiments.baseline.entry_ports").take_down_each_broker(stage)
-    return checks.check_ports(seen), [note.names[0] for note in seen.notes if note.kind == "not_tested"]
+    scenario = importlib.import_module("test_0_promises").test_every_amqp_port_serves_clients_while_each_broker_is_down
+    notes = []
+    with recording() as verdicts, contextlib.suppress(InvariantNotUpheld):
+        scenario(stage, lambda *given: notes.extend(given))
+    (verdict,) = verdicts
+    return verdict, [note.names[0] for note in notes if note.kind == "not_tested"]
 
 
 def test_sound_ports_pass_without_a_kill(checks):

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-import dataclasses
+import contextlib
 import importlib
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import DEFAULT, MagicMock, patch
 
 import pytest
 
-from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.checkers.verdict import Outcome, recording
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.errors import NoVerdict, ToolFailed
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.workload.history import History, Stream
 from tests.mutation.scenarios import SUITES
@@ -31,7 +32,7 @@ def module(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
 
 def history(module: Callable[[str], Any], *, delivered: int = 2000) -> History:
     """The three streams; ``delivered``: how many of the backlog's messages came out of the new queue."""
-    experiment = module("experiments.maintenance.quorum_migration")
+    experiment = module("test_6_migration")
 
     def stream(name: str, confirmed: int, arrived: int) -> Stream:
         return Stream(
@@ -43,15 +44,27 @@ def history(module: Callable[[str], Any], *, delivered: int = 2000) -> History:
 
 
 def moved(module: Callable[[str], Any], **changed: Any) -> Any:
-    switched_on = {"rmq1": True, "rmq2": True, "rmq3": True}
-    seen = module("experiments.maintenance.quorum_migration").Migration(
-        history(module), switched_on, REPLICATED, REPLICATED, 0, (), ("lb1", "lb1"), 0
-    )
-    return dataclasses.replace(seen, **changed)
+    """Run the scenario on a stage that shows these observations, and return its own verdicts."""
+    usual = {"history": history(module), "switched_on": {"rmq1": True, "rmq2": True, "rmq3": True}, "left": 0}
+    usual |= {"before": REPLICATED, "after": REPLICATED, "remains": (), "holders": ("lb1", "lb1"), "vip_moves": 0}
+    seen, suite, stage, steps = SimpleNamespace(**usual | changed), module("test_6_migration"), MagicMock(), MagicMock()
+    stage.cluster.nodes, stage.workload().history = World().nodes, seen.history
+    stage.cluster.replicas.side_effect, stage.find_vip_holder.side_effect = (seen.before, seen.after), seen.holders
+    stage.count_vip_moves.return_value = seen.vip_moves
+    steps.shovel_plugin_enabled().__enter__.return_value = seen.switched_on
+    steps.await_empty.return_value, steps.delete_old_queue.return_value = seen.left, seen.remains
+    with (
+        patch.multiple(suite, migration=steps, verify=DEFAULT, build_checkers=DEFAULT),
+        recording() as verdicts,
+        contextlib.suppress(InvariantNotUpheld),
+    ):
+        suite.test_migration_from_mirrored_to_quorum_queue_loses_nothing(stage, None, None)
+    return verdicts
 
 
-def broken(module: Callable[[str], Any], seen: Any) -> list[str]:
-    return [v.checker for v in module("test_6_migration").check_migration(seen) if v.outcome is not Outcome.HELD]
+def broken(module: Callable[[str], Any], verdicts: Any) -> list[str]:
+    assert verdicts
+    return [v.checker for v in verdicts if v.outcome is not Outcome.HELD]
 
 
 def test_a_whole_move_is_green(module: Any) -> None:
@@ -63,11 +76,13 @@ def test_every_way_to_go_wrong_has_a_line_of_its_own(module: Any) -> None:
 
     restarted = {"rmq1": True, "rmq2": False, "rmq3": True}
     assert broken(module, moved(module, switched_on=restarted)) == ["the_shovel_needs_no_restart"]
-    where_it_was_on = module("test_6_migration").check_migration(moved(module, switched_on={}))
+    where_it_was_on = moved(module, switched_on={})
     assert "the_shovel_needs_no_restart" not in [verdict.checker for verdict in where_it_was_on]
     assert broken(module, moved(module, left=1)) == ["the_old_queue_is_empty"]
     assert broken(module, moved(module, remains=("queues/a on rmq1",))) == ["the_old_queue_is_gone"]
-    assert broken(module, moved(module, history=history(module, delivered=1999))) == ["everything_came_through"]
+    assert broken(module, moved(module, history=history(module, delivered=1999))) == [
+        "all_messages_reach_the_new_queue"
+    ]
     assert broken(module, moved(module, after=alone)) == ["the_new_queue_is_replicated"]
     assert broken(module, moved(module, holders=("lb1", "lb2"))) == ["the_vip_stays"]
     assert broken(module, moved(module, vip_moves=2)) == ["the_vip_stays"]
@@ -75,9 +90,9 @@ def test_every_way_to_go_wrong_has_a_line_of_its_own(module: Any) -> None:
 
 def test_a_move_of_nothing_proves_nothing(module: Any) -> None:
     single = Replicas("rabbit@host1", frozenset({"rabbit@host1"}), frozenset({"rabbit@host1"}), "running", 0)
-    for seen in (moved(module, history=History((), window=(0.0, 10.0))), moved(module, before=single)):
+    for changed in ({"history": History((), window=(0.0, 10.0))}, {"before": single}):
         with pytest.raises(NoVerdict):
-            broken(module, seen)
+            moved(module, **changed)
 
 
 def test_the_queue_itself_is_asked_how_many_messages_it_has(module: Any) -> None:
@@ -127,7 +142,7 @@ def test_the_plug_in_is_switched_on_where_it_is_off_and_off_again_there(module: 
     plugins = Plugins(world, "rmq2")
     file = "/etc/rabbitmq/enabled_plugins"
 
-    with module("experiments.maintenance.quorum_migration")._shovel_plugin_enabled(world.cluster) as switched_on:
+    with module("experiments.maintenance.quorum_migration").shovel_plugin_enabled(world.cluster) as switched_on:
         assert switched_on == {"rmq1": True, "rmq3": True}
         assert plugins.asked == [
             f"{node}: {output}"
@@ -148,7 +163,7 @@ def test_a_plug_in_that_can_not_be_switched_on_leaves_no_broker_with_it(module: 
 
     with (
         pytest.raises(ToolFailed, match="no"),
-        module("experiments.maintenance.quorum_migration")._shovel_plugin_enabled(world.cluster),
+        module("experiments.maintenance.quorum_migration").shovel_plugin_enabled(world.cluster),
     ):
         pass
     assert not plugins.running
@@ -170,7 +185,7 @@ def test_the_old_queue_is_deleted_only_if_it_is_empty_and_its_policy_with_it(mod
     node = SimpleNamespace(api=SimpleNamespace(ask=ask, get=get))
     cluster = SimpleNamespace(vhost="my/shop", nodes=(node,), any_answering=lambda: node)
 
-    assert module("experiments.maintenance.quorum_migration")._delete_old_queue(cluster) == ()
+    assert module("experiments.maintenance.quorum_migration").delete_old_queue(cluster) == ()
     assert asked == [
         "DELETE queues/my%2Fshop/orders.mirrored?if-empty=true",
         "DELETE policies/my%2Fshop/for-orders.mirrored",

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 import importlib
 from collections.abc import Callable, Iterator
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import MagicMock
+from unittest.mock import DEFAULT, MagicMock, patch
 
 import pytest
 
-from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.checkers.verdict import Outcome, recording
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
@@ -72,6 +71,8 @@ def stage_of(world: World, running: str, target: str) -> Any:
         mirrored=queue,
         upgrade=upgrade,
         queues=queues,
+        find_vip_holder=lambda: "lb1",
+        count_vip_moves=lambda: 0,
     )
 
 
@@ -89,13 +90,13 @@ def test_flags_come_first_and_last_and_each_broker_in_its_turn(
     world = World()
     stage = stage_of(world, running, target)
 
-    seen = module("experiments.maintenance.rolling_upgrade").every_broker_is_upgraded_in_turn(stage)
+    verdicts = run_upgrade(module, stage)
 
     flags = "rmq1: rabbitmqctl enable_feature_flag all"
     each = [f"{verb} rmq{n}" for n in (1, 2, 3) for verb in ("stop", "upgrade", "start")]
     assert world.containers.done == [flags, *each, flags]
-    assert seen.versions == {f"rmq{n}": (f"{running}.7", f"{target}.1") for n in (1, 2, 3)}
-    assert (stage.queues, seen.target) == (queues, target)
+    changes = ", ".join(f"rmq{n} went from {running}.7 to {target}.1" for n in (1, 2, 3))
+    assert (stage.queues, verdicts[0].reason) == (queues, f"{changes}; expected {target}")
 
 
 def test_mirrored_queues_are_refused_before_anything_is_done_to_a_broker(module: Any) -> None:
@@ -103,9 +104,7 @@ def test_mirrored_queues_are_refused_before_anything_is_done_to_a_broker(module:
     world.has_queue("ha.orders", vhost="orders", effective_policy_definition={"ha-mode": "all"})
 
     with pytest.raises(InvariantNotUpheld, match=r"4.1 has no mirrored queues .* of ha.orders in orders: move them"):
-        module("experiments.maintenance.rolling_upgrade").every_broker_is_upgraded_in_turn(
-            stage_of(world, "3.13", "4.1")
-        )
+        module("test_6_upgrade").test_rolling_upgrade_loses_nothing(stage_of(world, "3.13", "4.1"), None, None)
     assert world.containers.done == []
 
 
@@ -138,38 +137,46 @@ def test_nobody_goes_on_while_a_queue_is_behind(module: Any, monkeypatch: pytest
     experiment.await_healthy(stage)
 
 
-def upgraded(module: Any, *, confirmed: int = 500, **changed: Any) -> Any:
-    experiment = module("experiments.maintenance.rolling_upgrade")
-    stream = Stream(
-        experiment.PARKED, experiment.PARKED, 500, confirmed=Bitmap.first(confirmed), delivered=Bitmap.first(confirmed)
-    )
-    versions = {"rmq1": ("4.1.3", "4.2.5"), "rmq2": ("4.1.3", "4.2.5")}
-    seen = experiment.UpgradeResult(History((stream,), window=(0.0, 10.0)), versions, "4.2", 500, ("lb1", "lb1"), 0)
-    return dataclasses.replace(seen, **changed)
+def run_upgrade(module: Any, stage: Any, *, confirmed: int = 500, parked: int = 500) -> Any:
+    """Run the scenario, and return its own verdicts."""
+    suite, messages = module("test_6_upgrade"), Bitmap.first(confirmed)
+    stream = Stream(suite.PARKED, suite.PARKED, 500, confirmed=messages, delivered=messages)
+    stage.workload().history = History((stream,), window=(0.0, 10.0))
+    with (
+        patch.multiple(suite, verify=DEFAULT, build_checkers=DEFAULT),
+        patch.object(type(stage.cluster), "settled_messages", return_value=parked),
+        recording() as verdicts,
+        contextlib.suppress(InvariantNotUpheld),
+    ):
+        suite.test_rolling_upgrade_loses_nothing(stage, None, None)
+    assert verdicts
+    return verdicts
 
 
-def broken(module: Any, seen: Any) -> list[str]:
-    return [v.checker for v in module("test_6_upgrade").check_upgrade(seen) if v.outcome is not Outcome.HELD]
+def broken(module: Any, holders: tuple[str, str] = ("lb1", "lb1"), vip_moves: int = 0, **counts: int) -> list[str]:
+    stage = stage_of(World(), "4.1", "4.2")
+    stage.find_vip_holder, stage.count_vip_moves = iter(holders).__next__, lambda: vip_moves
+    return [v.checker for v in run_upgrade(module, stage, **counts) if v.outcome is not Outcome.HELD]
 
 
 def test_a_whole_upgrade_is_green_and_every_way_to_go_wrong_is_red(module: Any) -> None:
     old = ("4.1.3", "4.1.3")
-    assert broken(module, upgraded(module)) == []
+    assert broken(module) == []
     for versions in (
         {"rmq1": ("4.1.3", "4.2.5"), "rmq2": old},
         {"rmq1": old, "rmq2": old},
         {"rmq1": ("4.1.3", "4.2.5"), "rmq2": ("4.1.3", "4.2.4")},
         {"rmq1": ("3.13.7", "4.1.3")},
     ):
-        assert broken(module, upgraded(module, versions=versions)) == ["every_broker_runs_the_new_version"]
-    assert broken(module, upgraded(module, parked=0)) == ["the_data_comes_along"]
-    assert broken(module, upgraded(module, holders=("lb1", "lb2"))) == ["the_vip_stays"]
-    assert broken(module, upgraded(module, vip_moves=2)) == ["the_vip_stays"]
+        assert module("test_6_upgrade").check_versions(versions, "4.2").outcome is Outcome.BROKEN
+    assert broken(module, parked=0) == ["unreplicated_queue_keeps_its_messages"]
+    assert broken(module, holders=("lb1", "lb2")) == ["the_vip_stays"]
+    assert broken(module, vip_moves=2) == ["the_vip_stays"]
 
 
 def test_an_upgrade_without_messages_proves_nothing(module: Any) -> None:
     with pytest.raises(NoVerdict, match="499 of 500 messages"):
-        broken(module, upgraded(module, confirmed=499))
+        broken(module, confirmed=499)
 
 
 def test_an_upgrade_waits_for_the_policies_that_tell_a_mirrored_queue(module: Any) -> None:
@@ -178,7 +185,7 @@ def test_an_upgrade_waits_for_the_policies_that_tell_a_mirrored_queue(module: An
     stage = SimpleNamespace(cluster=told_by(lambda: answers.pop(0)), upgrade_line=SimpleNamespace(name="4.1"))
 
     with pytest.raises(InvariantNotUpheld, match=r"a single copy of ha\.q in orders: move them"):
-        module("experiments.maintenance.rolling_upgrade").refuse_mirrors(stage)
+        module("test_6_upgrade")._refuse_mirrors(stage)
 
 
 def test_an_upgrade_takes_no_queue_of_unknown_policies_for_one_without_mirrors(
@@ -187,7 +194,7 @@ def test_an_upgrade_takes_no_queue_of_unknown_policies_for_one_without_mirrors(
     monkeypatch.setattr(module("experiments.workloads.user_queues"), "REPORTED_WITHIN", seconds(0))
 
     with pytest.raises(NoVerdict, match=r"no broker reported the policies of ha\.q"):
-        module("experiments.maintenance.rolling_upgrade").refuse_mirrors(
+        module("test_6_upgrade")._refuse_mirrors(
             SimpleNamespace(cluster=told_by(lambda: [{"vhost": "orders", "name": "ha.q"}]))
         )
 

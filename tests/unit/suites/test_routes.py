@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import importlib
 from pathlib import Path
 from types import SimpleNamespace
@@ -50,16 +49,16 @@ def publish(monkeypatch):
     routes = importlib.import_module("experiments.baseline.routes")
 
     def run(entries, *brokers):
-        monkeypatch.setattr(routes, "user_queues", lambda _: contextlib.nullcontext(SimpleNamespace(queues=())))
-        monkeypatch.setattr(routes, "read_inventory", lambda *_: inventory(*entries))
         cluster = SimpleNamespace(nodes=brokers, any_answering=lambda: brokers[0])
-        return routes.publish_on_every_route(SimpleNamespace(cluster=cluster))
+        results, notes = routes.publish_on_routes(SimpleNamespace(cluster=cluster), inventory(*entries))
+        missing_types = routes.find_missing_types(brokers, inventory(*entries))
+        return SimpleNamespace(results=results, notes=notes, missing_types=missing_types)
 
     return run
 
 
 def checks():
-    return importlib.import_module("route_checks")
+    return importlib.import_module("experiments.baseline.routes")
 
 
 def test_every_binding_and_alternate_exchange_has_a_route():
@@ -82,8 +81,8 @@ def test_missing_plugin_fails_naming_the_brokers_file(publish):
     seen = publish(SHARDS, Broker("rmq1"), Broker("rmq3", NOT_FOUND, ["direct"]))
     file = ConfigFile("enabled_plugins", Path("mine/rmq3/enabled_plugins"), "", b"% own\n[rabbitmq_management].", 0)
 
-    routes = checks().check_routes(seen)
-    types = checks().check_exchange_types(seen, SimpleNamespace(config_files={"rmq3": [file]}))
+    routes = checks().check_routes(seen.results)
+    types = checks().check_exchange_types(seen.missing_types, SimpleNamespace(config_files={"rmq3": [file]}))
 
     assert (routes.outcome, types.outcome) == (Outcome.BROKEN, Outcome.BROKEN)
     assert f'exchange e in vhost shop with key "1" failed through rmq3: 400 exchange type {HASH}' in routes.reason
@@ -112,7 +111,7 @@ def test_missing_plugin_of_an_internal_exchange_is_found(publish):
 def test_brokers_are_judged_by_their_differences(publish, entries, answers, outcome, kind):
     seen = publish(entries, *(Broker(f"rmq{n}", answer) for n, answer in enumerate(answers)))
 
-    assert (checks().check_routes(seen).outcome, [note.kind for note in seen.notes]) == (outcome, [kind])
+    assert (checks().check_routes(seen.results).outcome, [note.kind for note in seen.notes]) == (outcome, [kind])
 
 
 def test_unreachable_api_is_no_verdict_and_queues_are_still_purged(publish):
@@ -129,5 +128,5 @@ def test_each_exchange_is_tried_when_there_are_too_many_routes(publish):
 
     seen = publish((*many, *SHARDS), Broker("rmq1"), Broker("rmq2", NOT_FOUND))
 
-    assert checks().check_routes(seen).outcome is Outcome.BROKEN
+    assert checks().check_routes(seen.results).outcome is Outcome.BROKEN
     assert seen.notes[-1].text.startswith("102 of 402 routes")

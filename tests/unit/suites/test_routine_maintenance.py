@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import importlib
-from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
@@ -28,7 +27,7 @@ def suite(monkeypatch):
     ],
 )
 def test_a_drained_broker_must_have_no_clients(suite, port, clients, broken):
-    verdicts = suite.check_drain(SimpleNamespace(broker="rmq3", port=port, clients=clients))
+    verdicts = suite.check_drain("rmq3", port, clients)
 
     assert [verdict.checker for verdict in verdicts if verdict.outcome is not Outcome.HELD] == broken
 

@@ -81,7 +81,7 @@ def shrink_failure(episodes: Episodes, schedule: Schedule, until: float) -> None
         return
     trials = itertools.count(1)
 
-    def fails(candidate: Schedule) -> bool:
+    def fails(candidate: Schedule) -> bool | None:
         return episodes.run(f"trial-{next(trials)}", candidate, is_trial=True).fails(check)
 
     found = shrink(replace(schedule, check=check), fails, until - time.monotonic(), time.monotonic)

@@ -6,6 +6,7 @@ import json
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from typing import Any
 from urllib.parse import urlsplit
 
 from experiments.probes.backup_servers import backup_brokers, describe_unready
@@ -133,7 +134,8 @@ def inspect_healthy_stack(stage: Stage) -> HealthyStack:
 def _connect_idle_clients(wire: ClientWire, roles: Mapping[str, str | None]) -> int:
     """Connect an idle client per role to its host (None: the entry point). Return how many connected in time."""
     for role, host in roles.items():
-        wire.ask("idle", role=role, **({"host": host} if host else {}))
+        options: dict[str, Any] = {"host": host} if host else {}
+        wire.ask("idle", role=role, **options)
 
     def connected() -> int:
         known = wire.ask("progress", within=10)["roles"]

@@ -38,7 +38,8 @@ def stage(rmq_stage: Stage) -> Stage:
 @pytest.fixture
 def line(request: pytest.FixtureRequest, rmq_stack: Any) -> Line:
     """Provide the capabilities of the RabbitMQ release series under test, as ``stage.line`` does."""
-    return replace(rmq_stack.line, may_mirror=may_mirror(request.config, rmq_stack))
+    series: Line = rmq_stack.line
+    return replace(series, may_mirror=may_mirror(request.config, rmq_stack))
 
 
 @pytest.fixture

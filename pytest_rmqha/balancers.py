@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pytest_rmqha.backends.member import Member
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import HarnessError, ToolFailed
-from pytest_rmqha.outside import BackendStates, Containers, Filter, Hosts
+from pytest_rmqha.outside import BackendStates, Containers, Filter, Hosts, ServiceState
 
 UNRESOLVED = "MAINT (resolution)"
 """HAProxy reports this state for a server whose name does not resolve."""
@@ -61,9 +61,6 @@ class Balancer(Member):
     def shares_host(self) -> bool:
         return self.hosts is not None and self.hosts.is_shared(self.service)
 
-    def state(self) -> str:
-        return self.containers.state(self.service)
-
     def dialled(self) -> str:
         """Probe an unused port from another container. Return "refused" if the host is up, "silent" if not."""
         return "unknown" if self.hosts is None else self.hosts.answer(self.address, DISCARD_PORT)
@@ -71,7 +68,7 @@ class Balancer(Member):
     def signal(self, program: str, signal: str) -> float | None:
         """Signal every process named ``program``, and return the monotonic time of the signal if it is known.
 
-        The time is read in the container, because a busy engine may take over a second to start a command.
+        The time is read on the host, because a busy machine may take over a second to start a command.
         """
         if signal == "KILL":
             # Otherwise keepalived's VRRP process may get a SIGTERM when its parent dies, and release the VIP cleanly.
@@ -81,11 +78,11 @@ class Balancer(Member):
 
     def runs(self, program: str) -> bool:
         """Return whether a process named ``program`` exists and is neither stopped nor a zombie."""
-        return self.state() == "running" and self._has_process(program, "R,S,D,I")
+        return self.state() == ServiceState.RUNNING and self._has_process(program, "R,S,D,I")
 
     def has_stopped(self, program: str) -> bool:
         """Return whether a process named ``program`` is alive but stopped by a signal (state T)."""
-        return self.state() == "running" and self._has_process(program, "T")
+        return self.state() == ServiceState.RUNNING and self._has_process(program, "T")
 
     def _has_process(self, program: str, states: str) -> bool:
         result = self.containers.exec_often(self.service, "pgrep", "-x", "-r", states, program)

@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Protocol
 
 from pytest_rmqha import clock
 from pytest_rmqha.applications.application import Application, ApplicationContainers
+from pytest_rmqha.backends.member import ClientHost
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.checkers.vip import interruptions, stretches
+from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import HarnessError, NoVerdict, ToolFailed
 from pytest_rmqha.expectations.line import QUORUM_MEMBERS, Line
 from pytest_rmqha.faults.chaos import Chaos
@@ -27,7 +30,7 @@ from pytest_rmqha.outside import BrokerApi, ClientWire, Filter
 from pytest_rmqha.queues.queue import LossyQueues
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Event, Timeline
-from pytest_rmqha.topology import Services
+from pytest_rmqha.topology import Services, Topology
 from pytest_rmqha.vip import Vip
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
@@ -36,6 +39,11 @@ from pytest_rmqha.workload.workload import Access, Workload
 
 LOAD_USER = "rmqha-load"
 MAX_PLACED = 20
+
+
+class DeclaredFiles(Protocol):
+    @property
+    def definitions(self) -> Sequence[ConfigFile]: ...
 
 
 class LeasedStack(Protocol):
@@ -50,7 +58,18 @@ class LeasedStack(Protocol):
     timeline: Timeline
     leases: int
     worn: bool
+    topology: Topology
+    config_files: Mapping[str, list[ConfigFile]]
+    deleted_queues: set[tuple[str, str]]
 
+    @property
+    def configuration(self) -> DeclaredFiles: ...
+    @property
+    def services(self) -> Services: ...
+    @property
+    def client(self) -> ClientHost: ...
+    @property
+    def clock(self) -> RemoteClock: ...
     @property
     def entry_proxies(self) -> tuple[Balancer, ...]: ...
     @property
@@ -63,6 +82,7 @@ class LeasedStack(Protocol):
     def front(self) -> str: ...
     @property
     def load_password(self) -> str: ...
+    def read_state(self) -> Any: ...
     def api_at(self, address: str) -> BrokerApi: ...
     def entry_api(self) -> BrokerApi: ...
     def filter_on(self, service: str) -> Filter: ...
@@ -102,6 +122,8 @@ class Stage:
     """If false, a classic queue that does not recover causes a rebuild instead of a failure."""
     overload: str = ""
     """After the scenario, this explains why the machine was too slow for its time limits to count, if it was."""
+    measure_overload: Callable[[], str] = str
+    """Returns the same during the scenario."""
     objectives: Objectives = field(default_factory=Objectives)
     application_file: Path | None = None
     applications: list[Application] = field(default_factory=list)
@@ -334,7 +356,7 @@ class Stage:
             raise NoVerdict(
                 "the VIP does not serve AMQP without TLS, so traffic through a link proxy cannot be verified"
             )
-        return self.stack.detour("rmqha-client", f"{self.vip.address}:{endpoint.port}")
+        return self.stack.detour(self.stack.client.service, f"{self.vip.address}:{endpoint.port}")
 
     def detour_between(self, balancer: Balancer, broker: Node) -> Detour:
         """Return a detour from a balancer to a broker's AMQP port. Raise NoVerdict unless it has an L7 check."""

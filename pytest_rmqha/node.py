@@ -213,9 +213,6 @@ class Node(Member):
             return 0.0
         return float(self.evaluate("application:get_env(rabbit, consumer_disconnected_timeout, 60000).")) / 1000
 
-    def state(self) -> str:
-        return self.containers.state(self.service)
-
     def answers(self) -> bool:
         """Return whether the management API responds to a request that involves no other node."""
         try:

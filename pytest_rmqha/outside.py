@@ -33,7 +33,7 @@ class CommandResult(Protocol):
 
 
 class Containers(Protocol):
-    """The containers of a run, addressed by Compose service name. ``clock`` converts the times that they report."""
+    """The services of a run, addressed by name. ``clock`` converts the times that they report."""
 
     clock: RemoteClock
 
@@ -49,7 +49,8 @@ class Containers(Protocol):
     def exec_often(self, service: str, *command: str) -> CommandResult:
         """Run a short command that is polled many times a second."""
 
-    def must(self, service: str, *command: str, user: str = "") -> str: ...
+    def must(self, service: str, *command: str, user: str = "", within: float | None = None) -> str: ...
+    def write_file(self, service: str, path: str, content: bytes, mode: int) -> None: ...
     def on_host_of(self, service: str, *command: str) -> str:
         """Run a command on a stopped service's data and return its output. Raise ToolFailed if it cannot."""
 

@@ -15,6 +15,7 @@ from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.expectations.line import QUORUM_MEMBERS
 from pytest_rmqha.expectations.problems import Measure, Problem, blaming, find_misbehaving_hosts
 from pytest_rmqha.links import Links
+from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.queues.size import extend_for_queues, slow_down_for_queues
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.vip import Vip
@@ -110,7 +111,7 @@ class SteadyState:
         services = {n.name: n.service for n in self.cluster.nodes}
         found: list[Problem] = []
         for node in self.cluster.nodes:
-            if node.state() != "running":
+            if node.state() != ServiceState.RUNNING:
                 found.append(Problem(f"the container of {node} is {node.state()}", Measure.FORMED, [node.service]))
                 continue
             if node.runs_start_script():

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
+from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import Budget, await_match, seconds, truncate, with_grace
 
 
@@ -23,12 +24,12 @@ class Vip:
         try:
             return self._is_on_interface(balancer)
         except ToolFailed:
-            if balancer.state() != "running":
+            if balancer.state() != ServiceState.RUNNING:
                 return False
             raise
 
     def _is_on_interface(self, balancer: Balancer) -> bool:
-        # The engine occasionally loses output. Listing all addresses reveals that: the loopback address is always there.
+        # A command's output is occasionally lost. Listing all addresses reveals that: the loopback address is always there.
         result = balancer.containers.exec_often(balancer.service, "ip", "-4", "-o", "addr", "show")
         if result.code != 0 or " inet " not in f" {result.out}":
             output = truncate(result.err.strip() or result.out.strip() or "no output", 200)

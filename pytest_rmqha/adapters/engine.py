@@ -177,6 +177,9 @@ class Engine:
             if not self.container(service).put_archive("/", pack_files(files)):
                 raise ToolFailed(what)
 
+    def write_file(self, service: str, path: str, content: bytes, mode: int) -> None:
+        self.put(service, [FileToPut(path, content, mode)])
+
     def logs(self, service: str, tail: int = 5000, since: datetime | None = None, until: datetime | None = None) -> str:
         """Return the last ``tail`` lines, or all lines after the time-zone-aware ``since``."""
         after, before = (at.timestamp() if at is not None else None for at in (since, until))

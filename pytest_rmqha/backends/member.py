@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from pytest_rmqha.outside import CommandResult, Containers
 
 MAX_LOG_LINES = 20_000
@@ -9,21 +11,38 @@ STAMP = "%Y-%m-%dT%H:%M:%S.%f"
 
 
 class Member:
-    """The base of ``Node`` and ``Balancer``."""
+    """The base of ``Node``, ``Balancer`` and ``ClientHost``."""
 
     service: str
     containers: Containers
+
+    def state(self) -> str:
+        """Return the value of a ``ServiceState``."""
+        return self.containers.state(self.service)
+
+    def write_file(self, path: str, content: bytes | str, mode: int = 0o644) -> None:
+        self.containers.write_file(self.service, path, content.encode() if isinstance(content, str) else content, mode)
 
     def try_run(self, *command: str, user: str = "") -> CommandResult:
         """Run a command beside the service, and return its result whatever the exit code."""
         return self.containers.exec(self.service, *command, user=user)
 
-    def run(self, *command: str, user: str = "") -> str:
+    def run(self, *command: str, user: str = "", within: float | None = None) -> str:
         """Run a command beside the service, and return its output. Raise ToolFailed if it fails."""
-        return self.containers.must(self.service, *command, user=user)
+        if within is None:
+            return self.containers.must(self.service, *command, user=user)
+        return self.containers.must(self.service, *command, user=user, within=within)
 
     def read_log(self, since: float) -> tuple[str, ...]:
         """Return the lines logged since a time of the run's clock, without time stamps, out of the last 20,000."""
         begin = self.containers.clock.to_utc(since).strftime(STAMP)
         lines = self.containers.logs(self.service, MAX_LOG_LINES).splitlines()
         return tuple(line.partition(" ")[2] for line in lines if line[: len(begin)] >= begin)
+
+
+@dataclass
+class ClientHost(Member):
+    """The host of the load client, from which a scenario sees the stack as an application does."""
+
+    service: str
+    containers: Containers

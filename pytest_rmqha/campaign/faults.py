@@ -19,6 +19,7 @@ from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import epmd_answers
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.links import Link, apply_in_parallel
+from pytest_rmqha.outside import ServiceState
 
 CLEAR, SLOW, SILENT, CLOSED = range(4)
 """The states of a link. Where faults share one, the most severe applies."""
@@ -72,7 +73,7 @@ class StepFaults:
 
     def _build_for_broker(self, name: str, node: Node) -> Fault:
         def has_exited(host: str) -> Callable[[], bool]:
-            return lambda: node.state() == "exited" and node.dialled() in (host, "unknown")
+            return lambda: node.state() == ServiceState.STOPPED and node.dialled() in (host, "unknown")
 
         cluster = self.stage.cluster
         fault = {

@@ -160,7 +160,7 @@ class Chaos:
             with self._on_step("inject", fault.title):
                 reported = fault.inject()
                 done = self._clock()
-                # A time from another machine's clock (Docker Desktop, a remote engine) cannot be used.
+                # A time from another machine's clock cannot be used.
                 at = reported if isinstance(reported, float) and began <= reported <= done else began
                 self._note("fault.injected", fault, at=at, took=done - at, called=at - began)
                 self._await(fault.in_effect, fault, "in effect", FaultNotInjected)

@@ -8,6 +8,7 @@ from dataclasses import replace
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import all_nodes_joined
+from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import Budget, await_match, seconds
 
 
@@ -18,13 +19,13 @@ def _back_within(cluster: Cluster) -> Budget:
 
 def _all_dead(cluster: Cluster) -> bool:
     """Return whether every broker has exited and every host refuses connections."""
-    return all(n.state() == "exited" and n.dialled() in ("refused", "unknown") for n in cluster.nodes)
+    return all(n.state() == ServiceState.STOPPED and n.dialled() in ("refused", "unknown") for n in cluster.nodes)
 
 
 def start_in_order(order: Sequence[Node]) -> None:
     """Start each node's container without waiting for its broker, which may itself be waiting for its peers."""
     for node in order:
-        if node.state() != "running":
+        if node.state() != ServiceState.RUNNING:
             node.start()
 
 
@@ -34,7 +35,7 @@ def stopped_whole(cluster: Cluster, *, stop: Sequence[Node], start: Sequence[Nod
     def inject() -> None:
         for node in stop:
             node.stop_by_itself()
-            await_match(node.state, lambda s: s == "exited", what=f"{node} to stop", within=seconds(40))
+            await_match(node.state, lambda s: s == ServiceState.STOPPED, what=f"{node} to stop", within=seconds(40))
 
     names = "".join(n.service[-1] for n in stop) + " started " + "".join(n.service[-1] for n in start)
     title = f"whole cluster stopped in the order {names}"
@@ -60,13 +61,13 @@ def killed_whole(cluster: Cluster) -> Fault:
     return Fault(
         title="every broker killed at once",
         inject=lambda: cluster.at_once(Node.kill),
-        heal=lambda: cluster.at_once(lambda n: n.start() if n.state() != "running" else None),
+        heal=lambda: cluster.at_once(lambda n: n.start() if n.state() != ServiceState.RUNNING else None),
         in_effect=lambda: _all_dead(cluster),
         is_gone=lambda: all_nodes_joined(cluster),
         within=seconds(10),
         gone_within=_back_within(cluster),
         targets=tuple(n.service for n in cluster.nodes),
-        undone=lambda: all(n.state() == "running" for n in cluster.nodes),
+        undone=lambda: all(n.state() == ServiceState.RUNNING for n in cluster.nodes),
     )
 
 

@@ -10,6 +10,7 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import stopped
+from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import seconds
 
 
@@ -57,8 +58,8 @@ def proxy_stopped(proxy: Balancer) -> Fault:
         title=f"{proxy} restarted",
         inject=lambda: proxy.containers.stop(proxy.service, grace=10),
         heal=proxy.start,
-        in_effect=lambda: proxy.state() == "exited",
-        is_gone=lambda: proxy.state() == "running",
+        in_effect=lambda: proxy.state() == ServiceState.STOPPED,
+        is_gone=lambda: proxy.state() == ServiceState.RUNNING,
         targets=(proxy.service,),
         undone=lambda: True,
     )

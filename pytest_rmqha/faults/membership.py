@@ -11,6 +11,7 @@ from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import all_nodes_joined
 from pytest_rmqha.links import Links
+from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.waiting import await_match, seconds, truncate
 
@@ -135,7 +136,7 @@ def another_cookie(cluster: Cluster, node: Node) -> Fault:
         return _listens(node, DISTRIBUTION) and is_exchanged() and not any(node.name in peers for peers in running)
 
     def heal() -> None:
-        if node.state() != "running":
+        if node.state() != ServiceState.RUNNING:
             node.start()
         if is_exchanged():
             node.containers.must(node.service, "sh", "-ec", f"cp -p {BACKUP} {COOKIE} && rm {BACKUP}", user="root")
@@ -151,7 +152,7 @@ def another_cookie(cluster: Cluster, node: Node) -> Fault:
         within=seconds(40),
         gone_within=seconds(60),
         targets=(node.service,),
-        undone=lambda: not is_exchanged() and node.state() == "running",
+        undone=lambda: not is_exchanged() and node.state() == ServiceState.RUNNING,
     )
 
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, PortRefused
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import seconds
 
 GAVE_UP = "by itself; giving up after"
@@ -28,7 +29,7 @@ def all_nodes_joined(cluster: Cluster) -> bool:
 
 
 def _require_a_restart(cluster: Cluster) -> None:
-    exited = (node for node in cluster.nodes if node.state() == "exited")
+    exited = (node for node in cluster.nodes if node.state() == ServiceState.STOPPED)
     if failed := [node.service for node in exited if GAVE_UP in node.containers.logs(node.service, tail=1)]:
         error = InvariantNotUpheld(
             f"{' and '.join(failed)} failed to boot and stayed down. If the Compose file has no restart policy, add one, "
@@ -40,14 +41,14 @@ def _require_a_restart(cluster: Cluster) -> None:
 
 def _is_back(cluster: Cluster, node: Node) -> bool:
     try:
-        return all_nodes_joined(cluster) and node.state() == "running"
+        return all_nodes_joined(cluster) and node.state() == ServiceState.RUNNING
     except HarnessError:
         return False
 
 
 def _is_down(cluster: Cluster, node: Node, *, host: str = "refused") -> bool:
     """Return whether the broker has exited, a survivor reports it as down, and a connection attempt results in ``host``."""
-    if node.state() != "exited":
+    if node.state() != ServiceState.STOPPED:
         return False
     try:
         is_noticed = node.name not in cluster.any_answering(excluded=(node,)).running_peers()
@@ -61,14 +62,14 @@ def _is_paused(node: Node) -> bool:
     try:
         node.running_peers()
     except PortRefused:
-        return node.state() == "running"
+        return node.state() == ServiceState.RUNNING
     except HarnessError:
         return False
     return False
 
 
 def _start(node: Node) -> None:
-    if node.state() != "running":
+    if node.state() != ServiceState.RUNNING:
         node.start()
 
 
@@ -87,7 +88,7 @@ def _make_fault(
             120 if node.has_start_script else 60
         ),  # a script stops the broker to join it, and boots again
         targets=(node.service,),
-        undone=lambda: node.state() == "running",
+        undone=lambda: node.state() == ServiceState.RUNNING,
     )
 
 
@@ -113,7 +114,7 @@ def app_stopped(cluster: Cluster, node: Node) -> Fault:
 
     def in_effect() -> bool:
         try:
-            if node.answers() or node.state() != "running":
+            if node.answers() or node.state() != ServiceState.RUNNING:
                 return False
             return len(cluster.nodes) == 1 or node.name not in cluster.any_answering(excluded=(node,)).running_peers()
         except HarnessError:
@@ -130,7 +131,7 @@ def frozen(cluster: Cluster, node: Node) -> Fault:
     """Freeze all of the broker's processes. Its connections stay open and its API stops answering."""
 
     def in_effect() -> bool:
-        return node.state() == "paused" and not node.answers()
+        return node.state() == ServiceState.FROZEN and not node.answers()
 
     return replace(_make_fault(cluster, node, f"{node} frozen", node.pause, in_effect, within=10), heal=node.unpause)
 
@@ -139,6 +140,6 @@ def restarted(cluster: Cluster, node: Node) -> Fault:
     """Stop the broker with SIGTERM without waiting for its peers to notice. The heal starts it again."""
 
     def in_effect() -> bool:
-        return node.state() == "exited" and node.dialled() in ("refused", "unknown")
+        return node.state() == ServiceState.STOPPED and node.dialled() in ("refused", "unknown")
 
     return _make_fault(cluster, node, f"{node} restarted", node.stop_by_itself, in_effect, within=30)

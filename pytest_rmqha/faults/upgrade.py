@@ -9,6 +9,7 @@ from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import stopped
+from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import seconds
 
 LOG_LINES = 15
@@ -31,7 +32,7 @@ def upgraded(cluster: Cluster, node: Node, put_next: Callable[[Node], object]) -
     installed: list[Node] = []
 
     def heal() -> None:
-        if node.state() == "running":
+        if node.state() == ServiceState.RUNNING:
             return
         if not installed:
             put_next(node)
@@ -39,7 +40,7 @@ def upgraded(cluster: Cluster, node: Node, put_next: Callable[[Node], object]) -
         stop.heal()
 
     def is_gone() -> bool:
-        if installed and (node.state() == "exited" or _keeps_failing(node)):
+        if installed and (node.state() == ServiceState.STOPPED or _keeps_failing(node)):
             log = node.containers.logs(node.service, LOG_LINES)
             raise InvariantNotUpheld(f"{node} failed to boot after the upgrade; its log ends with:\n{log}")
         if not stop.is_gone():

@@ -8,6 +8,7 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import packets_dropped
+from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.vip import Vip
 from pytest_rmqha.waiting import seconds
 
@@ -40,7 +41,7 @@ def _is_unresponsive(balancer: Balancer) -> bool:
 
 def _only_program_is_down(balancer: Balancer, program: str) -> bool:
     """Return whether the program is down while its host runs. The host is checked last, in case it has just died."""
-    return not balancer.runs(program) and balancer.state() == "running"
+    return not balancer.runs(program) and balancer.state() == ServiceState.RUNNING
 
 
 def _is_silent(balancer: Balancer) -> bool:
@@ -61,7 +62,7 @@ def _make_fault(
         within=seconds(10),
         gone_within=seconds(30),
         targets=(balancer.service,),
-        undone=lambda: balancer.state() == "running",
+        undone=lambda: balancer.state() == ServiceState.RUNNING,
     )
 
 
@@ -74,12 +75,12 @@ def proxy_killed(balancer: Balancer, served: Callable[[], bool]) -> Fault:
     """Kill a proxy's host, so that it stops answering. The fault is gone when the proxy runs and ``served`` holds."""
 
     def heal() -> None:
-        if balancer.state() != "running":
+        if balancer.state() != ServiceState.RUNNING:
             balancer.start()
 
     def is_gone() -> bool:
         try:
-            return balancer.state() == "running" and served()
+            return balancer.state() == ServiceState.RUNNING and served()
         except HarnessError:
             return False
 
@@ -87,12 +88,12 @@ def proxy_killed(balancer: Balancer, served: Callable[[], bool]) -> Fault:
         title=f"{balancer} killed (whole host)",
         inject=balancer.kill,
         heal=heal,
-        in_effect=lambda: balancer.state() == "exited" and _is_silent(balancer),
+        in_effect=lambda: balancer.state() == ServiceState.STOPPED and _is_silent(balancer),
         is_gone=is_gone,
         within=seconds(10),
         gone_within=seconds(90 if balancer.shares_host else 30),  # a broker on the host must boot too
         targets=(balancer.service,),
-        undone=lambda: balancer.state() == "running",
+        undone=lambda: balancer.state() == ServiceState.RUNNING,
     )
 
 

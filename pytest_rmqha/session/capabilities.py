@@ -1,13 +1,14 @@
 """The capabilities for ``rmq_requires``. Each is a function that returns why the stack lacks it, or "".
 
 ``reference``, ``mirroring_policy``, ``proxy_amqp``, ``vip_amqp``, ``vip_management`` and ``upgrade`` also depend on
-options or configuration files, which ``selection`` checks. A balancer is a proxy that runs HAProxy.
+options or configuration files, which ``selection`` checks. ``disposable`` and ``links`` depend on the back end. A balancer is a proxy that runs HAProxy.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 
+from pytest_rmqha.backends.protocol import OPTIONAL_CAPABILITIES
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.expectations.line import KHEPRI, MNESIA, SERIES, Line, format_series, parse_version
 from pytest_rmqha.topology import HAPROXY, Topology
@@ -127,6 +128,7 @@ CAPABILITIES: Mapping[str, Lack] = {
     **{name: _on_default_store(check) for name, check in SERIES_CHECKS.items()},
     "reference": lambda _topology, _series: "",
     "upgrade": lambda _topology, _series: "",
+    "disposable": lambda _topology, _series: "",
     "rollout": lambda _topology, _series: "",
     "campaign": lambda _topology, _series: "",
     "replay": lambda _topology, _series: "",
@@ -165,3 +167,9 @@ def explain_missing(
         return series_check(topology, series) if series_check else table[name](topology, series.name)
 
     return "; ".join(dict.fromkeys(reason for reason in map(check, needed) if reason))
+
+
+def explain_unsupported(needed: Collection[str], offered: Collection[str]) -> str:
+    """Return which of the needed capabilities a back end lacks, or ""."""
+    lacking = [text for name, text in OPTIONAL_CAPABILITIES.items() if name in needed and name not in offered]
+    return f"requires {' and '.join(lacking)}, which this back end does not provide" if lacking else ""

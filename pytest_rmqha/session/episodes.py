@@ -9,68 +9,37 @@ import contextlib
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from pytest_rmqha.adapters import allure
-from pytest_rmqha.campaign.analysis import METRICS, SERVED, Injection, list_pairs
+from pytest_rmqha.campaign.analysis import METRICS, SERVED, list_pairs
 from pytest_rmqha.campaign.schedule import Repertoire, Schedule
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note, merge_notes
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, is_accepted, judge
-from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld
+from pytest_rmqha.errors import InvariantNotUpheld
+from pytest_rmqha.execution.episode import RAN, RECOVERS, Episode, name_check
+from pytest_rmqha.execution.leasing import LOGS
+from pytest_rmqha.execution.observation import Observed, present, run_experiment
+from pytest_rmqha.execution.overload import is_timed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.model import CampaignResult, FaultPair, Measured
 from pytest_rmqha.session.failure_evidence import save_for_experiment
-from pytest_rmqha.session.leasing import LOGS
 from pytest_rmqha.session.notes import CAMPAIGN, add_notes
-from pytest_rmqha.session.observation import Observed, present, run_experiment, show
-from pytest_rmqha.session.overload import excuse_time_limit, has_lost, is_timed
 from pytest_rmqha.session.parallel.worker import send_evidence
 from pytest_rmqha.session.recorder import save_failures
-from pytest_rmqha.session.safety import find_unreported
-from pytest_rmqha.session.stage_fixture import open_lease
+from pytest_rmqha.session.stage_fixture import open_lease, show
 from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN
-from pytest_rmqha.session.stated_load import check_load
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.waiting import format_error
 from pytest_rmqha.workload.history import History
 
-RECOVERS, RAN = "the_stack_recovers", "the_schedule_ran"
 FOLDER = "schedules"
 MAX_UNSUCCESSFUL = 20
 """A campaign ends after this many failed or undecided episodes, each of which saves all logs."""
-
-
-@dataclass
-class Episode:
-    """One run of a schedule, and what was observed in it."""
-
-    name: str
-    schedule: Schedule
-    roles: str = ""
-    injections: list[Injection] = field(default_factory=list)
-    verdicts: list[Verdict] = field(default_factory=list)
-    notes: list[Note] = field(default_factory=list)
-
-    @property
-    def problems(self) -> list[Verdict]:
-        """The failures that are not accepted, or else the undecided checks, which would only be their consequence.
-
-        Failures that do not depend on timing come first, as they reproduce best.
-        """
-        found = [one for one in self.verdicts if one.outcome is not Outcome.HELD and not is_accepted(one)]
-        return sorted([one for one in found if one.outcome is Outcome.BROKEN] or found, key=is_timed)
-
-    @property
-    def failed_checks(self) -> list[str]:
-        return [_name_check(verdict) for verdict in self.problems if verdict.outcome is Outcome.BROKEN]
-
-    def fails(self, check: str) -> bool | None:
-        """Return whether the check failed, or None if the episode is undecided."""
-        return check in self.failed_checks if self.failed_checks or not self.problems else None
 
 
 class Episodes:
@@ -115,7 +84,7 @@ class Episodes:
             self.stack.dump_policy = policy
         if isinstance(seen.error, pytest.exit.Exception):
             raise seen.error
-        self._conclude(episode, seen)
+        episode.conclude(seen)
         self._count(episode)
         if not is_trial or self._is_news(episode):
             self._record(episode, seen)
@@ -124,7 +93,7 @@ class Episodes:
 
     def require_check(self, episode: Episode) -> bool:
         """Make the test undecided and return False if the episode passed without the check that its schedule names."""
-        names, check = sorted({*map(_name_check, episode.verdicts), RECOVERS, LOGS}), episode.schedule.check
+        names, check = sorted({*map(name_check, episode.verdicts), RECOVERS, LOGS}), episode.schedule.check
         if is_missing := bool(check) and check not in names and not episode.problems:
             self.leave_undecided(f"the schedule names the check {check}, but only these were made: {', '.join(names)}")
         return not is_missing
@@ -172,17 +141,6 @@ class Episodes:
         add_notes(self.item, *self._notes)
         judge(*self.problems, *self._passed.values())
 
-    def _conclude(self, episode: Episode, seen: Observed) -> None:
-        """Add the verdicts on the stated load, an abort and safety, and excuse time limits if the machine was starved."""
-        histories = (*seen.earlier, *filter(None, [seen.history]))
-        episode.verdicts += check_load(seen.load) if seen.load else []
-        reported = [verdict.reason for verdict in episode.verdicts if verdict.outcome is not Outcome.HELD]
-        if seen.error is not None and not any(reason in str(seen.error) for reason in reported):
-            episode.verdicts.append(_to_verdict(seen.error))
-        episode.verdicts += find_unreported(seen.safety, episode.verdicts)
-        overload = "" if has_lost(histories) else seen.overload
-        episode.verdicts[:] = [excuse_time_limit(verdict, overload) for verdict in episode.verdicts]
-
     def _count(self, episode: Episode) -> None:
         self._pairs.update(list_pairs(episode.injections))
         self._notes = merge_notes([*self._notes, *episode.notes])
@@ -228,18 +186,3 @@ class Episodes:
         send_evidence(self.item.config)
         if reporter := self.item.config.pluginmanager.get_plugin("terminalreporter"):
             reporter.write_line(clean(f"\nrmqha: {episode.name} {'failed' if failed else 'is undecided'}: {file}"))
-
-
-def _name_check(verdict: Verdict) -> str:
-    return verdict.checker.partition("(")[0]
-
-
-def _to_verdict(error: BaseException) -> Verdict:
-    """Return the verdict on an episode that was aborted, or after which the stack was not healthy."""
-    if not isinstance(error, DiagnosedError):
-        return Verdict(Outcome.UNDECIDED, RAN, f"{type(error).__name__}: {format_error(error)}")
-    message = str(error.args[0] if error.args else "").partition("\n")[0]
-    if not isinstance(error, InvariantNotUpheld):
-        return Verdict(Outcome.UNDECIDED, RAN, message)
-    name = error.check or RECOVERS
-    return Verdict(Outcome.BROKEN, name, message, locations=error.locations, findings=error.findings)

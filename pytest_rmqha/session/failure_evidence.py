@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import traceback
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Protocol
 
@@ -51,17 +50,6 @@ def take_tail(text: str, path: str) -> str:
         if len(shown) == len(text)
         else f"(shortened by {format_count(omitted, 'line')}; the full text is in {path})\n{shown}"
     )
-
-
-@contextlib.contextmanager
-def attach_on_failure(folder: Path, name: str) -> Iterator[None]:
-    """Attach the saved evidence if the block raises."""
-    try:
-        yield
-    except BaseException:
-        with contextlib.suppress(Exception):
-            attach(folder, name)
-        raise
 
 
 def save_for_experiment(

@@ -133,6 +133,12 @@ class Marks:
     def ids(self) -> tuple[str, ...]:
         return tuple(scenario.id for scenario in self.scenarios)
 
+    @property
+    def capabilities(self) -> frozenset[str]:
+        """The required capabilities, with those that other markers imply."""
+        replaces_stack = self.fresh_cluster or self.variant or {"upgrade", "rollout"} & {*self.requires}
+        return frozenset({*self.requires, "disposable"} if replaces_stack else self.requires)
+
 
 MARKS: pytest.StashKey[Marks] = pytest.StashKey()
 

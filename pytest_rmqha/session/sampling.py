@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.adapters import engine_machine
+from pytest_rmqha.backends import machine
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_count
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.outside import BrokerApi
@@ -32,7 +32,7 @@ def reduce_queues(item: pytest.Item, stack: Stack) -> None:
 
     A stack that outlives the run keeps all queues, or the next run would miss them.
     """
-    cores = engine_machine.count_cores()
+    cores = machine.count_cores()
     limit, settings = MANY_QUEUES * cores, item.config.stash[SETTINGS]
     if stack.steady.queue_count <= limit or stack.leases or settings.reuse or settings.keep != "never":
         return

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import time
 from collections.abc import Iterator, Sequence
 
@@ -20,25 +19,18 @@ from pytest_rmqha.errors import (
     UnsupportedSetting,
     UserInputError,
 )
+from pytest_rmqha.execution import lifecycle
+from pytest_rmqha.execution.leasing import add_diagnosis
+from pytest_rmqha.execution.overload import CpuMonitor, explain_overload
 from pytest_rmqha.location import Diagnosis, Location
-from pytest_rmqha.runs.records import Run
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session import failure_evidence, live, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
-from pytest_rmqha.session.leasing import add_diagnosis
 from pytest_rmqha.session.notes import add_notes
-from pytest_rmqha.session.overload import CpuMonitor, explain_overload
 from pytest_rmqha.session.stash import CONFIGURATION, RUN
 from pytest_rmqha.session.status import LoadRates
-from pytest_rmqha.stack import kept, variants, versions
-from pytest_rmqha.stack.from_settings import (
-    configuration,
-    describe_files,
-    describe_stack,
-    make_stack,
-    run_preflight,
-    start_stack,
-)
+from pytest_rmqha.stack import versions
+from pytest_rmqha.stack.from_settings import configuration, describe_files, describe_stack
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.timeline import Journal
 from pytest_rmqha.topology import BY_SCRIPT, HAPROXY, Topology
@@ -53,10 +45,12 @@ CPU: pytest.StashKey[CpuMonitor] = pytest.StashKey()
 @pytest.fixture(scope="session", name="_rmq_stack")
 def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topology: Topology) -> Iterator[Stack]:
     """Implement the fixture of this name in ``fixtures``."""
-    run = request.config.stash[RUN]
+    run, backend = request.config.stash[RUN], lifecycle.get_backend(rmq_settings)
     try:
         files = request.config.stash.get(CONFIGURATION, None) or configuration(rmq_settings, rmq_topology)
-        stack = make_stack(rmq_settings, files, run.name, run.folder, lambda text: print(f"rmqha: {text}"))
+        stack: Stack = backend.make_stack(
+            rmq_settings, files, run.name, run.folder, lambda text: print(f"rmqha: {text}")
+        )
     except UserInputError as error:
         pytest.exit(f"{error}", returncode=pytest.ExitCode.USAGE_ERROR)
     interrupts = request.config.stash.get(CLEAN_STOP, None)
@@ -72,8 +66,7 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         stack.load_client.on_load = rates.counted
         live.rates_from(request.config, rates)
         run.facts |= describe_files(stack)
-        run.facts["preflight"] = run_preflight(stack, rmq_settings)
-        start_stack(stack, rmq_settings)
+        lifecycle.start(stack, rmq_settings, lambda warnings: run.facts.update(preflight=warnings))
         run.facts["bring_up_seconds"] = round(time.monotonic() - began, 1)
         run.facts |= {**describe_stack(stack, rmq_settings.app), "stack": (programs := versions.read_versions(stack))}
         resumed_run.refuse_another_stack(request.config)
@@ -108,7 +101,8 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
             interrupts.forget_deadline()
         journal.finalise(run.folder / "timeline.jsonl")
         is_up, failed = STACK in request.config.stash, request.session.testsfailed > 0
-        leave_or_keep(stack, rmq_settings, run, is_up=is_up, failed=failed)
+        if instructions := lifecycle.leave_or_keep(stack, rmq_settings, is_up=is_up, failed=failed):
+            run.facts["kept"] = instructions
         if interrupts is not None:
             interrupts.defers = False
             interrupts.check()  # raises an interrupt that was deferred during teardown
@@ -119,19 +113,6 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     """List the adaptations in every record, so that no selection, shard or merge drops them."""
     if CONFIGURATION in item.config.stash:
         add_notes(item, *item.config.stash[CONFIGURATION].site.notes)
-
-
-def leave_or_keep(stack: Stack, settings: Settings, run: Run, *, is_up: bool, failed: bool) -> None:
-    """Remove or keep the stack. A reused stack always stays; a new one that never came up is unusable, and is removed."""
-    if settings.reuse and not is_up:
-        stack.disconnect()
-    elif is_up and (settings.reuse or settings.keep == "always" or (settings.keep == "on-failure" and failed)):
-        # If the original files cannot be restored, the stack is kept as it is: attaching checks its files.
-        with contextlib.suppress(HarnessError):
-            variants.enter(stack, None)
-        run.facts["kept"] = kept.keep(stack)
-    else:
-        stack.down()
 
 
 def blame_configuration(error: StackNotUp, findings: Sequence[Finding], diagnosis: Diagnosis) -> InvariantNotUpheld:

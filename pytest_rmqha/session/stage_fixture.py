@@ -10,30 +10,30 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.adapters import allure
-from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge, revising
+from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge, recording
 from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld, UnsupportedSetting, UserInputError
+from pytest_rmqha.execution.leasing import ENDS_THE_SESSION, explain_by_known_bugs
+from pytest_rmqha.execution.observation import Observations, Observed, present
+from pytest_rmqha.execution.overload import describe_overload_so_far, excuse_time_limits
+from pytest_rmqha.execution.safety import find_unreported
+from pytest_rmqha.execution.scenario import open_stage, prepare_stack
+from pytest_rmqha.execution.stated_load import carry_load, judge_load
 from pytest_rmqha.experiment import get_declaration
-from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import Stage
+from pytest_rmqha.results.metrics.outages import to_fault_outages
 from pytest_rmqha.results.model import FAILED
 from pytest_rmqha.runs.records import Measured
 from pytest_rmqha.session import allure_view, failure_evidence
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.config_base import read_deployed
-from pytest_rmqha.session.leasing import ENDS_THE_SESSION, explain_by_known_bugs, lease
 from pytest_rmqha.session.markers import MARKS, Marks
 from pytest_rmqha.session.mirroring import may_mirror
 from pytest_rmqha.session.notes import CAMPAIGN
-from pytest_rmqha.session.observation import Observations, Observed, show
-from pytest_rmqha.session.overload import CpuMonitor, excuse_time_limit, has_lost, watch_for_overload
 from pytest_rmqha.session.recorder import PHASES, Phases, add_verdicts, classify, save_failures
-from pytest_rmqha.session.safety import find_unreported
 from pytest_rmqha.session.sampling import reduce_queues
 from pytest_rmqha.session.stack_fixture import CPU, STACK
 from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN, SETTINGS
-from pytest_rmqha.session.stated_load import carry_load, judge_load
-from pytest_rmqha.stack import variants
 from pytest_rmqha.stack.rollout import Rollout, start_deployed
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.workload.load import Load
@@ -43,7 +43,6 @@ MAX_REBUILDS = 2
 STAGE: pytest.StashKey[Stage] = pytest.StashKey()
 LEFT: pytest.StashKey[bool] = pytest.StashKey()
 OBSERVED: pytest.StashKey[Observed] = pytest.StashKey()
-_CPU: pytest.StashKey[CpuMonitor] = pytest.StashKey()
 _LEASE: pytest.StashKey[Any] = pytest.StashKey()
 _LATEST: pytest.StashKey[Stage] = pytest.StashKey()
 _SAFETY: pytest.StashKey[list[Verdict]] = pytest.StashKey()
@@ -57,7 +56,6 @@ def rmq_stage(request: pytest.FixtureRequest, rmq_stack: Stack) -> Stage:
     leased = open_lease(item, rmq_stack, item.name, load)
     stage = leased.__enter__()
     item.stash[STAGE], item.stash[_LEASE] = stage, leased
-    item.stash[_CPU] = CpuMonitor(rmq_stack.steady.queue_count, is_loaded=load is not None)
     request.addfinalizer(lambda: _leave_uncalled(request, leased))
     return stage
 
@@ -97,8 +95,8 @@ def _judging_safety(item: pytest.Item) -> Iterator[None]:
     try:
         yield
     except (*ENDS_THE_SESSION, pytest.exit.Exception):
-        latest = item.stash.get(_LATEST, None)
-        save_failures(item, [*_list_safety(item), *(latest.safety if latest else ())])
+        found, latest = _list_safety(item), item.stash.get(_LATEST, None)
+        save_failures(item, found + [one for one in (latest.safety if latest else ()) if one not in found])
         raise
     except BaseException as error:  # pytest.fail does not derive from Exception
         broken = [one for one in _find_unreported(item) if one.outcome is Outcome.BROKEN]
@@ -135,7 +133,7 @@ def _raise_safety(item: pytest.Item, verdicts: Sequence[Verdict], cause: BaseExc
 
 def _call(item: pytest.Function) -> Generator[None, object, object]:
     try:
-        with _ending_lease(item), _excuse_time_limits(item):
+        with _ending_lease(item), excuse_time_limits(lambda: _describe_overload(item)):
             return (yield)
     except ENDS_THE_SESSION:
         raise
@@ -152,27 +150,69 @@ def _call(item: pytest.Function) -> Generator[None, object, object]:
 
 @contextlib.contextmanager
 def _ending_lease(item: pytest.Function) -> Iterator[None]:
-    """End the test's own lease, if it has one, and present the test as an experiment."""
+    """End the test's own lease, if it has one, and give the test the result that a shared experiment would.
+
+    There, the lease has ended before the first check. So a check that did not pass waits for the audit and the stated load.
+    """
     if _LEASE not in item.stash:
         yield
         return
-    item.stash[LEFT], is_over = True, False
+    stage, item.stash[LEFT] = item.stash[STAGE], True
+    may_wait = item.stash[MARKS].safety_checks or stage.load is not None
+    is_over, waiting, ended = False, None, None
     try:
         with contextlib.ExitStack() as ending:
             ending.push(item.stash[_LEASE])
-            yield
+            try:
+                yield
+            except DiagnosedError as error:
+                if not (may_wait and error.verdicts) or any(history.is_broken_off for history in stage.histories):
+                    raise
+                waiting = error
             is_over = True
-    finally:
-        # A test that reached a verdict has got past its workload.
-        is_over = is_over or bool(item.stash.get(PHASES, Phases()).verdicts)
-        seen = item.stash[OBSERVED] = Observed.of(item.stash[STAGE], result=None, error=None, is_over=is_over)
-        show(item, seen)
-    _judge_load(seen)
+    except ENDS_THE_SESSION:
+        raise
+    except BaseException as error:  # pytest.fail does not derive from Exception
+        ended = error
+    phases = item.stash.setdefault(PHASES, Phases())
+    # A test that reached a verdict has got past its workload.
+    seen = item.stash[OBSERVED] = Observed.of(stage, None, None, is_over=is_over or bool(phases.verdicts))
+    show(item, seen)
+    if may_wait and (stage.chaos.missed or (stage.load and stage.load.problem)):
+        # These checks prove nothing. The safety checks of the lease, or the stated load, still report a loss.
+        phases.verdicts, phases.outcomes, waiting = (), [], None
+    with recording() as verdicts:
+        try:
+            _judge_load(seen)
+        finally:
+            add_verdicts(item, verdicts)
+    if waiting and ended:
+        first, second = (waiting, ended) if classify(waiting) == FAILED != classify(ended) else (ended, waiting)
+        first.add_note(f"Also: {type(second).__name__}: {second}")
+        raise first
+    if raised := ended or waiting:
+        raise raised
 
 
 def _judge_load(seen: Observed) -> None:
     if seen.load:
         judge_load(seen.load, (*seen.earlier, *filter(None, [seen.history])))
+
+
+def show(item: pytest.Item, seen: Observed) -> None:
+    run = item.config.stash[RUN]
+    try:
+        achieved = seen.load.achieved if seen.load else None
+        item.stash[MEASURED] = replace(present(seen, run.folder), play=seen.name, load=achieved)
+        by_experiment = run.facts.setdefault("outages", {})
+        assert isinstance(by_experiment, dict)
+        by_experiment[seen.name] = to_fault_outages(seen.outages())
+        item.user_properties += seen.properties()
+        allure.write_performance(item.config.getoption("allure_report_dir", None), seen.name, seen.performance())
+    except Exception as error:  # a charting error must not hide the verdict
+        item.add_report_section(
+            "call", "rmqha", f"could not write the chart and ledger of {seen.name}: {type(error).__name__}: {error}"
+        )
 
 
 @pytest.fixture(scope="session")
@@ -207,53 +247,24 @@ def open_lease(item: pytest.Item, stack: Stack, name: str, load: Load | None) ->
     if rollout is None:
         make_ready(stack, marks)
         reduce_queues(item, stack)
-    leased = lease(
-        stack,
-        name,
-        lambda: Chaos(stack.timeline, on_step=allure.step, queue_count=stack.steady.queue_count),
-        marks.allowed_logs,
-    )
-    with watch_for_overload(leased, stack.steady.queue_count, is_loaded=load is not None) as stage:
+    with open_stage(stack, config.stash[SETTINGS], name, marks.allowed_logs, is_loaded=load is not None) as stage:
         item.stash[_LATEST] = stage
-        stage.objectives, stage.application_file = get_objectives(config), config.stash[SETTINGS].app
-        stage.lossy_queues = config.stash[AGREEMENT].lossy_queues
+        stage.objectives, stage.lossy_queues = get_objectives(config), config.stash[AGREEMENT].lossy_queues
         stage.may_mirror = "mirrors" in marks.requires or may_mirror(config, stack)
         stage.rollout, stage.is_used_up = rollout, rollout is not None
-        stage.demonstrates = config.stash[SETTINGS].is_reference
         with carry_load(stage, load):
             yield stage
 
 
-@contextlib.contextmanager
-def _excuse_time_limits(item: pytest.Item) -> Iterator[None]:
-    """Make the test's missed time limits undecided if the machine was overloaded while they were measured.
-
-    After a loss, nothing is excused: an undecided time limit would end the test before it reports the loss.
-    """
-
-    def describe_overload() -> str:
-        if seen := item.stash.get(OBSERVED, None):
-            return "" if item.stash.get(MEASURED, Measured()).lost else seen.overload
-        if stage := item.stash.get(STAGE, None):
-            # Under a shared experiment, a stated load that fell short would have ended the test before its checks.
-            shortfall = stage.load.problem if stage.load else ""
-            return "" if has_lost(stage.histories) else shortfall or item.stash[_CPU].describe_overload()
-        # A test without a lease watches the whole run, as G1 does. Episodes are excused one by one.
-        is_watched = CPU in item.config.stash and CAMPAIGN not in item.stash
-        return item.config.stash[CPU].describe_overload() if is_watched else ""
-
-    def revise(verdict: Verdict) -> Verdict:
-        missed = item.stash[STAGE].chaos.missed if STAGE in item.stash else ()
-        if missed and verdict.outcome is Outcome.BROKEN and not verdict.is_safety:
-            reason = f"a fault never took effect ({'; '.join(missed)}). Observed: {verdict.reason}"
-            return replace(verdict, outcome=Outcome.UNDECIDED, reason=reason, measured=None, locations=())
-        return excuse_time_limit(verdict, describe_overload())
-
-    revising.append(revise)
-    try:
-        yield
-    finally:
-        revising.pop()
+def _describe_overload(item: pytest.Item) -> str:
+    """Return why the test's time limits cannot be judged, or "". After a loss, nothing is excused."""
+    if seen := item.stash.get(OBSERVED, None):
+        return "" if item.stash.get(MEASURED, Measured()).lost else seen.overload
+    if stage := item.stash.get(STAGE, None):
+        return describe_overload_so_far(stage)
+    # A test without a lease watches the whole run, as G1 does. Episodes are excused one by one.
+    is_watched = CPU in item.config.stash and CAMPAIGN not in item.stash
+    return item.config.stash[CPU].describe_overload() if is_watched else ""
 
 
 def _start_rollout(config: pytest.Config, stack: Stack) -> Rollout:
@@ -271,7 +282,4 @@ def make_ready(stack: Stack, marks: Marks) -> None:
             f"rebuilding the stack failed {MAX_REBUILDS} times in a row; the remaining scenarios cannot run",
             returncode=pytest.ExitCode.TESTS_FAILED,
         )
-    if stack.worn or (marks.fresh_cluster and stack.leases):
-        stack.rebuild(marks.variant)
-    else:
-        variants.enter(stack, marks.variant)
+    prepare_stack(stack, marks.variant, is_fresh=marks.fresh_cluster)

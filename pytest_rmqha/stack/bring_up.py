@@ -28,6 +28,7 @@ from pytest_rmqha.expectations.line import KHEPRI, KHEPRI_FLAG, MNESIA, SERIES, 
 from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.faults import membership
 from pytest_rmqha.node import Node
+from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.stack import adaptation
 from pytest_rmqha.stack.accounts import ADMIN, CHECK_USER, SECRETS_FILE
 from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS
@@ -177,7 +178,7 @@ def _joins(service: Service) -> bool:
 
 
 def _has_joined(stack: Parts, node: Node) -> bool:
-    if node.state() != "running":
+    if node.state() != ServiceState.RUNNING:
         return True
     return dialling.probe(node.address, stack.services.amqp.port, 0.5) == "open" and not node.runs_start_script()
 

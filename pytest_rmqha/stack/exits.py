@@ -12,6 +12,7 @@ from pytest_rmqha.clock import now
 from pytest_rmqha.errors import StackNotUp, ToolFailed
 from pytest_rmqha.expectations.problems import Problem, Symptom, blaming, find_misbehaving_hosts
 from pytest_rmqha.node import Node
+from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import seconds
 
 INTERVAL = 1.0
@@ -52,11 +53,11 @@ class ExitMonitor:
 
     def _find_absent(self) -> Iterator[Problem]:
         for node in self._nodes:
-            if node.state() == "exited":
+            if node.state() == ServiceState.STOPPED:
                 yield Problem(f"RabbitMQ exited on {node}", Symptom.FORMED, [node.service])
         for balancer in self._balancers:
             host = balancer.service
-            if balancer.state() == "exited":
+            if balancer.state() == ServiceState.STOPPED:
                 yield Problem(f"the container of {host} exited", hosts=[host])
                 continue
             for program, started in self._programs.items():

@@ -1,7 +1,8 @@
-"""Builds a stack from the settings: its topology, configuration and images."""
+"""Builds a stack from the settings: its topology, configuration and images. This is the ``Backend`` for containers."""
 
 from __future__ import annotations
 
+import contextlib
 import functools
 from collections.abc import Callable, Mapping
 from dataclasses import replace
@@ -27,7 +28,7 @@ from pytest_rmqha.config.rabbitmq.broker_environment import reject_duplicate_nod
 from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.config.source.findings import refuse
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.expectations.line import SERIES, find_series
 from pytest_rmqha.images import store as image_store
 from pytest_rmqha.images.spec import image_specs
@@ -44,6 +45,8 @@ from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.stack.versions import check_running_version, image_tags
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import Topology
+
+CAPABILITIES = frozenset({"disposable", "links"})
 
 
 @functools.cache
@@ -210,6 +213,14 @@ def start_stack(stack: Stack, settings: Settings) -> None:
     check_running_version(stack, settings)
 
 
+def keep_stack(stack: Stack) -> list[str]:
+    """Leave the stack running, and return the instructions for using and removing it."""
+    # If the original files cannot be restored, the stack is kept as it is: attaching checks its files.
+    with contextlib.suppress(HarnessError):
+        stack.enter_variant(None)
+    return list(kept.keep(stack))
+
+
 def validate_files(files: Configuration, problems: Problems | None = None) -> None:
     """Raise UserInputError for a configuration that cannot be tested, as far as the files alone show."""
     problems = problems or Problems()
@@ -246,7 +257,7 @@ def validate_machine(settings: Settings, topology: Topology) -> None:
         application.require_images(read_application(settings.app))
 
 
-def declared_topology(settings: Settings, *, with_docker: bool) -> Topology:
+def declared_topology(settings: Settings, *, with_docker: bool = True) -> Topology:
     """Return the topology of the deployment or the Compose file. ``with_docker``, Compose itself reads and validates it."""
     if settings.deployment is not None:
         try:

@@ -11,6 +11,7 @@ from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.errors import BudgetSpent, StackNotUp, UserInputError
 from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.node import Node
+from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.waiting import await_match, format_value, seconds
 
@@ -30,7 +31,7 @@ def await_listeners(stack: Parts, check: Callable[[], None] = lambda: None) -> N
         nonlocal closed
         check()
         for node in stack.nodes:
-            if node.state() == "exited":
+            if node.state() == ServiceState.STOPPED:
                 with blaming([Measure.FORMED], [node.service]):
                     raise StackNotUp(f"broker {node} exited while booting\n{stack.engine.logs(node.service, 15)}")
         found = {node: [port for port in wanted if not _is_open(node.address, port)] for node in stack.nodes}
@@ -87,7 +88,7 @@ def _make_unreachable_error(stack: Parts, closed: Mapping[Node, Sequence[int]]) 
 
 def _is_running(stack: Parts, service: str) -> bool:
     return (
-        stack.engine.state(service) == "running"
+        stack.engine.state(service) == ServiceState.RUNNING
         and stack.engine.exec(service, "rabbitmq-diagnostics", "check_running").code == 0
     )
 

@@ -4,22 +4,26 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from pytest_rmqha.adapters import engine_machine, leftovers
+from pytest_rmqha.adapters import leftovers
+from pytest_rmqha.adapters.engine import ENGINE_ERRORS
+from pytest_rmqha.adapters.hosts import SWITCH
+from pytest_rmqha.backends import machine
+from pytest_rmqha.backends.member import ClientHost
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.config.loading.passwords import extract_secrets
-from pytest_rmqha.errors import StackNotUp
+from pytest_rmqha.errors import StackNotUp, ToolFailed
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.rollout.state import State, read_state
 from pytest_rmqha.runs import saved_config
-from pytest_rmqha.stack import adaptation, bring_up, control, evidence, listening, replacing
+from pytest_rmqha.stack import adaptation, bring_up, control, evidence, listening, project, replacing, variants
 from pytest_rmqha.stack.application import RunningContainers
 from pytest_rmqha.stack.diagnosis import diagnose
 from pytest_rmqha.stack.exits import ExitMonitor
@@ -37,8 +41,23 @@ class Stack(Parts):
     tested_state: State | None = None
 
     @property
-    def engine_clock(self) -> RemoteClock:
+    def clock(self) -> RemoteClock:
         return self.engine.clock
+
+    engine_clock = clock
+
+    @property
+    def client(self) -> ClientHost:
+        return ClientHost(project.CLIENT, self.engine)
+
+    def read_proc(self, name: str) -> str:
+        """Read through the switch: with Docker Desktop or a remote engine, the machine is not that of this process."""
+        with suppress(ToolFailed, *ENGINE_ERRORS):
+            return self.engine.exec_often(SWITCH, "cat", f"/proc/{name}").out
+        return ""
+
+    def enter_variant(self, name: str | None) -> None:
+        variants.enter(self, name)
 
     def dump(self, name: str, error: str = "", *, logs_only: bool = False) -> None:
         """Save the stack's logs and state in the run's folder, with secrets masked, as ``--rmq-dump`` allows."""
@@ -94,11 +113,11 @@ class Stack(Parts):
 
     def enter_network(self) -> None:
         super().enter_network()
-        engine_machine.use_engine(self.engine)
+        machine.use(self)
         adaptation.equip_clients(self)
 
     def disconnect(self) -> None:
-        engine_machine.use_engine(None)
+        machine.use(None)
         super().disconnect()
 
     def read_state(self) -> State:

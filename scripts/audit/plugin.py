@@ -10,11 +10,10 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.adapters.engine import FileToPut
-from pytest_rmqha.adapters.load_client import SERVICE
 from pytest_rmqha.applications.output import OutputLedger
 from pytest_rmqha.catalogue import PROMISE
 from pytest_rmqha.client import sabotage
+from pytest_rmqha.execution import scenario
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.lease import Stage
@@ -74,20 +73,18 @@ class Audit:
         self.result.write(self.file)
 
     def _watch_leases(self, patch: pytest.MonkeyPatch, item: pytest.Item) -> None:
-        from pytest_rmqha.session import stage_fixture  # an earlier import would prevent pytest's assertion rewriting
-
-        lease = stage_fixture.lease
+        lease = scenario.lease
 
         @contextlib.contextmanager
         def watched(stack: Any, name: str, *arguments: Any) -> Iterator[Stage]:
             if self.drops:  # for each lease, because a rebuild replaces the client
-                stack.engine.put(SERVICE, [FileToPut(str(sabotage.PLACE), b"lose-one-per-stream")])
+                stack.client.write_file(str(sabotage.PLACE), "lose-one-per-stream")
             with lease(stack, name, *arguments) as stage:
                 for key in (name, item.nodeid):
                     self.stages.setdefault(key, []).append(stage)
                 yield stage
 
-        patch.setattr(stage_fixture, "lease", watched)
+        patch.setattr(scenario, "lease", watched)
 
     def _watch_faults(self, patch: pytest.MonkeyPatch) -> None:
         enter = Chaos._enter

@@ -17,10 +17,11 @@ from pytest_rmqha.timeline import Timeline
 
 from_settings.validate_machine = MagicMock()
 stack_fixture.describe_files = lambda stack: {}
-stack_fixture.run_preflight = lambda *_: []
-stack_fixture.leave_or_keep = stack_fixture.failure_evidence = MagicMock()
-stack_fixture.make_stack = lambda settings, files, *_: MagicMock(timeline=Timeline(), configuration=files)
-stack_fixture.start_stack = lambda stack, settings: Stack.up(stack)
+from_settings.run_preflight = lambda *_: []
+stack_fixture.lifecycle.leave_or_keep = lambda *_, **__: []
+stack_fixture.failure_evidence = MagicMock()
+from_settings.make_stack = lambda settings, files, *_: MagicMock(timeline=Timeline(), configuration=files)
+from_settings.start_stack = lambda stack, settings: Stack.up(stack)
 """
 SCENARIOS = """
 @pytest.mark.rmq_scenario("N1")

@@ -19,11 +19,11 @@ def checked(stack, settings):
             Finding(f"{settings.config}/haproxy.cfg", 1, "warning", "no time-out")])
 
 from_settings.validate_machine = lambda settings, topology: None
-stack_fixture.run_preflight = checked
+from_settings.run_preflight = checked
 stack_fixture.describe_files = lambda stack: {}
-stack_fixture.leave_or_keep = lambda *_, **__: None
+stack_fixture.lifecycle.leave_or_keep = lambda *_, **__: None
 stack_fixture.failure_evidence = SimpleNamespace(save_for_start_up=lambda *_: None)
-stack_fixture.make_stack = lambda settings, *_: SimpleNamespace(timeline=Timeline(), load_client=SimpleNamespace())
+from_settings.make_stack = lambda settings, *_: SimpleNamespace(timeline=Timeline(), load_client=SimpleNamespace())
 """
 
 

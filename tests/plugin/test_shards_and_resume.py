@@ -238,13 +238,13 @@ from pytest_rmqha.stack import from_settings as readiness
 from pytest_rmqha.timeline import Timeline
 
 readiness.validate_machine = lambda settings, topology: None
-session_stack.run_preflight = lambda stack, settings: []
-session_stack.start_stack = lambda stack, settings: None
-session_stack.leave_or_keep = lambda *_, **__: None
+readiness.run_preflight = lambda stack, settings: []
+readiness.start_stack = lambda stack, settings: None
+session_stack.lifecycle.leave_or_keep = lambda *_, **__: None
 session_stack.versions = SimpleNamespace(read_versions=lambda stack: {"haproxy": os.environ["HAPROXY"]})
 session_stack.describe_files = lambda stack: {}
 session_stack.describe_stack = lambda *_: {"image_tags": {"lb1": "mine:latest"}, "images": {"lb1": os.environ["IMAGE_ID"]}}
-session_stack.make_stack = lambda settings, *_: SimpleNamespace(timeline=Timeline(), load_client=SimpleNamespace())
+readiness.make_stack = lambda settings, *_: SimpleNamespace(timeline=Timeline(), load_client=SimpleNamespace())
 """
 ON_A_STACK = ENDING.replace("test_a()", "test_a(rmq_stack)").replace("test_b()", "test_b(rmq_stack)")
 

@@ -15,7 +15,8 @@ from unittest.mock import Mock
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.session import overload, stage_fixture, stated_load
+from pytest_rmqha.execution import overload, scenario, stated_load
+from pytest_rmqha.session import stage_fixture
 from pytest_rmqha.session.stack_fixture import STACK
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.workload.history import History, Stream
@@ -37,7 +38,8 @@ def observe(request, monkeypatch):
 
     monkeypatch.setattr(stated_load, "LoadGenerator", generate)
     monkeypatch.setattr(overload, "read_cpu_times", lambda: (0, 0, 0))
-    for name, fake in (("lease", lease), ("make_ready", Mock()), ("reduce_queues", Mock())):
+    monkeypatch.setattr(scenario, "lease", lease)
+    for name, fake in (("make_ready", Mock()), ("reduce_queues", Mock())):
         monkeypatch.setattr(stage_fixture, name, fake)
     monkeypatch.setattr(stage_fixture.failure_evidence, "save_for_experiment", lambda *_: ())
     yield stage_fixture.rmq_observe.__wrapped__(request, stack, stage_fixture.Observations())

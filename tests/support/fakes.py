@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha import waiting
+from pytest_rmqha.backends.member import ClientHost
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.logs import AllowedLog, find_known_bugs, find_unexpected_lines, format_log_lines
 from pytest_rmqha.cluster import Cluster, Node
@@ -269,6 +270,7 @@ class FakeStack:
 
     def __init__(self, world: World, wire: FakeClient | None = None) -> None:
         self.cluster = world.cluster
+        self.client = ClientHost("rmqha-client", world.cluster.nodes[0].containers)
         self.balancers = self.entry_proxies = world.balancers
         self.vip: Vip | None = world.vip
         self.other_vips: tuple[Vip, ...] = ()

@@ -33,6 +33,12 @@ class Stack:
         self.did.append("kept")
         return ["get in so"]
 
+    def keep_files(self) -> None:
+        pass
+
+    def enter_variant(self, _name: None) -> None:
+        pass
+
     def down(self) -> None:
         self.did.append("down")
 
@@ -46,9 +52,9 @@ def brought_up(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *, strikes: bool
         "check_running_version": lambda *_: stack.did.append("version"),
     }
     for name, value in said.items():
-        monkeypatch.setattr(up, name, value)
+        monkeypatch.setattr(from_settings, name, value)
     for name in ("declared_topology", "configuration", "validate_files", "validate_machine"):
-        monkeypatch.setattr(from_settings, name, lambda *_, **__: None)
+        monkeypatch.setattr(from_settings, name, lambda *_, **__: object())
     monkeypatch.setattr(from_settings, "resolve_series", lambda settings, _topology: settings)
     monkeypatch.setattr(kept, "keep", stack.keep)
     monkeypatch.chdir(tmp_path)

@@ -11,12 +11,12 @@ import pytest
 
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NotHealed, NoVerdict, StackNotUp, ToolFailed
+from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.location import Location
-from pytest_rmqha.session.leasing import lease
 from pytest_rmqha.waiting import seconds
 from tests.support.fakes import FakeClient, FakeStack, Hands, World
 

@@ -12,10 +12,10 @@ from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
+from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.upgrade import upgraded
-from pytest_rmqha.session.leasing import lease
 from pytest_rmqha.stack import replacing
 from pytest_rmqha.stack.member_logs import MemberLogs, between
 from pytest_rmqha.stack.next_version import NextVersion

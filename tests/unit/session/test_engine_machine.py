@@ -7,10 +7,11 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha import clock
-from pytest_rmqha.adapters import engine_machine
+from pytest_rmqha.backends import machine
 from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.session import overload
+from pytest_rmqha.execution import overload
 from pytest_rmqha.session.parallel import sizing
+from pytest_rmqha.stack.stack import Stack
 
 
 @pytest.fixture
@@ -25,12 +26,12 @@ def engine():
 
     spend(0, 10**6)
     yield SimpleNamespace(exec_often=exec_often, clock=clock.RemoteClock(), spend=spend)
-    engine_machine.use_engine(None)
+    machine.use(None)
 
 
 def test_monitor_measures_the_engine_from_the_start_of_the_stack(engine):
     monitor = overload.CpuMonitor(2)
-    engine_machine.use_engine(engine)
+    machine.use(as_machine(engine))
     engine.spend(99, 10**6 + 1)
 
     assert "its 37 cores were 99% busy" in monitor.describe_overload()
@@ -45,7 +46,7 @@ def test_step_during_a_lease_leaves_it_undecided(engine, before, during, expecte
         engine.clock.add(sent, [clock.now() + sum(offsets)] * 3, clock.now())
 
     engine.clock.synchronise = read
-    engine_machine.use_engine(engine)
+    machine.use(as_machine(engine))
     read()
     offsets.append(before)
 
@@ -71,3 +72,9 @@ def test_stacks_are_counted_for_the_engine(monkeypatch, info, stacks):
     monkeypatch.setattr("os.sched_getaffinity", lambda _: range(16), raising=False)
 
     assert sizing.count_stacks("4.3", *sizing.find_resources(info)) == stacks
+
+
+def as_machine(engine):
+    stack = object.__new__(Stack)
+    stack.engine = engine
+    return stack

@@ -7,17 +7,16 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.errors import InvariantNotUpheld
+from pytest_rmqha.execution.leasing import blame_version
 from pytest_rmqha.session.failure_evidence import (
     MAX_CHARACTERS,
     MAX_LINES,
     attach,
-    attach_on_failure,
     has_evidence,
     save_for_experiment,
     save_for_start_up,
     take_tail,
 )
-from pytest_rmqha.session.leasing import blame_version
 
 
 @pytest.fixture(autouse=True)
@@ -88,16 +87,6 @@ def test_a_long_log_is_its_end_and_says_where_the_rest_is() -> None:
     assert shown[1:] == lines[-MAX_LINES:]
     assert take_tail("".join(lines[:MAX_LINES]), "x") == "".join(lines[:MAX_LINES])
     assert len(take_tail("x" * 10 * MAX_CHARACTERS, "x")) < MAX_CHARACTERS + 100
-
-
-def test_only_a_way_out_that_is_red_attaches(tmp_path: Path, report: dict[str, str]) -> None:
-    keep(tmp_path, "p", "of another test with this name", "rmq1")
-    with attach_on_failure(tmp_path, "p"):
-        pass
-    assert report == {}
-    with pytest.raises(KeyboardInterrupt), attach_on_failure(tmp_path, "p"):
-        raise KeyboardInterrupt
-    assert "error.txt" in report
 
 
 def test_a_test_that_is_red_on_a_whole_play_has_it_dumped_once(tmp_path: Path, report: dict[str, str]) -> None:

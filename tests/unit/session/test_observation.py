@@ -12,11 +12,12 @@ import pytest
 
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
+from pytest_rmqha.execution.observation import Observations, Observed, present
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.runs.records import Measured, Run
-from pytest_rmqha.session.observation import Observations, Observed, present, show
+from pytest_rmqha.session.stage_fixture import show
 from pytest_rmqha.session.stash import MEASURED, RUN
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import Gap, History, Stream
@@ -224,7 +225,9 @@ def test_the_outage_is_the_longest_stretch_in_which_a_client_of_either_kind_stoo
 
 def test_plot_and_ledger_are_written_once_and_attached_to_each(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     attached: list[str] = []
-    monkeypatch.setattr("pytest_rmqha.session.observation.allure.attach_file", lambda path, name: attached.append(name))
+    monkeypatch.setattr(
+        "pytest_rmqha.execution.observation.allure.attach_file", lambda path, name: attached.append(name)
+    )
     seen = observed(a_history())
 
     first = present(seen, tmp_path)

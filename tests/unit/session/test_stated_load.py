@@ -14,9 +14,9 @@ import pytest
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.cluster import Cluster
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.execution import overload, stated_load
+from pytest_rmqha.execution.stated_load import carry_load, describe_shortfall, judge_load
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.session import overload, stated_load
-from pytest_rmqha.session.stated_load import carry_load, describe_shortfall, judge_load
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import DEFAULT_SERVICES
 from pytest_rmqha.workload.history import History, Stream

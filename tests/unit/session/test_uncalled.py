@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
-from pytest_rmqha.session.leasing import lease
 from pytest_rmqha.session.stage_fixture import LEFT, STAGE, _leave_uncalled
 from tests.support.fakes import FakeStack, World
 

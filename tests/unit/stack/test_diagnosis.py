@@ -9,12 +9,12 @@ import pytest
 from pytest_rmqha.checkers.vip import find_slow_balancer
 from pytest_rmqha.config.diagnosis.differences import compare, find_outlier
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
+from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.masking.known import clean
-from pytest_rmqha.session.leasing import lease
 from pytest_rmqha.stack.diagnosis import diagnose
 from pytest_rmqha.stack.exits import ExitMonitor
 from pytest_rmqha.timeline import Timeline

@@ -5,11 +5,9 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
-
-import pytest
 
 from pytest_rmqha import clock
 from pytest_rmqha.adapters import allure
@@ -22,10 +20,8 @@ from pytest_rmqha.report.terminal.ledger import format_ledger
 from pytest_rmqha.results.metrics import figures as measurements
 from pytest_rmqha.results.metrics.figures import Figures, figures
 from pytest_rmqha.results.metrics.milestones import outages
-from pytest_rmqha.results.metrics.outages import to_fault_outages
 from pytest_rmqha.results.metrics.phases import Outage, describe_longest_phase
 from pytest_rmqha.runs.records import Measured
-from pytest_rmqha.session.stash import MEASURED, RUN
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.load import LoadRun
@@ -187,19 +183,3 @@ def present(seen: Observed, folder: Path) -> Measured:
 def _find_longest_gap(load: Figures) -> float | None:
     """Return the longest gap in publishing or delivery, or None if no client ran."""
     return max((s for s in (load.longest_outage, load.longest_delivery_gap) if s is not None), default=None)
-
-
-def show(item: pytest.Item, seen: Observed) -> None:
-    run = item.config.stash[RUN]
-    try:
-        achieved = seen.load.achieved if seen.load else None
-        item.stash[MEASURED] = replace(present(seen, run.folder), play=seen.name, load=achieved)
-        by_experiment = run.facts.setdefault("outages", {})
-        assert isinstance(by_experiment, dict)
-        by_experiment[seen.name] = to_fault_outages(seen.outages())
-        item.user_properties += seen.properties()
-        allure.write_performance(item.config.getoption("allure_report_dir", None), seen.name, seen.performance())
-    except Exception as error:  # a charting error must not hide the verdict
-        item.add_report_section(
-            "call", "rmqha", f"could not write the chart and ledger of {seen.name}: {type(error).__name__}: {error}"
-        )

@@ -1,6 +1,6 @@
 """Distinguishes a machine that is too slow from a configuration that is too slow.
 
-All members share the cores of the engine's machine. A time limit that is missed while they are starved of CPU says nothing about the
+All members share the cores of one machine. A time limit that is missed while they are starved of CPU says nothing about the
 user's servers, so it is undecided. A lost message or a split brain fails regardless.
 
 If that machine's clock has stepped, no time can be trusted, so a pass is undecided too.
@@ -9,12 +9,12 @@ If that machine's clock has stepped, no time can be trusted, so a pass is undeci
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 
 from pytest_rmqha import clock
-from pytest_rmqha.adapters import engine_machine
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.backends import machine
+from pytest_rmqha.checkers.verdict import Outcome, Verdict, revising
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.queues.size import MANY_QUEUES
@@ -29,19 +29,19 @@ CLOCKS = "the_clocks_agree"
 
 
 class CpuMonitor:
-    """Measures the CPU use and pressure of the engine's machine, and watches its clock, from its creation on."""
+    """Measures the CPU use and pressure of the stack's machine, and watches its clock, from its creation on."""
 
     def __init__(self, queues: int, is_loaded: bool = False) -> None:
         self._queues, self._is_loaded = queues, is_loaded
         self._begin()
-        engine_machine.defer_until_readable(self._begin)
+        machine.defer_until_readable(self._begin)
 
     def _begin(self) -> None:
-        engine_machine.get_clock().synchronise()  # an earlier step does not count
+        machine.get_clock().synchronise()  # an earlier step does not count
         self._began, self._start, self._pressure = clock.now(), read_cpu_times(), read_pressure()
 
     def describe_clock_doubt(self) -> str:
-        return engine_machine.get_clock().describe_doubt(self._began)
+        return machine.get_clock().describe_doubt(self._began)
 
     def describe_overload(self) -> str:
         """Return why time limits cannot be judged, or an empty string."""
@@ -51,7 +51,7 @@ class CpuMonitor:
         busy, stolen, total = (now - then for now, then in zip(read_cpu_times(), self._start, strict=True))
         if total <= 0:
             return ""
-        cores = f"its {engine_machine.count_cores()} cores"
+        cores = f"its {machine.count_cores()} cores"
         if (self._queues > MANY_QUEUES or self._is_loaded) and busy / total >= SATURATED:
             burden = "the stated load" if self._is_loaded else f"{self._queues} queues"
             return (
@@ -69,7 +69,7 @@ class CpuMonitor:
 
 def read_cpu_times() -> tuple[int, int, int]:
     """Return the busy, stolen and total clock ticks since boot; zeros without /proc. Busy includes stolen."""
-    ticks = [int(word) for word in engine_machine.read_proc("stat").split()[1:9] if word.isdigit()]
+    ticks = [int(word) for word in machine.read_proc("stat").split()[1:9] if word.isdigit()]
     if len(ticks) < 8:
         return 0, 0, 0
     return sum(ticks) - ticks[3] - ticks[4], ticks[7], sum(ticks)
@@ -78,7 +78,7 @@ def read_cpu_times() -> tuple[int, int, int]:
 def read_pressure() -> tuple[float, float] | None:
     """Return the seconds in which some task has waited for a core, and the current time. Return None without PSI."""
     try:
-        microseconds = engine_machine.read_proc("pressure/cpu").splitlines()[0].partition("total=")[2]
+        microseconds = machine.read_proc("pressure/cpu").splitlines()[0].partition("total=")[2]
         return int(microseconds) / 1e6, clock.now()
     except (ValueError, IndexError):
         return None
@@ -92,6 +92,7 @@ def watch_for_overload(
     monitor, stage = CpuMonitor(queues, is_loaded), None
     try:
         with lease as stage:
+            stage.measure_overload = monitor.describe_overload
             yield stage
     except InvariantNotUpheld as error:
         is_excusable = is_timeout(error) and not error.verdicts and not (stage and has_lost(stage.histories))
@@ -103,6 +104,21 @@ def watch_for_overload(
             stage.overload = monitor.describe_overload()
             if doubt := monitor.describe_clock_doubt():
                 stage.safety += (Verdict(Outcome.UNDECIDED, CLOCKS, f"not measured: {doubt}"),)
+
+
+@contextlib.contextmanager
+def excuse_time_limits(describe_overload: Callable[[], str]) -> Iterator[None]:
+    """Make the time limits that are missed in the block undecided, whenever ``describe_overload`` gives a reason."""
+    revising.append(lambda verdict: excuse_time_limit(verdict, describe_overload()))
+    try:
+        yield
+    finally:
+        revising.pop()
+
+
+def describe_overload_so_far(stage: Stage) -> str:
+    """After a loss, nothing is excused: an undecided time limit would end the scenario before it reports the loss."""
+    return "" if has_lost(stage.histories) else stage.measure_overload()
 
 
 def has_lost(histories: Iterable[History]) -> bool:

@@ -13,10 +13,10 @@ from dataclasses import replace
 
 from pytest_rmqha.checkers.logs import ENDED, AllowedLog, blamed_on_the_version
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict, StackNotUp
+from pytest_rmqha.execution.safety import check_safety
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import LOAD_USER, LeasedStack, Stage
-from pytest_rmqha.session.safety import check_safety
 from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.waiting import seconds
 

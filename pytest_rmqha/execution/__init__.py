@@ -1,0 +1,1 @@
+"""Runs a stack and its scenarios without pytest."""

@@ -1,0 +1,73 @@
+"""One run of a schedule of faults, and its verdicts."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from pytest_rmqha.campaign.analysis import Injection
+from pytest_rmqha.campaign.schedule import Schedule
+from pytest_rmqha.checkers.notes import Note
+from pytest_rmqha.checkers.verdict import Outcome, Verdict, is_accepted
+from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld
+from pytest_rmqha.execution.observation import Observed
+from pytest_rmqha.execution.overload import excuse_time_limit, has_lost, is_timed
+from pytest_rmqha.execution.safety import find_unreported
+from pytest_rmqha.execution.stated_load import check_load
+from pytest_rmqha.waiting import format_error
+
+RECOVERS, RAN = "the_stack_recovers", "the_schedule_ran"
+
+
+@dataclass
+class Episode:
+    """One run of a schedule, and what was observed in it."""
+
+    name: str
+    schedule: Schedule
+    roles: str = ""
+    injections: list[Injection] = field(default_factory=list)
+    verdicts: list[Verdict] = field(default_factory=list)
+    notes: list[Note] = field(default_factory=list)
+
+    @property
+    def problems(self) -> list[Verdict]:
+        """The failures that are not accepted, or else the undecided checks, which would only be their consequence.
+
+        Failures that do not depend on timing come first, as they reproduce best.
+        """
+        found = [one for one in self.verdicts if one.outcome is not Outcome.HELD and not is_accepted(one)]
+        return sorted([one for one in found if one.outcome is Outcome.BROKEN] or found, key=is_timed)
+
+    @property
+    def failed_checks(self) -> list[str]:
+        return [name_check(verdict) for verdict in self.problems if verdict.outcome is Outcome.BROKEN]
+
+    def fails(self, check: str) -> bool | None:
+        """Return whether the check failed, or None if the episode is undecided."""
+        return check in self.failed_checks if self.failed_checks or not self.problems else None
+
+    def conclude(self, seen: Observed) -> None:
+        """Add the verdicts on the stated load, an abort and safety, and excuse time limits if the machine was starved."""
+        histories = (*seen.earlier, *filter(None, [seen.history]))
+        self.verdicts += check_load(seen.load) if seen.load else []
+        reported = [verdict.reason for verdict in self.verdicts if verdict.outcome is not Outcome.HELD]
+        if seen.error is not None and not any(reason in str(seen.error) for reason in reported):
+            self.verdicts.append(_to_verdict(seen.error))
+        self.verdicts += find_unreported(seen.safety, self.verdicts)
+        overload = "" if has_lost(histories) else seen.overload
+        self.verdicts[:] = [excuse_time_limit(verdict, overload) for verdict in self.verdicts]
+
+
+def name_check(verdict: Verdict) -> str:
+    return verdict.checker.partition("(")[0]
+
+
+def _to_verdict(error: BaseException) -> Verdict:
+    """Return the verdict on an episode that was aborted, or after which the stack was not healthy."""
+    if not isinstance(error, DiagnosedError):
+        return Verdict(Outcome.UNDECIDED, RAN, f"{type(error).__name__}: {format_error(error)}")
+    message = str(error.args[0] if error.args else "").partition("\n")[0]
+    if not isinstance(error, InvariantNotUpheld):
+        return Verdict(Outcome.UNDECIDED, RAN, message)
+    name = error.check or RECOVERS
+    return Verdict(Outcome.BROKEN, name, message, locations=error.locations, findings=error.findings)

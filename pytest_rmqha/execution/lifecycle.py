@@ -1,0 +1,101 @@
+"""Starts a stack on its back end, and removes or keeps it at the end."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import secrets
+from collections.abc import Callable, Iterator
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from pytest_rmqha.backends.protocol import Backend, ManagedStack
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.execution.scenario import OpenStack
+from pytest_rmqha.runs.settings import Settings, resolve
+from pytest_rmqha.stack import from_settings
+from pytest_rmqha.stack.stack import Stack
+
+IMAGES = ("image", "balancer_image", "client_image", "toxiproxy_image")
+STACK_OPTIONS = ("deployment", "topology", "version", "store", *IMAGES, "config", "reports")
+
+
+def get_backend(_settings: Settings) -> Backend[Any]:
+    """Return the back end that the settings select. There is only one so far."""
+    backend: Backend[Stack] = from_settings
+    return backend
+
+
+def read_settings(**options: object) -> Settings:
+    """Return the settings of a stack, such as ``version="4.3"``. Those not given are read from the environment."""
+    known = (*STACK_OPTIONS, "keep", "reuse", "dump", "app")
+    if unknown := sorted(options.keys() - known):
+        raise UserInputError("option", ", ".join(unknown), ", ".join(known), "correct or omit it")
+    given = {name: str(value) for name, value in options.items() if value is not None}
+    return resolve(lambda one: given.get(one.name), os.environ, lambda _: None, here=Path.cwd(), beside_ini=Path.cwd())
+
+
+def load_files(settings: Settings) -> tuple[Settings, Configuration]:
+    """Return the settings with their release series, and the files. Raise UserInputError if no stack can be started."""
+    backend = get_backend(settings)
+    topology = backend.declared_topology(settings)
+    settings = backend.resolve_series(settings, topology)
+    files = from_settings.configuration(settings, topology)
+    from_settings.validate_files(files)
+    backend.validate_machine(settings, topology)
+    return settings, files
+
+
+@contextlib.contextmanager
+def open_stack(
+    settings: Settings, files: Configuration | None = None, say: Callable[[str], None] = print
+) -> Iterator[OpenStack]:
+    """Start a stack, and remove it afterwards unless the settings keep it. An interrupt always removes a new stack.
+
+    Pass ``files`` only together with the settings that ``load_files`` returned. ``say`` receives the progress messages.
+    """
+    if files is None:
+        settings, files = load_files(settings)
+    name = f"{datetime.now(UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
+    stack = get_backend(settings).make_stack(settings, files, name, settings.reports / name, say)
+    is_up, failed = False, True
+
+    def print_warnings(warnings: list[str]) -> None:
+        for warning in warnings:
+            say(f"preflight: {warning}")
+
+    try:
+        say(f"bringing up {settings.topology_name} with RabbitMQ {settings.line} as run {name}")
+        start(stack, settings, print_warnings)
+        is_up = True
+        yield OpenStack(stack, settings)
+        failed = False
+    except KeyboardInterrupt:
+        is_up = False
+        raise
+    finally:
+        for line in leave_or_keep(stack, settings, is_up=is_up, failed=failed):
+            say(line)
+
+
+def start(stack: ManagedStack, settings: Settings, on_checked: Callable[[list[str]], object]) -> None:
+    """Check the user's files, pass their warnings to ``on_checked``, and bring the stack to steady state."""
+    backend = get_backend(settings)
+    on_checked(backend.run_preflight(stack, settings))
+    backend.start_stack(stack, settings)
+
+
+def leave_or_keep(stack: ManagedStack, settings: Settings, *, is_up: bool, failed: bool) -> list[str]:
+    """Remove the stack, or keep it and return the instructions for it.
+
+    A reused stack always stays. A new one that never came up, or that cannot be marked as kept, is removed.
+    """
+    with contextlib.ExitStack() as ending:
+        ending.callback(stack.disconnect if settings.reuse else stack.down)
+        if is_up and (settings.reuse or settings.keep == "always" or (settings.keep == "on-failure" and failed)):
+            lines = get_backend(settings).keep_stack(stack)
+            ending.pop_all()
+            return lines
+    return []

@@ -1,0 +1,71 @@
+"""Puts a scenario's lease together: the audit and safety checks, the watch for starvation, and the stated load."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+
+from pytest_rmqha.adapters import allure
+from pytest_rmqha.backends.protocol import ManagedStack
+from pytest_rmqha.checkers.logs import AllowedLog
+from pytest_rmqha.checkers.verdict import Outcome, judge
+from pytest_rmqha.errors import InvariantNotUpheld
+from pytest_rmqha.execution.leasing import lease
+from pytest_rmqha.execution.mirroring import detect_mirroring
+from pytest_rmqha.execution.overload import describe_overload_so_far, excuse_time_limits, watch_for_overload
+from pytest_rmqha.execution.stated_load import carry_load, judge_load
+from pytest_rmqha.faults.chaos import Chaos
+from pytest_rmqha.lease import LeasedStack, Stage
+from pytest_rmqha.objectives import Objectives
+from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.workload.load import Load
+
+
+def prepare_stack(stack: ManagedStack, variant: str | None = None, *, is_fresh: bool = False) -> None:
+    """Rebuild the cluster if it is dirty or a fresh one is required, and switch to the variant."""
+    if stack.worn or (is_fresh and stack.leases):
+        stack.rebuild(variant)
+    else:
+        stack.enter_variant(variant)
+
+
+@contextlib.contextmanager
+def open_stage(
+    stack: LeasedStack, settings: Settings, name: str, allowed_logs: Sequence[AllowedLog], *, is_loaded: bool
+) -> Iterator[Stage]:
+    """Lease the stack and watch for starvation. The caller must judge ``stage.safety`` afterwards."""
+    queues = stack.steady.queue_count
+    leased = lease(stack, name, lambda: Chaos(stack.timeline, on_step=allure.step, queue_count=queues), allowed_logs)
+    with watch_for_overload(leased, queues, is_loaded=is_loaded) as stage:
+        stage.application_file, stage.demonstrates = settings.app, settings.is_reference
+        yield stage
+
+
+class OpenStack:
+    """A running stack outside pytest. ``managed`` is the back end's own handle."""
+
+    def __init__(self, managed: ManagedStack, settings: Settings) -> None:
+        self.managed, self.settings = managed, settings
+
+    @contextlib.contextmanager
+    def lease(self, name: str, load: Load | None = None, allowed_logs: Sequence[AllowedLog] = ()) -> Iterator[Stage]:
+        """Lease the stack to one scenario. Raise InvariantNotUpheld or NoVerdict unless its safety checks pass."""
+        stack, settings, stage = self.managed, self.settings, None
+        prepare_stack(stack)
+        try:
+            with open_stage(stack, settings, name, allowed_logs, is_loaded=load is not None) as stage:
+                stage.objectives = Objectives({}, settings.is_reference, len(stack.cluster.nodes))
+                stage.may_mirror = detect_mirroring(stack, settings)
+                with carry_load(stage, load), excuse_time_limits(lambda: describe_overload_so_far(stage)):
+                    yield stage
+        except BaseException as error:
+            broken = [one for one in (stage.safety if stage else ()) if one.outcome is Outcome.BROKEN]
+            if broken and isinstance(error, Exception) and not isinstance(error, InvariantNotUpheld):
+                judge(*broken)
+            for verdict in broken:
+                error.add_note(f"Also: {verdict}")
+            raise
+        if stage.safety:
+            judge(*stage.safety)
+        if stage.load:
+            judge_load(stage.load, ())

@@ -1,0 +1,99 @@
+"""A stack and its leases without pytest, on a fake back end."""
+
+import contextlib
+import subprocess
+import sys
+from unittest.mock import Mock
+
+import pytest
+
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, StackNotUp, ToolFailed, UserInputError
+from pytest_rmqha.execution import lifecycle
+from pytest_rmqha.execution.lifecycle import open_stack, read_settings
+from pytest_rmqha.execution.scenario import OpenStack
+from pytest_rmqha.session.capabilities import explain_unsupported
+from pytest_rmqha.session.markers import Marks
+from tests.support.fakes import FakeClient, FakeStack, World
+from tests.unit.session.test_safety import publish
+
+
+@pytest.fixture
+def stack():
+    managed = FakeStack(World(), FakeClient())
+    managed.enter_variant, managed.rebuild = Mock(), Mock()
+    return OpenStack(managed, read_settings())
+
+
+def test_a_sound_scenario_passes(stack):
+    with stack.lease("sound") as stage:
+        publish(stage)
+
+    assert (stage.safety, stack.managed.worn) == ((), False)
+
+
+@pytest.mark.parametrize("error", [None, NoVerdict("precondition"), ToolFailed("tool")])
+def test_a_loss_raises_however_the_scenario_ends(stack, error):
+    with pytest.raises(InvariantNotUpheld, match="10 of 20 confirmed messages were lost"), stack.lease("x") as stage:
+        publish(stage, lost=10)
+        if error:
+            raise error
+
+
+def test_messages_that_were_never_accounted_for_raise(stack):
+    with pytest.raises(NoVerdict, match="never accounted for"), stack.lease("x") as stage:
+        publish(stage, collect=False)
+
+
+def test_a_dirty_stack_is_rebuilt_first(stack):
+    stack.managed.worn = True
+
+    with stack.lease("x"):
+        stack.managed.rebuild.assert_called_once()
+
+
+@pytest.mark.parametrize(
+    ("keep", "error", "is_kept"),
+    [
+        ("never", None, False),
+        ("always", None, True),
+        ("always", KeyboardInterrupt, False),
+        ("always", StackNotUp, False),
+        ("on-failure", None, False),
+        ("on-failure", InvariantNotUpheld, True),
+    ],
+)
+def test_the_stack_is_removed_unless_it_is_kept(monkeypatch, keep, error, is_kept):
+    backend = Mock(run_preflight=lambda *_: [], keep_stack=Mock(return_value=[]))
+    backend.start_stack.side_effect = error if error is StackNotUp else None
+    monkeypatch.setattr(lifecycle, "get_backend", lambda _: backend)
+
+    with pytest.raises(error) if error else contextlib.nullcontext(), open_stack(read_settings(keep=keep), Mock()):
+        if error:
+            raise error
+
+    assert (backend.keep_stack.called, backend.make_stack.return_value.down.called) == (is_kept, not is_kept)
+
+
+def test_an_option_that_would_have_no_effect_is_refused():
+    with pytest.raises(UserInputError, match="profile"):
+        read_settings(profile="weekly")
+
+
+def test_pytest_is_not_imported():
+    code = "import sys, pytest_rmqha.execution.lifecycle; sys.exit('pytest' in sys.modules)"
+
+    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
+
+
+@pytest.mark.parametrize(
+    "marks",
+    [
+        Marks(fresh_cluster=True),
+        Marks(variant="autoheal"),
+        *(Marks(requires=(name,)) for name in ("upgrade", "rollout", "disposable")),
+    ],
+)
+def test_replacing_the_stack_requires_a_disposable_one(marks):
+    assert "may be rebuilt" in explain_unsupported(marks.capabilities, {"links"})
+    assert explain_unsupported(marks.capabilities, lifecycle.get_backend(read_settings()).CAPABILITIES) == ""
+    assert explain_unsupported(Marks(requires=("vip",)).capabilities, ()) == ""

@@ -15,13 +15,13 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.cluster import Cluster
 from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.execution.overload import excuse_time_limit
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.cluster import stopped_at_once
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.faults.vip import host_killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.objectives import BALANCER_FAILOVER, COLD_START, REJOIN
-from pytest_rmqha.session.overload import excuse_time_limit
 from pytest_rmqha.waiting import Budget, matches_in_time, poll_until, seconds, with_grace
 from pytest_rmqha.workload.workload import Workload
 

@@ -15,6 +15,7 @@ from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.execution.mirroring import declares_mirroring
 from pytest_rmqha.expectations.line import REFERENCE
 from pytest_rmqha.results.caveats import SINGLE_BROKER
 from pytest_rmqha.results.model import Reason
@@ -26,7 +27,6 @@ from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, explain_missin
 from pytest_rmqha.session.config_base import explain_untested_rollout, has_nothing_to_roll_out
 from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
 from pytest_rmqha.session.markers import MARKS, Marks, read
-from pytest_rmqha.session.mirroring import declares_mirroring
 from pytest_rmqha.session.redundancy import NOT_HIGHLY_AVAILABLE, REDUNDANCY
 
 NOT_NAMED = Reason("not chosen on the command line (--rmq-scenario)", NOT_CHOSEN.code)

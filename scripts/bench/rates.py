@@ -18,10 +18,10 @@ from pytest_rmqha.adapters.engine import FileToPut
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
 from pytest_rmqha.checkers.verdict import verify
 from pytest_rmqha.cluster import Node
+from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import LOAD_USER, Stage
-from pytest_rmqha.session.leasing import lease
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.workload import Workload

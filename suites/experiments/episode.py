@@ -25,13 +25,13 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.checkers.vip import one_holder_outside_transitions
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
+from pytest_rmqha.execution.episode import RAN, RECOVERS, Episode
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.faults.node import all_nodes_joined
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.objectives import BROKER_KILL, COLD_START, REJOIN
 from pytest_rmqha.queues.size import extend_for_queues, slow_down_for_queues
-from pytest_rmqha.session.episodes import RAN, RECOVERS, Episode
 from pytest_rmqha.waiting import Budget, matches_in_time, seconds, watch_for
 from pytest_rmqha.workload.workload import NoProgress
 

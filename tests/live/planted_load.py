@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 import pytest
 
-from pytest_rmqha.session import stated_load
+from pytest_rmqha.execution import stated_load
 from tests.live.planted_maintenance import ask_queue
 
 

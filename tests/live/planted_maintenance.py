@@ -155,6 +155,6 @@ DEFECTS = {
 def _plant(request, monkeypatch):
     """Plant the test's defect. The experiments are imported late, because only collection puts them on the path."""
     # On a starved machine a planted delay would be undecided.
-    monkeypatch.setattr("pytest_rmqha.session.overload.CpuMonitor.describe_overload", lambda _monitor: "")
+    monkeypatch.setattr("pytest_rmqha.execution.overload.CpuMonitor.describe_overload", lambda _monitor: "")
     if plant := DEFECTS.get(request.node.get_closest_marker("rmq_scenario").args[0]):
         plant(monkeypatch)

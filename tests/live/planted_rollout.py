@@ -21,4 +21,4 @@ def _plant(monkeypatch):
 
     monkeypatch.setattr(rollout, "_apply", apply_and_exit)
     # On a starved machine the unhealthy step would be undecided.
-    monkeypatch.setattr("pytest_rmqha.session.overload.CpuMonitor.describe_overload", lambda _monitor: "")
+    monkeypatch.setattr("pytest_rmqha.execution.overload.CpuMonitor.describe_overload", lambda _monitor: "")

@@ -22,7 +22,7 @@ Struck = Callable[[], bool]
 @pytest.fixture(autouse=True)
 def _never_starved(monkeypatch: pytest.MonkeyPatch) -> None:
     """On a starved machine a planted delay would be undecided, and the test would prove nothing about its check."""
-    monkeypatch.setattr("pytest_rmqha.session.overload.CpuMonitor.describe_overload", lambda _monitor: "")
+    monkeypatch.setattr("pytest_rmqha.execution.overload.CpuMonitor.describe_overload", lambda _monitor: "")
 
 
 @pytest.fixture

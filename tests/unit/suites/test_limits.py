@@ -13,10 +13,10 @@ import pytest
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import InvariantNotUpheld
+from pytest_rmqha.execution.overload import excuse_time_limit
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.session.overload import excuse_time_limit
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.waiting import seconds
 from tests.mutation.mutant import base

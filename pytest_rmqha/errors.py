@@ -59,6 +59,10 @@ class ToolFailed(HarnessError):
     """A required tool or API refused a request, failed or did not answer in time."""
 
 
+class NoAnswer(ToolFailed):
+    """A node's management API is unreachable or did not respond in time."""
+
+
 class PortRefused(ToolFailed):
     """The port refuses connections, because the program behind it is not running."""
 

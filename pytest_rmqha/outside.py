@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from enum import StrEnum
 from typing import Any, Protocol
 
@@ -54,7 +55,9 @@ class Containers(Protocol):
     def on_host_of(self, service: str, *command: str) -> str:
         """Run a command on a stopped service's data and return its output. Raise ToolFailed if it cannot."""
 
-    def logs(self, service: str, tail: int = 5000) -> str: ...
+    def logs(self, service: str, tail: int = 5000, since: datetime | None = None) -> str:
+        """Return the last ``tail`` lines, or all lines after ``since``."""
+
     def exit_code(self, service: str) -> int: ...
 
 

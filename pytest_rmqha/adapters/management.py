@@ -16,17 +16,13 @@ import requests
 
 from pytest_rmqha.adapters import http
 from pytest_rmqha.adapters.queue_depth import AmqpEndpoint
-from pytest_rmqha.errors import PortRefused, ToolFailed
+from pytest_rmqha.errors import NoAnswer, PortRefused, ToolFailed
 from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.topology import AMQP, MANAGEMENT, ServiceEndpoint
 
 JSON = Any
 SEEDED = ("vhost-limits", "operator_policy")
 """The parameters that ``default_limits`` and ``default_policies`` give to each new vhost."""
-
-
-class NoAnswer(ToolFailed):
-    """The node's API is unreachable or did not respond in time."""
 
 
 class Refused(NoAnswer, PortRefused):

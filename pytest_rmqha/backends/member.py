@@ -39,6 +39,10 @@ class Member:
         lines = self.containers.logs(self.service, MAX_LOG_LINES).splitlines()
         return tuple(line.partition(" ")[2] for line in lines if line[: len(begin)] >= begin)
 
+    def read_whole_log(self) -> str:
+        """Return the log however long it is, with time stamps."""
+        return self.containers.logs(self.service, since=self.containers.clock.to_utc(0))
+
 
 @dataclass
 class ClientHost(Member):

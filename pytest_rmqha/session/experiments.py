@@ -98,7 +98,9 @@ def _build_group(items: list[pytest.Item], keys: tuple[GroupKey, ...]) -> Experi
 def find_experiments(item: pytest.Item) -> list[FunctionType]:
     """Return the experiments that a test may observe, in the order in which its code names them."""
     function = _get_test_function(item)
-    if function is None:
+    fixtures = {*getattr(item, "fixturenames", ())}
+    # A test with a lease of its own observes nothing. The functions to which it passes its stage are helpers.
+    if function is None or ("rmq_stage" in fixtures and "rmq_observe" not in fixtures):
         return []
     given = getattr(getattr(item, "callspec", None), "params", {}).values()
     named = [*_find_reachable(function), *(value for value in given if isinstance(value, FunctionType))]

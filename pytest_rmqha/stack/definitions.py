@@ -6,10 +6,9 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 from urllib.parse import quote
 
-from pytest_rmqha.adapters.management import NoAnswer
 from pytest_rmqha.config.rabbitmq.definitions import parse_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.errors import NoVerdict, ToolFailed, UserInputError
+from pytest_rmqha.errors import NoAnswer, NoVerdict, ToolFailed, UserInputError
 from pytest_rmqha.outside import BrokerApi
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.waiting import seconds

@@ -11,9 +11,9 @@ from tests.live.planted_maintenance import ask_queue
 
 
 def purge_the_backlog_after_the_restart(patch):
-    from experiments import backlog
+    import test_9_load as backlog
 
-    await_confirm = backlog._await_confirm
+    await_confirm = backlog.await_confirm
 
     def await_and_purge(stage, workload, before):
         confirmed_at = await_confirm(stage, workload, before)
@@ -21,11 +21,11 @@ def purge_the_backlog_after_the_restart(patch):
         return confirmed_at
 
     patch.setattr(backlog, "MESSAGES", 2000)
-    patch.setattr(backlog, "_await_confirm", await_and_purge)
+    patch.setattr(backlog, "await_confirm", await_and_purge)
 
 
 def refuse_half_of_the_returning_clients(patch):
-    from experiments.balancers import storm
+    import test_9_load as storm
 
     count_sessions = storm.count_sessions
 

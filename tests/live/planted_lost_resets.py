@@ -38,11 +38,11 @@ def drop_resets(stage, workload):
 @pytest.fixture(autouse=True)
 def _plant(monkeypatch):
     """The experiments are imported late, because only collection puts them on the path."""
-    from experiments.balancers import failover
+    import test_7_balancers as failover
 
-    run_failover = failover._run_failover
+    run_failover = failover.run_failover
 
-    def run_without_resets(stage, make_fault, workload):
+    def run_without_resets(stage, workload, make_fault):
         with contextlib.ExitStack() as rules:
 
             def drop_and_make_fault(holder, vip):
@@ -50,6 +50,6 @@ def _plant(monkeypatch):
                 return make_fault(holder, vip)
 
             assert make_fault is vip_faults.keepalived_stopped
-            return run_failover(stage, drop_and_make_fault, workload)
+            return run_failover(stage, workload, drop_and_make_fault)
 
-    monkeypatch.setattr(failover, "_run_failover", run_without_resets)
+    monkeypatch.setattr(failover, "run_failover", run_without_resets)

@@ -11,6 +11,7 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.faults import maintenance
 from pytest_rmqha.faults.resource import memory_alarm
+from pytest_rmqha.waiting import watch_for
 from pytest_rmqha.workload.workload import Workload
 
 
@@ -19,7 +20,7 @@ def ask_queue(cluster, method, queue, action, body=None):
 
 
 def purge_the_backlog(patch):
-    from experiments.maintenance import routine
+    import test_6_routine as routine
 
     await_healthy = routine.await_healthy
 
@@ -40,27 +41,27 @@ def skip_the_rebalance(patch):
 
 
 def leave_a_majority(patch):
-    from experiments.node_failure import majority_killed
+    import test_1_long_failures as scenarios
 
-    kill = majority_killed.killed_at_once
-    patch.setattr(majority_killed, "killed_at_once", lambda cluster, nodes: kill(cluster, nodes[-1:]))
+    kill = scenarios.killed_at_once
+    patch.setattr(scenarios, "killed_at_once", lambda cluster, nodes: kill(cluster, nodes[-1:]))
 
 
 def clear_the_alarm_early(patch):
-    from experiments import disk_alarm
+    import test_9_resources as disk_alarm
 
-    find = disk_alarm._find_unblocked
+    find = disk_alarm.find_unblocked
 
     def clear_and_find(stage, workload, name):
         if name == "after":
             stage.cluster.nodes[-1].evaluate("rabbit_disk_monitor:set_disk_free_limit(1000000).")
         return find(stage, workload, name)
 
-    patch.setattr(disk_alarm, "_find_unblocked", clear_and_find)
+    patch.setattr(disk_alarm, "find_unblocked", clear_and_find)
 
 
 def take_messages_before_they_expire(patch):
-    from experiments.partitions import dead_lettering
+    import test_8_dead_lettering as dead_lettering
 
     isolated = dead_lettering.isolated
 
@@ -73,7 +74,7 @@ def take_messages_before_they_expire(patch):
 
 
 def skip_the_first_offsets(patch):
-    patch.setattr("experiments.node_failure.stream_leader_killed.START", {"x-stream-offset": "next"})
+    patch.setattr("test_1_streams.START", {"x-stream-offset": "next"})
     consume = Workload.consume
 
     def publish_and_consume(workload, queue, **options):
@@ -84,20 +85,20 @@ def skip_the_first_offsets(patch):
 
 
 def cut_off_the_resumed_broker(patch):
-    from experiments.node_failure import long_freeze
+    import test_1_long_failures as scenarios
 
-    time_rejoin = long_freeze._time_rejoin
+    time_rejoin = scenarios._time_rejoin
 
     def cut_and_time(stage, since, within):
         stage.links.close_at_once(stage.links.around(stage.cluster.nodes[-1]))
         threading.Timer(12, stage.links.restore).start()
         return time_rejoin(stage, since, within)
 
-    patch.setattr(long_freeze, "_time_rejoin", cut_and_time)
+    patch.setattr(scenarios, "_time_rejoin", cut_and_time)
 
 
 def cut_the_returning_proxy_off_from_the_brokers(patch):
-    from experiments.balancers import outage
+    import test_7_reload_and_outage as outage
 
     start = Balancer.start
 
@@ -106,12 +107,12 @@ def cut_the_returning_proxy_off_from_the_brokers(patch):
         proxy.filter.drop([("output", "tcp dport 5672")])
         threading.Timer(20, proxy.filter.lift).start()
 
-    def time_return(stage, workload, proxy, original=outage._time_return):
+    def time_return(stage, workload, proxy, original=outage.start_and_time_confirm):
         with patch.context() as once:
             once.setattr(Balancer, "start", start_and_cut)
             return original(stage, workload, proxy)
 
-    patch.setattr(outage, "_time_return", time_return)
+    patch.setattr(outage, "start_and_time_confirm", time_return)
 
 
 def grow_the_replicas_late(patch):
@@ -123,7 +124,6 @@ def grow_the_replicas_late(patch):
 
 def raise_an_alarm_during_the_rollback(patch):
     from experiments.maintenance import rollout
-    from experiments.probes.polling import watch_for
 
     apply = rollout._apply
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from experiments.application import application_loses_its_broker
+import test_10_application as shipped
 from experiments.baseline.queue_leader_killed import TAKE_LEADERSHIP
 
 from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
-from pytest_rmqha.checkers.verdict import judge
+from pytest_rmqha.checkers.verdict import recording
 from pytest_rmqha.faults.network import isolated
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import seconds
@@ -23,7 +23,8 @@ def pika_image() -> str:
 def test_the_ordinary_application(rmq_stage: Stage) -> None:
     rmq_stage.application_file = PIKA / "resilient.yaml"
 
-    verdicts = judge(*application_loses_its_broker(rmq_stage).verdicts)
+    with recording() as verdicts:
+        shipped.test_application_recovers_when_its_broker_is_killed(rmq_stage, note=lambda *_: None)
 
     checked = {verdict.checker for verdict in verdicts}
     assert {"application_publishes_again", "application_consumes_again", APPLICATION_LOSS} <= checked

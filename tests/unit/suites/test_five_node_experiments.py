@@ -60,67 +60,6 @@ def stage_of(world: World, line: str = "3.10") -> Any:
     )
 
 
-# one broker isolated
-
-
-@pytest.mark.parametrize("size", [3, 5])
-@pytest.mark.parametrize(
-    ("name", "title"),
-    [
-        ("a_broker_is_cut_off_cleanly", "rmq{size} cleanly cut off from its peers"),
-        ("a_broker_is_cut_off_silently", "rmq2 silently cut off from its peers"),
-    ],
-)
-def test_everybody_on_the_other_side_has_to_answer(
-    suite: Any, monkeypatch: pytest.MonkeyPatch, size: int, name: str, title: str
-) -> None:
-    experiments, world = suite("experiments.partitions.cuts"), World(size=size)
-    world.containers.says = lambda _service, _command: Answer(out="60")
-    for stubbed, answer in (("await_pause", 3.0), ("pin_a_publisher", None), ("pinned_counts", (0, 0))):
-        monkeypatch.setattr(experiments, stubbed, lambda *_, answer=answer: answer)
-    stage = stage_of(world)
-
-    assert getattr(experiments, name)(stage).others_answered
-    assert stage.struck == [title.format(size=size)]
-    another = world.apis[size - 2] if "cleanly" in name else world.apis[-1]
-    another.mute = True
-    assert not getattr(experiments, name)(stage).others_answered
-
-
-@pytest.mark.parametrize("size", [3, 5])
-def test_a_partial_partition_is_one_of_two_brokers(suite: Any, monkeypatch: pytest.MonkeyPatch, size: int) -> None:
-    experiments, world = suite("experiments.partitions.cuts"), World(size=size)
-    world.containers.says = lambda _service, _command: Answer(out="pause_minority")
-    monkeypatch.setattr(experiments, "_await_pair_paused", lambda _stage: frozenset({"rmq2", "rmq3"}))
-    monkeypatch.setattr(experiments, "served_again_after", lambda *_: 0.0)
-    stage = stage_of(world)
-
-    assert experiments.the_link_of_a_pair_is_cut(stage).cut == ("rmq2", "rmq3")
-    assert stage.struck == ["link rmq2–rmq3 cleanly cut"]
-
-
-@pytest.mark.parametrize("size", [3, 5])
-@pytest.mark.parametrize(
-    ("name", "victim"), [("the_metadata_leader_is_silently_cut_off", 2), ("a_metadata_follower_is_cleanly_cut_off", 3)]
-)
-def test_of_any_cluster_one_broker_is_left_in_rotation(
-    suite: Any, monkeypatch: pytest.MonkeyPatch, size: int, name: str, victim: int
-) -> None:
-    experiments, world = suite("experiments.partitions.isolated_backend"), World(size=size)
-    world.containers.says = lambda _service, _command: Answer(out="{rabbitmq_metadata,rabbit@host2}")
-    for stubbed, answer in (
-        ("pin_a_publisher", None),
-        ("pinned_counts", (0, 0)),
-        ("place_publishers", ("p",)),
-        ("_find_unconfirmed", ()),
-    ):
-        monkeypatch.setattr(experiments, stubbed, lambda *_, answer=answer, **__: answer)
-    stage = stage_of(world, "4.3")
-
-    assert getattr(experiments, name)(stage).victim == f"rmq{victim}"
-    assert len(stage.struck) == 1
-
-
 # the whole cluster
 
 

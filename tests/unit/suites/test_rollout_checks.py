@@ -120,10 +120,10 @@ def test_the_queues_that_can_keep_a_backlog_are_filled(experiment):
 
 
 def test_a_rejected_part_of_the_large_backlog_is_undecided(experiment):
-    backlog = importlib.import_module("experiments.backlog")
+    backlog = importlib.import_module("test_9_load")
 
     with pytest.raises(NoVerdict, match="confirmed 0 of the 2000"):
-        backlog._require_confirmed(SimpleNamespace(progress=lambda: {"missed": (0, 0)}), "missed", 2000)
+        backlog.require_all_confirmed(SimpleNamespace(progress=lambda: {"missed": (0, 0)}), "missed", 2000)
 
 
 OBJECTS = {"vhost shop": {"section": "vhosts"}}

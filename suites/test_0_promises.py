@@ -81,7 +81,7 @@ def resources(request: pytest.FixtureRequest, rmq_stack: LeasedStack, note: Call
 
 @pytest.mark.rmq_scenario("G10")
 @experiment(seconds=1)
-def test_declared_resources_exist_on_every_node(resources, idle_clients, blamed):
+def test_everything_that_the_files_declare_is_on_every_node(resources, idle_clients, blamed):
     judge_resources(resources, blamed)
 
 
@@ -117,7 +117,7 @@ def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(obse
 
 
 @pytest.mark.rmq_scenario("G9")
-def test_entry_point_requires_a_login_and_refuses_guest(observe, blamed):
+def test_no_default_login_and_no_open_page_through_the_vip(observe, blamed):
     seen = observe(inspect_healthy_stack)
 
     require(seen.endpoints_answered, "no endpoint responded")
@@ -195,7 +195,7 @@ def test_every_amqp_port_serves_clients_while_each_broker_is_down(stage, note):
 
 
 @pytest.mark.rmq_scenario("G4")
-def test_each_durable_queue_survives_the_loss_of_its_leader(observe, budget, blamed, queues, note):
+def test_each_durable_queue_outlives_its_home_node(observe, budget, blamed, queues, note):
     """The leader of one user queue of each kind is killed under load. Each must fail over, resynchronise and lose nothing."""
     seen = observe(kill_leaders_of_user_queues)
 
@@ -319,7 +319,7 @@ def test_an_idle_client_survives_ninety_seconds(idle_clients, blamed):
 
 @pytest.mark.rmq_scenario("G2")
 @experiment(seconds=4, symptoms=[Symptom.SILENT_CLIENT])
-def test_silent_client_is_disconnected(idle_clients, budget, blamed):
+def test_a_client_that_falls_silent_is_noticed(idle_clients, budget, blamed):
     """A client that stops sending heartbeats must be disconnected in time."""
     verdict = idle_clients.measure_detection(budget.of(SILENT_CLIENT, "noticed"))
     judge(blame(verdict, blamed(Symptom.SILENT_CLIENT)))
@@ -327,7 +327,7 @@ def test_silent_client_is_disconnected(idle_clients, budget, blamed):
 
 @pytest.mark.rmq_scenario("G11")
 @experiment(seconds=1)
-def test_declared_resources_still_exist_after_the_faults(resources, rmq_stack, blamed):
+def test_everything_that_the_files_declare_is_still_on_every_node_at_the_end(resources, rmq_stack, blamed):
     faults = find_faults_since_build(rmq_stack.timeline.events)
     require(faults, "no fault has been injected into this stack; run this test after scenarios that inject one")
     judge_resources(resources, blamed)

@@ -53,7 +53,7 @@ pytestmark = pytest.mark.rmq_requires("app")
 @pytest.mark.rmq_scenario("A1")
 @pytest.mark.rmq_requires("majority")
 @experiment(seconds=40)
-def test_application_recovers_when_its_broker_is_killed(stage, note):
+def test_its_broker_is_killed(stage, note):
     """Each broker to which the application has a working connection is killed in turn."""
     application = stage.start_application()
 
@@ -72,7 +72,7 @@ def test_application_recovers_when_its_broker_is_killed(stage, note):
 @pytest.mark.rmq_scenario("A2")
 @pytest.mark.rmq_requires("majority")
 @experiment(seconds=30)
-def test_application_recovers_when_its_queue_leader_is_killed(request, stage, note):
+def test_its_queue_leader_is_killed(request, stage, note):
     application = stage.start_application()
     if not application.profile.queues:
         deselect(request.node, "requires an application that uses a queue which outlives its connection")
@@ -92,7 +92,7 @@ def test_application_recovers_when_its_queue_leader_is_killed(request, stage, no
 @pytest.mark.rmq_scenario("A3")
 @pytest.mark.rmq_requires("majority", "links")
 @experiment(seconds=50)
-def test_application_recovers_when_its_broker_is_silently_isolated(stage, note):
+def test_its_broker_is_silently_isolated(stage, note):
     """Each broker to which the application has a working connection loses its peers in turn, without a TCP reset."""
     application = stage.start_application()
     situation = ISOLATED_BROKER if stage.line.store == KHEPRI else SILENT_PARTITION
@@ -108,7 +108,7 @@ def test_application_recovers_when_its_broker_is_silently_isolated(stage, note):
 @pytest.mark.rmq_scenario("A4")
 @pytest.mark.rmq_requires("vip_amqp", "two_balancers")
 @experiment(seconds=20)
-def test_application_recovers_when_the_vip_holder_is_killed(stage, note):
+def test_the_vip_holder_is_killed(stage, note):
     application, holder = stage.start_application(), stage.vip.holder()
     activity = application.read()
     severed = {one.id for one in activity.connections if one.peer in (holder.address, stage.vip.address)}
@@ -127,7 +127,7 @@ def test_application_recovers_when_the_vip_holder_is_killed(stage, note):
 @pytest.mark.rmq_requires("all_disc")
 @ALLOW_FAILED_BOOT
 @experiment(seconds=35)
-def test_application_recovers_from_a_cluster_restart(stage, note):
+def test_the_cluster_is_restarted(stage, note):
     application = stage.start_application()
     require(application.read().connections, "the application was not connected")
 
@@ -142,7 +142,7 @@ def test_application_recovers_from_a_cluster_restart(stage, note):
 
 @pytest.mark.rmq_scenario("A6")
 @experiment(seconds=25)
-def test_application_recovers_from_a_memory_alarm(request, stage, note):
+def test_a_memory_alarm_blocks_it(request, stage, note):
     application = stage.start_application()
     publishers = application.profile.publishers
     if not publishers:
@@ -171,7 +171,7 @@ def test_application_recovers_from_a_memory_alarm(request, stage, note):
 @pytest.mark.rmq_requires("all_disc")
 @ALLOW_FAILED_BOOT
 @experiment(seconds=45)
-def test_application_that_starts_before_the_brokers_connects_later(stage, note):
+def test_it_starts_while_the_brokers_are_down(stage, note):
     """A first instance shows what the application does. A second one starts while every broker is down."""
     profile = stage.start_application().profile
     application = stage.create_application()

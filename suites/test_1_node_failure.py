@@ -61,7 +61,7 @@ def test_stopping_the_leader_hands_its_queues_over_without_loss(stage, budget, b
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
 @experiment(seconds=19)
-def test_leader_is_replaced_when_its_host_fails(stage, budget, blamed):
+def test_a_leader_whose_host_is_gone_is_replaced_although_nobody_refuses_at_its_address(stage, budget, blamed):
     """Kill the host, so that peers, balancers and clients time out instead of being refused."""
     proxies = [proxy.address for proxy in stage.entry_proxies]
     *_, victim = (node for node in stage.cluster.nodes if proxies != [node.address])  # G13 kills an only proxy's host
@@ -168,7 +168,9 @@ def check_redeliveries(redelivered: int, line: Line) -> Verdict:
 @pytest.mark.rmq_scenario("N7")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
-def test_unacknowledged_messages_are_redelivered_when_the_leader_is_killed(observe, budget, blamed, line):
+def test_a_prefetched_batch_is_requeued_when_the_leader_dies_and_comes_again_as_redelivered(
+    observe, budget, blamed, line
+):
     seen = observe(kill_leader_with_unsettled_messages)
 
     counts = f"messages by x-delivery-count: {format_names(seen.delivery_counts)}; expected 1: {BATCH}"
@@ -322,7 +324,7 @@ def test_graceful_stop_keeps_persistent_messages_of_unreplicated_queue(stage, bu
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_requires("mirroring_policy")
 @experiment(seconds=40)
-def test_cancel_on_ha_failover_cancels_only_the_consumer_that_sets_it(stage, budget, blamed):
+def test_a_consumer_that_asks_for_it_is_cancelled_on_fail_over_and_can_subscribe_again(stage, budget, blamed):
     """Kill a mirrored queue's leader under two consumers on another node. The cancelled one subscribes again."""
     keeper, victim, _ = stage.cluster.nodes
     queue, asks, does_not = stage.replicated("ha.load", home=victim), "asks", "does.not.ask"
@@ -358,7 +360,7 @@ def test_cancel_on_ha_failover_cancels_only_the_consumer_that_sets_it(stage, bud
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_requires("mirroring_policy")
 @experiment(seconds=45)
-def test_automatic_acknowledgement_loses_messages_in_flight_at_failover(stage):
+def test_automatic_acknowledgement_loses_what_was_on_its_way_when_the_leader_died(stage):
     """The leader is frozen briefly before the kill, so that the mirrors and the consumer process everything that it sent."""
     cluster, victim = stage.cluster, stage.cluster.nodes[1]
     # The backlog outlasts the broker. Once deliveries are flowing, the mirrors are informed of each further one.

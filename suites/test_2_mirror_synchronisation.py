@@ -105,7 +105,7 @@ def test_two_restarts_without_syncing_lose_the_queue_when_unsynced_mirrors_may_b
 
 @pytest.mark.rmq_scenario("S2")
 @pytest.mark.rmq_requires("mirroring_policy")
-def test_two_restarts_keep_all_messages_with_a_manual_sync_between(observe):
+def test_the_same_two_restarts_keep_everything_when_the_queue_is_synced_between(observe):
     seen = observe(two_restarts_with_and_without_a_sync_between)
 
     require(seen.confirmed["synced"] == FILLED, f"{seen.confirmed['synced']} of {FILLED} messages were confirmed")
@@ -135,7 +135,7 @@ def test_a_queue_with_exactly_two_replicas_gets_a_new_unsynced_mirror_when_its_m
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
 @experiment(seconds=38)
-def test_two_restarts_keep_all_messages_with_automatic_synchronisation(stage, budget, blamed):
+def test_the_same_two_restarts_keep_everything_when_the_queue_synchronises_by_itself(stage, budget, blamed):
     """Restart the only two nodes of a mirrored queue in turn. The first must catch up by itself, then deliver everything."""
     cluster = stage.cluster
     first, second, third, *_ = cluster.nodes
@@ -284,7 +284,7 @@ def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(observe, budget,
 @pytest.mark.rmq_scenario("S14")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
-def test_acknowledged_and_purged_messages_do_not_return_after_failover(observe, budget, blamed):
+def test_what_was_acknowledged_or_purged_does_not_come_back_from_a_promoted_mirror(observe, budget, blamed):
     seen = observe(unsettled.kill_leader_with_unsettled_messages)
 
     require(seen.acked == unsettled.HALF, f"{seen.acked} of {unsettled.HALF} messages were acknowledged")

@@ -126,7 +126,7 @@ def test_promote_on_failure_when_synced_overrides_promote_on_shutdown(observe):
 @pytest.mark.rmq_scenario("S9")
 @pytest.mark.rmq_requires("links")
 @experiment(seconds=75)
-def test_leader_killed_during_synchronisation_leaves_an_empty_mirror(stage):
+def test_a_master_that_is_killed_in_the_middle_of_a_synchronisation_leaves_an_empty_mirror(stage):
     """Narrow links prolong the synchronisation. ``ha-promote-on-failure`` then chooses between loss and unavailability."""
     seen = fail_leader(stage, KILL_POLICIES, killed, is_synchronising=True)
 

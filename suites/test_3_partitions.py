@@ -225,7 +225,7 @@ def run_partial_partition(stage: Stage, workload: Workload, budget: Budgets, bla
 
 @pytest.mark.rmq_scenario("P7")
 @experiment(seconds=15, symptoms=[Symptom.PARTITION], under_load=True)
-def test_cluster_recovers_from_partial_partition(stage, budget, blamed):
+def test_after_a_partial_partition_everybody_is_served_again(stage, budget, blamed):
     """Only a quorum queue is loaded: on RabbitMQ 3.x this cut can lose mirrored messages under any configuration."""
     stage.judges_classic_queues = not stage.line.has_mirrors  # the same race can stop an idle, empty mirrored queue
     workload = stage.workload(stage.quorum("quorum.load", home=stage.cluster.nodes[0]))

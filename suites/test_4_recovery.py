@@ -57,7 +57,7 @@ MAX_ATTEMPTS = 3
 @pytest.mark.rmq_requires("three_nodes", "mnesia")
 @pytest.mark.rmq_variant("short-wait")
 @experiment(seconds=120)
-def test_first_stopped_node_fails_to_boot_alone_and_logs_why(stage):
+def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(stage):
     """Only the broker that was stopped last has the latest state, so the others wait for it, by default ten times 30 s.
 
     Their boot then fails, and the service manager starts them again.
@@ -89,7 +89,7 @@ def test_first_stopped_node_fails_to_boot_alone_and_logs_why(stage):
 @pytest.mark.rmq_scenario("B4")
 @pytest.mark.rmq_requires("three_nodes", "mnesia")
 @experiment(seconds=145, symptoms=[Symptom.FORMED])
-def test_nodes_started_in_stop_order_wait_for_the_last_stopped_node(stage, budget, blamed):
+def test_brokers_started_in_the_order_of_the_stop_serve_nobody_before_the_last_one_is_there(stage, budget, blamed):
     """Only the last broker to stop has the latest state, so the first two must serve no client before it starts."""
     a, b, c = stage.cluster.nodes
     waits, ports_of_first = [], []

@@ -120,7 +120,7 @@ def test_cluster_restart_keeps_only_durable_objects_and_stored_messages(observe,
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B6", kind="demonstration")
-def test_node_started_alone_after_a_power_cut_waits_for_its_peers(observe):
+def test_one_broker_started_alone_after_a_power_cut_waits_for_the_others_and_serves_nobody(observe):
     seen = observe(kill_all_nodes_and_start_one)
 
     judge(observed("node_waits_for_its_peers", seen.peer_wait.waited, f"the broker must wait; it was {seen.peer_wait}"))
@@ -129,7 +129,7 @@ def test_node_started_alone_after_a_power_cut_waits_for_its_peers(observe):
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B6", kind="promise")
-def test_cluster_recovers_from_a_power_cut_with_a_staggered_start(observe, budget, blamed):
+def test_after_a_power_cut_and_a_lonely_start_the_others_complete_the_cluster_without_loss(observe, budget, blamed):
     seen = observe(kill_all_nodes_and_start_one)
 
     judge(check_healthy(seen.healthy_after, budget, blamed))

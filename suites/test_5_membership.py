@@ -172,7 +172,7 @@ def test_bad_cookie_permissions_and_wrong_cookie_are_reported(observe, budget, b
 @ALLOW_FAILED_START
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C15")
-def test_join_cluster_reports_an_unknown_host(observe):
+def test_a_broker_that_is_to_join_a_misspelt_host_is_refused_with_a_reason(observe):
     seen = observe(misconfigure_cookie_and_host_names)
 
     code, text = seen.misspelt.code, seen.misspelt.out + seen.misspelt.err

@@ -192,7 +192,7 @@ def change_ram_node_to_disc_and_back(stage: Stage) -> TypeChange:
 
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C8", kind="promise")
-def test_node_type_change_keeps_replicated_messages(observe, budget, blamed):
+def test_a_ram_node_becomes_a_disc_node_and_back_and_what_others_have_is_kept(observe, budget, blamed):
     seen = observe(change_ram_node_to_disc_and_back)
 
     before, _, after = seen.types
@@ -256,7 +256,7 @@ def test_a_durable_queue_on_a_ram_node_keeps_persistent_messages_and_ram_nodes_s
 @pytest.mark.rmq_scenario("C13")
 @pytest.mark.rmq_requires("links", "one_disc", "two_rams")
 @experiment(seconds=60)
-def test_last_disc_node_cannot_leave_and_ram_node_accepts_a_join(stage):
+def test_the_last_disc_node_can_not_go_and_a_ram_node_joins_through_another(stage):
     """The last disc node can neither be reset nor become a RAM node. A reset node can join through a RAM node."""
     cluster = stage.cluster
     disc, (through, joins) = nodes_of_type(cluster, DISC)[0], nodes_of_type(cluster, RAM)[:2]

@@ -27,7 +27,7 @@ BACKLOG, MESSAGES, RATE = "backlog", 2000, 150
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("R8")
 @experiment(seconds=90)
-def test_migration_from_mirrored_to_quorum_queue_loses_nothing(stage, budget, blamed):
+def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(stage, budget, blamed):
     """Consumers move first, a shovel forwards the old queue's messages, publishers follow, and the old queue is deleted."""
     cluster = stage.cluster
     home, other, *_ = cluster.nodes

@@ -52,7 +52,7 @@ def test_a_rolling_restart_loses_nothing(stage, budget, blamed):
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("R4")
 @experiment(seconds=15)
-def test_drained_broker_hands_over_clients_and_serves_when_revived(stage, budget, blamed):
+def test_a_drained_broker_hands_over_its_clients_and_leaders_and_serves_again_when_revived(stage, budget, blamed):
     """The leaders' broker enters maintenance mode. Only quorum queues must move: mirrored leaders stay in place."""
     cluster, node = stage.cluster, stage.cluster.nodes[-1]
     workload = stage.workload_led_by(node)

@@ -36,7 +36,7 @@ MESSAGES = 500
 @pytest.mark.rmq_fresh_cluster()
 @pytest.mark.rmq_scenario("R9")
 @experiment(seconds=180)
-def test_rolling_upgrade_loses_nothing(stage, budget, blamed):
+def test_a_rolling_upgrade_loses_nothing_and_ends_with_every_broker_on_the_new_version(stage, budget, blamed):
     """Feature flags are enabled before and after the brokers' upgrade. Messages wait in an unreplicated queue."""
     cluster, target = stage.cluster, stage.upgrade_line
     home, other, *_ = cluster.nodes

@@ -37,7 +37,7 @@ WRITTEN_WITHIN = seconds(2)
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V18")
 @pytest.mark.rmq_requires("proxy_amqp")
-def test_new_connections_are_balanced_before_and_after_a_broker_restart(observe, budget, blamed):
+def test_new_connections_spread_over_all_brokers_before_a_broker_dies_and_after_it_is_back(observe, budget, blamed):
     seen = observe(kill_broker_then_haproxy)
 
     ramp = f"slowstart takes {seen.slowstart:g} s, but the scenario waits at most {LONGEST_RAMP:g} s"
@@ -60,7 +60,9 @@ def test_new_connections_are_balanced_before_and_after_a_broker_restart(observe,
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V19")
 @pytest.mark.rmq_requires("vip_management", "two_balancers")
-def test_management_login_through_the_vip_survives_each_failover(observe, budget, blamed):
+def test_the_management_api_behind_the_vip_lets_one_log_in_before_during_and_after_each_failover(
+    observe, budget, blamed
+):
     seen = observe(kill_broker_then_haproxy)
 
     logins = {when: snapshot.login for when, snapshot in seen.snapshots.items()}
@@ -122,7 +124,7 @@ def test_haproxy_statistics_match_the_state_of_each_broker(observe, budget, blam
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V21")
 @pytest.mark.rmq_requires("reference", "vip", "two_balancers")
-def test_keepalived_notify_script_logs_each_transition_in_order(observe, budget, blamed):
+def test_the_notify_script_writes_each_transition_of_both_balancers_completely_and_in_order(observe, budget, blamed):
     seen = observe(kill_broker_then_haproxy)
 
     old, new = seen.logs.old_holder_notices, seen.logs.new_holder_notices
@@ -140,7 +142,7 @@ def test_keepalived_notify_script_logs_each_transition_in_order(observe, budget,
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V23")
 @pytest.mark.rmq_requires("reference", "vip", "two_balancers")
-def test_haproxy_logs_each_broker_transition_and_client_session(observe, budget, blamed):
+def test_haproxys_log_has_each_transition_of_a_broker_and_each_session_of_a_client(observe, budget, blamed):
     seen = observe(kill_broker_then_haproxy)
 
     for balancer, transitions in seen.logs.transitions_seen.items():

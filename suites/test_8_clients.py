@@ -71,7 +71,7 @@ def show_in_summary(verdict: Verdict) -> Verdict:
 
 @pytest.mark.rmq_scenario("K12")
 @pytest.mark.rmq_requires("no_stranded_publishers")
-def test_default_publisher_resumes_after_leader_kill(observe, budget, blamed):
+def test_an_ordinary_publisher_is_served_again_after_its_queues_leader_was_killed(observe, budget, blamed):
     ordinary = observe(the_leaders_node_is_killed).ordinary
 
     limit = budget.of(BROKER_KILL, "publishing")
@@ -204,7 +204,7 @@ def test_exchange_without_bindings_accepts_and_drops_a_message(observe):
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K11", kind="promise")
-def test_client_with_confirms_and_acks_loses_nothing_in_broker_kill(observe, blamed):
+def test_a_careful_client_of_the_same_broker_loses_nothing(observe, blamed):
     seen = observe(kill_broker_of_unsafe_clients)
 
     verify(seen.careful, *build_safety_checkers(blamed))

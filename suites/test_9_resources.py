@@ -28,7 +28,7 @@ QUIET_PERIOD = 1.5
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("L1")
 @experiment(seconds=11)
-def test_memory_alarm_blocks_all_publishers_but_no_consumer(stage, budget, blamed):
+def test_a_memory_alarm_on_one_broker_blocks_publishers_on_all_and_consumers_on_none(stage, budget, blamed):
     """An alarm on one broker blocks the publishers of every broker, while a backlog can still be consumed."""
     keeper, *_, alarmed = stage.cluster.nodes
     workload = stage.workload_led_by(keeper)
@@ -68,7 +68,7 @@ def test_memory_alarm_blocks_all_publishers_but_no_consumer(stage, budget, blame
 @pytest.mark.rmq_scenario("L2")
 @pytest.mark.rmq_requires("all_disc")
 @experiment(seconds=28)
-def test_disk_alarm_blocks_all_publishers_even_after_a_leader_kill(stage, budget, blamed):
+def test_a_disk_alarm_blocks_publishers_on_every_broker_even_after_the_leader_was_killed(stage, budget, blamed):
     """Load only a quorum queue: a mirror does not synchronise during an alarm."""
     cluster, (*_, leader, alarmed) = stage.cluster, stage.cluster.nodes
     workload = stage.workload(stage.quorum("quorum.load", home=leader))

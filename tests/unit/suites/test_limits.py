@@ -112,7 +112,7 @@ def test_unserved_connections_depend_on_timing_and_an_open_login_does_not(limits
         direct=True, served=9, holders=(), endpoints_answered=2, guest_by_amqp="in", open_endpoints=("guest logs in",)
     )
     served = "test_connections_through_the_vip_are_served_and_spread_over_the_brokers"
-    login = "test_entry_point_requires_a_login_and_refuses_guest"
+    login = "test_no_default_login_and_no_open_page_through_the_vip"
 
     assert list_failures(limits, "test_0_promises", served, lambda _: seen) == [("connections_through_the_vip", True)]
     assert list_failures(limits, "test_0_promises", login, lambda _: seen) == [("no_open_doors", False)]

@@ -58,7 +58,7 @@ def moved(module: Callable[[str], Any], **changed: Any) -> Any:
         recording() as verdicts,
         contextlib.suppress(InvariantNotUpheld),
     ):
-        suite.test_migration_from_mirrored_to_quorum_queue_loses_nothing(stage, None, None)
+        suite.test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(stage, None, None)
     return verdicts
 
 

@@ -15,6 +15,7 @@ from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.execution.lifecycle import get_backend
 from pytest_rmqha.execution.mirroring import declares_mirroring
 from pytest_rmqha.expectations.line import REFERENCE
 from pytest_rmqha.results.caveats import SINGLE_BROKER
@@ -23,7 +24,7 @@ from pytest_rmqha.runs import shards
 from pytest_rmqha.runs.parsers import Shard
 from pytest_rmqha.runs.records import NOT_CHOSEN, ONLY_SCHEDULES, Deselected, requires_profile
 from pytest_rmqha.runs.settings import PROFILES, Settings
-from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, explain_missing
+from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, explain_missing, explain_unsupported
 from pytest_rmqha.session.config_base import explain_untested_rollout, has_nothing_to_roll_out
 from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
 from pytest_rmqha.session.markers import MARKS, Marks, read
@@ -125,6 +126,8 @@ def _explain_inapplicable(
         and any(shipped.variant_folder(marks.variant).glob("rabbitmq*"))
     ):
         return f"variant {marks.variant} requires the broker configuration of RabbitMQ {REFERENCE}"
+    if reason := explain_unsupported(marks.capabilities, get_backend(settings).CAPABILITIES):
+        return reason
     if reason := explain_missing(marks.requires, files.topology, settings.line, more):
         return reason
     if "mirroring_policy" in marks.requires and not declares_mirroring(files):

@@ -13,6 +13,7 @@ from pytest_rmqha.execution.lifecycle import open_stack, read_settings
 from pytest_rmqha.execution.scenario import OpenStack
 from pytest_rmqha.session.capabilities import explain_unsupported
 from pytest_rmqha.session.markers import Marks
+from pytest_rmqha.session.selection import explain_deselection
 from tests.support.fakes import FakeClient, FakeStack, World
 from tests.unit.session.test_safety import publish
 
@@ -97,3 +98,13 @@ def test_replacing_the_stack_requires_a_disposable_one(marks):
     assert "may be rebuilt" in explain_unsupported(marks.capabilities, {"links"})
     assert explain_unsupported(marks.capabilities, lifecycle.get_backend(read_settings()).CAPABILITIES) == ""
     assert explain_unsupported(Marks(requires=("vip",)).capabilities, ()) == ""
+
+
+def test_the_selection_asks_the_back_end(monkeypatch):
+    settings, marks = read_settings(), Marks(fresh_cluster=True)
+    files = Mock(topology=Mock(balancers=()))
+    assert explain_deselection(marks, settings, files, {}) == ""
+
+    monkeypatch.setattr(lifecycle.get_backend(settings), "CAPABILITIES", frozenset())
+
+    assert "this back end does not provide" in explain_deselection(marks, settings, files, {})

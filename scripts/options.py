@@ -27,14 +27,11 @@ option is an error if the run would otherwise test something else, as with `--rm
 folder in which pytest was started or, in an ini file, from the folder of that file. The header of a run lists every value that
 is not the default, with its source. An invalid value ends the session with exit code 4 before anything starts.
 
-`pytest` never pulls images; it reports those that are missing. `rmqha images` and `rmqha verify` pull them, from
-the registry in `RMQ_REGISTRY` if that is set. The first two also accept `--registry=PREFIX`.
-
 `rmqha verify` accepts all of these options, also [without the prefix](commands.md#short-options), and those of pytest. It
 ignores ini files in the current folder.
 
 The plugin does nothing in a session that does not use it, and reads no `RMQ_` variable there. A session uses it if it has one of
-its options, ini keys, hooks, markers or fixtures, or names the shipped suites.
+its options, ini keys, hooks, markers or fixtures, or names the shipped suites. `-p no:rmqha` turns it off altogether.
 """
 
 MARKS = """

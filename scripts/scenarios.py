@@ -36,14 +36,16 @@ Each row is one test. Where a scenario has several tests, the row also gives the
 - **kind**: a *promise* must hold on every stack that it applies to, including yours. The promises G1 to G18 are general;
   the others each test one fault. Those marked *reference* depend on the reference configuration and run only there.
   A *demonstration* applies an unsafe setting or action and must observe its cost; it runs on the reference stack only.
-- **profile**: *gate* tests always run. `--rmq-profile=nightly` adds the *nightly* tests, and `--rmq-profile=weekly` runs all tests.
+- **profile**: *gate* is the default. `--profile=nightly` adds the *nightly* tests, and `--profile=weekly` the *weekly* ones too.
+  R9 runs only with `--upgrade-to`; R7, R10 and R11 only with [`--rollout`](rollouts.md); A1 to A7 only with
+  [`--app`](applications.md); and L8 and L11 only with [`--campaign` and `--replay`](campaigns.md), instead of the profile.
 - **topology**, **RabbitMQ**: the shipped topologies and release series on which the test runs, each series with its default
-  metadata store. R9 runs only with `--rmq-upgrade-to`, R7, R10 and R11 only with [`--rmq-rollout`](rollouts.md),
-  A1 to A7 only with [`--rmq-app`](applications.md),
-  and G13 only with a proxy that has no VIP partner.
+  metadata store. G13 runs only with a proxy that has no VIP partner.
 
-Time limits are listed in [Options](options.md). To see which tests a run would select, and why the others are deselected, add
-`--rmq-plan -v` to its command line."""
+Time limits are listed in [Options](options.md#objectives). `--scenario=G4,V1` runs scenarios by id. To see which tests a run would
+select, and why the others are deselected, add `--plan -v` to its command line."""
+ON_REQUEST = ("campaign", "replay", "rollout")
+"""Requirements that an option meets, whatever the stack."""
 
 
 class Collector:
@@ -80,7 +82,8 @@ def format_rows(scenario: catalogue.Scenario, tests: Sequence[pytest.Item], stac
     """Yield a row for each test of a scenario. The first row has the anchor that reports link to."""
     for test in tests:
         marks = test.stash[MARKS]
-        runs = [settings for settings, files in stacks if not explain_deselection(marks, settings, files, {})]
+        requested = replace(marks, requires=tuple(name for name in marks.requires if name not in ON_REQUEST))
+        runs = [settings for settings, files in stacks if not explain_deselection(requested, settings, files, {})]
         topologies = ", ".join(dict.fromkeys(settings.topology for settings in runs)) or "your own"
         series = format_series([settings.version for settings in runs]) if runs else "any"
         kind = f"{marks.kind}, reference" if "reference" in marks.requires else marks.kind

@@ -1,38 +1,36 @@
-"""Runs the commands of the README's section *Test your own configuration*, the last one as a plan."""
-
-from __future__ import annotations
+"""Runs the commands of the README's section *Test your own stack* as plans, on the example deployment."""
 
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def commands() -> list[str]:
-    text = (ROOT / "README.md").read_text()
-    block = re.search(r"## Test your own configuration\n+```\n(.*?)```", text, re.DOTALL)
-    assert block is not None, "the README has no such block any more"
-    return [line.split("#")[0].strip() for line in block[1].splitlines()]
+def read_commands():
+    block = re.search(r"## Test your own stack\n.*?```console\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
+    assert block and block[1].strip(), "the README has no such commands"
+    return [line.partition("#")[0].strip() for line in block[1].splitlines()]
 
 
-def test_the_commands_of_the_readme(tmp_path: Path) -> None:
-    export, edit, check, run = commands()
-    assert edit.startswith("$EDITOR my-stack/")
+@pytest.mark.parametrize("command", read_commands())
+def test_a_command_of_the_readme_plans_the_deployment(command, tmp_path):
+    for folder in ("my-stack", "examples/five-hosts"):
+        shutil.copytree(ROOT / "examples/five-hosts", tmp_path / folder)
+    program, *arguments = shlex.split(command)
 
-    for command in (export, check, f"{run} --rmq-plan"):
-        program, *arguments = shlex.split(command)
-        mine = [argument.replace("my-stack", str(tmp_path / "my-stack")) for argument in arguments]
-        done = subprocess.run(
-            [str(Path(sys.executable).parent / Path(program).name), *mine],
-            cwd=ROOT,
-            capture_output=True,
-            text=True,
-            timeout=180,
-        )
-        assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
-    edited = tmp_path / "my-stack" / edit.removeprefix("$EDITOR my-stack/")
-    assert edited.is_file(), f"{edit}: the export has no such file"
-    assert "plan" in done.stdout and "haproxy.cfg" in done.stdout
+    done = subprocess.run(
+        [Path(sys.executable).with_name(program), *arguments, "--plan"],
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        timeout=180,
+    )
+
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "entry point: VIP" in done.stdout and "edge1" in done.stdout

@@ -1,4 +1,4 @@
-"""The code of docs/writing-a-*.md and docs/own-stack.md: each block with a file name is written to that file, and collected or run."""
+"""The code of the manual: each block with a file name is written to that file, and collected or run."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from pytest_rmqha import cli
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.faults import Fault
 from tests.plugin.conftest import CONFTEST, in_session
@@ -15,7 +16,7 @@ from tests.plugin.conftest import CONFTEST, in_session
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 NAMED = re.compile(r"# ([\w./-]+\.\w+)\n")
-SCENARIO, FAULT, STACK = "writing-a-scenario.md", "writing-a-fault.md", "own-stack.md"
+SCENARIO, STACK = "writing-a-scenario.md", "configuration.md"
 Blocks = dict[str, str]
 
 
@@ -34,7 +35,7 @@ def blocks(page: str) -> Blocks:
 def written(pytester: pytest.Pytester, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Blocks:
     """The pages' files in the current folder, and a plugin ``declared`` that declares a topology instead of docker."""
     monkeypatch.setenv("PYTHONPATH", f"{pytester.path}:{request.config.rootpath}")
-    files = {**blocks(SCENARIO), **blocks(FAULT), **blocks(STACK)}
+    files = {**blocks(SCENARIO), **blocks(STACK)}
     for name, code in {**files, "declared.py": CONFTEST}.items():
         (pytester.path / name).parent.mkdir(parents=True, exist_ok=True)
         (pytester.path / name).write_text(code, encoding="utf-8")
@@ -72,20 +73,29 @@ def test_the_tests_of_the_complete_fault_pass(written: Blocks) -> None:
 
 
 def test_the_fields_of_a_fault_are_those_of_the_page() -> None:
-    page = (DOCS / FAULT).read_text(encoding="utf-8")
+    page = (DOCS / SCENARIO).read_text(encoding="utf-8").partition("## Writing a fault")[2]
     fields = {name for row in re.findall(r"^\| (`.*?) \|", page, re.MULTILINE) for name in re.findall(r"`(\w+)`", row)}
     assert fields == set(Fault.__dataclass_fields__)
 
 
 def test_the_compose_file_of_the_page_is_a_topology() -> None:
     topology = from_compose(yaml.safe_load(blocks(STACK)["stack/compose.yaml"]), "stack")
-    assert [b.hostname for b in topology.brokers] == ["rabbit-1", "rabbit-2", "rabbit-3"]
-    assert [b.hostname for b in topology.balancers] == ["lb-1", "lb-2"]
-    assert topology.vip == "198.19.9.100"
+    assert [b.hostname for b in topology.brokers] == ["rmq1", "rmq2", "rmq3"]
+    assert [b.hostname for b in topology.balancers] == ["lb1", "lb2"]
+    assert topology.vip == "198.18.40.46"
+
+
+def test_the_exported_configuration_fits_the_compose_file_of_the_page(written: Blocks) -> None:
+    assert cli.main(["config", "export", "stack/config", "--version=3.13"]) == 0
+
+    result = in_session("--rmq-topology=stack/compose.yaml", "--rmq-config=stack/config", "--rmq-plan")
+
+    assert result.ret == pytest.ExitCode.OK
 
 
 def test_a_word_of_the_glossary_is_there_once_and_takes_one_line() -> None:
-    rows = re.findall(r"^\| (.*?) \| (.*?) \|$", (DOCS / "glossary.md").read_text(encoding="utf-8"), re.MULTILINE)
+    glossary = (DOCS / "results.md").read_text(encoding="utf-8").partition("## Glossary")[2]
+    rows = re.findall(r"^\| (.*?) \| (.*?) \|$", glossary, re.MULTILINE)
     words = [word for word, _ in rows if word != "term"]
     assert {"objective", "deviation", "accepted", "promise", "demonstration", "experiment"} <= set(words)
     assert sorted(set(words)) == sorted(words)

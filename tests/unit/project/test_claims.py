@@ -1,4 +1,4 @@
-"""docs/claims.md: made of its module, and no answer speaks of a line on which none of its scenarios runs."""
+"""claims.md: made of its module, and no answer speaks of a line on which none of its scenarios runs."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def lines_by_scenario() -> dict[str, set[str]]:
 
 def test_the_page_is_up_to_date() -> None:
     now = claims.FILE.read_text(encoding="utf-8")
-    assert now == claims.page(), "docs/claims.md is not what scripts/claims.py says: run python -m scripts.claims"
+    assert now == claims.page(), "claims.md is not what scripts/claims.py says: run python -m scripts.claims"
 
 
 def test_every_answer_is_shown_on_its_lines() -> None:

@@ -40,6 +40,21 @@ def test_relative_links_resolve(page: Path) -> None:
     assert find_broken_links(page) == []
 
 
+def test_the_readme_links_to_every_page() -> None:
+    linked = set(re.findall(r"\(docs/([\w-]+\.md)\)", read_prose(ROOT / "README.md")))
+
+    assert linked == {page.name for page in ROOT.glob("docs/*.md")}
+
+
+def test_every_page_that_the_code_names_exists() -> None:
+    """Messages name pages too, and stored reports keep those names."""
+    sources = (file for folder in ("pytest_rmqha", "suites", "scripts") for file in ROOT.glob(f"{folder}/**/*.py"))
+    named = {name for file in sources for name in re.findall(r"\bdocs/[\w-]+\.md", file.read_text(encoding="utf-8"))}
+
+    assert "docs/scenarios.md" in named
+    assert [name for name in named if not (ROOT / name).exists()] == []
+
+
 def test_a_missing_file_or_anchor_is_found(tmp_path: Path) -> None:
     page = tmp_path / "page.md"
     page.write_text(

@@ -88,7 +88,7 @@ options: environment  ## generate docs/options.md from the table of settings
 scenarios: environment  ## generate docs/scenarios.md from the tests in suites/
 	@$(PY) -m scripts.scenarios
 
-claims: environment  ## generate docs/claims.md, which compares an old how-to's claims with the scenarios
+claims: environment  ## generate examples/howto-2016/claims.md, which compares an old how-to's claims with the scenarios
 	@$(PY) -m scripts.claims
 
 report: environment  ## build the Allure report from the latest results (installs npm as root on Debian)

@@ -42,7 +42,7 @@ def test_the_rule_for_noise(before: float, now: float, limit: float, counts: boo
 
 
 def test_the_manual_has_the_rule_word_for_word() -> None:
-    manual = Path(__file__).resolve().parents[3] / "docs" / "comparing-runs.md"
+    manual = Path(__file__).resolve().parents[3] / "docs" / "results.md"
     assert RULE.removeprefix("a ") in " ".join(manual.read_text(encoding="utf-8").split())
 
 

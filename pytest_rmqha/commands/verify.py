@@ -36,7 +36,8 @@ Each --name is short for pytest's --rmq-name, and can also be set in the environ
 EPILOGUE = """\
 Every option of pytest is accepted too, such as -n auto (parallel stacks), -k EXPRESSION, -x and -v; see pytest --help.
 
-exit codes: 0 SAFE, also with conditions; 1 NOT SAFE; 2 interrupted; 3 UNDECIDED or INCOMPLETE; 4 usage error; 5 nothing ran"""
+exit codes: 0 SAFE, also with conditions; 1 NOT SAFE; 2 interrupted; 3 UNDECIDED or INCOMPLETE; 4 usage error; 5 nothing ran
+A shard, resumed run, campaign or replay whose own part passed is INCOMPLETE, but exits with 0."""
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

@@ -119,7 +119,7 @@ def test_brokers_started_in_the_order_of_the_stop_serve_nobody_before_the_last_o
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("B8")
-@pytest.mark.rmq_requires("three_nodes", "mnesia")
+@pytest.mark.rmq_requires("three_nodes", "mnesia", "disposable")
 @experiment(seconds=75)
 def test_force_boot_loses_changes_made_after_the_node_stopped(stage):
     """``force_boot`` starts the broker that was stopped first, and loses what was declared and confirmed after its stop."""
@@ -192,7 +192,7 @@ def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(stage, bu
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("B9")
-@pytest.mark.rmq_requires("three_nodes", "mirrors", "reference")
+@pytest.mark.rmq_requires("three_nodes", "mirrors", "reference", "disposable")
 def test_cluster_boots_after_a_lost_node_is_forgotten_offline(observe):
     seen = observe(lose_disk_of_last_stopped_node)
 
@@ -212,7 +212,7 @@ def test_cluster_boots_after_a_lost_node_is_forgotten_offline(observe):
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("S11")
-@pytest.mark.rmq_requires("three_nodes", "mirrors", "reference")
+@pytest.mark.rmq_requires("three_nodes", "mirrors", "reference", "disposable")
 def test_a_mirror_that_was_stopped_takes_over_from_a_lost_master_with_all_messages(observe):
     seen = observe(lose_disk_of_last_stopped_node)
 

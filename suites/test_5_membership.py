@@ -74,7 +74,7 @@ def check_cluster_name(seen: ClusterName) -> Verdict:
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("C4")
-@pytest.mark.rmq_requires("three_nodes", "links", "all_disc")
+@pytest.mark.rmq_requires("three_nodes", "links", "all_disc", "disposable")
 @experiment(seconds=31)
 def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(stage, budget, blamed):
     """A broker is reset and joined with ``join_cluster``. Members and replicas must be as they were before."""
@@ -124,6 +124,7 @@ def check_groups(name: str, subject: str, groups: Mapping[str, frozenset[str]], 
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("C7")
+@pytest.mark.rmq_requires("disposable")
 @experiment(seconds=35)
 def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(stage, budget, blamed):
     """A broker restarts with another Erlang cookie. A peer must log the refusal, and the broker must serve no client."""
@@ -154,6 +155,7 @@ def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(stage, b
 @ALLOW_FAILED_START
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C15")
+@pytest.mark.rmq_requires("disposable")
 def test_bad_cookie_permissions_and_wrong_cookie_are_reported(observe, budget, blamed):
     seen = observe(misconfigure_cookie_and_host_names)
 
@@ -172,6 +174,7 @@ def test_bad_cookie_permissions_and_wrong_cookie_are_reported(observe, budget, b
 @ALLOW_FAILED_START
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C15")
+@pytest.mark.rmq_requires("disposable")
 def test_a_broker_that_is_to_join_a_misspelt_host_is_refused_with_a_reason(observe):
     seen = observe(misconfigure_cookie_and_host_names)
 
@@ -184,6 +187,7 @@ def test_a_broker_that_is_to_join_a_misspelt_host_is_refused_with_a_reason(obser
 @ALLOW_FAILED_START
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C15")
+@pytest.mark.rmq_requires("disposable")
 def test_rabbitmqctl_reports_a_wrong_address_in_etc_hosts(observe):
     seen = observe(misconfigure_cookie_and_host_names)
 
@@ -195,7 +199,7 @@ def test_rabbitmqctl_reports_a_wrong_address_in_etc_hosts(observe):
 
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C10")
-@pytest.mark.rmq_requires("three_nodes", "links", "mnesia", "all_disc")
+@pytest.mark.rmq_requires("three_nodes", "links", "mnesia", "all_disc", "disposable")
 @experiment(seconds=45)
 def test_node_reset_deletes_its_unreplicated_queues(stage):
     """``rabbitmqctl reset`` deletes a queue whose only replica is on that broker. A replicated queue keeps its messages."""

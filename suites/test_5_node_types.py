@@ -28,7 +28,7 @@ from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.history import History
 
-pytestmark = pytest.mark.rmq_requires("three_nodes", "quorum", "ram")
+pytestmark = pytest.mark.rmq_requires("three_nodes", "quorum", "ram", "disposable")
 
 DISC, RAM = "disc", "ram"
 ALONE, REPLICATED = "on.one.broker", "on.every.broker"

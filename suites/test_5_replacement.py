@@ -26,7 +26,7 @@ BACKLOG, MESSAGES = "quorum.backlog", 500
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("C5")
-@pytest.mark.rmq_requires("three_nodes", "links", "quorum", "all_disc")
+@pytest.mark.rmq_requires("three_nodes", "links", "quorum", "all_disc", "disposable")
 @experiment(seconds=35)
 def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(stage, budget, blamed):
     """A killed broker is forgotten, a blank one starts under its name, and the quorum queues are grown onto it."""

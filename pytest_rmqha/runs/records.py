@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TypedDict
 
+from pytest_rmqha.config.deployment.describe import Description
+from pytest_rmqha.location import Location
+from pytest_rmqha.results import model
 from pytest_rmqha.results.model import Deselected, Measured, Reason, ScenarioRecord
 
 __all__ = ["NOT_CHOSEN", "Deselected", "Measured", "Run", "ScenarioRecord", "requires_profile"]
@@ -13,15 +18,48 @@ NOT_CHOSEN = Reason("not chosen on the command line (-k, -m or --deselect)", "no
 ONLY_SCHEDULES = Reason("a campaign or replay runs instead of the profile", "campaign")
 
 
+class Facts(TypedDict, total=False):
+    """The fields of the manifest that a session learns as it runs. ``Manifest`` describes and validates them."""
+
+    agreement: dict[str, object]
+    own_scenarios: dict[str, str]
+    narrowed: list[str]
+    uncollected: list[str]
+    shard: model.Shard
+    deployment: Description
+    config_digest: str
+    config_sha256: dict[str, dict[str, str]]
+    imported_sha256: dict[str, str]
+    code_sha256: dict[str, str]
+    config_commit: dict[str, object]
+    config_changes: list[model.FileChange]
+    images_asked: dict[str, str]
+    settled_on: model.StackIdentity
+    preflight: list[str]
+    refused: list[str]
+    refused_locations: Sequence[Location]
+    bring_up: dict[str, float]
+    bring_up_seconds: float
+    images: dict[str, str]
+    image_tags: dict[str, str]
+    stack: dict[str, str]
+    made_of: dict[str, str]
+    outages: dict[str, list[model.FaultOutage]]
+    kept: list[str]
+    ended_by: str
+    gaps: list[model.Gap]
+    lacking: list[str]
+
+
 @dataclass
 class Run:
-    """One session. ``folder`` is created on the first write. ``facts`` are manifest fields that fixtures supply."""
+    """One session. ``folder`` is created on the first write."""
 
     name: str
     folder: Path
     started: float
     rerun: str
-    facts: dict[str, object] = field(default_factory=dict)
+    facts: Facts = field(default_factory=Facts)
 
 
 def requires_profile(profile: str) -> Reason:

@@ -32,8 +32,7 @@ def finish(item: pytest.Item, record: ScenarioRecord) -> None:
         return
     run, experiment = item.config.stash[RUN], record.measured.play
     titles = {scenario.id: scenario.title for scenario in item.stash[MARKS].scenarios}
-    outages = run.facts.get("outages")
-    faults = outages.get(experiment, ()) if isinstance(outages, dict) else ()
+    faults = run.facts.get("outages", {}).get(experiment, ())
     svg = ""
     with contextlib.suppress(OSError):
         svg = (run.folder / "scenarios" / f"{experiment}.svg").read_text(encoding="utf-8") if experiment else ""

@@ -11,6 +11,7 @@ from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.catalogue import CATALOGUE, Scenario
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import HarnessError, UserInputError
+from pytest_rmqha.results.model import Shard
 from pytest_rmqha.runs import paths, shards
 from pytest_rmqha.runs import records as runs_records
 from pytest_rmqha.runs.records import Deselected
@@ -81,8 +82,7 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
         _check_machine(config, found.runs)
     shard = config.stash[SETTINGS].shard
     if shard is not None:
-        shard_facts = {"index": shard.index, "count": shard.count, "of": shards.digest(found.all_shards)}
-        config.stash[RUN].facts["shard"] = shard_facts
+        config.stash[RUN].facts["shard"] = Shard(shard.index, shard.count, shards.digest(found.all_shards))
     not_chosen = config.stash[NOT_CHOSEN]
     left_out = [
         selection.refine_reason(one, not_chosen[one.nodeid], config.stash[SETTINGS], files, capabilities)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, replace
+from dataclasses import replace
 
 import pytest
 
@@ -23,7 +23,6 @@ from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
 from pytest_rmqha.stack import from_settings
 
-FACT = "config_changes"
 CHANGES: pytest.StashKey[list[FileChange]] = pytest.StashKey()
 MAX_LINES = 200
 EVERYTHING = "everything"
@@ -41,7 +40,7 @@ def record_changes(config: pytest.Config) -> list[FileChange]:
     except UserInputError as error:
         raise pytest.UsageError(str(error)) from None
     config.stash[CHANGES] = found
-    config.stash[RUN].facts[FACT] = [asdict(_truncate(change)) for change in found]
+    config.stash[RUN].facts["config_changes"] = [_truncate(change) for change in found]
     return found
 
 

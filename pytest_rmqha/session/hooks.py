@@ -17,7 +17,6 @@ from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.former_names import find_former_nodeid, to_present_nodeid
-from pytest_rmqha.runs.manifest import NARROWED
 from pytest_rmqha.runs.records import Run
 from pytest_rmqha.runs.settings import OF_IMAGE, Option, Settings, list_compose_images, resolve
 from pytest_rmqha.session import allure_view, config_base, ending, live, recorder, resumed_run
@@ -183,7 +182,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
         is_serial = not config.pluginmanager.hasplugin("dsession")
         if is_serial:
             live.begin(config, chosen, ending.estimates(config))
-        config.stash[RUN].facts[NARROWED] = narrowed(config)
+        config.stash[RUN].facts["narrowed"] = narrowed(config)
         if ACCEPTED in config.stash:
             if deployment := config.stash[CONFIGURATION].deployment:
                 config.stash[RUN].facts["deployment"] = describe_as_run(deployment, config.stash[SETTINGS])

@@ -60,7 +60,7 @@ def refuse_another_stack(config: pytest.Config) -> None:
         resume.check_same_stack(earlier, StackIdentity.model_validate(facts))
     except UserInputError:
         for key in identity.STACK_FIELDS:
-            facts.pop(key, None)
+            facts.pop(key, None)  # type: ignore[misc]  # the keys are not literals
         raise
 
 

@@ -66,7 +66,7 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         stack.load_client.on_load = rates.counted
         live.rates_from(request.config, rates)
         run.facts |= describe_files(stack)
-        lifecycle.start(stack, rmq_settings, lambda warnings: run.facts.update(preflight=warnings))
+        lifecycle.start(stack, rmq_settings, lambda warnings: run.facts.update({"preflight": warnings}))
         run.facts["bring_up_seconds"] = round(time.monotonic() - began, 1)
         run.facts |= {**describe_stack(stack, rmq_settings.app), "stack": (programs := versions.read_versions(stack))}
         resumed_run.refuse_another_stack(request.config)

@@ -204,9 +204,7 @@ def show(item: pytest.Item, seen: Observed) -> None:
     try:
         achieved = seen.load.achieved if seen.load else None
         item.stash[MEASURED] = replace(present(seen, run.folder), play=seen.name, load=achieved)
-        by_experiment = run.facts.setdefault("outages", {})
-        assert isinstance(by_experiment, dict)
-        by_experiment[seen.name] = to_fault_outages(seen.outages())
+        run.facts.setdefault("outages", {})[seen.name] = to_fault_outages(seen.outages())
         item.user_properties += seen.properties()
         allure.write_performance(item.config.getoption("allure_report_dir", None), seen.name, seen.performance())
     except Exception as error:  # a charting error must not hide the verdict

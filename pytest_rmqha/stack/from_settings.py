@@ -34,6 +34,7 @@ from pytest_rmqha.images import store as image_store
 from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.masking.known import learn
 from pytest_rmqha.runs.folder import refuse_unwritable
+from pytest_rmqha.runs.records import Facts
 from pytest_rmqha.runs.settings import DEFAULT, OF_IMAGE, Settings, configuration_folders, image_overrides
 from pytest_rmqha.stack import application, bring_up, kept, next_version
 from pytest_rmqha.stack.accounts import Secrets
@@ -179,10 +180,10 @@ def run_preflight(stack: Stack, settings: Settings) -> list[str]:
     return [str(finding) for finding in found]
 
 
-def describe_files(stack: Stack) -> dict[str, object]:
+def describe_files(stack: Stack) -> Facts:
     """Return the manifest entries that need no running stack: file digests and the commit of the user's folder."""
     files = stack.config_files
-    facts: dict[str, object] = {"config_sha256": {member: compute_digests(files[member]) for member in files}}
+    facts: Facts = {"config_sha256": {member: compute_digests(files[member]) for member in files}}
     if stack.imported is not None:
         facts["imported_sha256"] = {stack.imported.name: stack.imported.sha256}
     own = stack.configuration.own
@@ -191,7 +192,7 @@ def describe_files(stack: Stack) -> dict[str, object]:
     return facts
 
 
-def describe_stack(stack: Stack, app: Path | None = None) -> dict[str, object]:
+def describe_stack(stack: Stack, app: Path | None = None) -> Facts:
     """Return the manifest entries of a running stack: bring-up times, and its images with those of the application."""
     services = read_application(app).services if app else {}
     tags = {application.PREFIX + name: one.image for name, one in services.items() if one.build is None}

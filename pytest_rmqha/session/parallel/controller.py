@@ -10,7 +10,7 @@ import contextlib
 import threading
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, NoReturn
+from typing import Any, NoReturn, cast
 
 import pytest
 
@@ -20,6 +20,7 @@ from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.model import Gap
 from pytest_rmqha.runs import merge, shards
 from pytest_rmqha.runs.parsers import Shard
+from pytest_rmqha.runs.records import Facts
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session import live, recorder
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
@@ -317,5 +318,5 @@ class Controller:
             if one.nodeid in chosen and one.code == "not_applicable"
         ]
         stash[LEFT_OUT][:] = dict.fromkeys([*stash[LEFT_OUT], *inapplicable])
-        stash[RUN].facts |= facts
+        stash[RUN].facts |= cast("Facts", facts)  # with the keys that users' hooks have added
         return differences

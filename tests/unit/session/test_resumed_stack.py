@@ -14,7 +14,7 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.runs import identity
-from pytest_rmqha.runs.records import Run
+from pytest_rmqha.runs.records import Facts, Run
 from pytest_rmqha.runs.settings import resolve
 from pytest_rmqha.session import resumed_run
 from pytest_rmqha.session.resumed_run import EARLIER, refuse_another_stack
@@ -112,3 +112,7 @@ def test_who_resumes_and_has_no_scenario_is_refused() -> None:
     assert not resumed_run.is_requested(session(None))
     with pytest.raises(UserInputError, match="--rmq-resume: got one, and no scenario is selected; "):
         resumed_run.refuse_empty_selection(session(manifest("one")))
+
+
+def test_every_fact_is_a_field_of_the_manifest():
+    assert Facts.__annotations__.keys() <= Manifest.model_fields.keys()

@@ -1,6 +1,6 @@
 """Verdicts: a check is HELD, UNDECIDED or BROKEN. The worst outcome wins, and a check without evidence is UNDECIDED.
 
-The user can accept a broken service level (see ``accepting``). It stays BROKEN but does not end the test, so later checks
+The user can accept a broken service level (see ``Hooks``). It stays BROKEN but does not end the test, so later checks
 still run. A safety check cannot be accepted.
 """
 
@@ -12,6 +12,7 @@ import traceback
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from enum import IntEnum
+from typing import TypeVar
 
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.location import Diagnosis, Location
@@ -75,8 +76,6 @@ class Verdict:
 
 
 Checker = Callable[[History], Verdict]
-recorded: list[Callable[[Verdict], object]] = []
-"""Hooks that receive every verdict before ``judge`` raises."""
 
 
 @dataclass(frozen=True)
@@ -87,25 +86,39 @@ class Acceptance:
     explanation: str = ""
 
 
-accepting: list[Callable[[Verdict], Acceptance]] = []
-"""Hooks that are asked about every broken service level with a known value."""
-revising: list[Callable[[Verdict], Verdict]] = []
-"""Hooks that may replace a verdict before it is judged, using facts that only the session has."""
+@dataclass(frozen=True)
+class Hooks:
+    """The steps of ``judge``, in order.
+
+    ``accept`` is asked about every broken service level with a known value. ``revise`` may replace a verdict that was not
+    accepted, using facts that only the session has. ``record`` receives every verdict before ``judge`` raises.
+    """
+
+    accept: list[Callable[[Verdict], Acceptance]]
+    revise: list[Callable[[Verdict], Verdict]]
+    record: list[Callable[[Verdict], object]]
+
+
+HOOKS = Hooks([], [], [])
+_Hook = TypeVar("_Hook")
+
+
+@contextlib.contextmanager
+def install_hook(step: list[_Hook], hook: _Hook) -> Iterator[None]:
+    """Add a hook to a step of ``HOOKS`` for the duration of the block."""
+    step.append(hook)
+    try:
+        yield
+    finally:
+        step.remove(hook)
 
 
 @contextlib.contextmanager
 def recording() -> Iterator[list[Verdict]]:
     """Collect every verdict reached in the block, in order. Nested recordings each receive all verdicts."""
     verdicts: list[Verdict] = []
-
-    def hook(verdict: Verdict) -> None:
-        verdicts.append(verdict)
-
-    recorded.append(hook)
-    try:
+    with install_hook(HOOKS.record, verdicts.append):
         yield verdicts
-    finally:
-        recorded.remove(hook)
 
 
 def verify(history: History, *checkers: Checker) -> tuple[Verdict, ...]:
@@ -122,10 +135,10 @@ def judge(*verdicts: Verdict) -> tuple[Verdict, ...]:
     if not verdicts:
         raise NoVerdict("nothing was asserted: no checker was given")
     verdicts = tuple(_apply_agreement(verdict) for verdict in verdicts)
-    for revise in tuple(revising):
+    for revise in tuple(HOOKS.revise):
         verdicts = tuple(verdict if verdict.is_accepted else revise(verdict) for verdict in verdicts)
     for verdict in verdicts:
-        for hook in tuple(recorded):
+        for hook in tuple(HOOKS.record):
             hook(verdict)
     worst = max((verdict.outcome for verdict in verdicts if not verdict.is_accepted), default=Outcome.HELD)
     if worst is Outcome.HELD:
@@ -143,12 +156,12 @@ def is_accepted(verdict: Verdict) -> bool:
 
 
 def _apply_agreement(verdict: Verdict) -> Verdict:
-    """Ask the ``accepting`` hooks. A test cannot accept its own verdict, and only a finite service level can be accepted."""
+    """Ask the ``accept`` hooks. A test cannot accept its own verdict, and only a finite service level can be accepted."""
     verdict = replace(verdict, is_accepted=False)
     has_value = verdict.measured is not None and math.isfinite(verdict.measured)
     if verdict.outcome is not Outcome.BROKEN or not verdict.measure or not has_value:
         return verdict
-    answers = [ask(verdict) for ask in tuple(accepting)]
+    answers = [ask(verdict) for ask in tuple(HOOKS.accept)]
     reason = "; ".join((verdict.reason, *(answer.explanation for answer in answers if answer.explanation)))
     return replace(verdict, reason=reason, is_accepted=any(one.is_accepted for one in answers))
 
@@ -198,6 +211,7 @@ def format_ranges(numbers: Iterable[int], shown: int = RUNS_SHOWN) -> str:
 
 
 # Released names.
+accepting, revising, recorded = HOOKS.accept, HOOKS.revise, HOOKS.record
 Answer = Acceptance
 name_of = get_checker_name
 bounded = truncate_lines

@@ -14,7 +14,7 @@ from dataclasses import replace
 
 from pytest_rmqha import clock
 from pytest_rmqha.backends import machine
-from pytest_rmqha.checkers.verdict import Outcome, Verdict, revising
+from pytest_rmqha.checkers.verdict import HOOKS, Outcome, Verdict, install_hook
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.queues.size import MANY_QUEUES
@@ -106,14 +106,9 @@ def watch_for_overload(
                 stage.safety += (Verdict(Outcome.UNDECIDED, CLOCKS, f"not measured: {doubt}"),)
 
 
-@contextlib.contextmanager
-def excuse_time_limits(describe_overload: Callable[[], str]) -> Iterator[None]:
+def excuse_time_limits(describe_overload: Callable[[], str]) -> contextlib.AbstractContextManager[None]:
     """Make the time limits that are missed in the block undecided, whenever ``describe_overload`` gives a reason."""
-    revising.append(lambda verdict: excuse_time_limit(verdict, describe_overload()))
-    try:
-        yield
-    finally:
-        revising.pop()
+    return install_hook(HOOKS.revise, lambda verdict: excuse_time_limit(verdict, describe_overload()))
 
 
 def describe_overload_so_far(stage: Stage) -> str:

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from collections.abc import Collection
+from contextlib import AbstractContextManager
 from datetime import datetime
 
 import pytest
 
 from pytest_rmqha.agreement.reader import read_agreement
 from pytest_rmqha.agreement.terms import Agreement, apply_deviations
-from pytest_rmqha.checkers.verdict import Acceptance, Verdict, accepting
+from pytest_rmqha.checkers.verdict import HOOKS, install_hook
 from pytest_rmqha.objectives import Objectives
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import AGREEMENT, RUN, SETTINGS, TOPOLOGY
@@ -37,17 +37,8 @@ def get_objectives(config: pytest.Config) -> Objectives:
     return Objectives(agreed, config.stash[SETTINGS].is_reference, brokers)
 
 
-@contextmanager
-def accept_deviations(item: pytest.Item) -> Iterator[None]:
+def accept_deviations(item: pytest.Item) -> AbstractContextManager[None]:
     """Accept missed service levels that the agreement lists for this test, as of the day on which the run started."""
     agreement = item.config.stash.get(AGREEMENT, Agreement())
     day = datetime.fromtimestamp(item.config.stash[RUN].started).date()
-
-    def ask(verdict: Verdict) -> Acceptance:
-        return apply_deviations(agreement, item.stash[MARKS].ids, verdict, day)
-
-    accepting.append(ask)
-    try:
-        yield
-    finally:
-        accepting.remove(ask)
+    return install_hook(HOOKS.accept, lambda verdict: apply_deviations(agreement, item.stash[MARKS].ids, verdict, day))

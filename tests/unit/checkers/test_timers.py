@@ -54,7 +54,7 @@ def test_a_consumer_is_excused_by_a_publishers_timer():
 
 
 def test_an_agreed_deviation_is_still_accepted(monkeypatch):
-    monkeypatch.setattr(verdicts, "accepting", [lambda _verdict: Acceptance(True)])
+    monkeypatch.setattr(verdicts, "HOOKS", verdicts.Hooks([lambda _verdict: Acceptance(True)], [], []))
 
     assert verdicts.verify(build_history([STALL]), check)[0].is_accepted
 

@@ -9,6 +9,7 @@ import pytest
 from pytest_rmqha.checkers.verdict import (
     Acceptance,
     Checker,
+    Hooks,
     Outcome,
     Verdict,
     format_ranges,
@@ -114,8 +115,11 @@ def test_outcomes_are_ordered_by_how_bad_they_are() -> None:
     assert Outcome.HELD < Outcome.UNDECIDED < Outcome.BROKEN
 
 
+ANN_ACCEPTS = Hooks([lambda _: Acceptance(True, "accepted by Ann")], [], [])
+
+
 def test_what_is_agreed_stands_before_the_suspect_lines(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pytest_rmqha.checkers.verdict.accepting", [lambda _: Acceptance(True, "accepted by Ann")])
+    monkeypatch.setattr("pytest_rmqha.checkers.verdict.HOOKS", ANN_ACCEPTS)
 
     slow = Verdict(
         Outcome.BROKEN, "stalls", "68 s", (), 68.0, 25.0, "publishing", locations=(Location("haproxy.cfg", 3, "check"),)
@@ -143,7 +147,7 @@ def test_the_error_carries_its_verdicts_and_shows_the_diagnosis_of_each() -> Non
 
 
 def test_nobody_is_asked_about_safety_or_a_value_without_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pytest_rmqha.checkers.verdict.accepting", [lambda _: Acceptance(True, "accepted by Ann")])
+    monkeypatch.setattr("pytest_rmqha.checkers.verdict.HOOKS", ANN_ACCEPTS)
 
     for measured, measure in ((3.0, ""), (math.inf, "publishing"), (None, "publishing")):
         with pytest.raises(InvariantNotUpheld):

@@ -81,27 +81,23 @@ def resolve_series(settings: Settings, topology: Topology) -> Settings:
     """
     image = image_overrides(settings, topology).get("broker")
     version = image_store.detect_version(image) if image else ""
+    is_stated = settings.sources["version"] != DEFAULT
+    series, source = find_series(version), image
     if image and version:
-        fitting = find_series(version)
-        is_stated = settings.sources["version"] != DEFAULT
-        if is_stated or fitting is None:
+        if is_stated or series is None:
             image_store.require_series(image, version, settings.version)
-        sources = settings.sources if is_stated else {**settings.sources, "version": f"{OF_IMAGE}{image}"}
-        settings = replace(settings, version=fitting or settings.version, sources=sources)
-    elif settings.deployment is not None and settings.sources["version"] == DEFAULT:
-        settings = _take_version(settings, read_deployment(settings.deployment))
+    elif settings.deployment is not None and not is_stated:
+        # The default series is never assumed for a deployment: behaviour differs too much.
+        deployment = read_deployment(settings.deployment)
+        series, source = find_series(deployment.version) if deployment.version else None, "the deployment"
+        if series is None:
+            _report_all(Problems(), deployment, needs_version=True)
+    if series is not None:
+        sources = settings.sources if is_stated else {**settings.sources, "version": f"{OF_IMAGE}{source}"}
+        settings = replace(settings, version=series, sources=sources)
     settings.refuse_other_store()
     bring_up.refuse_ram_nodes(topology, settings.line)
     return next_version.resolve_upgrade(settings, version or settings.version)
-
-
-def _take_version(settings: Settings, deployment: Deployment) -> Settings:
-    """Use the version that the deployment states. The default series is never assumed: behaviour differs too much."""
-    series = find_series(deployment.version) if deployment.version else None
-    if series is None:
-        _report_all(Problems(), deployment, needs_version=True)
-    sources = {**settings.sources, "version": f"{OF_IMAGE}the deployment"}
-    return replace(settings, version=series or settings.version, sources=sources)
 
 
 def _report_all(problems: Problems, deployment: Deployment, *, needs_version: bool) -> None:
@@ -117,6 +113,13 @@ def _report_all(problems: Problems, deployment: Deployment, *, needs_version: bo
     files = Configuration.of_deployment(deployment)
     learn(extract_secrets([file for own in files.members.values() for file in own]))
     validate_files(files, problems)
+
+
+def require_images(settings: Settings, topology: Topology) -> Mapping[str, str]:
+    """Return the image of each role. Raise UserInputError if one is missing, or the broker's is of another series."""
+    images = image_store.require_present(image_specs(settings.version, image_overrides(settings, topology)))
+    image_store.check_series(images["broker"], settings.version)
+    return images
 
 
 def build_members(files: Configuration, images: Mapping[str, str], folder: Path) -> dict[str, str]:
@@ -136,8 +139,7 @@ def make_stack(
     With ``--rmq-reuse``, return the kept stack, with the secrets read from its containers.
     """
     topology = files.topology
-    images = image_store.require_present(image_specs(settings.version, image_overrides(settings, topology)))
-    image_store.check_series(images["broker"], settings.version)
+    images = require_images(settings, topology)
     leftovers.sweep(say)
     name, secrets = run, Secrets()
     if settings.reuse:
@@ -251,8 +253,7 @@ def validate_machine(settings: Settings, topology: Topology) -> None:
     """Raise UserInputError unless the reports folder, the engine and the images are usable. Nothing is changed."""
     refuse_unwritable(settings.reports)
     engine_check.require_engine()
-    found = image_store.require_present(image_specs(settings.version, image_overrides(settings, topology)))
-    image_store.check_series(found["broker"], settings.version)
+    require_images(settings, topology)
     next_version.require_upgrade_image(settings)
     if settings.app is not None:
         application.require_images(read_application(settings.app))

@@ -11,12 +11,14 @@ import inspect
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache
+from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
 import pytest
 
-from pytest_rmqha.experiment import get_declaration
+from pytest_rmqha.config.source.shipped import suites_folder
+from pytest_rmqha.experiment import Declaration, get_declaration
 from pytest_rmqha.runs.estimates import REQUESTED, Estimate, estimate_without_history
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import SETTINGS
@@ -112,27 +114,31 @@ def find_faults(function: FunctionType) -> list[FunctionType]:
     return [found for found in _find_reachable(function) if _returns_fault(found)]
 
 
-def injects(function: FunctionType) -> bool:
-    """Return whether a function, or a helper of it outside this package, refers to ``inject``."""
-    reached = [function, *(found for found in _find_reachable(function) if not _is_in_package(found))]
-    return any("inject" in code.co_names for found in reached for code in _walk_code(found.__code__))
-
-
 @cache  # called about thirty times per function in a session
 def is_experiment(function: FunctionType) -> bool:
-    """Return whether a function is an experiment: its only required parameter is named ``stage`` or is a ``Stage``."""
-    if _is_in_package(function):
+    """Return whether a function other than a test has ``@experiment``. Only a user's experiment may lack it."""
+    if function.__name__.startswith("test") or _is_in_package(function):
         return False
+    if any(isinstance(value, Declaration) for value in vars(function).values()):
+        return True
+    return not Path(function.__code__.co_filename).is_relative_to(suites_folder()) and _takes_only_stage(function)
+
+
+def _takes_only_stage(function: FunctionType) -> bool:
+    """Return whether a function is public, and its only required parameter is named ``stage`` or is a ``Stage``."""
     try:
         parameters = list(inspect.signature(function).parameters.values())
     except (TypeError, ValueError):
         return False
     needed = [p for p in parameters if p.default is p.empty and p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)]
-    if len(needed) != 1 or function.__name__.startswith(("test", "_")):
+    if len(needed) != 1 or function.__name__.startswith("_"):
         return False
-    annotation = needed[0].annotation
-    type_name = annotation if isinstance(annotation, str) else getattr(annotation, "__name__", "")
-    return needed[0].name == "stage" or type_name.rpartition(".")[2] == "Stage"
+    return needed[0].name == "stage" or _get_type_name(needed[0].annotation) == "Stage"
+
+
+def _get_type_name(annotation: object) -> str:
+    name = annotation if isinstance(annotation, str) else getattr(annotation, "__name__", "")
+    return name.rpartition(".")[2]
 
 
 def _get_test_function(item: pytest.Item) -> FunctionType | None:
@@ -189,11 +195,8 @@ def _is_in_package(function: Callable[..., object]) -> bool:
 
 
 def _returns_fault(function: FunctionType) -> bool:
-    annotation = function.__annotations__.get("return")
-    type_name = annotation if isinstance(annotation, str) else getattr(annotation, "__name__", "")
-    return type_name.rpartition(".")[2] == "Fault" and not (
-        _is_in_package(function) and function.__name__.startswith("_")
-    )
+    is_private = _is_in_package(function) and function.__name__.startswith("_")
+    return _get_type_name(function.__annotations__.get("return")) == "Fault" and not is_private
 
 
 def _summarise(function: FunctionType) -> str:

@@ -12,12 +12,13 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults import node as node_faults
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.session import experiments
-from pytest_rmqha.session.experiments import find_experiments, find_faults, group_by_experiment, injects, is_experiment
+from pytest_rmqha.session.experiments import find_experiments, find_faults, group_by_experiment, is_experiment
 from pytest_rmqha.session.markers import MARKS
 
 SUITES = Path(__file__).resolve().parents[3] / "suites"
@@ -134,14 +135,22 @@ def without_a_fault(stage: Stage) -> object:
 def test_a_suites_own_fault_counts_and_a_play_may_have_none() -> None:
     striking: Any = with_a_fault_of_its_own
     peaceful: Any = without_a_fault
-    assert (find_faults(striking), injects(striking)) == ([own_fault], True)
-    assert (find_faults(peaceful), injects(peaceful)) == ([], False)
+    assert (find_faults(striking), find_faults(peaceful)) == ([own_fault], [])
 
 
 def test_what_is_a_play() -> None:
     own: list[Any] = [the_node_is_killed, the_node_is_stopped]
     others: list[Any] = [holds, seen_of_the_kill, _through, killed]
     assert all(map(is_experiment, own)) and not any(map(is_experiment, others))
+
+
+def test_a_declared_function_is_an_experiment_whatever_its_signature() -> None:
+    assert is_experiment(experiment()(lambda leased: None))
+
+
+def test_a_shipped_helper_that_takes_the_stage_is_no_experiment(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.syspath_prepend(str(SUITES))
+    assert not is_experiment(importlib.import_module("experiments.application").hold_fault)
 
 
 def test_faults_are_found_through_helpers_and_modules() -> None:
@@ -205,6 +214,11 @@ def _flat(value: Any) -> Iterator[Any]:
             yield from _flat(one)
     else:
         yield inner
+
+
+def injects(function: Any) -> bool:
+    reached = [function, *(one for one in experiments._find_reachable(function) if not experiments._is_in_package(one))]
+    return any("inject" in code.co_names for one in reached for code in experiments._walk_code(one.__code__))
 
 
 def test_every_scenario_that_observes_has_its_play_and_its_fault(monkeypatch: pytest.MonkeyPatch) -> None:

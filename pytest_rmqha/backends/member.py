@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.outside import CommandResult, Containers
 
 MAX_LOG_LINES = 20_000
@@ -15,6 +16,15 @@ class Member:
 
     service: str
     containers: Containers
+
+    @property
+    def clock(self) -> RemoteClock:
+        """Converts the times that the service reports."""
+        return self.containers.clock
+
+    def stop_service(self) -> None:
+        """Stop the service and keep it from restarting. Unlike ``Node.stop``, this does not ask it anything first."""
+        self.containers.stop(self.service)
 
     def state(self) -> str:
         """Return the value of a ``ServiceState``."""
@@ -35,13 +45,13 @@ class Member:
 
     def read_log(self, since: float) -> tuple[str, ...]:
         """Return the lines logged since a time of the run's clock, without time stamps, out of the last 20,000."""
-        begin = self.containers.clock.to_utc(since).strftime(STAMP)
+        begin = self.clock.to_utc(since).strftime(STAMP)
         lines = self.containers.logs(self.service, MAX_LOG_LINES).splitlines()
         return tuple(line.partition(" ")[2] for line in lines if line[: len(begin)] >= begin)
 
     def read_whole_log(self) -> str:
         """Return the log however long it is, with time stamps."""
-        return self.containers.logs(self.service, since=self.containers.clock.to_utc(0))
+        return self.containers.logs(self.service, since=self.clock.to_utc(0))
 
 
 @dataclass

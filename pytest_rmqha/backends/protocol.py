@@ -6,7 +6,8 @@ their services, logs, hosts and packet filters through the protocols in ``outsid
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, TypeVar
 
@@ -19,6 +20,14 @@ OPTIONAL_CAPABILITIES = {
     "disposable": "a stack that may be rebuilt, reconfigured or left without its data",
     "links": "links between brokers that can be cut and slowed",
 }
+
+
+@dataclass(frozen=True)
+class Release:
+    """A configuration, and the images that were built from it, by service."""
+
+    configuration: Configuration
+    built_images: Mapping[str, str]
 
 
 class ManagedStack(LeasedStack, Protocol):

@@ -21,6 +21,7 @@ from pytest_rmqha.adapters.load_client import LoadClient
 from pytest_rmqha.adapters.management import Management
 from pytest_rmqha.adapters.netfilter import NetworkRedirect, PacketFilter
 from pytest_rmqha.adapters.toxiproxy import Proxies
+from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.client.proxy_header import ENDPOINTS_FILE
 from pytest_rmqha.client.tls import present_certificate
@@ -47,14 +48,6 @@ from pytest_rmqha.vip import Vip
 
 DIGEST = "rmqha.digest"
 FIRST_DETOUR_PORT = 21000
-
-
-@dataclass(frozen=True)
-class Release:
-    """A configuration, and the images that were built from it, by service."""
-
-    configuration: Configuration
-    built_images: Mapping[str, str]
 
 
 @dataclass

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from pytest_rmqha import clock
 from pytest_rmqha.adapters.archives import FileToPut
+from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import NoVerdict, StackNotUp, UserInputError
@@ -18,7 +19,6 @@ from pytest_rmqha.stack.accounts import ADMIN
 from pytest_rmqha.stack.definitions import import_file
 from pytest_rmqha.stack.from_settings import build_members
 from pytest_rmqha.stack.member_setup import read_owner
-from pytest_rmqha.stack.parts import Release
 from pytest_rmqha.stack.stack import Stack
 
 

@@ -13,6 +13,7 @@ from pytest_rmqha.adapters.engine import ENGINE_ERRORS
 from pytest_rmqha.adapters.hosts import SWITCH
 from pytest_rmqha.backends import machine
 from pytest_rmqha.backends.member import ClientHost
+from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
@@ -27,7 +28,7 @@ from pytest_rmqha.stack import adaptation, bring_up, control, evidence, listenin
 from pytest_rmqha.stack.application import RunningContainers
 from pytest_rmqha.stack.diagnosis import diagnose
 from pytest_rmqha.stack.exits import ExitMonitor
-from pytest_rmqha.stack.parts import Parts, Release
+from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.waiting import seconds
 
 

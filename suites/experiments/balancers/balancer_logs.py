@@ -42,7 +42,7 @@ def read_notices(balancer: Balancer, since: float) -> tuple[Notice, ...]:
     """Return the lines of the notify log since ``since``, in file order. There are none if no script writes it."""
     if balancer.try_run("test", "-e", NOTIFY_LOG).code != 0:
         return ()
-    from_utc, found = balancer.containers.clock.from_utc, []
+    from_utc, found = balancer.clock.from_utc, []
     for line in balancer.run("cat", NOTIFY_LOG).splitlines():
         match = NOTICE.fullmatch(line.strip())
         at = from_utc(datetime.fromisoformat(match["at"])) if match else clock.now()
@@ -118,7 +118,7 @@ def check_session_log(balancer: Balancer, sessions: Sequence[Connect], since: fl
     """Compare ``sessions`` with the balancer's log, waiting for lines that are written late."""
 
     def ask() -> SessionLogCheck:
-        lines = parse_sessions(balancer.read_log(since), balancer.containers.clock)
+        lines = parse_sessions(balancer.read_log(since), balancer.clock)
         missing = (f"{c.role} at +{c.at - since:.1f} s" for c in find_unmatched(sessions, lines))
         return SessionLogCheck(len(sessions), tuple(missing), find_out_of_order(lines, since))
 

@@ -13,6 +13,7 @@ from experiments.maintenance.rolling_upgrade import await_quorum_without
 from experiments.workloads.queue_load import FILLING, MAX_FILLED, QueueLoad, list_coverage, to_target
 from experiments.workloads.user_queues import load_access, read_inventory, user_queues, with_policies
 from pytest_rmqha import clock
+from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
@@ -31,7 +32,6 @@ from pytest_rmqha.rollout.backlog import get_lifetime, may_drop
 from pytest_rmqha.rollout.state import Comparison, State, compare_states, find_temporary
 from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, PROXIES, Step, plan_start, plan_steps
 from pytest_rmqha.rollout.timers import time_health_checks, time_vrrp
-from pytest_rmqha.stack.parts import Release
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.topology import HAPROXY
 from pytest_rmqha.waiting import seconds, watch_for
@@ -285,7 +285,7 @@ def _kept_down(stop: Fault, member: Balancer | Node) -> Fault:
 
     def keep_down() -> None:
         nonlocal is_stopped
-        member.containers.stop(member.service)  # Node.stop would first ask the broker for its grace period
+        member.stop_service()
         is_stopped = True
 
     title = f"{member} started after it had exited"

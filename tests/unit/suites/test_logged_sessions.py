@@ -131,7 +131,7 @@ def test_a_line_may_lag_behind_but_not_for_ever(
     waits = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
     monkeypatch.setattr(waiting, "await_match", waits)
     balancer = SimpleNamespace(
-        containers=SimpleNamespace(clock=clock.RemoteClock()),
+        clock=clock.RemoteClock(),
         read_log=lambda _since: [line(1005.0)] if hands.at > 100 + late else [],
     )
 

@@ -9,6 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.config.compose import reader
@@ -21,7 +22,6 @@ from pytest_rmqha.queues.plan import Inventory, make_plan
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.rollout.state import compare_states
 from pytest_rmqha.rollout.steps import PROXIES, Step
-from pytest_rmqha.stack.parts import Release
 from pytest_rmqha.stack.rollout import Rollout
 from pytest_rmqha.workload.history import Gap, History, Stream
 from tests.mutation.scenarios import SUITES

@@ -63,6 +63,10 @@ class NoAnswer(ToolFailed):
     """A node's management API is unreachable or did not respond in time."""
 
 
+class QueueTimeout(ToolFailed):
+    """The broker did not answer a query for a queue in time."""
+
+
 class PortRefused(ToolFailed):
     """The port refuses connections, because the program behind it is not running."""
 

@@ -124,6 +124,8 @@ class Stage:
     """After the scenario, this explains why the machine was too slow for its time limits to count, if it was."""
     measure_overload: Callable[[], str] = str
     """Returns the same during the scenario."""
+    is_timeline_incomplete: bool = False
+    """Set after the scenario, if a watcher of the VIP or of the balancers' servers had stopped."""
     objectives: Objectives = field(default_factory=Objectives)
     application_file: Path | None = None
     applications: list[Application] = field(default_factory=list)

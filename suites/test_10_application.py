@@ -175,15 +175,12 @@ def test_it_starts_while_the_brokers_are_down(stage, note):
     """A first instance shows what the application does. A second one starts while every broker is down."""
     profile = stage.start_application().profile
     application = stage.create_application()
-    application.profile, services = profile, application.containers
-
-    def has_tried() -> bool:
-        return all(services.count_attempts(one) or services.find_exit_code(one) is not None for one in services.judged)
+    application.profile = profile
 
     with stage.chaos.inject(stopped_at_once(stage.cluster)):
-        services.start()
+        application.start()
         what = "the application to try to connect"
-        tried = matches_in_time(has_tried, bool, what=what, within=CONNECT_WITHIN, every=0.5)
+        tried = matches_in_time(application.has_tried, bool, what=what, within=CONNECT_WITHIN, every=0.5)
         hold_fault(stage)
     require(tried, f"the application did not try to connect within {CONNECT_WITHIN} while the brokers were down")
     verdicts = check_recovery(stage, application, COLD_START, "after it had started before the brokers")

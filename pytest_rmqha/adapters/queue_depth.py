@@ -18,14 +18,10 @@ from pika.adapters.blocking_connection import BlockingChannel
 
 from pytest_rmqha import dialling
 from pytest_rmqha.client.tls import create_unverified_context
-from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.errors import QueueTimeout, ToolFailed
 
 TIMEOUT = 5.0
 Query = Callable[[BlockingChannel, str], tuple[int, int]]
-
-
-class QueueTimeout(ToolFailed):
-    """The broker did not answer a query for a queue in time."""
 
 
 @dataclass(frozen=True)

@@ -92,6 +92,15 @@ class Application:
             raise NoVerdict(self._with_logs("the application is not connected to any broker", self.containers.judged))
         return self.cluster.node(used[0].node)
 
+    def start(self) -> None:
+        """Start the services, without waiting for them to connect."""
+        self.containers.start()
+
+    def has_tried(self) -> bool:
+        """Return whether every judged service has tried to connect, or has ended."""
+        services = self.containers
+        return all(services.count_attempts(one) or services.find_exit_code(one) is not None for one in services.judged)
+
     def learn(self) -> Profile:
         """Wait for the application to connect, and watch what it does. Raise NoVerdict if it does not connect."""
         judged = self.containers.judged

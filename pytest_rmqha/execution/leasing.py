@@ -164,7 +164,7 @@ def _audit(stack: LeasedStack, stage: Stage) -> None:
     """Run every audit. Raise the first failure of the stack, or else the first error, with the others as notes."""
     failures = _collect_failures(lambda: _reset(stack), lambda: _await_steady(stack, stage))
     stack.worn = bool(failures) or stage.is_used_up
-    failures += _collect_failures(lambda: _check_watchers(stack), lambda: _audit_logs(stack, stage))
+    failures += _collect_failures(lambda: _check_watchers(stack, stage), lambda: _audit_logs(stack, stage))
     if failures:
         worst = next((error for error in failures if isinstance(error, InvariantNotUpheld)), failures[0])
         for error in failures:
@@ -188,8 +188,9 @@ def _reset(stack: LeasedStack) -> None:
         stack.wire.ask("reset", within=30)
 
 
-def _check_watchers(stack: LeasedStack) -> None:
+def _check_watchers(stack: LeasedStack, stage: Stage) -> None:
     if blind := stack.replace_stalled_watchers():
+        stage.is_timeline_incomplete = True
         raise HarnessError(f"the watcher of {', '.join(blind)} stopped, so the timeline is incomplete")
 
 

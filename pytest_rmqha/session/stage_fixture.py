@@ -178,7 +178,7 @@ def _ending_lease(item: pytest.Function) -> Iterator[None]:
     # A test that reached a verdict has got past its workload.
     seen = item.stash[OBSERVED] = Observed.of(stage, None, None, is_over=is_over or bool(phases.verdicts))
     show(item, seen)
-    if may_wait and (stage.chaos.missed or (stage.load and stage.load.problem)):
+    if may_wait and (stage.chaos.missed or stage.is_timeline_incomplete or (stage.load and stage.load.problem)):
         # These checks prove nothing. The safety checks of the lease, or the stated load, still report a loss.
         phases.verdicts, phases.outcomes, waiting = (), [], None
     with recording() as verdicts:

@@ -3,6 +3,7 @@
 from dataclasses import replace
 from pathlib import Path
 
+from pytest_rmqha.results.model import HARNESS
 from pytest_rmqha.runs.manifest import read_manifest
 
 BODY = """
@@ -67,6 +68,8 @@ def act(stage, case):
         stage.cluster.nodes[2].kill()
     if "missed" in case:
         stage.chaos._refused.append(Mock(title="a fault"))
+    if "unwatched" in case:
+        stage.stack.blind = ("the VIP",)
     if "interrupted" in case:
         raise KeyboardInterrupt
 
@@ -110,6 +113,8 @@ OUTCOMES = {
     "leaks-unmet": "failed",
     "missed-wrong": "undecided",
     "missed-loses": "failed",
+    "unwatched-late": HARNESS,
+    "unwatched-loses": "failed",
     "starved-late": "undecided",
     "starved-wrong": "failed",
     "starved-late-loses": "failed",

@@ -136,6 +136,26 @@ def test_faults_workload_and_checkers_never_import_one_another(module: str) -> N
     assert not met - shared
 
 
+def test_the_suites_do_not_know_the_back_end() -> None:
+    forbidden = re.compile(r"containers|engine|(pytest_rmqha\.(adapters|images|stack)|docker|testcontainers)(\..*)?")
+    files = sorted((ROOT / "suites").rglob("*.py"))
+    found = [
+        f"{file.relative_to(ROOT)}: {name}"
+        for file in files
+        for node in ast.walk(ast.parse(file.read_text(encoding="utf-8")))
+        for name in _list_names(node)
+        if forbidden.fullmatch(name)
+    ]
+    assert files and not found
+
+
+def _list_names(node: ast.AST) -> list[str]:
+    if isinstance(node, ast.Import | ast.ImportFrom):
+        prefix = f"{node.module}." if isinstance(node, ast.ImportFrom) else ""
+        return [prefix + alias.name for alias in node.names]
+    return [node.attr] if isinstance(node, ast.Attribute) else []
+
+
 def test_building_blocks_are_standard_library_only() -> None:
     for module in (m for m in MODULES if layer_of(m) == 1):
         third_party = foreign_imports(module) - sys.stdlib_module_names - {"pytest_rmqha"}

@@ -82,11 +82,13 @@ def resources(request: pytest.FixtureRequest, rmq_stack: LeasedStack, note: Call
 @pytest.mark.rmq_scenario("G10")
 @experiment(seconds=1)
 def test_everything_that_the_files_declare_is_on_every_node(resources, idle_clients, blamed):
+    """Before any fault, each node must see all its peers and have every permanent object in the definitions files."""
     judge_resources(resources, blamed)
 
 
 @pytest.mark.rmq_scenario("G3")
 def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(observe, queues, note):
+    """With no fault, a user's classic queue needs 2 replicas in sync; a quorum queue or stream, 3 (2 on two nodes)."""
     seen = observe(inspect_healthy_stack)
 
     note(*seen.notes)
@@ -97,6 +99,8 @@ def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(observe, queues
 @pytest.mark.rmq_scenario("G6")
 @pytest.mark.rmq_requires("proxy_amqp")
 def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(observe, blamed):
+    """With no fault, 12 connections must all open. Every active broker must get some and, if not alone, at most 67 %.
+    A broker that is an HAProxy ``backup`` server must be UP and get none."""
     seen = observe(inspect_healthy_stack)
 
     require(seen.direct, "a broker could not be reached directly, so the entry point cannot be judged")
@@ -118,6 +122,7 @@ def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(obse
 
 @pytest.mark.rmq_scenario("G9")
 def test_no_default_login_and_no_open_page_through_the_vip(observe, blamed):
+    """AMQP and the management API must refuse guest:guest; the API and HAProxy's statistics must require a login."""
     seen = observe(inspect_healthy_stack)
 
     require(seen.endpoints_answered, "no endpoint responded")
@@ -146,6 +151,7 @@ def test_every_route_works_through_every_broker(stage, note):
 
 @pytest.mark.rmq_scenario("G17")
 def test_certificates_are_within_their_validity_period(observe, note):
+    """The certificate and intermediates on each TLS port of the proxies and brokers must be valid now."""
     ports, now = observe(inspect_healthy_stack).tls_ports, datetime.now(UTC)
 
     note(*list_certificate_notes(ports, now))
@@ -196,7 +202,8 @@ def test_every_amqp_port_serves_clients_while_each_broker_is_down(stage, note):
 
 @pytest.mark.rmq_scenario("G4")
 def test_each_durable_queue_outlives_its_home_node(observe, budget, blamed, queues, note):
-    """The leader of one user queue of each kind is killed under load. Each must fail over, resynchronise and lose nothing."""
+    """The node that leads one of each kind of the user's queues gets SIGKILL under load, and is started again.
+    Each queue must get a new leader, resynchronise its replicas and lose no confirmed message."""
     seen = observe(kill_leaders_of_user_queues)
 
     note(*seen.notes)
@@ -212,7 +219,8 @@ def test_each_durable_queue_outlives_its_home_node(observe, budget, blamed, queu
 
 @pytest.mark.rmq_scenario("G12")
 def test_backlog_is_kept_while_consumers_fail_over(observe, budget, queues, note):
-    """While the leader is down, the consumers leave a backlog. No TTL, expiry or limit may drop it before they return."""
+    """The node that leads the user's queues gets SIGKILL, and their consumers then stay away from a backlog for 20 s.
+    No TTL, expiry or length limit may drop it, and no timer may do so within the longest outage that is allowed."""
     seen = observe(kill_leaders_of_user_queues)
 
     note(*seen.notes)
@@ -222,7 +230,7 @@ def test_backlog_is_kept_while_consumers_fail_over(observe, budget, queues, note
 
 @pytest.mark.rmq_scenario("G5")
 def test_remaining_brokers_serve_all_clients(observe, budget, blamed, queues):
-    """While a queue leader's broker is down, running publishers get confirms and a crowd of new clients connects."""
+    """After SIGKILL of the node that leads the user's queues, publishers must get confirms and 24 new clients connect."""
     seen = observe(kill_leaders_of_user_queues)
 
     for kill in seen.rounds:
@@ -277,7 +285,7 @@ def test_each_balancer_takes_over_the_vip_and_serves_clients(observe, budget, bl
 @pytest.mark.rmq_scenario("G8")
 @pytest.mark.rmq_requires("vip", "two_balancers")
 def test_restarted_balancer_does_not_interrupt_clients(observe, blamed):
-    """After its host has restarted, the former VIP holder must not preempt its successor."""
+    """The VIP holder's host is killed and booted again. It must not take the VIP back from its successor."""
     seen = observe(fail_over_each_balancer)
 
     require(not seen.unseen, seen.unseen)
@@ -314,13 +322,14 @@ def test_the_entry_point_has_no_single_point_of_failure(stage, blamed):
 @pytest.mark.rmq_scenario("G1")
 @experiment(seconds=1, symptoms=[Symptom.IDLE_CLIENT])
 def test_an_idle_client_survives_ninety_seconds(idle_clients, blamed):
+    """Clients that send only heartbeats through the entry point must stay connected for 90 s without a fault."""
     judge(blame(idle_clients.measure_survival(SURVIVED), blamed(Symptom.IDLE_CLIENT)))
 
 
 @pytest.mark.rmq_scenario("G2")
 @experiment(seconds=4, symptoms=[Symptom.SILENT_CLIENT])
 def test_a_client_that_falls_silent_is_noticed(idle_clients, budget, blamed):
-    """A client that stops sending heartbeats must be disconnected in time."""
+    """A client that keeps its socket open but sends nothing, not even heartbeats, must be disconnected in time."""
     verdict = idle_clients.measure_detection(budget.of(SILENT_CLIENT, "noticed"))
     judge(blame(verdict, blamed(Symptom.SILENT_CLIENT)))
 
@@ -328,6 +337,7 @@ def test_a_client_that_falls_silent_is_noticed(idle_clients, budget, blamed):
 @pytest.mark.rmq_scenario("G11")
 @experiment(seconds=1)
 def test_everything_that_the_files_declare_is_still_on_every_node_at_the_end(resources, rmq_stack, blamed):
+    """After the faults, each node must see all its peers and have every permanent object in the definitions files."""
     faults = find_faults_since_build(rmq_stack.timeline.events)
     require(faults, "no fault has been injected into this stack; run this test after scenarios that inject one")
     judge_resources(resources, blamed)

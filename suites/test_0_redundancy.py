@@ -21,6 +21,7 @@ NO_MAJORITY = (
 @pytest.mark.rmq_scenario("G14")
 @experiment(seconds=1)
 def test_enough_brokers_remain_when_one_is_lost(pytestconfig: pytest.Config, note: Callable[..., None]) -> None:
+    """Only the files are read. Losing any one host must leave brokers that do not pause and have any needed majority."""
     judge(check_session(pytestconfig))
 
     if len(pytestconfig.stash[TOPOLOGY].brokers) == 2:

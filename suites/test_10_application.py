@@ -54,7 +54,8 @@ pytestmark = pytest.mark.rmq_requires("app")
 @pytest.mark.rmq_requires("majority")
 @experiment(seconds=40)
 def test_its_broker_is_killed(stage, note):
-    """Each broker to which the application has a working connection is killed in turn."""
+    """Each broker to which the user's application has a working connection gets SIGKILL in turn (three at most).
+    The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
     application = stage.start_application()
 
     def kill(node: Node) -> Fault:
@@ -73,6 +74,8 @@ def test_its_broker_is_killed(stage, note):
 @pytest.mark.rmq_requires("majority")
 @experiment(seconds=30)
 def test_its_queue_leader_is_killed(request, stage, note):
+    """Each node that leads a queue of the user's application gets SIGKILL in turn (three at most).
+    The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
     application = stage.start_application()
     if not application.profile.queues:
         deselect(request.node, "requires an application that uses a queue which outlives its connection")
@@ -93,7 +96,8 @@ def test_its_queue_leader_is_killed(request, stage, note):
 @pytest.mark.rmq_requires("majority", "links")
 @experiment(seconds=50)
 def test_its_broker_is_silently_isolated(stage, note):
-    """Each broker to which the application has a working connection loses its peers in turn, without a TCP reset."""
+    """Each broker that the user's application works through loses all peer traffic in turn, without a TCP reset.
+    The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
     application = stage.start_application()
     situation = ISOLATED_BROKER if stage.line.store == KHEPRI else SILENT_PARTITION
     locate = partial(locate_connections, application.profile)
@@ -109,6 +113,7 @@ def test_its_broker_is_silently_isolated(stage, note):
 @pytest.mark.rmq_requires("vip_amqp", "two_balancers")
 @experiment(seconds=20)
 def test_the_vip_holder_is_killed(stage, note):
+    """The user's application must resume in time, leak no connection and lose nothing it logged as sent."""
     application, holder = stage.start_application(), stage.vip.holder()
     activity = application.read()
     severed = {one.id for one in activity.connections if one.peer in (holder.address, stage.vip.address)}
@@ -128,6 +133,8 @@ def test_the_vip_holder_is_killed(stage, note):
 @ALLOW_FAILED_BOOT
 @experiment(seconds=35)
 def test_the_cluster_is_restarted(stage, note):
+    """All brokers get SIGTERM at once under the user's application, and are started together 3 s after they exit.
+    The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
     application = stage.start_application()
     require(application.read().connections, "the application was not connected")
 
@@ -143,6 +150,8 @@ def test_the_cluster_is_restarted(stage, note):
 @pytest.mark.rmq_scenario("A6")
 @experiment(seconds=25)
 def test_a_memory_alarm_blocks_it(request, stage, note):
+    """One broker's memory high watermark is lowered to 10 MB until the user's application has been blocked for 3 s.
+    The application must then resume in time, leak no connection and lose nothing it logged as sent."""
     application = stage.start_application()
     publishers = application.profile.publishers
     if not publishers:
@@ -172,7 +181,8 @@ def test_a_memory_alarm_blocks_it(request, stage, note):
 @ALLOW_FAILED_BOOT
 @experiment(seconds=45)
 def test_it_starts_while_the_brokers_are_down(stage, note):
-    """A first instance shows what the application does. A second one starts while every broker is down."""
+    """A first instance shows what the application does. A second starts while all brokers are stopped (SIGTERM).
+    Once they are back, it must publish and consume in time, leak no connection and lose nothing it logged as sent."""
     profile = stage.start_application().profile
     application = stage.create_application()
     application.profile = profile

@@ -33,7 +33,8 @@ WATCH_ON_MNESIA = seconds(8)
 @pytest.mark.rmq_scenario("N13", kind="promise")
 @experiment(seconds=35)
 def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(stage, budget, blamed):
-    """Load only quorum queues: a mirrored queue needs no majority, and can stay stopped after its last broker paused."""
+    """A majority of the nodes gets SIGKILL under a publisher on a survivor. Clients must resume when they return.
+    Only quorum queues are loaded: a mirrored queue needs no majority, and can stay stopped after a pause."""
     stage.judges_classic_queues = not stage.line.has_mirrors
     cluster, survivor = stage.cluster, stage.cluster.nodes[0]
     majority = cluster.nodes[(len(cluster.nodes) - 1) // 2 :]

@@ -35,6 +35,8 @@ EARLIEST = 0.75  # a silent peer is detected after 0.75 to 1.25 times the tick t
 @pytest.mark.rmq_scenario("N1")
 @pytest.mark.rmq_requires("quorum")
 def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(observe, budget, blamed, line):
+    """One node leads a quorum queue and a mirrored one (``ha-mode: all``, automatic sync, ``when-synced`` promotion).
+    It gets SIGKILL under load. On a stack without mirroring, both are quorum queues."""
     seen = observe(the_leaders_node_is_killed)
 
     judge(*check_new_leaders(seen.failover, line))
@@ -45,6 +47,7 @@ def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(
 @pytest.mark.rmq_requires("quorum")
 @experiment(seconds=18, under_load=True)
 def test_stopping_the_leader_hands_its_queues_over_without_loss(stage, budget, blamed):
+    """The leaders' node gets SIGTERM under load. A synchronised mirror and another quorum queue member must take over."""
     victim = stage.cluster.nodes[-1]
     workload = stage.workload_led_by(victim)
     in_sync = stage.cluster.replicas("ha.load").in_sync
@@ -62,7 +65,7 @@ def test_stopping_the_leader_hands_its_queues_over_without_loss(stage, budget, b
 @pytest.mark.rmq_requires("quorum")
 @experiment(seconds=19)
 def test_a_leader_whose_host_is_gone_is_replaced_although_nobody_refuses_at_its_address(stage, budget, blamed):
-    """Kill the host, so that peers, balancers and clients time out instead of being refused."""
+    """The host of both queue leaders is killed, so peers, balancers and clients time out instead of being refused."""
     proxies = [proxy.address for proxy in stage.entry_proxies]
     *_, victim = (node for node in stage.cluster.nodes if proxies != [node.address])  # G13 kills an only proxy's host
     workload = stage.workload_led_by(victim)
@@ -79,6 +82,7 @@ def test_a_leader_whose_host_is_gone_is_replaced_although_nobody_refuses_at_its_
 @pytest.mark.rmq_scenario("N5")
 @pytest.mark.rmq_requires("quorum")
 def test_clients_of_a_killed_node_reconnect_and_a_queue_led_elsewhere_is_untouched(observe, budget, blamed):
+    """A node gets SIGKILL while its clients publish to a replicated queue on another node, whose leader must stay."""
     seen = observe(the_leaders_node_is_killed)
 
     require(seen.clients_on_victim, "no client of the queue led elsewhere was connected to the killed node")
@@ -98,6 +102,8 @@ def test_clients_of_a_killed_node_reconnect_and_a_queue_led_elsewhere_is_untouch
 @pytest.mark.rmq_scenario("N15")
 @pytest.mark.rmq_requires("quorum")
 def test_unreplicated_queue_is_unavailable_until_its_killed_node_returns(observe, budget, blamed, line):
+    """The node of a durable classic queue gets SIGKILL. A redeclaration must fail with NOT_FOUND or time out.
+    Once the node is back, every node must report the queue's 200 persistent messages."""
     seen = observe(the_leaders_node_is_killed)
 
     judge(check_unavailable(seen.plain_redeclared, line))
@@ -111,6 +117,7 @@ def test_unreplicated_queue_is_unavailable_until_its_killed_node_returns(observe
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
 def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(observe, budget, blamed):
+    """A node that leads neither loaded queue gets SIGKILL. Once restarted, it must resynchronise its replicas of both."""
     seen = observe(a_followers_node_is_killed)
 
     for queue, before in seen.before.items():
@@ -129,6 +136,8 @@ def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(observe
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
 def test_queue_serves_clients_through_its_leader_and_through_another_node(observe, budget, blamed):
+    """An unreplicated, a quorum and, if available, a mirrored queue must each carry 3,000 messages by both routes.
+    A follower's node gets SIGKILL only afterwards, which must lose no confirmed message."""
     seen = observe(a_followers_node_is_killed)
 
     for route in seen.measurements:
@@ -147,6 +156,7 @@ def test_queue_serves_clients_through_its_leader_and_through_another_node(observ
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
 def test_a_message_confirmed_just_before_the_leader_dies_is_on_the_survivors(observe, budget, blamed):
+    """A mirrored (if available) and a quorum queue each confirm one message; within 2 s their leader gets SIGKILL."""
     seen = observe(kill_leader_with_unsettled_messages)
 
     require(seen.killed_after < RIGHT_AFTER, f"the kill came too late, {seen.killed_after:.2f} s after the confirm")
@@ -171,6 +181,8 @@ def check_redeliveries(redelivered: int, line: Line) -> Verdict:
 def test_a_prefetched_batch_is_requeued_when_the_leader_dies_and_comes_again_as_redelivered(
     observe, budget, blamed, line
 ):
+    """Two consumers each hold 50 unacknowledged messages when the node that leads their queues gets SIGKILL.
+    One, on that node, reads a quorum queue. The other stays connected, and gets repeats only from a mirrored queue."""
     seen = observe(kill_leader_with_unsettled_messages)
 
     counts = f"messages by x-delivery-count: {format_names(seen.delivery_counts)}; expected 1: {BATCH}"
@@ -191,6 +203,8 @@ def test_a_prefetched_batch_is_requeued_when_the_leader_dies_and_comes_again_as_
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
 def test_single_active_consumer_fails_over_when_its_broker_is_killed(observe, budget):
+    """A quorum queue has ``x-single-active-consumer``. The active consumer's node, not the leader's, gets SIGKILL.
+    The waiting consumer must take over within the delivery limit plus any ``consumer_disconnected_timeout``."""
     seen = observe(kill_leader_with_unsettled_messages)
 
     require(seen.delivered_to_active, "the consumer on the killed broker was not the active one")
@@ -244,6 +258,8 @@ def list_partitions(node: Node) -> set[str]:
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
 def test_stopping_the_app_hands_the_queues_over_while_the_node_stays_reachable(observe, budget, blamed, line):
+    """``rabbitmqctl stop_app`` runs on the leaders' node under load. Synchronised replicas must take over.
+    A consumer on another node must get its 50 unacknowledged messages again only if its queue is mirrored."""
     seen = observe(the_leaders_app_is_stopped)
 
     require(seen.state == ServiceState.RUNNING, f"the broker's service was {seen.state}")
@@ -291,6 +307,8 @@ def check_only_persistent_messages_survive(seen: UnreplicatedQueues, line: Line)
     ids=["kill", "stop_app"],
 )
 def test_unreplicated_queue_keeps_persistent_messages(observe, budget, blamed, line, failure):
+    """The node of two classic queues gets SIGKILL or ``stop_app``. The durable one must be unavailable meanwhile and
+    keep only its persistent messages. The non-durable one, where allowed, must vanish and be declarable elsewhere."""
     seen = observe(failure)
 
     judge(*check_only_persistent_messages_survive(seen.unreplicated, line))
@@ -302,7 +320,8 @@ def test_unreplicated_queue_keeps_persistent_messages(observe, budget, blamed, l
 @pytest.mark.rmq_requires("quorum")
 @experiment(seconds=18)
 def test_graceful_stop_keeps_persistent_messages_of_unreplicated_queue(stage, budget, blamed):
-    """Stop the node of a durable and a non-durable queue, which each hold persistent and transient messages."""
+    """The node of two classic queues gets SIGTERM. The durable one must be unavailable meanwhile and keep only its
+    persistent messages. The non-durable one, where allowed, must vanish and be declarable on another node."""
     keeper, *_, home = stage.cluster.nodes
     workload = stage.workload(stage.quorum("quorum.load", home=keeper))
     workload.prepare()
@@ -361,7 +380,8 @@ def test_a_consumer_that_asks_for_it_is_cancelled_on_fail_over_and_can_subscribe
 @pytest.mark.rmq_requires("mirroring_policy")
 @experiment(seconds=45)
 def test_automatic_acknowledgement_loses_what_was_on_its_way_when_the_leader_died(stage):
-    """The leader is frozen briefly before the kill, so that the mirrors and the consumer process everything that it sent."""
+    """A mirrored queue's leader gets SIGKILL while a consumer on its node drains a backlog; some of it must be lost.
+    The node is frozen briefly first, so that the mirrors and the consumer process everything that it sent."""
     cluster, victim = stage.cluster, stage.cluster.nodes[1]
     # The backlog outlasts the broker. Once deliveries are flowing, the mirrors are informed of each further one.
     queue, backlog, flowing = stage.mirrored("ha.auto-acked", home=victim), 12_000, 1_500

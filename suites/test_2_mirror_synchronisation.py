@@ -94,6 +94,8 @@ def _count_after_failover(stage: Stage, queue: str, down: Node) -> int:
 @pytest.mark.rmq_scenario("S1")
 @pytest.mark.rmq_requires("mirroring_policy")
 def test_two_restarts_without_syncing_lose_the_queue_when_unsynced_mirrors_may_be_promoted(observe):
+    """A queue on two nodes has ``ha-sync-mode: manual``, and ``always`` promotes on both shutdown and failure.
+    Each node in turn, the leader's first, gets SIGTERM and restarts. All 500 confirmed messages must be lost."""
     seen = observe(two_restarts_with_and_without_a_sync_between)
 
     require(seen.confirmed["unsynced"] == FILLED, f"{seen.confirmed['unsynced']} of {FILLED} messages were confirmed")
@@ -106,6 +108,8 @@ def test_two_restarts_without_syncing_lose_the_queue_when_unsynced_mirrors_may_b
 @pytest.mark.rmq_scenario("S2")
 @pytest.mark.rmq_requires("mirroring_policy")
 def test_the_same_two_restarts_keep_everything_when_the_queue_is_synced_between(observe):
+    """A queue on two nodes has ``ha-sync-mode: manual``, and ``always`` promotes on both shutdown and failure.
+    Each node in turn gets SIGTERM and restarts, with an explicit sync between. All 500 messages must remain."""
     seen = observe(two_restarts_with_and_without_a_sync_between)
 
     require(seen.confirmed["synced"] == FILLED, f"{seen.confirmed['synced']} of {FILLED} messages were confirmed")
@@ -117,6 +121,7 @@ def test_the_same_two_restarts_keep_everything_when_the_queue_is_synced_between(
 @pytest.mark.rmq_scenario("S10")
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
 def test_a_queue_with_exactly_two_replicas_gets_a_new_unsynced_mirror_when_its_mirror_dies(observe, budget, blamed):
+    """A non-empty queue has ``ha-mode: exactly``, ``ha-params: 2`` and manual sync. Its mirror's node gets SIGKILL."""
     seen = observe(the_leaders_node_is_killed)
 
     victim, before, after = seen.victim, seen.two_replicas_before.members, seen.two_replicas_during.members
@@ -136,7 +141,8 @@ def test_a_queue_with_exactly_two_replicas_gets_a_new_unsynced_mirror_when_its_m
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
 @experiment(seconds=38)
 def test_the_same_two_restarts_keep_everything_when_the_queue_synchronises_by_itself(stage, budget, blamed):
-    """Restart the only two nodes of a mirrored queue in turn. The first must catch up by itself, then deliver everything."""
+    """A queue on two nodes has ``ha-sync-mode: automatic``, and ``always`` promotes on both shutdown and failure.
+    Each node in turn gets SIGTERM and restarts. The first must catch up by itself, then deliver everything."""
     cluster = stage.cluster
     first, second, third, *_ = cluster.nodes
     workload, pair = stage.workload_led_by(third), [first.name, second.name]
@@ -264,6 +270,8 @@ def await_policy(stage: Stage, title: str, queue: str, wanted: Callable[[Replica
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
 def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(observe, budget, blamed):
+    """A policy with ``ha-mode: all`` and the pattern ``^ha-`` matches ``ha-payments``, but misses ``payments.ha``.
+    Their node gets SIGKILL. The missed queue must have no mirror, and be reported as down or inaccessible."""
     seen = observe(unsettled.kill_leader_with_unsettled_messages)
     pair = seen.misnamed
 
@@ -285,6 +293,8 @@ def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(observe, budget,
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
 def test_what_was_acknowledged_or_purged_does_not_come_back_from_a_promoted_mirror(observe, budget, blamed):
+    """Half of one replicated queue is acknowledged and another is purged, and then their leader's node gets SIGKILL.
+    The new leaders must deliver only the other half, and the messages that are published after the purge."""
     seen = observe(unsettled.kill_leader_with_unsettled_messages)
 
     require(seen.acked == unsettled.HALF, f"{seen.acked} of {unsettled.HALF} messages were acknowledged")

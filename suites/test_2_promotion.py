@@ -100,26 +100,35 @@ def check_unavailable_without_loss(seen: Unsynced, filled: int = FILLED) -> tupl
 
 @pytest.mark.rmq_scenario("S4")
 def test_an_empty_mirror_takes_over_from_a_killed_master_and_everything_is_lost(observe):
+    """The policy has ``ha-promote-on-failure: always``. The leader gets SIGKILL while no mirror is synchronised."""
     judge(*check_promoted_with_loss(observe(the_master_is_killed)[ANY_LEADS]))
 
 
 @pytest.mark.rmq_scenario("S5")
 def test_promote_when_synced_leaves_queue_unavailable_after_leader_is_killed(observe):
+    """The policy has ``ha-promote-on-failure: when-synced``. The leader gets SIGKILL while no mirror is synchronised.
+    No mirror may be promoted, and all 100 messages must return with the leader."""
     judge(*check_unavailable_without_loss(observe(the_master_is_killed)[IN_SYNC_LEADS]))
 
 
 @pytest.mark.rmq_scenario("S6")
 def test_default_policy_leaves_unsynced_queue_unavailable_after_leader_stops(observe):
+    """``ha-promote-on-shutdown`` is left at ``when-synced``. The leader gets SIGTERM while no mirror is synchronised.
+    No mirror may be promoted, and all 100 messages must return with the leader."""
     judge(*check_unavailable_without_loss(observe(the_master_is_stopped)[DEFAULTS]))
 
 
 @pytest.mark.rmq_scenario("S7")
 def test_an_empty_mirror_takes_over_from_a_stopped_master_if_a_policy_lets_it(observe):
+    """The policy has ``ha-promote-on-shutdown: always``. The leader gets SIGTERM while no mirror is synchronised.
+    A mirror must be promoted, and all 100 confirmed messages must be lost."""
     judge(*check_promoted_with_loss(observe(the_master_is_stopped)[ANY_LEADS_THEN]))
 
 
 @pytest.mark.rmq_scenario("S8")
 def test_promote_on_failure_when_synced_overrides_promote_on_shutdown(observe):
+    """The policy has ``ha-promote-on-shutdown: always`` and ``ha-promote-on-failure: when-synced``.
+    The leader gets SIGTERM while no mirror is synchronised. None may be promoted, and no message may be lost."""
     judge(*check_unavailable_without_loss(observe(the_master_is_stopped)[FAILURE_WINS]))
 
 
@@ -127,7 +136,8 @@ def test_promote_on_failure_when_synced_overrides_promote_on_shutdown(observe):
 @pytest.mark.rmq_requires("links")
 @experiment(seconds=75)
 def test_a_master_that_is_killed_in_the_middle_of_a_synchronisation_leaves_an_empty_mirror(stage):
-    """Narrow links prolong the synchronisation. ``ha-promote-on-failure`` then chooses between loss and unavailability."""
+    """The leader gets SIGKILL during a sync that links of 100 kB/s prolong. With ``ha-promote-on-failure: always``,
+    every message must be lost. With ``when-synced``, the queue must be unavailable, then return with all of them."""
     seen = fail_leader(stage, KILL_POLICIES, killed, is_synchronising=True)
 
     judge(*check_promoted_with_loss(seen[ANY_LEADS], MANY), *check_unavailable_without_loss(seen[IN_SYNC_LEADS], MANY))

@@ -74,6 +74,7 @@ def judge_minority_pause(paused_after: float, others_answered: bool, limit: Budg
 @pytest.mark.rmq_scenario("P2")
 @experiment(seconds=14, under_load=True)
 def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(stage, budget, blamed):
+    """The queue leaders' node has its connections to all peers closed, and new ones refused, so it notices at once."""
     *others, victim = stage.cluster.nodes  # spare the first node: G1's idle clients need 90 s without a fault
     workload = stage.workload_led_by(victim)
 
@@ -90,6 +91,7 @@ def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(stage,
 @pytest.mark.rmq_requires("mnesia")
 @pytest.mark.rmq_scenario("P2")
 def test_a_silently_isolated_broker_pauses_and_its_clients_go_on_elsewhere(observe, budget, blamed):
+    """All traffic between one node and its peers is dropped with no TCP reset, so only ``net_ticktime`` reveals it."""
     seen = observe(isolate_broker_silently)
 
     judge_minority_pause(seen.paused_after, seen.others_answered, budget.of(SILENT_PARTITION, "noticed"), blamed)
@@ -119,6 +121,8 @@ def check_minority_confirms(seen: Isolation | IsolatedBackend, blamed: Blamed) -
 @pytest.mark.rmq_requires("mnesia")
 @pytest.mark.rmq_scenario("P3")
 def test_what_a_minority_confirms_while_it_is_cut_off_survives(observe, budget, blamed):
+    """All traffic between a replicated queue's leader and its peers is dropped with no TCP reset, until it pauses.
+    A publisher stays on that node with a channel opened before the cut, and must lose no confirmed message."""
     seen = observe(isolate_broker_silently)
 
     judge(check_minority_confirms(seen, blamed))
@@ -226,7 +230,8 @@ def run_partial_partition(stage: Stage, workload: Workload, budget: Budgets, bla
 @pytest.mark.rmq_scenario("P7")
 @experiment(seconds=15, symptoms=[Symptom.PARTITION], under_load=True)
 def test_after_a_partial_partition_everybody_is_served_again(stage, budget, blamed):
-    """Only a quorum queue is loaded: on RabbitMQ 3.x this cut can lose mirrored messages under any configuration."""
+    """The link between two followers is closed. Under ``pause_minority`` both must pause; on Khepri, neither may.
+    Only a quorum queue is loaded: on RabbitMQ 3.x this cut can lose mirrored messages under any configuration."""
     stage.judges_classic_queues = not stage.line.has_mirrors  # the same race can stop an idle, empty mirrored queue
     workload = stage.workload(stage.quorum("quorum.load", home=stage.cluster.nodes[0]))
 
@@ -238,6 +243,8 @@ def test_after_a_partial_partition_everybody_is_served_again(stage, budget, blam
 @pytest.mark.rmq_requires("mirroring_policy")
 @experiment(seconds=15, symptoms=[Symptom.PARTITION])
 def test_a_mirrored_queue_loses_no_confirmed_message_in_a_partial_partition(stage, budget, blamed):
+    """The connections between two mirrors' nodes (``ha-mode: all``) are closed; both still reach the leader's node.
+    Those two, and no other, must pause, and clients must be served in time once the link is restored."""
     run_partial_partition(stage, stage.workload_led_by(stage.cluster.nodes[0]), budget, blamed)
 
 
@@ -341,6 +348,8 @@ def judge_isolated_broker(seen: IsolatedBackend, budget: Budgets, blamed: Blamed
 @pytest.mark.rmq_requires("khepri")
 @pytest.mark.rmq_scenario("P3")
 def test_what_is_confirmed_by_a_broker_without_a_majority_survives(observe, blamed):
+    """All traffic between the Khepri leader's node and its peers is dropped with no TCP reset, and then restored.
+    A publisher stays on that node and sends to a quorum queue that it led. No confirmed message may be lost."""
     seen = observe(isolate_metadata_leader_silently)
 
     judge(check_minority_confirms(seen, blamed))
@@ -349,6 +358,8 @@ def test_what_is_confirmed_by_a_broker_without_a_majority_survives(observe, blam
 @pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_scenario("P16")
 def test_clients_are_served_while_the_metadata_leader_is_silently_cut_off(observe, budget, blamed):
+    """All traffic between the Khepri leader's node and its peers is dropped with no TCP reset. It keeps listening,
+    so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
     judge_isolated_broker(observe(isolate_metadata_leader_silently), budget, blamed)
 
 
@@ -356,6 +367,8 @@ def test_clients_are_served_while_the_metadata_leader_is_silently_cut_off(observ
 @pytest.mark.rmq_scenario("P16")
 @experiment(seconds=13, under_load=True)
 def test_clients_are_served_while_a_metadata_follower_is_cleanly_cut_off(stage, budget, blamed):
+    """A Khepri follower's node has its connections to all peers closed, and new ones refused. It keeps listening,
+    so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
     judge_isolated_broker(isolate_backend(stage, "follower", silently=False), budget, blamed)
 
 
@@ -364,6 +377,8 @@ def test_clients_are_served_while_a_metadata_follower_is_cleanly_cut_off(stage, 
 @pytest.mark.rmq_scenario("P16")
 @experiment(seconds=13, under_load=True)
 def test_clients_are_served_while_the_metadata_leader_is_cleanly_cut_off(stage, budget, blamed):
+    """The Khepri leader's node has its connections to all peers closed, and new ones refused. It keeps listening,
+    so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
     judge_isolated_broker(isolate_backend(stage, "leader", silently=False), budget, blamed)
 
 
@@ -372,6 +387,8 @@ def test_clients_are_served_while_the_metadata_leader_is_cleanly_cut_off(stage, 
 @pytest.mark.rmq_scenario("P16")
 @experiment(seconds=13, under_load=True)
 def test_clients_are_served_while_a_metadata_follower_is_silently_cut_off(stage, budget, blamed):
+    """All traffic between a Khepri follower's node and its peers is dropped with no TCP reset. It keeps listening,
+    so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
     judge_isolated_broker(isolate_backend(stage, "follower", silently=True), budget, blamed)
 
 
@@ -380,6 +397,7 @@ def test_clients_are_served_while_a_metadata_follower_is_silently_cut_off(stage,
 @pytest.mark.rmq_scenario("P17")
 @experiment(seconds=45)
 def test_cluster_recovers_from_momentary_disconnection_of_a_broker(stage, budget, blamed):
+    """The connections between a replicated queue's leader and its peers are closed, and new ones are allowed at once."""
     keeper, victim, *_ = stage.cluster.nodes
     workload = stage.workload_led_by(victim, quorum_home=keeper)
 

@@ -85,7 +85,8 @@ def await_partition_reported(cluster: Cluster) -> dict[str, frozenset[str]]:
 @pytest.mark.rmq_variant("ignore")
 @experiment(seconds=90)
 def test_ignore_strategy_stays_partitioned_and_restart_loses_messages(stage):
-    """The sides stay split after the links are restored. Restarting one discards what it had confirmed."""
+    """A mirrored queue's leader has its peer connections closed, and keeps confirming while a mirror is promoted.
+    The split must outlast the cut, and ``stop_app`` and ``start_app`` on that node must lose confirmed messages."""
     keeper, cut_off, _ = stage.cluster.nodes
     cut = isolated(stage.cluster, stage.links, cut_off)
     partitions = {}
@@ -108,6 +109,8 @@ def test_ignore_strategy_stays_partitioned_and_restart_loses_messages(stage):
 @pytest.mark.rmq_variant("autoheal")
 @experiment(seconds=90)
 def test_autoheal_drops_what_the_losing_side_had_confirmed(stage):
+    """A mirrored queue's leader has its peer connections closed, and keeps confirming while a mirror is promoted.
+    The other two nodes have more clients, so ``autoheal`` restarts the isolated one when the links are restored."""
     keeper, cut_off, _ = stage.cluster.nodes
 
     pinned = confirm_on_both_sides(stage, isolated(stage.cluster, stage.links, cut_off), loser=cut_off, winner=keeper)
@@ -119,6 +122,8 @@ def test_autoheal_drops_what_the_losing_side_had_confirmed(stage):
 @pytest.mark.rmq_variant("autoheal")
 @experiment(seconds=90)
 def test_autoheal_lets_a_single_broker_win_that_has_most_clients(stage):
+    """The node with most clients has its peer connections closed, and promotes its mirror of a queue led elsewhere.
+    When the links are restored, ``autoheal`` restarts the other two, which must lose messages that they confirmed."""
     keeper, cut_off, _ = stage.cluster.nodes
 
     pinned = confirm_on_both_sides(stage, isolated(stage.cluster, stage.links, cut_off), loser=keeper, winner=cut_off)
@@ -130,7 +135,7 @@ def test_autoheal_lets_a_single_broker_win_that_has_most_clients(stage):
 @pytest.mark.rmq_variant("pause-if-all-down")
 @experiment(seconds=80)
 def test_two_healthy_brokers_pause_when_the_only_listed_one_dies(stage):
-    """``pause_if_all_down`` lists only the last broker."""
+    """``pause_if_all_down`` lists only the last broker, which gets SIGKILL."""
     cluster, (*others, listed) = stage.cluster, stage.cluster.nodes
 
     with stage.chaos.inject(killed(cluster, listed)):

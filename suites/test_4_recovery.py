@@ -58,10 +58,8 @@ MAX_ATTEMPTS = 3
 @pytest.mark.rmq_variant("short-wait")
 @experiment(seconds=120)
 def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(stage):
-    """Only the broker that was stopped last has the latest state, so the others wait for it, by default ten times 30 s.
-
-    Their boot then fails, and the service manager starts them again.
-    """
+    """All nodes get SIGTERM in turn. Only the last has the latest state, so the first, started alone, waits for it.
+    Its boot must fail after 2 tries of 5 s (by default, ten of 30 s). No persistent message may be lost."""
     a, b, c = stage.cluster.nodes
     boots = []
     stop_all = stopped_whole(stage.cluster, stop=(a, b, c), start=(a, c, b))
@@ -194,6 +192,8 @@ def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(stage, bu
 @pytest.mark.rmq_scenario("B9")
 @pytest.mark.rmq_requires("three_nodes", "mirrors", "reference", "disposable")
 def test_cluster_boots_after_a_lost_node_is_forgotten_offline(observe):
+    """All nodes get SIGKILL in turn, and the last loses its disk. After ``forget_cluster_node --offline``, the second
+    must boot alone. Both survivors must forget the lost node, and its unreplicated queue must be gone."""
     seen = observe(lose_disk_of_last_stopped_node)
 
     require(seen.confirmed[PLAIN] == MESSAGES, f"{seen.confirmed[PLAIN]} of {MESSAGES} messages were confirmed")
@@ -214,6 +214,8 @@ def test_cluster_boots_after_a_lost_node_is_forgotten_offline(observe):
 @pytest.mark.rmq_scenario("S11")
 @pytest.mark.rmq_requires("three_nodes", "mirrors", "reference", "disposable")
 def test_a_mirror_that_was_stopped_takes_over_from_a_lost_master_with_all_messages(observe):
+    """All nodes get SIGKILL in turn, and the last, which leads a queue with ``ha-mode: all``, loses its disk.
+    ``rabbitmqctl forget_cluster_node --offline`` on a survivor must promote a mirror with all 100 messages."""
     seen = observe(lose_disk_of_last_stopped_node)
 
     require(seen.led_before == seen.lost, f"{MIRRORED} was not led by the lost {seen.lost}")

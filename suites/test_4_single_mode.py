@@ -21,6 +21,7 @@ pytestmark = pytest.mark.rmq_requires("single", "quorum")
 
 @pytest.mark.rmq_scenario("B13")
 def test_a_stopped_single_broker_keeps_durable_objects_and_persistent_messages_only(stage, budget, blamed):
+    """The node gets SIGTERM under load. A quorum queue must keep transient messages too, and Khepri every exchange."""
     restart = restart_single_broker(stage, stopped)
 
     judge(*check_durability(restart, kept_by(stage.line)))
@@ -29,6 +30,7 @@ def test_a_stopped_single_broker_keeps_durable_objects_and_persistent_messages_o
 
 @pytest.mark.rmq_scenario("B13")
 def test_a_killed_single_broker_keeps_durable_objects_and_persistent_messages_only(stage, budget, blamed):
+    """The node gets SIGKILL under load. A quorum queue must keep transient messages too, and Khepri every exchange."""
     restart = restart_single_broker(stage, killed, sudden=True)
 
     judge(*check_durability(restart, kept_by(stage.line)))
@@ -37,6 +39,7 @@ def test_a_killed_single_broker_keeps_durable_objects_and_persistent_messages_on
 
 @pytest.mark.rmq_scenario("B13")
 def test_a_stop_app_of_the_single_broker_keeps_durable_objects_and_persistent_messages_only(stage, budget, blamed):
+    """``start_app`` follows, under load. A quorum queue must keep transient messages too, and Khepri every exchange."""
     restart = restart_single_broker(stage, app_stopped)
 
     judge(*check_durability(restart, kept_by(stage.line)))
@@ -45,6 +48,7 @@ def test_a_stop_app_of_the_single_broker_keeps_durable_objects_and_persistent_me
 
 @pytest.mark.rmq_scenario("B13")
 def test_a_restarted_single_broker_keeps_durable_objects_and_persistent_messages_only(stage, budget, blamed):
+    """A start follows SIGTERM at once. A quorum queue must keep transient messages too, and Khepri every exchange."""
     restart = restart_single_broker(stage, restarted)
 
     judge(*check_durability(restart, kept_by(stage.line)))

@@ -31,6 +31,8 @@ pytestmark = pytest.mark.rmq_requires("majority", "quorum", "all_disc")
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario("B1")
 def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(observe, budget, blamed):
+    """All nodes get SIGTERM in turn under load, and start in reverse order. On Mnesia, the last must boot alone.
+    A replicated and an unreplicated durable queue must each keep their 100 persistent messages."""
     seen = observe(restart_cluster_in_reverse_order)
 
     if (alone := seen.alone) is not None:
@@ -87,6 +89,7 @@ def test_killing_every_broker_at_once_keeps_what_was_confirmed_and_persistent(st
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B5")
 def test_a_cluster_stopped_and_started_all_at_once_boots_with_every_queue_running(observe, budget, blamed):
+    """All nodes get SIGTERM under load. An unreplicated durable queue must also keep its 100 persistent messages."""
     seen = observe(restart_all_nodes_at_once)
 
     confirmed, delivered = seen.confirmed["persistent.durable"], seen.delivered["persistent.durable"]
@@ -104,6 +107,8 @@ def test_a_cluster_stopped_and_started_all_at_once_boots_with_every_queue_runnin
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B12")
 def test_cluster_restart_keeps_only_durable_objects_and_stored_messages(observe, line):
+    """All nodes get SIGTERM at once. Only durable queues, exchanges (on Khepri, all) and their bindings may return.
+    A durable classic queue must keep only its persistent messages, and a quorum queue its transient ones too."""
     seen = observe(restart_all_nodes_at_once)
 
     confirmed, kept = seen.confirmed, kept_by(line)
@@ -121,6 +126,7 @@ def test_cluster_restart_keeps_only_durable_objects_and_stored_messages(observe,
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B6", kind="demonstration")
 def test_one_broker_started_alone_after_a_power_cut_waits_for_the_others_and_serves_nobody(observe):
+    """One node gets SIGKILL under load, and then all the others. The node that died first is started alone."""
     seen = observe(kill_all_nodes_and_start_one)
 
     judge(observed("node_waits_for_its_peers", seen.peer_wait.waited, f"the broker must wait; it was {seen.peer_wait}"))
@@ -130,6 +136,7 @@ def test_one_broker_started_alone_after_a_power_cut_waits_for_the_others_and_ser
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B6", kind="promise")
 def test_after_a_power_cut_and_a_lonely_start_the_others_complete_the_cluster_without_loss(observe, budget, blamed):
+    """One node gets SIGKILL under load, and then all the others. It is started alone, and they follow while it waits."""
     seen = observe(kill_all_nodes_and_start_one)
 
     judge(check_healthy(seen.healthy_after, budget, blamed))

@@ -37,6 +37,7 @@ ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
 
 @pytest.mark.rmq_scenario("C9")
 def test_definitions_declared_while_a_node_is_down_reach_every_node(observe, budget, blamed, rmq_topology):
+    """A queue, an exchange, a binding, a policy and a user are declared between a node's SIGKILL and its restart."""
     seen = observe(the_leaders_node_is_killed)
 
     exports, declared = seen.exports_after, seen.declared_during
@@ -51,6 +52,8 @@ def test_definitions_declared_while_a_node_is_down_reach_every_node(observe, bud
 @pytest.mark.rmq_scenario("C14")
 @pytest.mark.rmq_requires("all_disc")
 def test_a_cluster_name_is_the_same_on_every_node_and_through_the_vip_after_a_restart(observe):
+    """The cluster is renamed through the management API; all nodes then get SIGTERM and start in reverse order.
+    The new name must remain, unless the configuration sets ``cluster_name``, which each boot restores."""
     seen = observe(restart_cluster_in_reverse_order)
 
     judge(check_cluster_name(seen.name))
@@ -157,6 +160,8 @@ def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(stage, b
 @pytest.mark.rmq_scenario("C15")
 @pytest.mark.rmq_requires("disposable")
 def test_bad_cookie_permissions_and_wrong_cookie_are_reported(observe, budget, blamed):
+    """A node restarts with its Erlang cookie file world-readable, and then unreadable. Its log must name each cause.
+    ``rabbitmqctl`` with a wrong ``--erlang-cookie`` must fail with ``Erlang distribution failed``."""
     seen = observe(misconfigure_cookie_and_host_names)
 
     require(seen.admitted.code == 0, f"rabbitmqctl with the correct cookie exited with {seen.admitted.code}")
@@ -176,6 +181,7 @@ def test_bad_cookie_permissions_and_wrong_cookie_are_reported(observe, budget, b
 @pytest.mark.rmq_scenario("C15")
 @pytest.mark.rmq_requires("disposable")
 def test_a_broker_that_is_to_join_a_misspelt_host_is_refused_with_a_reason(observe):
+    """After ``stop_app``, ``join_cluster`` names a host that does not exist. It must fail and report it unreachable."""
     seen = observe(misconfigure_cookie_and_host_names)
 
     code, text = seen.misspelt.code, seen.misspelt.out + seen.misspelt.err
@@ -189,6 +195,7 @@ def test_a_broker_that_is_to_join_a_misspelt_host_is_refused_with_a_reason(obser
 @pytest.mark.rmq_scenario("C15")
 @pytest.mark.rmq_requires("disposable")
 def test_rabbitmqctl_reports_a_wrong_address_in_etc_hosts(observe):
+    """A peer's name resolves to a third node, so ``status`` for it must fail with ``Erlang distribution failed``."""
     seen = observe(misconfigure_cookie_and_host_names)
 
     require(seen.admitted.code == 0, f"rabbitmqctl with the correct address exited with {seen.admitted.code}")

@@ -131,6 +131,8 @@ def kill_disc_node_then_restart_cluster(stage: Stage) -> RestartAfterDiscLoss:
 @pytest.mark.rmq_scenario("C2")
 @pytest.mark.rmq_requires("one_disc")
 def test_restart_loses_queues_declared_while_the_only_disc_node_is_down(observe):
+    """The disc node gets SIGKILL, a durable queue is filled on a RAM node, the RAM nodes get SIGTERM, and all restart.
+    That queue must be gone, while one that was declared before the kill must keep its 100 messages."""
     seen = observe(kill_disc_node_then_restart_cluster)
 
     judge(*check_remaining_messages(seen, late=None))
@@ -141,6 +143,8 @@ def test_restart_loses_queues_declared_while_the_only_disc_node_is_down(observe)
 @pytest.mark.rmq_scenario("C3")
 @pytest.mark.rmq_requires("two_discs")
 def test_restart_keeps_queues_declared_while_one_of_two_disc_nodes_is_down(observe):
+    """One disc node gets SIGKILL, a durable queue is filled on the RAM node, the rest get SIGTERM, and all restart.
+    The disc node that stopped last boots before the other. That queue and an older one must keep their messages."""
     seen = observe(kill_disc_node_then_restart_cluster)
 
     judge(*check_remaining_messages(seen, late=MESSAGES))
@@ -150,6 +154,7 @@ def test_restart_keeps_queues_declared_while_one_of_two_disc_nodes_is_down(obser
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("B11")
 def test_a_ram_node_that_starts_first_can_not_boot_and_says_so(observe):
+    """With every node down, a RAM node is started alone. It must log ``failed_to_cluster_with`` and serve no client."""
     seen = observe(kill_disc_node_then_restart_cluster)
 
     alone = seen.ram_alone
@@ -193,6 +198,7 @@ def change_ram_node_to_disc_and_back(stage: Stage) -> TypeChange:
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C8", kind="promise")
 def test_a_ram_node_becomes_a_disc_node_and_back_and_what_others_have_is_kept(observe, budget, blamed):
+    """``change_cluster_node_type`` runs twice under load. A replicated queue that the node led must keep its messages."""
     seen = observe(change_ram_node_to_disc_and_back)
 
     before, _, after = seen.types
@@ -211,6 +217,7 @@ def test_a_ram_node_becomes_a_disc_node_and_back_and_what_others_have_is_kept(ob
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C8", kind="demonstration")
 def test_node_type_change_deletes_its_unreplicated_queues(observe):
+    """``change_cluster_node_type disc`` resets a RAM node, so a durable classic queue that only it hosts must be gone."""
     seen = observe(change_ram_node_to_disc_and_back)
 
     require(seen.confirmed[ALONE] == MESSAGES, f"{seen.confirmed[ALONE]} of {MESSAGES} messages were confirmed")

@@ -31,6 +31,8 @@ BY_HAND = "An import neither deletes anything nor alters an existing queue or ex
 
 @pytest.mark.rmq_scenario("R7")
 def test_every_step_of_the_rollout_keeps_the_service(observe, budget, note, request):
+    """New files are applied under load: the definitions, then each changed proxy (standby first), then each broker.
+    Each step must end healthy, within the outage limits and with one VIP holder; no confirmed message may be lost."""
     seen = observe(roll_out_and_back)
 
     add_runbook(request.node, *(describe_step(seen, one) for one in seen.forward.outcomes))
@@ -42,6 +44,7 @@ def test_every_step_of_the_rollout_keeps_the_service(observe, budget, note, requ
 
 @pytest.mark.rmq_scenario("R10")
 def test_the_rollout_ends_like_a_fresh_boot(observe, note):
+    """After new files are applied host by host, the running settings and definitions must match a fresh boot of them."""
     seen = observe(roll_out_and_back)
 
     require(seen.applied is not None, "the rollout stopped before its end (R7)")
@@ -51,6 +54,8 @@ def test_the_rollout_ends_like_a_fresh_boot(observe, note):
 
 @pytest.mark.rmq_scenario("R11")
 def test_every_step_of_the_rollback_keeps_the_service(observe, budget, note, request):
+    """After a rollout, the old files are restored under load: each changed broker, each proxy, then the definitions.
+    Each step must end healthy and, if the rollout was complete, stay within the outage limits with one VIP holder."""
     seen = observe(roll_out_and_back)
 
     add_runbook(request.node, *(describe_step(seen, one) for one in seen.back.outcomes))

@@ -27,7 +27,8 @@ DIRECT = "direct"
 @pytest.mark.rmq_requires("all_disc")
 @experiment(seconds=55)
 def test_a_rolling_restart_loses_nothing(stage, budget, blamed):
-    """Each broker is restarted once the stack is healthy. A backlog stays queued, so every replica must catch up."""
+    """Each broker in turn gets SIGTERM and is started again, once the stack is healthy. The VIP must not move.
+    A backlog stays queued, so every replica must catch up."""
     cluster, holder = stage.cluster, stage.find_vip_holder()
     workload = stage.workload_led_by(cluster.nodes[0])
     stage.replicated(BACKLOG, home=cluster.nodes[0])
@@ -91,6 +92,7 @@ def check_drain(broker: str, port: str, clients: Sequence[str]) -> tuple[Verdict
 @pytest.mark.rmq_scenario("R6")
 @experiment(seconds=10)
 def test_a_rebalance_spreads_the_leaders_and_loses_nothing(stage, budget, blamed):
+    """One node leads a quorum queue per broker. ``rabbitmq-queues rebalance`` under load must leave one on each."""
     cluster = stage.cluster
     queues = [stage.quorum(f"quorum.{number}", home=cluster.nodes[0]) for number in range(len(cluster.nodes))]
     workload = stage.workload(*queues, rate=50)

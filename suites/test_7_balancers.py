@@ -46,6 +46,7 @@ BLACK_HOLE = 12.0  # seconds; longer than any outage that a balancer promise all
 @REQUIRES_KEEPALIVED
 @experiment(seconds=14, under_load=True)
 def test_stopping_keepalived_moves_the_vip_within_a_second(stage, budget, blamed):
+    """keepalived gets SIGTERM on the VIP's holder, so it advertises priority 0. The VIP must move once, in time."""
     workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
 
     old_holder = run_failover(stage, workload, keepalived_stopped)
@@ -57,6 +58,7 @@ def test_stopping_keepalived_moves_the_vip_within_a_second(stage, budget, blamed
 @REQUIRES_KEEPALIVED
 @experiment(seconds=8, under_load=True)
 def test_killing_the_holders_host_moves_the_vip_once(stage, budget, blamed):
+    """The holder's host dies under load and boots again. Its peer must take over in time and keep the VIP."""
     workload = stage.workload_led_by(*stage.cluster.nodes[:2])
 
     old_holder = run_failover(stage, workload, killed)
@@ -68,6 +70,7 @@ def test_killing_the_holders_host_moves_the_vip_once(stage, budget, blamed):
 @REQUIRES_KEEPALIVED
 @experiment(seconds=6, under_load=True)
 def test_killing_haproxy_on_the_holder_moves_the_vip(stage, budget, blamed):
+    """Only HAProxy gets SIGKILL, so keepalived's check must notice. The VIP must move once, and clients must resume."""
     workload = stage.workload_led_by(*stage.cluster.nodes[:2])
 
     old_holder = run_failover(stage, workload, haproxy_killed)
@@ -104,6 +107,7 @@ def judge_failover(
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
 def test_both_balancers_hold_the_vip_while_vrrp_is_dropped(observe, budget, blamed):
+    """A packet filter on the holder drops VRRP both ways. Clients must lose nothing and be served in time."""
     seen = observe(drop_vrrp_packets)
 
     holders = f"holders of the VIP while VRRP was dropped: {format_names(seen.during)}; expected 2"
@@ -115,6 +119,8 @@ def test_both_balancers_hold_the_vip_while_vrrp_is_dropped(observe, budget, blam
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
 def test_vip_returns_to_one_holder_after_vrrp_is_restored(observe, budget, blamed):
+    """A packet filter on the holder drops VRRP both ways until both balancers hold the VIP, and is then removed.
+    The client's ARP cache must point to the one remaining holder, and publishers must resume in time."""
     judge_split_brain_recovery(observe(drop_vrrp_packets), budget, blamed)
 
 
@@ -141,6 +147,7 @@ def judge_split_brain_recovery(seen: TwoHolders, budget: Budgets, blamed: Blamed
 @pytest.mark.rmq_scenario("V11")
 @pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
 def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(observe, budget, blamed):
+    """One node gets SIGKILL under load. Every HAProxy must mark it DOWN in time in every backend, and no other node."""
     seen = observe(the_leaders_node_is_killed)
 
     times, limit = seen.backend_down_after, budget.of(BROKER_KILL, "noticed")
@@ -209,6 +216,7 @@ def find_late_hosts(seconds_by_host: Mapping[str, float], limit: Budget) -> list
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
 def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(observe, budget, blamed):
+    """keepalived gets SIGKILL on the holder, so it cannot remove the VIP from its interface when its peer takes over."""
     seen = observe(kill_keepalived)
 
     holders = f"holders of the VIP after keepalived was killed: {format_names(seen.during)}; expected {seen.before} and its peer"
@@ -221,6 +229,8 @@ def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(observe, budget, bl
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
 def test_vip_returns_to_one_holder_after_keepalived_restarts(observe, budget, blamed):
+    """keepalived gets SIGKILL on the holder, which leaves the VIP on both balancers, and is then started again.
+    The client's ARP cache must point to the one remaining holder, and publishers must resume in time."""
     judge_split_brain_recovery(observe(kill_keepalived), budget, blamed)
 
 
@@ -229,7 +239,7 @@ def test_vip_returns_to_one_holder_after_keepalived_restarts(observe, budget, bl
 @REQUIRES_KEEPALIVED
 @experiment(seconds=18)
 def test_freezing_haproxy_on_the_holder_moves_the_vip(stage, budget, blamed):
-    """The process still exists, so keepalived's check notices the freeze only if it asks HAProxy for an answer."""
+    """After SIGSTOP the process still exists, so keepalived's check notices only if it asks HAProxy for an answer."""
     holder = stage.vip.holder()
     workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
 
@@ -273,6 +283,7 @@ def test_frozen_haproxy_keeps_the_vip_under_a_killall_check(stage, blamed):
 @pytest.mark.rmq_requires("reference")
 @experiment(seconds=14)
 def test_restarted_master_leaves_the_vip_alone_under_nopreempt(stage, budget, blamed):
+    """The host of the balancer with the higher VRRP priority is killed while it holds the VIP, and is booted again."""
     master = preemption.find_master(stage.balancers)
     preemption.move_vip_to(stage, master)
     workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()

@@ -38,6 +38,8 @@ WRITTEN_WITHIN = seconds(2)
 @pytest.mark.rmq_scenario("V18")
 @pytest.mark.rmq_requires("proxy_amqp")
 def test_new_connections_spread_over_all_brokers_before_a_broker_dies_and_after_it_is_back(observe, budget, blamed):
+    """Of 24 connections that are opened before one node gets SIGKILL, each node must get at least 4.
+    Of 24 more after its restart, it must get at least 4 and every other node some, which allows for ``leastconn``."""
     seen = observe(kill_broker_then_haproxy)
 
     ramp = f"slowstart takes {seen.slowstart:g} s, but the scenario waits at most {LONGEST_RAMP:g} s"
@@ -63,6 +65,8 @@ def test_new_connections_spread_over_all_brokers_before_a_broker_dies_and_after_
 def test_the_management_api_behind_the_vip_lets_one_log_in_before_during_and_after_each_failover(
     observe, budget, blamed
 ):
+    """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder. In each phase, four logins in
+    a row must succeed and reach this cluster, and the management UI must be served."""
     seen = observe(kill_broker_then_haproxy)
 
     logins = {when: snapshot.login for when, snapshot in seen.snapshots.items()}
@@ -104,6 +108,8 @@ def check_management(
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V20")
 def test_haproxy_statistics_match_the_state_of_each_broker(observe, budget, blamed):
+    """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder, if there is one. In each phase,
+    every running HAProxy must show a broker as UP if its AMQP and management ports are open, and otherwise as DOWN."""
     seen = observe(kill_broker_then_haproxy)
 
     require(not seen.snapshots[DEAD].serving[str(seen.victim)], f"{seen.victim} still served clients after the kill")
@@ -125,6 +131,8 @@ def test_haproxy_statistics_match_the_state_of_each_broker(observe, budget, blam
 @pytest.mark.rmq_scenario("V21")
 @pytest.mark.rmq_requires("reference", "vip", "two_balancers")
 def test_the_notify_script_writes_each_transition_of_both_balancers_completely_and_in_order(observe, budget, blamed):
+    """HAProxy gets SIGKILL on the VIP's holder and restarts. keepalived's ``notify`` script must log FAULT there,
+    then MASTER on the peer within 2 s of the VIP's move, and then BACKUP on the former holder."""
     seen = observe(kill_broker_then_haproxy)
 
     old, new = seen.logs.old_holder_notices, seen.logs.new_holder_notices
@@ -143,6 +151,8 @@ def test_the_notify_script_writes_each_transition_of_both_balancers_completely_a
 @pytest.mark.rmq_scenario("V23")
 @pytest.mark.rmq_requires("reference", "vip", "two_balancers")
 def test_haproxys_log_has_each_transition_of_a_broker_and_each_session_of_a_client(observe, budget, blamed):
+    """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder. Each HAProxy must log only that
+    broker going DOWN and UP, and must log in order the client sessions that ended while it served the VIP."""
     seen = observe(kill_broker_then_haproxy)
 
     for balancer, transitions in seen.logs.transitions_seen.items():

@@ -34,7 +34,7 @@ CONFIRM_TIMEOUT = 4.0  # seconds; a publisher notices a dead host only by its mi
 @pytest.mark.rmq_requires("haproxy")
 @experiment(seconds=9)
 def test_reloading_haproxy_keeps_the_established_sessions(stage, budget, blamed):
-    """The old worker keeps the established sessions, and a new worker accepts new ones."""
+    """On SIGUSR2, the old worker must keep the established sessions and a new one accept new ones. The VIP must stay."""
     holder = stage.find_vip_holder()
     workload = stage.workload(stage.quorum("quorum.load"))
 

@@ -36,6 +36,8 @@ pytestmark = pytest.mark.rmq_requires("majority", "quorum")
 
 @pytest.mark.rmq_scenario("K1")
 def test_unconfirmed_messages_arrive_when_republished_after_broker_kill(observe, budget, blamed):
+    """A publisher has up to 500 unconfirmed messages for a replicated queue led elsewhere when its node gets SIGKILL.
+    They are republished through the entry point. All must be confirmed and delivered; duplicates are allowed."""
     seen = observe(the_leaders_node_is_killed)
 
     flood, unknown = seen.flood, seen.unknown_after_kill
@@ -72,6 +74,7 @@ def show_in_summary(verdict: Verdict) -> Verdict:
 @pytest.mark.rmq_scenario("K12")
 @pytest.mark.rmq_requires("no_stranded_publishers")
 def test_an_ordinary_publisher_is_served_again_after_its_queues_leader_was_killed(observe, budget, blamed):
+    """A quorum queue's leader gets SIGKILL under a publisher that awaits each confirm with no timeout of its own."""
     ordinary = observe(the_leaders_node_is_killed).ordinary
 
     limit = budget.of(BROKER_KILL, "publishing")
@@ -86,6 +89,8 @@ def test_an_ordinary_publisher_is_served_again_after_its_queues_leader_was_kille
 @pytest.mark.rmq_scenario("K12", kind="demonstration")
 @pytest.mark.rmq_requires("stranded_publishers")
 def test_default_publisher_outage_after_quorum_leader_kill_is_measured(observe):
+    """A quorum queue's leader gets SIGKILL under a publisher that awaits each confirm with no timeout of its own.
+    This release series may never send the pending confirm, so the outage is reported and has no limit."""
     ordinary = observe(the_leaders_node_is_killed).ordinary
 
     measured = ordinary.outage > 0 or ordinary.served_at_last  # a new leader may be there before the next message
@@ -95,6 +100,7 @@ def test_default_publisher_outage_after_quorum_leader_kill_is_measured(observe):
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K4")
 def test_a_consumer_whose_broker_died_is_subscribed_once_again_and_gets_deliveries(observe, budget, blamed):
+    """The consumer's node gets SIGKILL; its replicated queue is led elsewhere. No stale subscription may remain."""
     seen = observe(kill_broker_of_clients)
 
     require(seen.consumers_before == seen.wanted, f"{seen.consumers_before} of {seen.wanted} consumers were subscribed")
@@ -141,6 +147,8 @@ def test_consumers_resubscribe_after_vip_move_and_stale_ones_expire(stage, budge
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K9")
 def test_clients_reconnect_by_node_list_dns_name_and_entry_point(observe, budget, blamed):
+    """A node gets SIGKILL under three publishers, which use a list of all nodes, a name that is then repointed, and
+    the entry point. Their replicated queue is led elsewhere, and each must get a confirm again in time."""
     seen = observe(kill_broker_of_clients)
 
     for way, was_connected in seen.on_victim_before.items():
@@ -155,6 +163,7 @@ def test_clients_reconnect_by_node_list_dns_name_and_entry_point(observe, budget
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K11")
 def test_publishing_without_confirms_loses_messages_and_nobody_is_told(observe):
+    """The publisher's node is frozen while 200 or more messages are sent, then gets SIGKILL. The queue is elsewhere."""
     seen = observe(kill_broker_of_unsafe_clients)
 
     sent = f"{format_count(seen.sent_while_frozen, 'message')} went to the frozen broker"
@@ -168,6 +177,7 @@ def test_publishing_without_confirms_loses_messages_and_nobody_is_told(observe):
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K11")
 def test_automatic_acknowledgement_loses_what_was_on_its_way_to_the_consumer(observe):
+    """The consumer's node is frozen, then gets SIGKILL, while it relays a backlog from a queue on another node."""
     seen = observe(kill_broker_of_unsafe_clients)
 
     require(
@@ -181,6 +191,7 @@ def test_automatic_acknowledgement_loses_what_was_on_its_way_to_the_consumer(obs
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K11")
 def test_transient_messages_in_a_durable_queue_are_gone_with_their_broker_although_confirmed(observe):
+    """An unreplicated queue's node gets SIGKILL. Its 300 transient messages must be lost, and 50 persistent ones kept."""
     seen = observe(kill_broker_of_unsafe_clients)
 
     delivered = seen.beside.delivered.count()
@@ -191,6 +202,7 @@ def test_transient_messages_in_a_durable_queue_are_gone_with_their_broker_althou
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K11")
 def test_exchange_without_bindings_accepts_and_drops_a_message(observe):
+    """With no fault, the management API must answer ``routed: false``, and refuse a get from an undeclared queue."""
     unroutable = observe(kill_broker_of_unsafe_clients).unroutable
 
     is_unrouted = unroutable.published == {"routed": False}
@@ -205,6 +217,8 @@ def test_exchange_without_bindings_accepts_and_drops_a_message(observe):
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K11", kind="promise")
 def test_a_careful_client_of_the_same_broker_loses_nothing(observe, blamed):
+    """A node is frozen, then gets SIGKILL, under clients that use confirms, persistent messages and manual
+    acknowledgements, and that reconnect. Their unreplicated queue is on another node."""
     seen = observe(kill_broker_of_unsafe_clients)
 
     verify(seen.careful, *build_safety_checkers(blamed))

@@ -44,6 +44,8 @@ def episodes(request: pytest.FixtureRequest, rmq_stack: Any) -> Episodes:
 @pytest.mark.rmq_scenario("L8")
 @pytest.mark.rmq_requires("campaign")
 def test_random_combinations_of_faults_lose_nothing(episodes, stream, rmq_settings, rmq_random, pytestconfig):
+    """Random schedules of overlapping faults run under load until the time is up. After each, the stack must recover
+    with no confirmed message lost; the VIP must have one holder, and clients be served wherever the faults allow."""
     until = time.monotonic() + 60 * rmq_settings.campaign
 
     with episodes.judging():
@@ -57,6 +59,8 @@ def test_random_combinations_of_faults_lose_nothing(episodes, stream, rmq_settin
 @pytest.mark.rmq_scenario("L11")
 @pytest.mark.rmq_requires("replay")
 def test_the_replay_of_a_schedule_loses_nothing(episodes, rmq_settings):
+    """The faults in a schedule file run under load. The stack must recover in time with no confirmed message lost.
+    With ``--rmq-shrink``, a failing schedule is reduced to the shortest one found that fails the same check."""
     schedule = read_schedule(rmq_settings.replay, episodes.repertoire)
 
     with episodes.judging():

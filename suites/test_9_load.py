@@ -41,7 +41,8 @@ COUNT_MATCHES = 'cat /proc/net/tcp* | grep -c -e "$1" || true'
 @pytest.mark.rmq_requires("all_disc")
 @experiment(seconds=85)
 def test_a_large_backlog_survives_a_leader_kill_and_a_cluster_restart(stage, budget, blamed):
-    """Use a quorum queue on every release series: filling a mirrored one takes twice as long."""
+    """The leader of 100,000 messages gets SIGKILL and must catch up on its return; then all nodes get SIGTERM at once.
+    A quorum queue is used on every release series, because filling a mirrored one takes twice as long."""
     stage.judges_classic_queues = not stage.line.has_mirrors
     cluster, leader = stage.cluster, stage.cluster.nodes[-1]
     workload = stage.workload(stage.quorum(QUEUE, home=leader), window=WINDOW)

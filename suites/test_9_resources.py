@@ -69,7 +69,8 @@ def test_a_memory_alarm_on_one_broker_blocks_publishers_on_all_and_consumers_on_
 @pytest.mark.rmq_requires("all_disc")
 @experiment(seconds=28)
 def test_a_disk_alarm_blocks_publishers_on_every_broker_even_after_the_leader_was_killed(stage, budget, blamed):
-    """Load only a quorum queue: a mirror does not synchronise during an alarm."""
+    """One node's ``disk_free_limit`` is raised to a petabyte. The leader, on another node, gets SIGKILL and restarts.
+    Only a quorum queue is loaded, because a mirror does not synchronise during an alarm."""
     cluster, (*_, leader, alarmed) = stage.cluster, stage.cluster.nodes
     workload = stage.workload(stage.quorum("quorum.load", home=leader))
     cluster.await_written(workload.queue)

@@ -3,21 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from pytest_rmqha import catalogue
+from pytest_rmqha.catalogue import place
 from pytest_rmqha.expectations.scenarios import describe_test
-from pytest_rmqha.results.model import (
-    FAILED,
-    STALL_CHECKS,
-    SUCCESSFUL,
-    UNDECIDED,
-    FaultOutage,
-    Measured,
-    ScenarioRecord,
-    worst,
-)
+from pytest_rmqha.results.model import FAILED, STALL_CHECKS, SUCCESSFUL, UNDECIDED, Measured, ScenarioRecord, worst
 
 STARTED = "stack not started"
 
@@ -28,16 +20,10 @@ class Experiment:
 
     records: tuple[ScenarioRecord, ...]
     situation: str
-    faults: tuple[FaultOutage, ...] = ()
 
     @property
     def title(self) -> str:
         return self.situation or describe_test(self.records[0].nodeid)
-
-    @property
-    def when(self) -> str:
-        """A phrase that can end a sentence."""
-        return f"with {self.situation}" if self.situation else f"in {self.records[0].nodeid}"
 
     @property
     def has_demonstration(self) -> bool:
@@ -136,33 +122,18 @@ def is_demonstration(record: ScenarioRecord) -> bool:
     return record.kind == catalogue.DEMONSTRATION
 
 
-def place(name: str) -> tuple[int, tuple[str, int]]:
-    """Return the sort key of a scenario id: catalogue order, with user-defined scenarios last."""
-    return chapter(name), catalogue.order(name)
-
-
-def chapter(name: str) -> int:
-    scenario = catalogue.CATALOGUE.get(name)
-    return scenario.chapter if scenario else max(catalogue.CHAPTERS) + 1
-
-
 def list_ids(records: Iterable[ScenarioRecord]) -> list[str]:
     return sorted({name for record in records for name in record.ids}, key=place)
 
 
-def group_experiments(
-    records: Sequence[ScenarioRecord], outages: Mapping[str, Sequence[FaultOutage]] | None = None
-) -> list[Experiment]:
+def group_experiments(records: Sequence[ScenarioRecord]) -> list[Experiment]:
     """Return the experiments in catalogue order. A test without an experiment forms one with its other parameters."""
     groups: dict[str, list[ScenarioRecord]] = {}
     for record in records:
         fallback = STARTED if _failed_at_startup(record) else record.nodeid.partition("[")[0]
         groups.setdefault(record.measured.play or fallback, []).append(record)
     uses = Counter(name for group in groups.values() for name in list_ids(group))
-    found = [
-        Experiment(tuple(group), _find_situation(group, uses), tuple((outages or {}).get(name, ())))
-        for name, group in groups.items()
-    ]
+    found = [Experiment(tuple(group), _find_situation(group, uses)) for group in groups.values()]
     return sorted(found, key=lambda one: place(list_ids(one.records)[0]))
 
 

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from pytest_rmqha.catalogue import CATALOGUE, CHAPTERS
+from pytest_rmqha.catalogue import CATALOGUE, CHAPTERS, place
 from pytest_rmqha.checkers.notes import format_count, format_list, summarise_notes
 from pytest_rmqha.expectations.scenarios import describe_test
 from pytest_rmqha.location import MAX_SHOWN, Diagnosis
@@ -18,7 +18,7 @@ from pytest_rmqha.report.terminal.layout import format_table, wrap
 from pytest_rmqha.results.campaign import sum_coverage
 from pytest_rmqha.results.causes import list_changes, list_problems
 from pytest_rmqha.results.document import describe_counts, name_outcome
-from pytest_rmqha.results.experiments import Experiment, chapter, group_experiments, is_demonstration, list_ids, place
+from pytest_rmqha.results.experiments import Experiment, group_experiments, is_demonstration, list_ids
 from pytest_rmqha.results.load import list_load_rows
 from pytest_rmqha.results.model import FAILED, SUCCESSFUL, Check, Deselected, Error, Manifest, ScenarioRecord, worst
 
@@ -178,7 +178,8 @@ def _format_details(
     counts: dict[int, Counter[str]] = {}
     for name in list_ids(records):
         outcome = worst(record.outcome for record in records if name in record.ids)
-        counts.setdefault(chapter(name), Counter())[name_outcome(outcome)] += 1
+        chapter, _ = place(name)
+        counts.setdefault(chapter, Counter())[name_outcome(outcome)] += 1
     heads = ("passed", "failed", "undecided", "accepted")
     rows = [
         (f"{number} {CHAPTERS.get(number, 'User-defined scenarios')}", *(str(count[head]) for head in heads))

@@ -147,11 +147,6 @@ def compare_states(
     )
 
 
-def find_unapplied(before: State, wanted: State, found: State) -> list[Difference]:
-    """Return the objects in ``found`` that are not as in ``wanted``."""
-    return list(compare_states(before, wanted, found).differences)
-
-
 def find_temporary(states: Sequence[State], age: float, deleted: Collection[tuple[str, str]] = ()) -> set[str]:
     """Return the objects that a broker may remove by itself within ``age`` seconds, and the ``deleted`` queues."""
     entries = [(name, one) for state in states for name, one in state.items() if "section" in one]

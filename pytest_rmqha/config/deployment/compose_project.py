@@ -27,7 +27,6 @@ from pytest_rmqha.config.deployment.compose_files import (
 )
 from pytest_rmqha.config.deployment.compose_network import plan_network, reject_replicas, require_common_networks
 from pytest_rmqha.config.deployment.compose_roles import IGNORE, PROXY, Candidate
-from pytest_rmqha.config.deployment.compose_search import find_compose_files as find_compose_files
 from pytest_rmqha.config.deployment.compose_service import copy_service, get_nested
 from pytest_rmqha.config.deployment.dockerfile import replace_base
 from pytest_rmqha.config.deployment.listing import list_near_top

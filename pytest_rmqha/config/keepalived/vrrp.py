@@ -87,7 +87,6 @@ class Vrrp:
     and ``unused`` the lines of checks that no instance tracks.
     """
 
-    file: ConfigFile
     security: ReadLine | None
     script_user: bool
     instances: tuple[VrrpInstance, ...]
@@ -119,7 +118,7 @@ def read_vrrp(files: Sequence[ConfigFile], host: str | None = None) -> Vrrp | No
     ignored = [(line, f"{name} is already defined, so keepalived ignores this block") for name, line in duplicates]
     skipped = (*reading.skipped, *ignored)
     unread, unused = tuple(reading.unparsed), find_unused_check_lines(known)
-    return Vrrp(reading.files[0], security, user, tuple(instances), unread, skipped, unused)
+    return Vrrp(security, user, tuple(instances), unread, skipped, unused)
 
 
 def find_other_vips(

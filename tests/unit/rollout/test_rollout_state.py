@@ -12,7 +12,6 @@ from pytest_rmqha.rollout.state import (
     LOGIN,
     compare_states,
     find_temporary,
-    find_unapplied,
     list_definitions,
     read_state,
 )
@@ -26,7 +25,9 @@ def queue(**arguments):
 
 
 def compare(before, wanted, found):
-    return list(map(str, find_unapplied(*(dict(list_definitions(export)) for export in (before, wanted, found)))))
+    return list(
+        map(str, compare_states(*(dict(list_definitions(export)) for export in (before, wanted, found))).differences)
+    )
 
 
 def test_a_removed_entry_that_remains_and_an_added_one_that_is_missing_are_reported():
@@ -140,7 +141,7 @@ def test_a_broker_that_does_not_report_its_settings_is_unread():
 
 
 def test_a_default_password_that_did_not_apply_is_reported():
-    assert list(map(str, find_unapplied({LOGIN: {}}, {LOGIN: {}}, {}))) == [f"{LOGIN} is missing"]
+    assert list(map(str, compare_states({LOGIN: {}}, {LOGIN: {}}, {}).differences)) == [f"{LOGIN} is missing"]
 
 
 def test_salted_hashes_generated_ids_and_the_harness_are_ignored():

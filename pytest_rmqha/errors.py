@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import difflib
 from collections.abc import Iterable
 from typing import Any
 
@@ -99,6 +100,12 @@ class UserInputError(Exception):
 
     def __str__(self) -> str:
         return clean(f"{self.what}: got {self.got}; expected {self.allowed}. To do: {self.remedy}.")
+
+
+def suggest(word: str, known: Iterable[str], otherwise: str) -> str:
+    """Return a remedy that names the closest known word."""
+    close = difflib.get_close_matches(word, known, n=1)
+    return f"write {close[0]}" if close else otherwise
 
 
 # Released names.

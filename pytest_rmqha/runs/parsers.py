@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -15,7 +15,7 @@ from pytest_rmqha.config.loading.folder import find_unused_files, list_config_fi
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS
 from pytest_rmqha.config.source.quantities import parse_seconds
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.errors import UserInputError, suggest
 
 ALLOWED = "the name of a run in the reports folder, or the path of a run's folder, with its manifest.json"
 MAX_SHARDS = 99
@@ -32,11 +32,6 @@ class BadValue(Exception):
         self.allowed, self.remedy = allowed, remedy
 
 
-def _suggest(text: str, known: Collection[str], otherwise: str) -> str:
-    close = difflib.get_close_matches(text, known, n=1, cutoff=0.6)
-    return f"write {close[0]}" if close else otherwise
-
-
 def _resolve(text: str, base: Path) -> Path:
     return (base / Path(text).expanduser()).resolve()
 
@@ -49,7 +44,7 @@ def one_of(*choices: str) -> Reader:
     def read(text: str, _base: Path) -> str:
         if text not in choices:
             raise BadValue(
-                "one of " + ", ".join(choices), _suggest(text, choices, f"use one of these, e.g. {choices[0]}")
+                "one of " + ", ".join(choices), suggest(text, choices, f"use one of these, e.g. {choices[0]}")
             )
         return text
 
@@ -108,7 +103,7 @@ def topology(text: str, base: Path) -> str:
         if not file.is_file():
             raise BadValue(allowed, f"there is no file {file}")
         return str(file.resolve())
-    raise BadValue(allowed, _suggest(text, known, f"name one of these, or write a path as ./{text}.yaml"))
+    raise BadValue(allowed, suggest(text, known, f"name one of these, or write a path as ./{text}.yaml"))
 
 
 def image(text: str, _base: Path) -> str | None:
@@ -124,7 +119,7 @@ def series_or_image(*series: str) -> Reader:
         if text not in series and re.fullmatch(r"\d+(\.\d+)*", text):
             allowed = f"one of the series {', '.join(series)}, or an image"
             raise BadValue(
-                allowed, _suggest(text, series, "name one of them, or an image such as rabbitmq:4.2-management")
+                allowed, suggest(text, series, "name one of them, or an image such as rabbitmq:4.2-management")
             )
         return image(text, base)
 

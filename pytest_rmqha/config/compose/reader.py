@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 import ipaddress
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
@@ -14,7 +13,7 @@ from pytest_rmqha.config.compose.container_settings import (
     reject_swarm_features,
     reject_unsafe_mounts,
 )
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, HostSpec, Topology
 
 ROLES = ("broker", "balancer", "client", "toxiproxy")
@@ -131,21 +130,18 @@ def _read_role(name: str, service: str, labels: Mapping[str, str]) -> str | None
     role = labels.get("rmqha.role")
     if role is not None and role not in ROLES:
         what = f"label rmqha.role of service {service} in topology {name}"
-        remedy = f"{_suggest_label(role, ROLES)}, or remove the label if the service is not part of the stack"
+        remedy = (
+            f"{suggest(role, ROLES, 'correct the label')}, or remove the label if the service is not part of the stack"
+        )
         raise UserInputError(what, role, ", ".join(ROLES), remedy)
     return role
-
-
-def _suggest_label(text: str, known: Iterable[str]) -> str:
-    close = difflib.get_close_matches(text, list(known), n=1, cutoff=0.6)
-    return f"write {close[0]}" if close else "correct the label"
 
 
 def _read_node_type(name: str, service: str, labels: Mapping[str, str]) -> str:
     node_type = labels.get("rmqha.node-type", "disc")
     if node_type not in NODE_TYPES:
         what = f"label rmqha.node-type of service {service} in topology {name}"
-        remedy = f"{_suggest_label(node_type, NODE_TYPES)}; without the label a broker is a disc node"
+        remedy = f"{suggest(node_type, NODE_TYPES, 'correct the label')}; without the label a broker is a disc node"
         raise UserInputError(what, node_type, ", ".join(NODE_TYPES), remedy)
     return node_type
 

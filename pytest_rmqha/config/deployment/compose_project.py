@@ -33,13 +33,13 @@ from pytest_rmqha.config.deployment.listing import list_near_top
 from pytest_rmqha.config.deployment.manual_setup import find_setup_files, is_export, sets_up
 from pytest_rmqha.config.deployment.network import read_instances
 from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides, suggest
+from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
 from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, Export, MemberFiles, find_file, read_file
 from pytest_rmqha.config.source.deployment import Deployment, Service
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.topology import AMQP, HAPROXY, BalancerSpec, BrokerSpec, Topology
 
 
@@ -209,11 +209,20 @@ class _Importer:
         absent = [*self.project[INACTIVE], *(host for host, _ in self.references)]
         for name, role in self.overrides.roles.items():
             if name not in names and not (role == IGNORE and name in absent):
-                remedy = "activate its profile" if name in self.project[INACTIVE] else suggest(name, names, "remove it")
+                remedy = (
+                    "activate its profile"
+                    if name in self.project[INACTIVE]
+                    else suggest(name.lower(), names, "remove it")
+                )
                 reject(("roles", name), name, f"one of the services {', '.join(names)}", remedy)
         hosts = [one.name if one.name in self.overrides.hosts else one.hostname for one in (*brokers, *self.proxies)]
         for name in (name for name in self.overrides.hosts if name not in hosts):
-            reject(("hosts", name), name, f"one entry each for {', '.join(hosts)}", suggest(name, hosts, "remove it"))
+            reject(
+                ("hosts", name),
+                name,
+                f"one entry each for {', '.join(hosts)}",
+                suggest(name.lower(), hosts, "remove it"),
+            )
         if self.overrides.entry_port and all(self.programs.get(one.name) == HAPROXY for one in self.proxies):
             expected = "none, because the port is read from the files unless the proxy is opaque"
             reject(("entry_port",), self.overrides.entry_port, expected, "remove the key")

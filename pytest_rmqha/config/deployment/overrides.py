@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 import os.path
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -16,7 +15,7 @@ from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.source.config_file import read_file
 from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.errors import UserInputError, suggest
 
 FILE_NAME = "rmqha.yaml"
 MAX_BYTES = 32_000
@@ -69,12 +68,6 @@ def read_overrides(folder: Path) -> Overrides:
             values |= {} if _is_empty(node) else {key: reader.read_setting(key, node)}
     reader.problems.raise_if_any()
     return Overrides(**values, lines=dict(_list_lines(root)))
-
-
-def suggest(word: str, known: Collection[str], otherwise: str) -> str:
-    """Return a remedy that names the closest known word."""
-    close = difflib.get_close_matches(word.lower(), known, n=1)
-    return f"write {close[0]}" if close else otherwise
 
 
 def _parse(path: Path) -> yaml.Node | None:
@@ -141,7 +134,7 @@ class _Reader:
         for key, value in node.value:
             name = self._read_text(key, "key", bool, "a name")
             if known and name not in known:
-                remedy = suggest(name, known, "remove it, or correct its indentation")
+                remedy = suggest(name.lower(), known, "remove it, or correct its indentation")
                 self.problems.add(self._make_error(key, "key", f"one of {', '.join(known)}", remedy))
             elif name in found:
                 self.problems.add(self._make_error(key, "repeated key", "each key once", "merge the two entries"))

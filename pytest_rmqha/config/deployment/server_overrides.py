@@ -6,11 +6,10 @@ import contextlib
 import re
 from collections.abc import Iterator
 
-from pytest_rmqha.config.deployment.overrides import suggest
 from pytest_rmqha.config.deployment.server_members import Members
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.errors import UserInputError, suggest
 
 
 def find_ineffective_keys(members: Members, deployment: Deployment) -> Iterator[UserInputError]:
@@ -21,13 +20,13 @@ def find_ineffective_keys(members: Members, deployment: Deployment) -> Iterator[
     for name, role in overrides.roles.items():
         what = f"role in {overrides.locate('roles', name)}"
         if role == "ignore" and not members.is_left_out(name):
-            yield UserInputError(what, name, f"one of {', '.join(known)}", suggest(name, known, "remove it"))
+            yield UserInputError(what, name, f"one of {', '.join(known)}", suggest(name.lower(), known, "remove it"))
         elif role == "proxy" and not any(proxy.is_called(name) for proxy in members.proxies):
             remedy = f"add its haproxy.cfg or nginx.conf to the sub-folder {name}, or remove the role"
             yield UserInputError(what, f"{name}: proxy", "a host with a proxy's files", remedy)
     for name, stated in overrides.hosts.items():
         if (member := next((one for one in everyone if one.is_called(name)), None)) is None:
-            remedy = suggest(name, known, "remove it, or give it a role under roles")
+            remedy = suggest(name.lower(), known, "remove it, or give it a role under roles")
             yield UserInputError(f"host in {overrides.locate('hosts', name)}", name, ", ".join(known), remedy)
             continue
         for key in ("address", "interface"):

@@ -6,7 +6,7 @@ import argparse
 import os
 import sys
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 
 from pytest_rmqha.adapters import endpoint
@@ -14,7 +14,8 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import SERIES, find_series
 from pytest_rmqha.images.spec import PACKAGED, ROLES, image_specs
 from pytest_rmqha.images.store import check_programs, default_series, detect_version, ensure, find_missing
-from pytest_rmqha.runs import parsers as values
+from pytest_rmqha.runs import parsers
+from pytest_rmqha.runs.parsers import parse_value
 from pytest_rmqha.runs.settings import refuse_empty, resolve
 from pytest_rmqha.stack.from_settings import declared_topology, resolve_series
 
@@ -57,8 +58,8 @@ def run(arguments: argparse.Namespace) -> int:
     refuse_empty("--version", arguments.line)
     if arguments.runner:
         print("rmqha: --runner has no effect, because 'rmqha run' needs no image", file=sys.stderr)
-    registry = _parse(values.registry, "--registry", arguments.registry)
-    given = {role: _parse(values.image, f"--{role}-image", getattr(arguments, f"{role}_image")) for role in ROLES}
+    registry = parse_value(parsers.registry, "--registry", arguments.registry)
+    given = {role: parse_value(parsers.image, f"--{role}-image", getattr(arguments, f"{role}_image")) for role in ROLES}
     overrides = {role: image for role, image in given.items() if image}
     if arguments.deployment and arguments.all_lines:
         raise UserInputError("--deployment", "--all-lines as well", "one of the two", "omit one of them")
@@ -98,11 +99,3 @@ def _detect_series(image: str | None) -> str:
     """Return the release series of a user-supplied broker image, unless RMQ_VERSION selects one."""
     detected = find_series(detect_version(image)) if image and not os.environ.get("RMQ_VERSION") else None
     return detected or default_series()
-
-
-def _parse(reader: Callable[[str, Path], str | None], option: str, text: str | None) -> str | None:
-    """Parse the value in the same way as the equivalent pytest option."""
-    try:
-        return reader((text or "").strip(), Path.cwd())
-    except values.BadValue as error:
-        raise UserInputError(option, text, error.allowed, error.remedy) from None

@@ -85,7 +85,8 @@ def run(arguments: argparse.Namespace) -> int:
             from pytest_rmqha.stack import machine
 
             refuse_unwritable(settings.reports)
-            registry = _read_registry()
+            prefix = os.environ.get("RMQ_REGISTRY", "").strip()
+            registry = parsers.parse_value(parsers.registry, "environment RMQ_REGISTRY", prefix)
             if INSTALL in arguments.words:
                 machine.install_engine()
             machine.make_ready(settings, registry=registry, say=_log)
@@ -143,14 +144,6 @@ def command_line(words: Sequence[str], settings: Settings, *, reports: bool) -> 
         if not any(word.startswith("--alluredir") for word in words):  # never clean a user-supplied folder
             found += [f"--alluredir={settings.reports / 'allure-results'}", "--clean-alluredir"]
     return [*found, "-p", PLUGIN, *words]
-
-
-def _read_registry() -> str | None:
-    given = os.environ.get("RMQ_REGISTRY", "").strip()
-    try:
-        return parsers.registry(given, Path.cwd())
-    except parsers.BadValue as error:
-        raise UserInputError("environment RMQ_REGISTRY", given, error.allowed, error.remedy) from None
 
 
 def _log(text: str) -> None:

@@ -32,6 +32,14 @@ class BadValue(Exception):
         self.allowed, self.remedy = allowed, remedy
 
 
+def parse_value(reader: Callable[[str, Path], str | None], what: str, text: str | None) -> str | None:
+    """Parse a command's value in the same way as the equivalent pytest option."""
+    try:
+        return reader((text or "").strip(), Path.cwd())
+    except BadValue as error:
+        raise UserInputError(what, text, error.allowed, error.remedy) from None
+
+
 def _resolve(text: str, base: Path) -> Path:
     return (base / Path(text).expanduser()).resolve()
 

@@ -10,7 +10,7 @@ from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.lint.peers import KEY, PREFERRED
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
-from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, read_definitions
+from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, get_queue_type, read_definitions
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.location import Location
 from pytest_rmqha.queues.queue import LossyQueues, describe
@@ -76,8 +76,7 @@ def _find_majority_needs(
         yield "but no policy mirrors queues, and every other replicated queue needs a majority", None
     for file in files.definitions:
         for entry in read_definitions(file).get("queues", ()):
-            vhost, name, arguments = str(entry.get("vhost")), str(entry.get("name")), entry.get("arguments")
-            kind = arguments.get("x-queue-type") if isinstance(arguments, dict) else None
+            vhost, name, kind = str(entry.get("vhost")), str(entry.get("name")), get_queue_type(entry)
             if kind in ("quorum", "stream") and not any(one.matches(vhost, name) for one in lossy):
                 number = find_entry_line(file, "queues", entry, "x-queue-type")
                 location = locate(file, number, f'"x-queue-type": "{kind}"')

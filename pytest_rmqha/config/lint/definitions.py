@@ -12,6 +12,7 @@ from pytest_rmqha.config.rabbitmq.definitions import (
     Definitions,
     check_json,
     find_entry_line,
+    get_queue_type,
     matches_queue,
     parse_definitions,
     read_definitions,
@@ -125,7 +126,7 @@ def declares_alone(settings: Settings, brokers: int) -> bool:
 def check_replicas(files: Files, brokers: int) -> Iterator[Finding]:
     """Report quorum queues and streams that are declared before the other brokers join, and so get one replica."""
     for file in find_boot_definitions(files) if declares_alone(read_settings(files), brokers) else ():
-        queues = [q for q in read_definitions(file).get("queues", []) if _get_queue_type(q) in RAFT]
+        queues = [q for q in read_definitions(file).get("queues", []) if get_queue_type(q) in RAFT]
         if queues:
             names = format_list([queue.get("name") for queue in queues], MAX_SHOWN)
             text = f"{names}: declared by the first broker before the others join, and so left with a single replica"
@@ -143,11 +144,6 @@ def check_transient(files: Files) -> Iterator[Finding]:
                 number = find_entry_line(file, "queues", queue, "durable")
                 text = f"queue {queue.get('name')} is not durable, so its messages are lost when its broker stops"
                 yield make_finding(file, number, text, "rabbitmq.com/docs/queues")
-
-
-def _get_queue_type(queue: Mapping[str, object]) -> object:
-    arguments = queue.get("arguments")
-    return arguments.get("x-queue-type") if isinstance(arguments, dict) else None
 
 
 def check_policies(files: Files, series: str, imported: ConfigFile | None = None) -> list[Finding]:

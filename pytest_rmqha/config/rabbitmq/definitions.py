@@ -189,6 +189,11 @@ def is_mirroring_policy(policy: Entry) -> bool:
     return isinstance(definition, dict) and "ha-mode" in definition
 
 
+def get_queue_type(queue: Entry) -> object:
+    arguments = queue.get("arguments")
+    return arguments.get("x-queue-type") if isinstance(arguments, dict) else None
+
+
 def _rank_policy(policy: Entry) -> int:
     priority = policy.get("priority")
     return -priority if isinstance(priority, int) else 0
@@ -202,6 +207,4 @@ def _get_default_type(vhost: Entry) -> str | None:
 
 def _is_classic(queue: Entry, default: str | None) -> bool:
     """Return whether this is a durable classic queue. Queues are durable by default."""
-    arguments = queue.get("arguments")
-    declared = arguments.get("x-queue-type") if isinstance(arguments, dict) else None
-    return bool(queue.get("durable", True)) and (declared or default) in CLASSIC
+    return bool(queue.get("durable", True)) and (get_queue_type(queue) or default) in CLASSIC

@@ -92,10 +92,10 @@ def test_other_commands_refuse_an_empty_deployment(capsys, words):
     ],
 )
 def test_run_expands_short_options_before_the_separator(monkeypatch, words, expected):
-    def stop(arguments, *_):
-        raise SystemExit(" ".join(arguments))
+    def stop(_program, arguments):
+        raise SystemExit(" ".join(arguments[3:]))
 
-    monkeypatch.setattr(run, "plan_transfer", stop)
+    monkeypatch.setattr(run.os, "execv", stop)
 
     with pytest.raises(SystemExit) as ended:
         cli.main(["run", *words.split()])

@@ -115,7 +115,7 @@ def test_tests_and_deselections_are_left_to_verbose(session):
 
     assert result.outlines[-4:-1] == [
         "scenarios (see -v for their faults and tests): N1 K1 V1",
-        "estimated total 1.7 min: 3 tests in 2 experiments, start-up 0.4 min (default); durations: 2 default",
+        "estimated total 1.9 min: 3 tests in 2 experiments, start-up 0.5 min (default); durations: 2 default",
         "1 test deselected (see -v): 1 not applicable",
     ]
     assert "RabbitMQ HA plan" in result.outlines[-5]

@@ -126,9 +126,10 @@ def test_the_catalogue_knows_which_promises_the_suites_answer() -> None:
     for file in sorted({*SUITES.glob("test_*.py")} - {SUITES / "test_9_campaign.py"}):  # which is in no profile
         for node in ast.parse(file.read_text(encoding="utf-8")).body:
             marks = _marks(node) if isinstance(node, ast.FunctionDef) else {}
-            if "rmq_scenario" in marks:
-                profile = marks["rmq_profile"].args[0] if "rmq_profile" in marks else ast.Constant("gate")
-                found[ast.literal_eval(profile)] |= _promised(marks["rmq_scenario"])
+            profile = marks["rmq_profile"].args[0] if "rmq_profile" in marks else ast.Constant("gate")
+            for call in (inner for mark in marks.values() for inner in ast.walk(mark)):  # also in pytest.param
+                if isinstance(call, ast.Call) and getattr(call.func, "attr", "") == "rmq_scenario":
+                    found[ast.literal_eval(profile)] |= _promised(call)
 
     said = "a profile in catalogue.SHIPPED differs from the markers in suites/"
     assert set(catalogue.list_promises("gate")) == found["gate"], said

@@ -21,8 +21,8 @@ def test_disconnection_before_a_step_remains_evidence(monkeypatch):
         json.dumps({"kind": "idle", "name": name, "opened": opened, "cut": cut, "heartbeat": 60})
         for name, (opened, cut) in times.items()
     )
-    engine = SimpleNamespace(exec=lambda *_: SimpleNamespace(code=0, out=log))
+    client = SimpleNamespace(try_run=lambda *_: SimpleNamespace(code=0, out=log))
 
-    waits = module.IdleClients(SimpleNamespace(engine=engine, engine_clock=remote), silent_for=seconds(185)).waits()
+    waits = module.IdleClients(SimpleNamespace(client=client, clock=remote), silent_for=seconds(185)).waits()
 
     assert [wait.name for wait in waits] == ["before", "after"]

@@ -116,7 +116,7 @@ def cut_the_returning_proxy_off_from_the_brokers(patch):
 
 
 def grow_the_replicas_late(patch):
-    from experiments.membership import replacement
+    import test_5_replacement as replacement
 
     grow = replacement.grow_replicas
     patch.setattr(replacement, "grow_replicas", lambda *nodes: threading.Timer(32, grow, nodes).start())

@@ -6,16 +6,14 @@ import math
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
 from experiments.baseline.balancer_failover import fail_over_each_balancer
 from experiments.baseline.declared_resources import DeclaredResources, inspect_resources
-from experiments.baseline.entry_ports import check_ports, find_unserved_without, is_served
 from experiments.baseline.healthy_stack import CONNECTIONS, inspect_healthy_stack
 from experiments.baseline.idle_connections import IdleClients
-from experiments.baseline.length_limits import list_fill_coverage, overfill, read_warnings
-from experiments.baseline.proxy_killed import CONFIRM_TIMEOUT, RESUMED_WITHIN, kill_proxy_and_check
 from experiments.baseline.queue_leader_killed import (
     CROWD,
     CROWD_WITHIN,
@@ -24,35 +22,50 @@ from experiments.baseline.queue_leader_killed import (
     kill_leaders_of_user_queues,
 )
 from experiments.baseline.routes import check_exchange_types, check_routes, find_missing_types, publish_on_routes
-from experiments.probes.amqp_ports import list_amqp_ports
+from experiments.probes.amqp_ports import check_ports, find_unserved_without, is_served, list_amqp_ports
 from experiments.probes.certificates import check_certificates, list_certificate_notes
-from experiments.workloads.user_queues import read_inventory, user_queues
+from experiments.workloads.queue_load import QueueLoad
+from experiments.workloads.user_queues import load_access, read_inventory, restore_deleted, user_queues
 from limits import Blamed, Count, blame, check, check_time, mark_time_limit
 from oracle import build_checkers, build_safety_checkers, require, require_testable
 from queue_checks import QueueChecks, list_overflow_risks
 
+from pytest_rmqha import dialling
+from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.budgets import Budgets
-from pytest_rmqha.checkers.notes import ASSUMPTION, NOT_TESTED, TESTED, Note, format_count, format_list
+from pytest_rmqha.checkers.ignored_settings import IgnoredSetting, find_ignored_settings, shows_warnings
+from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, TESTED, Note, format_count, format_list
 from pytest_rmqha.checkers.observed import format_names, observed
-from pytest_rmqha.checkers.verdict import Checker, judge, verify
-from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.checkers.verdict import Checker, Verdict, judge, verify
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.errors import HarnessError, NoVerdict, ToolFailed
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
-from pytest_rmqha.lease import LeasedStack
+from pytest_rmqha.faults import vip as vip_faults
+from pytest_rmqha.lease import LeasedStack, Stage
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL, SILENT_CLIENT
-from pytest_rmqha.queues.overflow import is_bounded, plan_fills
-from pytest_rmqha.queues.plan import make_plan
+from pytest_rmqha.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, is_bounded, plan_fills
+from pytest_rmqha.queues.plan import Target, limits_in_reach, make_plan
+from pytest_rmqha.queues.queue import Queue, describe
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.stash import AGREEMENT
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.waiting import seconds, with_grace
+from pytest_rmqha.waiting import Budget, matches_in_time, seconds, with_grace
+from pytest_rmqha.workload.history import Stream
 from pytest_rmqha.workload.load import Load
+from pytest_rmqha.workload.workload import Workload
 
 pytestmark = pytest.mark.rmq_requires("two_nodes")
 
 SURVIVED = seconds(90)
 BUSIEST_SHARE = 67
 REFUSED = "it did not serve the test client, and may select its clients by address, server name or certificate"
+
+SERVED_BY_OTHER_PROXY_WITHIN = seconds(15)
+WATCH_WITHOUT_PROXY = seconds(5)
+"""Used for an only proxy: nothing can take over from it, so a longer wait would show nothing more."""
+RESUMED_WITHIN = seconds(30)
+CONFIRM_TIMEOUT = 4.0  # seconds; a publisher notices a dead host only by its missing confirms
 
 
 @pytest.fixture(scope="session")
@@ -177,6 +190,45 @@ def test_full_queue_behaves_as_defined(request, stage, budget, queues, note):
         queues.check_overflow_settings(bounded, warnings),
         queues.check_headroom(bounded, load, failover),
     )
+
+
+def overfill(stage: Stage, fill: Fill) -> Stream:
+    """Publish beyond the queue's length limit, then drain it. Return what became of the messages."""
+    role = "dropping" if drops_by_definition(fill.target) else "backlog"
+    if role == "dropping":
+        stage.expect_loss("dropping.*", reason=f"{fill.target.queue} is defined to drop messages when it is full")
+    restore_deleted(stage)
+    for queue in (queue for queue in fill.target.affected_queues if queue.setting("expires")):
+        with suppress(ToolFailed):
+            stage.cluster.any_answering().api.counts(queue.vhost, queue.name)  # restarts the timer
+    with load_access(stage, fill.target.affected_queues):
+        load = QueueLoad(stage, [fill.target])
+        load.overfill(fill.target, role, fill.count, fill.size)
+        load.collect()
+    (stream,) = load.workload.history.streams
+    load.workload.leave_out(lambda _: role == "dropping")  # or the report would count them as lost messages
+    return stream
+
+
+def list_fill_coverage(bounded: Sequence[Target], filled: Sequence[tuple[Fill, Stream]]) -> Iterator[Note]:
+    reached = [fill for fill, stream in filled if (stream.nacked | stream.lost | stream.late).count()]
+    covered = {target.queue for fill in reached for target in fill.kind}
+    yield from (Note(TESTED, "filled to its length limit", (str(fill.target.queue),)) for fill in reached)
+    for queue in (target.queue for target in bounded if target.queue not in covered):
+        if not {*LENGTH_LIMITS} & {*limits_in_reach(queue)}:
+            yield Note(NOT_TESTED, "what happens at its length limit, which the workload does not reach", (str(queue),))
+
+
+def read_warnings(nodes: Sequence[Node], queues: Sequence[Queue]) -> tuple[list[IgnoredSetting], list[Note]]:
+    """Return the brokers' warnings that they ignore a setting of these queues, and the notes on them."""
+    logs = {str(node): node.read_whole_log() for node in nodes}
+    names = {(queue.vhost, queue.name) for queue in queues}
+    warnings = [one for one in find_ignored_settings("\n".join(logs.values())) if (one.vhost, one.queue) in names]
+    notes = [Note(KNOWN_RISK, f"a broker warns: {w.text}", (describe("queue", w.vhost, w.queue),)) for w in warnings]
+    if silent := tuple(broker for broker, log in logs.items() if not shows_warnings(log)):
+        text = "warnings about queue settings, because the console log may not include them"
+        notes.append(Note(NOT_TESTED, text, silent))
+    return warnings, notes
 
 
 @pytest.mark.rmq_scenario("G16")
@@ -317,6 +369,56 @@ def test_the_entry_point_has_no_single_point_of_failure(stage, blamed):
 
     judge(*verdicts)
     verify(history, *build_safety_checkers(blamed))
+
+
+def kill_proxy_and_check(stage: Stage, workload: Workload, proxy: Balancer) -> Verdict:
+    """Kill the proxy's host, and check that the running publisher and every new one receive a confirm meanwhile."""
+    address = stage.stack.vip.address if stage.stack.vip else proxy.address
+    is_alone = len(stage.entry_proxies) == 1
+    within = WATCH_WITHOUT_PROXY if is_alone else SERVED_BY_OTHER_PROXY_WITHIN
+    # Each client starts at the next address, so one of them tries the dead proxy first.
+    newcomers = [f"without.{proxy}.{number}" for number in range(len(stage.entry_addresses))]
+    streams = (workload.stream_of(workload.queue), *newcomers)
+
+    def count_confirms() -> list[int]:
+        progress = workload.progress()
+        return [progress.get(stream, (0, 0))[0] for stream in streams]
+
+    def listens() -> bool:
+        return dialling.probe(address, stage.services.front.port) == "open"
+
+    with stage.chaos.inject(vip_faults.proxy_killed(proxy, listens)):
+        before = count_confirms()
+        for stream in newcomers:
+            workload.publish(workload.queue, stream=stream, rate=5, window=10, patience=CONFIRM_TIMEOUT)
+        with stage.timeline.waiting(f"clients to be served without {proxy}"):
+            is_served = matches_in_time(
+                count_confirms,
+                lambda counts: all(now > then for now, then in zip(counts, before, strict=True)),
+                what=f"a confirm for every publisher while {proxy} is down",
+                within=within,
+            )
+    # An outage is the proxy's only if the same clients are served once it is back.
+    workload.await_progress(within=RESUMED_WITHIN, deliveries=False, streams=streams)
+    stage.stack.steady.wait(within=seconds(60), error=NoVerdict, what=f"a healthy stack after the return of {proxy}")
+    return _check_service(proxy, within, is_served=is_served, is_alone=is_alone)
+
+
+def _check_service(proxy: Balancer, within: Budget, *, is_served: bool, is_alone: bool) -> Verdict:
+    """Check that clients were served. A failure carries the observed outage, so that an agreement can accept it."""
+    name, down = "clients_are_served_without_the_proxy", f"while the host of {proxy} ({proxy.address}) was down"
+    if is_served:
+        return check(name, True, f"running and new clients were served {down}")
+    remedy = (
+        "Add a second proxy, and share a VIP between the two or give clients both addresses"
+        if is_alone
+        else "Check that the other proxies reach the brokers, and that a majority of brokers runs on other hosts"
+    )
+    reason = f"{proxy} is a single point of failure: clients were not served in {within} {down}"
+    deviation = f"scenario: G13, measure: failover, seconds: {within.stated:g}"
+    fix = f"{remedy}. To accept the risk, add a deviation to the agreement ({deviation})."
+    verdict = check(name, False, reason, timed=not is_alone)
+    return replace(verdict, measured=within.seconds, budget=0, measure="failover", unit="s", fix=fix)
 
 
 @pytest.mark.rmq_scenario("G1")

@@ -1,13 +1,17 @@
 """Chapter 1, node failure: the effect on queues and clients when one broker is killed, stopped or frozen."""
 
 import pytest
-from expected import check_new_leaders
-from experiments.node_failure.app_stopped import the_leaders_app_is_stopped
-from experiments.node_failure.failover import await_failover, find_injection_time
+from experiments.node_failure.failover import await_failover, check_new_leaders
 from experiments.node_failure.follower_killed import MESSAGES, a_followers_node_is_killed
 from experiments.node_failure.leader_killed import PLAIN_PERSISTENT, the_leaders_node_is_killed
-from experiments.node_failure.unacknowledged_batch import BATCH
-from experiments.node_failure.unacknowledged_messages import BATCHES, ONE, kill_leader_with_unsettled_messages
+from experiments.node_failure.unacknowledged_messages import (
+    BATCH,
+    BATCHES,
+    ONE,
+    kill_leader_with_unsettled_messages,
+    the_leaders_app_is_stopped,
+)
+from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues as plain
 from experiments.probes.unreplicated_queues import UnreplicatedQueues, is_out_of_reach
 from formatting import format_groups, format_remaining

@@ -1,9 +1,10 @@
 """Chapter 3, partitions: links between brokers are cut cleanly (connections close) or silently (traffic is dropped)."""
 
+import dataclasses
 import math
+import re
 
 import pytest
-from expected import describe_expectation
 from experiments.partitions.cuts import (
     Isolation,
     await_any_pause,
@@ -15,13 +16,6 @@ from experiments.partitions.cuts import (
     isolate_broker_silently,
     recovery_budget,
     watch_paused,
-)
-from experiments.partitions.degraded_links import (
-    await_confirms,
-    drop_peer_connections,
-    measure_median_confirm,
-    read_raft_term,
-    watch_cluster_status,
 )
 from experiments.partitions.isolated_backend import (
     NEWCOMERS,
@@ -39,10 +33,12 @@ from pytest_rmqha.checkers.availability import measure_stall_after, new_connecti
 from pytest_rmqha.checkers.notes import format_count, format_list
 from pytest_rmqha.checkers.observed import format_names, loss_is_seen
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
-from pytest_rmqha.cluster import Node
+from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.expectations import PartitionOutcome, expect_partial_partition
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import isolated, one_way_cut, pair_cut, slowed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.location import Diagnosis
@@ -59,6 +55,11 @@ SLOWED = 0.35  # seconds: a confirm waits for a peer, which takes 200 ms in each
 TICK_TIME_FACTOR = 1.5  # a silent peer is detected after 0.75 to 1.25 times the tick time
 WATCH_WITHOUT_PAUSE = seconds(8)  # a health check on the metadata store drains one of a disconnected pair after 6 s
 WATCH_AFTER_FIRST_PAUSE = seconds(6)  # the other broker of the pair follows within 5 s; a third must not
+
+TERM = (
+    'lists:max([T || Member <- rabbit_quorum_queue:status(<<"{vhost}">>, <<"{queue}">>), '
+    '{{<<"Term">>, T}} <- Member, is_integer(T)]).'
+)
 
 
 def judge_minority_pause(paused_after: float, others_answered: bool, limit: Budget, blamed: Blamed) -> None:
@@ -216,7 +217,7 @@ def run_partial_partition(stage: Stage, workload: Workload, budget: Budgets, bla
 
     diagnosis = blamed(Symptom.PARTITION)
     reason = f"the link between {a} and {b} was cut; paused brokers: {format_names(paused)}"
-    reason += describe_expectation(expected, stage.line)
+    reason += f"; expected on {stage.line}: {expected.outcome.replace('_', ' ')} ({expected.reason})"
     judge(
         check("disconnected_pair_keeps_serving", not paused, reason, diagnosis, timed=True)
         if keeps_serving
@@ -408,3 +409,89 @@ def test_cluster_recovers_from_momentary_disconnection_of_a_broker(stage, budget
 
     served = new_connections_are_served_within(budget.of(CLEAN_PARTITION, "connecting"))
     verify(workload.history, *build_checkers(budget, CLEAN_PARTITION, blamed), served)
+
+
+def drop_peer_connections(stage: Stage, victim: Node) -> Fault:
+    """Close all connections between a broker and its peers, and allow new ones at once.
+
+    The fault is too short to probe, so the peers' logs confirm it. The cluster must recover by itself.
+    """
+    around = stage.links.around(victim)
+    down = re.compile(rf"node '?{re.escape(victim.name)}'? down")
+    began = clock.now()
+
+    def inject() -> None:
+        stage.links.close_at_once(around)
+        stage.links.open_again(around)
+
+    def is_logged() -> bool:
+        return all(any(map(down.search, peer.read_log(began))) for peer in stage.cluster.others(victim))
+
+    cut = isolated(stage.cluster, stage.links, victim)
+    return dataclasses.replace(
+        cut, title=f"a momentary disconnection between {victim} and its peers", inject=inject, in_effect=is_logged
+    )
+
+
+def await_confirms(workload: Workload, count: int) -> None:
+    """Wait for ``count`` more confirms on every queue, as a baseline for the latency."""
+    wanted = {stream: confirmed + count for stream, (confirmed, _) in workload.progress().items()}
+    await_match(
+        workload.progress,
+        lambda counters: all(counters[stream][0] >= least for stream, least in wanted.items()),
+        what=f"{count} more confirms on every queue",
+        within=seconds(20),
+    )
+
+
+def watch_cluster_status(stage: Stage, duration: float) -> tuple[list[bool], list[str]]:
+    """Poll each broker's view of the cluster. Return whether each query was answered, and every missing peer."""
+    answers: list[bool] = []
+    problems: list[str] = []
+    until, what = clock.now() + duration, "the latency to outlast the tick time"
+
+    def poll() -> float:
+        for node in stage.cluster.nodes:
+            try:
+                view = node.api.get("nodes", timeout=8)
+            except HarnessError:
+                answers.append(False)
+                continue
+            answers.append(True)
+            problems.extend(f"{node}: {n['name']} not running" for n in view if not n.get("running"))
+            split = (n for n in view if n.get("partitions"))
+            problems.extend(f"{node}: {n['name']} partitioned from {', '.join(n['partitions'])}" for n in split)
+        return clock.now()
+
+    with stage.timeline.waiting(what):
+        await_match(poll, lambda at: at >= until, what=what, within=seconds(duration + 30), every=0.5)
+    return answers, problems
+
+
+def read_raft_term(cluster: Cluster, node: Node, queue: str) -> int:
+    """Return the highest Raft term among the queue's members. Each election increases it."""
+    ask = TERM.format(vhost=cluster.vhost, queue=queue)
+    return await_match(
+        lambda: int(node.evaluate(ask)),
+        lambda term: term > 0,
+        what=f"a Raft term of {queue} on {node}",
+        within=seconds(15),
+        every=0.5,
+        ignore=(HarnessError, ValueError),
+    )
+
+
+def measure_median_confirm(history: History, start: float, end: float) -> float:
+    """Return the median confirm latency over the full seconds between ``start`` and ``end``, or 0."""
+    steps = sorted(
+        step
+        for second, found in history.latencies.get("publish", ())
+        if start <= second and second + 1 <= end
+        for step in found
+    )
+    half = sum(count for _, count in steps) / 2
+    for micros, count in steps:
+        half -= count
+        if half <= 0:
+            return micros / 1e6
+    return 0.0

@@ -7,11 +7,11 @@ import pytest
 from experiments.restart.lost_disk import MESSAGES, MIRRORED, PLAIN, lose_disk_of_last_stopped_node
 from experiments.restart.start_alone import (
     DISTRIBUTION,
-    WAITING,
     SoloStart,
     client_ports,
     extend_by_watch_time,
     listening_ports,
+    reports_waiting,
     start_stopped_nodes,
     start_timed,
     watch_failing_boot,
@@ -37,7 +37,7 @@ from pytest_rmqha.objectives import BROKER_KILL, COLD_START, REJOIN
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import await_match, seconds
 
-pytestmark = pytest.mark.rmq_requires("majority", "quorum", "all_disc")
+pytestmark = [pytest.mark.rmq_requires("majority", "quorum", "all_disc"), pytest.mark.rmq_profile("weekly")]
 
 TRIES = 2  # the retry limit that compose/variants/short-wait configures
 EARLY, LATE = "before.the.stop", "after.the.stop"
@@ -52,7 +52,6 @@ MAX_ATTEMPTS = 3
     r"the broker ended with 1 by itself|Crash dump is being written",
     reason="the scenario waits for a boot that fails; the unit starts the broker again",
 )
-@pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("B2")
 @pytest.mark.rmq_requires("three_nodes", "mnesia")
 @pytest.mark.rmq_variant("short-wait")
@@ -83,7 +82,6 @@ def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(stage):
 
 
 @ALLOW_FAILED_BOOT
-@pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("B4")
 @pytest.mark.rmq_requires("three_nodes", "mnesia")
 @experiment(seconds=145, symptoms=[Symptom.FORMED])
@@ -115,7 +113,6 @@ def test_brokers_started_in_the_order_of_the_stop_serve_nobody_before_the_last_o
 
 
 @ALLOW_FAILED_BOOT
-@pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("B8")
 @pytest.mark.rmq_requires("three_nodes", "mnesia", "disposable")
 @experiment(seconds=75)
@@ -165,14 +162,13 @@ def describe_boot(broker: str, start: SoloStart) -> str:
 
 
 @ALLOW_FAILED_BOOT
-@pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("B10")
 @experiment(seconds=55)
 def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(stage, budget, blamed):
     """A broker is killed, and twice more while it boots, as a service manager with a short start timeout would do."""
     keeper, victim, *_ = stage.cluster.nodes
     workload = stage.workload_led_by(keeper)
-    boot_stages = (is_reachable, is_reachable if stage.line.metadata_needs_majority else loads_tables)
+    boot_stages = (is_reachable, is_reachable if stage.line.metadata_needs_majority else reports_waiting)
     served: list[Ports] = []  # client ports open at each kill; none if it was still booting
 
     with workload.running():
@@ -188,7 +184,6 @@ def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(stage, bu
 
 
 @ALLOW_FAILED_BOOT
-@pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("B9")
 @pytest.mark.rmq_requires("three_nodes", "mirrors", "reference", "disposable")
 def test_cluster_boots_after_a_lost_node_is_forgotten_offline(observe):
@@ -210,7 +205,6 @@ def test_cluster_boots_after_a_lost_node_is_forgotten_offline(observe):
 
 
 @ALLOW_FAILED_BOOT
-@pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("S11")
 @pytest.mark.rmq_requires("three_nodes", "mirrors", "reference", "disposable")
 def test_a_mirror_that_was_stopped_takes_over_from_a_lost_master_with_all_messages(observe):
@@ -277,7 +271,3 @@ def _await_boot(node: Node, since: float, has_reached: BootStage) -> Ports:
 def is_reachable(_node: Node, _since: float) -> bool:
     """Return True, because the caller has already checked the distribution port."""
     return True
-
-
-def loads_tables(node: Node, since: float) -> bool:
-    return any(WAITING in line for line in node.read_log(since))

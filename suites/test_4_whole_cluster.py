@@ -25,10 +25,9 @@ from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.cluster import killed_whole, start_in_order, stopped_whole
 from pytest_rmqha.objectives import COLD_START
 
-pytestmark = pytest.mark.rmq_requires("majority", "quorum", "all_disc")
+pytestmark = [pytest.mark.rmq_requires("majority", "quorum", "all_disc"), ALLOW_FAILED_BOOT]
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario("B1")
 def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(observe, budget, blamed):
     """All nodes get SIGTERM in turn under load, and start in reverse order. On Mnesia, the last must boot alone.
@@ -43,7 +42,6 @@ def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(obser
     verify(seen.restart.history, *build_checkers(budget, COLD_START, blamed))
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario("B3")
 @experiment(seconds=44, symptoms=[Symptom.FORMED])
 def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(stage, budget, blamed):
@@ -73,7 +71,6 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(stage, budge
     verify(restart.history, *build_checkers(budget, COLD_START, blamed, stall=stall))
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario("B7")
 @experiment(seconds=21, symptoms=[Symptom.FORMED])
 def test_killing_every_broker_at_once_keeps_what_was_confirmed_and_persistent(stage, budget, blamed):
@@ -85,7 +82,6 @@ def test_killing_every_broker_at_once_keeps_what_was_confirmed_and_persistent(st
     verify(restart.history, *build_checkers(budget, COLD_START, blamed))
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B5")
 def test_a_cluster_stopped_and_started_all_at_once_boots_with_every_queue_running(observe, budget, blamed):
@@ -103,7 +99,6 @@ def test_a_cluster_stopped_and_started_all_at_once_boots_with_every_queue_runnin
     verify(seen.history, *build_checkers(budget, COLD_START, blamed))
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B12")
 def test_cluster_restart_keeps_only_durable_objects_and_stored_messages(observe, line):
@@ -122,7 +117,6 @@ def test_cluster_restart_keeps_only_durable_objects_and_stored_messages(observe,
     judge(seen.check_messages("only_stored_messages_survive"))
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B6", kind="demonstration")
 def test_one_broker_started_alone_after_a_power_cut_waits_for_the_others_and_serves_nobody(observe):
@@ -132,7 +126,6 @@ def test_one_broker_started_alone_after_a_power_cut_waits_for_the_others_and_ser
     judge(observed("node_waits_for_its_peers", seen.peer_wait.waited, f"the broker must wait; it was {seen.peer_wait}"))
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B6", kind="promise")
 def test_after_a_power_cut_and_a_lonely_start_the_others_complete_the_cluster_without_loss(observe, budget, blamed):

@@ -1,10 +1,11 @@
 """Chapter 5, membership and metadata: every node must agree on both after a fault."""
 
+import contextlib
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 
 import pytest
-from experiments.membership import vhosts
 from experiments.membership.refused_join import REFUSED, misconfigure_cookie_and_host_names, reason_of
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from experiments.restart.start_alone import await_clustered, watch_excluded
@@ -18,11 +19,17 @@ from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.observed import format_names, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
+from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.membership import another_cookie, grow_replicas, join_by_hand, left_by_reset, running_by_itself
+from pytest_rmqha.lease import LOAD_USER, Stage
 from pytest_rmqha.objectives import BROKER_KILL, FAULT_ELSEWHERE, REJOIN
+from pytest_rmqha.outside import BrokerApi
+from pytest_rmqha.timeline import Event
 from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.workload.history import History
+from pytest_rmqha.workload.workload import Workload
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum")
 
@@ -33,6 +40,10 @@ ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
     r"the broker ended with (1|137) by itself|Crash dump is being written",
     reason="a broker does not start if its cookie file is readable by others; the service manager restarts it",
 )
+
+QUEUE = "ha.load"
+PARKED_MESSAGES = 200
+PARKED, DOOMED, CONSUMER = "other-vhost.parked", "other-vhost.doomed", "c.other-vhost"
 
 
 @pytest.mark.rmq_scenario("C9")
@@ -247,29 +258,29 @@ def test_faults_in_one_vhost_do_not_affect_another(stage, budget, blamed):
 
     Both have a queue of the same name, so that a misrouted message is detected.
     """
-    home, parked = stage.cluster.nodes[0], vhosts.PARKED_MESSAGES
+    home, parked = stage.cluster.nodes[0], PARKED_MESSAGES
     api, other = home.api, f"{stage.cluster.vhost}.next"
-    workload = stage.workload(stage.replicated(vhosts.QUEUE, home=home), stage.quorum("quorum.load", home=home))
+    workload = stage.workload(stage.replicated(QUEUE, home=home), stage.quorum("quorum.load", home=home))
     workload.prepare()
 
-    with vhosts.second_vhost(api, other), workload.running():
-        with vhosts.using_vhost(workload, other):
-            workload.publish_some(vhosts.QUEUE, parked, stream=vhosts.PARKED)
+    with second_vhost(api, other), workload.running():
+        with using_vhost(workload, other):
+            workload.publish_some(QUEUE, parked, stream=PARKED)
         workload.await_progress(within=seconds(10))
-        strayed = workload.progress()[vhosts.PARKED][1]
-        with stage.chaos.inject(vhosts.revoke_permissions(api, other)), vhosts.using_vhost(workload, other):
-            refused = vhosts.declare_passively(workload)
-        with vhosts.using_vhost(workload, other):
-            arrived = vhosts.consume_parked(workload)
-            workload.publish(vhosts.QUEUE, stream=vhosts.DOOMED, rate=100, confirms=False)
-            vhosts.await_attempts(workload, vhosts.DOOMED)
-        with stage.chaos.inject(vhosts.delete_vhost(api, other)):
-            cut_off = vhosts.await_cut_off(stage, vhosts.DOOMED)
+        strayed = workload.progress()[PARKED][1]
+        with stage.chaos.inject(revoke_permissions(api, other)), using_vhost(workload, other):
+            refused = declare_passively(workload)
+        with using_vhost(workload, other):
+            arrived = consume_parked(workload)
+            workload.publish(QUEUE, stream=DOOMED, rate=100, confirms=False)
+            await_attempts(workload, DOOMED)
+        with stage.chaos.inject(delete_vhost(api, other)):
+            cut_off = await_cut_off(stage, DOOMED)
             workload.await_progress(within=seconds(10))
-        attempted = vhosts.count_attempts(workload, vhosts.DOOMED)
-        disturbed = vhosts.find_disconnected(stage.events)
-    workload.leave_out(lambda stream: stream == vhosts.DOOMED)
-    history = vhosts.without_stalls_of(workload.history, vhosts.DOOMED)
+        attempted = count_attempts(workload, DOOMED)
+        disturbed = find_disconnected(stage.events)
+    workload.leave_out(lambda stream: stream == DOOMED)
+    history = without_stalls_of(workload.history, DOOMED)
 
     require(attempted and cut_off, "the other vhost had no publisher when it was deleted")
     is_refused = "refused for user" in refused.lower() or "access_refused" in refused.lower()
@@ -281,6 +292,127 @@ def test_faults_in_one_vhost_do_not_affect_another(stage, budget, blamed):
     reason = f"changes in another vhost must disconnect no client; disconnected: {format_names(disturbed)}"
     judge(check("other_vhosts_stay_connected", not disturbed, reason, timed=True))
     verify(history, *build_checkers(budget, FAULT_ELSEWHERE, blamed))
+
+
+@contextlib.contextmanager
+def second_vhost(api: BrokerApi, vhost: str) -> Iterator[None]:
+    """Create the vhost for the duration of the block."""
+    try:
+        _create_vhost(api, vhost)
+        yield
+    finally:
+        api.delete_vhost(vhost)
+
+
+def _create_vhost(api: BrokerApi, vhost: str) -> None:
+    """Create the vhost, with permissions for the load user and a queue of the same name."""
+    api.put_vhost(vhost)
+    for user in ("rmqha-admin", LOAD_USER):
+        api.put_permissions(vhost, user)
+    api.put_queue(vhost, QUEUE, {})
+
+
+@contextlib.contextmanager
+def using_vhost(workload: Workload, vhost: str) -> Iterator[None]:
+    """Direct new load client commands to ``vhost`` within the block. Running roles are not affected."""
+    workload.open(vhost=vhost)
+    try:
+        yield
+    finally:
+        workload.open()
+
+
+def revoke_permissions(api: BrokerApi, vhost: str) -> Fault:
+    """Revoke the load user's permissions in the other vhost."""
+
+    def is_allowed() -> bool:
+        return any(p["user"] == LOAD_USER for p in api.get(f"vhosts/{vhost}/permissions"))
+
+    return Fault(
+        title=f"permissions of {LOAD_USER} in {vhost} revoked",
+        inject=lambda: api.ask("DELETE", f"permissions/{vhost}/{LOAD_USER}", timeout=15),
+        heal=lambda: api.put_permissions(vhost, LOAD_USER),
+        in_effect=lambda: not is_allowed(),
+        is_gone=is_allowed,
+        targets=(vhost,),
+    )
+
+
+def delete_vhost(api: BrokerApi, vhost: str) -> Fault:
+    """Delete the other vhost. The heal recreates it with an empty queue."""
+
+    def exists() -> bool:
+        return vhost in {str(v["name"]) for v in api.get("vhosts")}
+
+    return Fault(
+        title=f"vhost {vhost} deleted",
+        inject=lambda: api.delete_vhost(vhost),
+        heal=lambda: _create_vhost(api, vhost),
+        in_effect=lambda: not exists(),
+        is_gone=exists,
+        targets=(vhost,),
+    )
+
+
+def declare_passively(workload: Workload) -> str:
+    """Return the broker's response to a passive declaration of the queue."""
+    try:
+        workload.declare([{"name": QUEUE, "passive": True}], within=20)
+    except HarnessError as error:
+        return str(error)
+    return "accepted"
+
+
+def consume_parked(workload: Workload) -> int:
+    workload.consume(QUEUE, role=CONSUMER)
+    arrived = await_match(
+        lambda: workload.progress()[PARKED][1],
+        lambda n: n >= PARKED_MESSAGES,
+        what=f"the other vhost's consumer to receive its {PARKED_MESSAGES} messages",
+        within=seconds(15),
+    )
+    workload.stop(role=CONSUMER, within=30)
+    return arrived
+
+
+def await_attempts(workload: Workload, stream: str) -> None:
+    await_match(
+        lambda: count_attempts(workload, stream),
+        lambda n: n > 0,
+        what=f"the first publish of {stream}",
+        within=seconds(10),
+    )
+
+
+def count_attempts(workload: Workload, stream: str) -> int:
+    return int(workload.status()["streams"].get(stream, {}).get("attempted", 0))
+
+
+def await_cut_off(stage: Stage, stream: str) -> bool:
+    deleted_at = max(e.at for e in stage.events if e.kind == "fault.injected")
+    return await_match(
+        lambda: any(
+            e.kind == "client" and e.subject == stream and e.text == "disconnected" and e.at > deleted_at
+            for e in stage.events
+        ),
+        bool,
+        what=f"{stream} to be disconnected when its vhost is deleted",
+        within=seconds(15),
+    )
+
+
+def find_disconnected(events: Sequence[Event]) -> tuple[str, ...]:
+    """Return this vhost's clients that were disconnected since the first fault."""
+    injected_at = min(e.at for e in events if e.kind == "fault.injected")
+    lost = {e.subject for e in events if e.kind == "client" and e.text == "disconnected" and e.at > injected_at}
+    return tuple(sorted(lost - {PARKED, DOOMED, CONSUMER}))
+
+
+def without_stalls_of(history: History, role: str) -> History:
+    """Unlike ``History.without_waits_of``, keep the record of when the client was active."""
+    gaps = tuple(gap for gap in history.gaps if gap.role != role)
+    connects = tuple(connect for connect in history.connects if connect.role != role)
+    return replace(history, gaps=gaps, connects=connects)
 
 
 def list_members(nodes: tuple[Node, ...]) -> dict[str, frozenset[str]]:

@@ -28,7 +28,7 @@ from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.history import History
 
-pytestmark = pytest.mark.rmq_requires("three_nodes", "quorum", "ram", "disposable")
+pytestmark = [pytest.mark.rmq_requires("three_nodes", "quorum", "ram", "disposable"), pytest.mark.rmq_profile("weekly")]
 
 DISC, RAM = "disc", "ram"
 ALONE, REPLICATED = "on.one.broker", "on.every.broker"
@@ -46,7 +46,6 @@ ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
 )
 
 
-@pytest.mark.rmq_profile("weekly")
 @pytest.mark.parametrize(
     "_disc_nodes",
     [
@@ -127,7 +126,6 @@ def kill_disc_node_then_restart_cluster(stage: Stage) -> RestartAfterDiscLoss:
 
 
 @ALLOW_FAILED_START
-@pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C2")
 @pytest.mark.rmq_requires("one_disc")
 def test_restart_loses_queues_declared_while_the_only_disc_node_is_down(observe):
@@ -139,7 +137,6 @@ def test_restart_loses_queues_declared_while_the_only_disc_node_is_down(observe)
 
 
 @ALLOW_FAILED_START
-@pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C3")
 @pytest.mark.rmq_requires("two_discs")
 def test_restart_keeps_queues_declared_while_one_of_two_disc_nodes_is_down(observe):
@@ -151,7 +148,6 @@ def test_restart_keeps_queues_declared_while_one_of_two_disc_nodes_is_down(obser
 
 
 @ALLOW_FAILED_START
-@pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("B11")
 def test_a_ram_node_that_starts_first_can_not_boot_and_says_so(observe):
     """With every node down, a RAM node is started alone. It must log ``failed_to_cluster_with`` and serve no client."""
@@ -195,7 +191,6 @@ def change_ram_node_to_disc_and_back(stage: Stage) -> TypeChange:
     return TypeChange(history=workload.history, changed=str(node), types=types, confirmed=confirmed, left=left)
 
 
-@pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C8", kind="promise")
 def test_a_ram_node_becomes_a_disc_node_and_back_and_what_others_have_is_kept(observe, budget, blamed):
     """``change_cluster_node_type`` runs twice under load. A replicated queue that the node led must keep its messages."""
@@ -214,7 +209,6 @@ def test_a_ram_node_becomes_a_disc_node_and_back_and_what_others_have_is_kept(ob
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
-@pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C8", kind="demonstration")
 def test_node_type_change_deletes_its_unreplicated_queues(observe):
     """``change_cluster_node_type disc`` resets a RAM node, so a durable classic queue that only it hosts must be gone."""
@@ -225,7 +219,6 @@ def test_node_type_change_deletes_its_unreplicated_queues(observe):
     judge(observed("unreplicated_queue_is_deleted", seen.left[ALONE] is None, reason))
 
 
-@pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C12")
 @pytest.mark.rmq_requires("two_rams")
 @experiment(seconds=35)
@@ -259,7 +252,6 @@ def test_a_durable_queue_on_a_ram_node_keeps_persistent_messages_and_ram_nodes_s
     verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
-@pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C13")
 @pytest.mark.rmq_requires("links", "one_disc", "two_rams")
 @experiment(seconds=60)

@@ -1,27 +1,38 @@
-"""Chapter 6, planned maintenance: migrating from mirrored queues to quorum queues."""
+"""Chapter 6, planned maintenance: migrating from mirrored queues to quorum queues (docs/from-mirrored-to-quorum.md)."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import contextlib
+from collections.abc import Iterator, Mapping
+from urllib.parse import quote
 
 import pytest
-from experiments.maintenance import quorum_migration as migration
-from experiments.maintenance.quorum_migration import NEW, OLD
 from limits import Count, check, check_vip_stays
 from oracle import build_checkers, count_lost, require
 
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
+from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.objectives import BROKER_KILL
 from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum", "mirroring_policy")
 
 BACKLOG, MESSAGES, RATE = "backlog", 2000, 150
+
+OLD, NEW, SHOVEL = "orders.mirrored", "orders.quorum", "old-to-new"
+PLUGIN = "rabbitmq_shovel"
+IS_PLUGIN_RUNNING = f"lists:keymember({PLUGIN}, 1, application:which_applications())."
+ENABLED_PLUGINS = "element(2, application:get_env(rabbit, enabled_plugins_file))."
+DISABLE_PLUGIN = f'[ ! -e "$1.kept" ] || {{ rabbitmq-plugins disable {PLUGIN}; mv "$1.kept" "$1"; }}'
+"""Restores the plugins file, because ``rabbitmq-plugins`` rewrites it without its comments."""
+COUNT_MESSAGES = "{ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<VHOST>>, queue, <<QUEUE>>)), proplists:get_value(messages, rabbit_amqqueue:info(Q, [messages]))."
+"""Counts ready and unacknowledged messages. The management API reports them several seconds late."""
 
 
 @pytest.mark.rmq_profile("weekly")
@@ -35,7 +46,7 @@ def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(s
     workload = stage.workload(stage.quorum("quorum.load", home=other))
     before, holder = cluster.replicas(OLD), stage.find_vip_holder()
 
-    with workload.running(), migration.shovel_plugin_enabled(cluster) as started:
+    with workload.running(), shovel_plugin_enabled(cluster) as started:
         workload.publish(OLD, rate=RATE)
         workload.consume(OLD)
         workload.await_progress(within=seconds(15), streams=[workload.stream_of(OLD)])
@@ -44,14 +55,14 @@ def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(s
         workload.stop(role=f"c.{OLD}")
         workload.publish_some(OLD, MESSAGES, stream=BACKLOG)
         workload.consume(NEW)
-        with migration.shovel_running(cluster):
+        with shovel_running(cluster):
             workload.await_progress(within=seconds(30), streams=[workload.stream_of(OLD)])
             workload.stop(stream=workload.stream_of(OLD))
-            left = migration.await_empty(cluster, OLD)
+            left = await_empty(cluster, OLD)
         workload.publish(NEW, rate=RATE)
         workload.await_progress(within=seconds(15), streams=[workload.stream_of(NEW)])
         after = cluster.replicas(NEW)
-        remains = migration.delete_old_queue(cluster)
+        remains = delete_old_queue(cluster)
         workload.await_progress(within=seconds(15), streams=[*map(workload.stream_of, (NEW, *workload.queues))])
     moves, holders = stage.count_vip_moves(), (holder, stage.find_vip_holder())
 
@@ -89,3 +100,110 @@ def check_replicas(new: Replicas, required: int) -> Verdict:
     return check(
         "the_new_queue_is_replicated", len(new.in_sync) >= required, reason, timed=len(new.members) >= required
     )
+
+
+@contextlib.contextmanager
+def shovel_plugin_enabled(cluster: Cluster) -> Iterator[dict[str, bool]]:
+    """Enable the shovel plugin within the block, one broker at a time, where it is disabled.
+
+    Yield for each of those brokers whether the plugin started without a restart.
+    """
+    without = [node for node in cluster.nodes if not _runs_shovels(node)]
+    processes = {node: _process_id(node) for node in without}
+    try:
+        for node in without:
+            file = _enabled_plugins(node)
+            node.run("cp", "-p", file, f"{file}.kept")
+            node.run("rabbitmq-plugins", "enable", PLUGIN)
+        yield {str(node): _runs_shovels(node) and _process_id(node) == process for node, process in processes.items()}
+    finally:
+        cluster.at_once(_disable_plugin, without)
+
+
+def _disable_plugin(node: Node) -> None:
+    node.run("sh", "-ec", DISABLE_PLUGIN, "sh", _enabled_plugins(node))
+
+
+def _runs_shovels(node: Node) -> bool:
+    return node.evaluate(IS_PLUGIN_RUNNING).strip() == "true"
+
+
+def _process_id(node: Node) -> str:
+    return node.evaluate("os:getpid().").strip()
+
+
+def _enabled_plugins(node: Node) -> str:
+    return node.evaluate(ENABLED_PLUGINS).strip().strip('"')
+
+
+@contextlib.contextmanager
+def shovel_running(cluster: Cluster) -> Iterator[None]:
+    """Run a shovel from the old queue to the new one. A URI without a host bypasses balancers and logins."""
+    vhost = quote(cluster.vhost, safe="")
+    path, here = f"parameters/shovel/{vhost}/{SHOVEL}", f"amqp:///{vhost}"
+    value = {
+        "src-protocol": "amqp091",
+        "src-uri": here,
+        "src-queue": OLD,
+        "dest-protocol": "amqp091",
+        "dest-uri": here,
+        "dest-queue": NEW,
+        "ack-mode": "on-confirm",
+    }
+    cluster.any_answering().api.ask("PUT", path, {"value": value}, timeout=15)
+    try:
+        yield
+    finally:
+        cluster.any_answering().api.ask("DELETE", path, timeout=15)
+
+
+def await_empty(cluster: Cluster, queue: str) -> int:
+    """Wait until the queue has no ready or unacknowledged messages, and return its count."""
+    return await_match(
+        lambda: count_messages(cluster, queue),
+        lambda count: count == 0,
+        what=f"the shovel to empty {queue}",
+        within=seconds(60),
+        ignore=(ToolFailed,),
+        error=InvariantNotUpheld,
+    )
+
+
+def delete_old_queue(cluster: Cluster) -> tuple[str, ...]:
+    """Delete the empty old queue and its policy. Return what any broker still lists of them."""
+    vhost = quote(cluster.vhost, safe="")
+    queue, policy = f"queues/{vhost}/{OLD}", f"policies/{vhost}/for-{OLD}"
+    api = cluster.any_answering().api
+    api.ask("DELETE", f"{queue}?if-empty=true", timeout=15)
+    api.ask("DELETE", policy, timeout=15)
+    return await_match(
+        lambda: tuple(
+            f"{path} on {node}" for node in cluster.nodes for path in (queue, policy) if _exists_on(node, path)
+        ),
+        lambda remains: not remains,
+        what=f"{OLD} and its policy to be deleted on every broker",
+        within=seconds(10),
+        ignore=(ToolFailed,),
+        error=InvariantNotUpheld,
+    )
+
+
+def _exists_on(node: Node, path: str) -> bool:
+    try:
+        node.api.get(path)
+    except KeyError:
+        return False
+    return True
+
+
+def count_messages(cluster: Cluster, queue: str) -> int:
+    """Return the message count from the queue process itself (0.2 s). Raise ToolFailed if it reports none."""
+    expression = COUNT_MESSAGES.replace("VHOST", _bytes(cluster.vhost)).replace("QUEUE", _bytes(queue))
+    output = cluster.any_answering().evaluate(expression).strip()
+    if not output.isdecimal():
+        raise ToolFailed(f"could not read the message count of {queue}: {output[:100]!r}")
+    return int(output)
+
+
+def _bytes(text: str) -> str:
+    return ",".join(str(byte) for byte in text.encode())

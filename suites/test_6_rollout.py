@@ -13,19 +13,17 @@ from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, TESTED, Note, format_count, format_list
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
-from pytest_rmqha.checkers.vip import one_holder_outside_transitions
+from pytest_rmqha.checkers.vip import TRANSITION, one_holder_outside_transitions
 from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL
 from pytest_rmqha.results.model import RunbookStep
 from pytest_rmqha.rollout.state import Comparison
 from pytest_rmqha.rollout.steps import BROKERS, PROXIES
 from pytest_rmqha.session.notes import add_runbook
-from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.history import PROBER
 
 pytestmark = [pytest.mark.rmq_requires("rollout", "majority", "all_disc"), pytest.mark.rmq_fresh_cluster]
 
-TRANSITION = seconds(5)
 BY_HAND = "An import neither deletes anything nor alters an existing queue or exchange, so this needs a step by hand"
 
 

@@ -16,13 +16,12 @@ from pytest_rmqha.faults.node import stopped
 from pytest_rmqha.objectives import BROKER_KILL
 from pytest_rmqha.waiting import poll_until, seconds
 
-pytestmark = pytest.mark.rmq_requires("majority", "quorum")
+pytestmark = [pytest.mark.rmq_requires("majority", "quorum"), pytest.mark.rmq_profile("nightly")]
 
 BACKLOG, MESSAGES = "ha.backlog", 500
 DIRECT = "direct"
 
 
-@pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("R1")
 @pytest.mark.rmq_requires("all_disc")
 @experiment(seconds=55)
@@ -50,7 +49,6 @@ def test_a_rolling_restart_loses_nothing(stage, budget, blamed):
         judge(*vip_verdicts)
 
 
-@pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("R4")
 @experiment(seconds=15)
 def test_a_drained_broker_hands_over_its_clients_and_leaders_and_serves_again_when_revived(stage, budget, blamed):
@@ -88,7 +86,6 @@ def check_drain(broker: str, port: str, clients: Sequence[str]) -> tuple[Verdict
     )
 
 
-@pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("R6")
 @experiment(seconds=10)
 def test_a_rebalance_spreads_the_leaders_and_loses_nothing(stage, budget, blamed):

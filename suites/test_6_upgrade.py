@@ -10,8 +10,7 @@ from collections.abc import Mapping
 
 import pytest
 from experiments.maintenance.rolling_upgrade import await_healthy, await_quorum_without
-from experiments.probes.effective_policies import EFFECTIVE_POLICY
-from experiments.workloads.user_queues import with_policies
+from experiments.workloads.user_queues import EFFECTIVE_POLICY, with_policies
 from limits import check, check_vip_stays
 from oracle import build_checkers, require
 

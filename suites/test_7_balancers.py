@@ -1,14 +1,16 @@
 """Chapter 7, balancers and VIP: the VIP fails over once, to one holder, and health checks follow the brokers' state."""
 
+import dataclasses
 import math
-from collections.abc import Mapping
+import re
+from collections.abc import Mapping, Sequence
 
 import pytest
-from experiments.balancers import frozen_broker, preemption
 from experiments.balancers.failover import await_takeover, run_failover, takeover_time, watch_holders_during_outage
 from experiments.balancers.split_brain import TwoHolders, drop_vrrp_packets, kill_keepalived
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from experiments.partitions.isolated_backend import move_metadata_leader_from
+from experiments.probes.stability import await_stable
 from formatting import format_groups, format_seconds
 from limits import Blamed, Count, attach_diagnosis, blame, check, check_time
 from oracle import build_checkers, build_safety_checkers, require
@@ -27,19 +29,31 @@ from pytest_rmqha.checkers.vip import (
     one_holder_outside_transitions,
     stretches,
 )
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.node import frozen
 from pytest_rmqha.faults.vip import haproxy_frozen, haproxy_killed, keepalived_stopped, killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BALANCER_HANDOVER, BROKER_FREEZE, BROKER_KILL
-from pytest_rmqha.waiting import Budget, seconds, with_grace
+from pytest_rmqha.waiting import Budget, matches_in_time, poll_until, seconds, with_grace
 from pytest_rmqha.workload.history import History
+from pytest_rmqha.workload.workload import Workload
 
 pytestmark = pytest.mark.rmq_requires("quorum")
 REQUIRES_KEEPALIVED = pytest.mark.rmq_requires("vip", "two_balancers")
 PREEMPT_DELAY = 10.0  # compose/variants/preempt-delay
 CONFIRM_TIMEOUT = 60.0  # seconds; longer than a freeze, so a client that reconnects was disconnected by a balancer
 BLACK_HOLE = 12.0  # seconds; longer than any outage that a balancer promise allows
+
+DOWN_WITHIN = seconds(15)
+MOVED_WITHIN = seconds(2)
+
+CONFIGURATION = "/etc/keepalived/keepalived.conf"
+PRIORITY = re.compile(r"^\s*priority\s+(\d+)", re.MULTILINE)
+STABLE_FOR = 6.0  # seconds; preemption was measured at 3.4 s after BACKUP (3 × advert_int plus skew time)
 
 
 @pytest.mark.rmq_scenario("V1")
@@ -175,25 +189,25 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(stage, budget, blam
     if stage.line.metadata_needs_majority:  # freezing the metadata leader affects more than its clients
         victim = move_metadata_leader_from(keeper, stage.cluster)
     workload = stage.workload_led_by(keeper)
-    amqp = {balancer: frozen_broker.amqp_servers(balancer, victim) for balancer in stage.balancers}
-    healthy = frozen_broker.list_other_servers(stage, victim)
+    amqp = {balancer: amqp_servers(balancer, victim) for balancer in stage.balancers}
+    healthy = list_other_servers(stage, victim)
 
     with workload.running():
         serving = tuple(map(str, stage.find_serving_balancers()))
         clients = stage.place_publishers(workload, "ha.load", victim, patience=CONFIRM_TIMEOUT)
-        with stage.chaos.inject(frozen_broker.freeze_broker(stage, victim)):
+        with stage.chaos.inject(freeze_broker(stage, victim)):
             frozen_at = next(e.at for e in stage.events if e.kind == "fault.injected")
-            times = frozen_broker.await_down(amqp, frozen_at)
+            times = await_down(amqp, frozen_at)
             # The broker's other ports may have other health checks, so they are only reported.
-            ports = {str(b): frozen_broker.read_states(b, b.servers_of(victim) - amqp[b]) for b in stage.balancers}
-            stayed = set(clients) - frozen_broker.await_reconnected(stage, clients, frozen_at)
+            ports = {str(b): read_states(b, b.servers_of(victim) - amqp[b]) for b in stage.balancers}
+            stayed = set(clients) - await_reconnected(stage, clients, frozen_at)
             down = healthy & {e.subject for e in stage.events if e.kind == "backend" and e.data.get("state") == "DOWN"}
 
     require(clients, "no client was connected to the frozen broker")
     last, limit = max(times.values()), budget.of(BROKER_FREEZE, "noticed")
     action = f"mark the AMQP port of the frozen {victim} DOWN on every balancer"
     detail = f"{format_seconds(times)}; its other ports: {format_groups(ports)}"
-    move = f"clients of the frozen {victim} must move within {frozen_broker.MOVED_WITHIN}; not moved: {format_names(stayed)}"
+    move = f"clients of the frozen {victim} must move within {MOVED_WITHIN}; not moved: {format_names(stayed)}"
     others = f"healthy brokers must stay UP; marked DOWN: {format_names(down)}"
     late = blamed(Symptom.MARKED_DOWN, host=find_late_hosts(times, limit))
     sessions = blamed(Symptom.SESSIONS, host=serving if stayed else None)
@@ -205,6 +219,81 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(stage, budget, blam
     )
     served = new_connections_are_served_within(budget.of(BROKER_KILL, "connecting"))
     verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed), served)
+
+
+def freeze_broker(stage: Stage, victim: Node) -> Fault:
+    """Freeze a broker, and restart it if it resumes as a separate partition.
+
+    With slow health checks it stays frozen until its peers consider it down. With Mnesia it then remains partitioned
+    under any strategy (docs/known-behaviour.md). Do not query the peers during the freeze: their management API would
+    block and prolong it.
+    """
+    fault, peers = frozen(stage.cluster, victim), stage.cluster.others(victim)
+    restarted = False
+
+    def is_gone() -> bool:
+        nonlocal restarted
+        if fault.is_gone():
+            return True
+        if not restarted and any(seen.get("partitions") for peer in peers for seen in peer.view().values()):
+            restarted = True
+            stage.timeline.add("note", str(victim), "restarted because it resumed as a separate partition")
+            victim.kill()
+            victim.start()
+        return False
+
+    return dataclasses.replace(fault, is_gone=is_gone)
+
+
+def amqp_servers(balancer: Balancer, broker: Node) -> frozenset[str]:
+    """Return "backend/server" for each server on the broker's AMQP port, or on any port if there is none."""
+    found = balancer.servers_of(broker, broker.services.amqp.port) or balancer.servers_of(broker)
+    if not found:
+        raise NoVerdict(f"{balancer} has no server at {broker.address}, so its health check cannot be observed")
+    return found
+
+
+def list_other_servers(stage: Stage, victim: Node) -> set[str]:
+    """Return the other brokers' AMQP servers. One that a balancer does not list cannot be marked DOWN there."""
+    return {
+        f"{balancer}/{server}"
+        for balancer in stage.balancers
+        for node in stage.cluster.others(victim)
+        for server in balancer.servers_of(node, node.services.amqp.port)
+    }
+
+
+def read_states(balancer: Balancer, servers: frozenset[str]) -> frozenset[str]:
+    states = balancer.backends()
+    return frozenset(states.get(server, "gone") for server in servers)
+
+
+def await_down(servers: Mapping[Balancer, frozenset[str]], since: float) -> dict[str, float]:
+    """Return the seconds until each balancer had marked all these servers DOWN, or infinity."""
+    down: dict[str, float] = {}
+
+    def ask() -> dict[str, float]:
+        for balancer, own in servers.items():
+            if read_states(balancer, own) == {"DOWN"}:
+                down.setdefault(str(balancer), clock.now() - since)
+        return down
+
+    what, within = "the frozen broker to be marked DOWN on every balancer", with_grace(DOWN_WITHIN)
+    matches_in_time(
+        ask, lambda seen: len(seen) == len(servers), what=what, within=within, every=0.1, ignore=(ToolFailed,)
+    )
+    return {str(balancer): down.get(str(balancer), math.inf) for balancer in servers}
+
+
+def await_reconnected(stage: Stage, clients: tuple[str, ...], since: float) -> set[str]:
+    """Return the clients that have reconnected by ``MOVED_WITHIN`` from now."""
+
+    def ask() -> set[str]:
+        new = {e.subject for e in stage.events if e.kind == "client" and e.text == "connected" and e.at > since}
+        return new & set(clients)
+
+    what = f"clients of the frozen broker ({', '.join(clients)}) to reconnect"
+    return poll_until(ask, lambda names: len(names) == len(clients), what=what, within=MOVED_WITHIN, every=0.05)
 
 
 def find_late_hosts(seconds_by_host: Mapping[str, float], limit: Budget) -> list[str]:
@@ -284,14 +373,14 @@ def test_frozen_haproxy_keeps_the_vip_under_a_killall_check(stage, blamed):
 @experiment(seconds=14)
 def test_restarted_master_leaves_the_vip_alone_under_nopreempt(stage, budget, blamed):
     """The host of the balancer with the higher VRRP priority is killed while it holds the VIP, and is booted again."""
-    master = preemption.find_master(stage.balancers)
-    preemption.move_vip_to(stage, master)
+    master = find_master(stage.balancers)
+    move_vip_to(stage, master)
     workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
 
-    window = preemption.kill_and_restart(stage, workload, master, takes_over=False)
+    window = kill_and_restart(stage, workload, master, takes_over=False)
 
     moves = interruptions(stretches(tuple(stage.timeline.events), stage.vip.address, window))
-    is_back = stage.vip.holder() == master or math.isfinite(preemption.measure_preemption(stage, master))
+    is_back = stage.vip.holder() == master or math.isfinite(measure_preemption(stage, master))
     require_preemption_settings(master, {"nopreempt"})
     back = f"{master} {'took' if is_back else 'did not take'} the VIP back; under nopreempt it must not"
     reason = f"{format_count(moves, 'interruption')}; expected only the failover"
@@ -315,14 +404,14 @@ def test_restarted_master_leaves_the_vip_alone_under_nopreempt(stage, budget, bl
 @experiment(seconds=60, variant_seconds={"preempt-delay": 73})
 def test_restarted_master_preempts_and_interrupts_clients_again(stage, budget, blamed, is_delayed):
     """Without ``nopreempt``, one failure moves the VIP twice. ``preempt_delay`` only postpones the second move."""
-    master = preemption.find_master(stage.balancers)
-    preemption.move_vip_to(stage, master)
+    master = find_master(stage.balancers)
+    move_vip_to(stage, master)
     workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
 
-    window = preemption.kill_and_restart(stage, workload, master, takes_over=True)
+    window = kill_and_restart(stage, workload, master, takes_over=True)
 
     moves = interruptions(stretches(tuple(stage.timeline.events), stage.vip.address, window))
-    holder, took = stage.vip.holder(), preemption.measure_preemption(stage, master)
+    holder, took = stage.vip.holder(), measure_preemption(stage, master)
     require_preemption_settings(master, {f"preempt_delay {PREEMPT_DELAY:g}"} if is_delayed else set())
     judge(check("the_master_preempts", holder == master, f"{master} must take the VIP back; {holder} holds it"))
     reason = f"{format_count(moves, 'interruption')}; expected 2: the failover and the return"
@@ -333,8 +422,60 @@ def test_restarted_master_preempts_and_interrupts_clients_again(stage, budget, b
     judge_return(stage, workload.history, window, budget, blamed)
 
 
+def find_master(balancers: Sequence[Balancer]) -> Balancer:
+    """Return the balancer with the higher VRRP priority."""
+    found = {one: int(match[1]) for one in balancers if (match := PRIORITY.search(one.run("cat", CONFIGURATION)))}
+    if len(set(found.values())) < 2:
+        raise NoVerdict("the balancers do not have different priorities; set 'priority' in each keepalived.conf")
+    return max(found, key=lambda balancer: found[balancer])
+
+
+def read_preemption_settings(balancer: Balancer) -> set[str]:
+    lines = (line.strip() for line in balancer.run("cat", CONFIGURATION).splitlines())
+    return {line for line in lines if line.startswith(("nopreempt", "preempt_delay"))}
+
+
+def move_vip_to(stage: Stage, master: Balancer) -> None:
+    """Move the VIP to ``master`` by restarting the other keepalived. Under ``nopreempt`` either may hold it."""
+    holder = stage.vip.holder()
+    if holder != master:
+        with stage.chaos.inject(keepalived_stopped(holder, stage.vip)):
+            stage.vip.await_holder(master, within=seconds(15))
+
+
+def kill_and_restart(stage: Stage, workload: Workload, master: Balancer, *, takes_over: bool) -> tuple[float, float]:
+    """Restart the master once its peer serves the workload, and wait for the VIP to settle. Return the start and end."""
+    other, began = stage.vip.other(master), clock.now()
+    with workload.running():
+        with stage.chaos.inject(killed(master, stage.vip)):
+            stage.vip.await_holder(other, within=seconds(15))
+            workload.await_progress(within=seconds(15))
+        with stage.timeline.waiting(f"the VIP {f'to return to {master}' if takes_over else f'to stay on {other}'}"):
+            if takes_over:
+                stage.vip.await_holder(master, within=seconds(40))
+            else:
+                await_stable(
+                    stage.vip.holders,
+                    STABLE_FOR,
+                    lambda holders: holders == (other,),
+                    what=f"{other} to be the only VIP holder for {STABLE_FOR:g} s",
+                    within=seconds(30),
+                    every=0.3,
+                    ignore=(ToolFailed,),
+                    error=InvariantNotUpheld,
+                )
+        workload.await_progress(within=seconds(15))
+    return began, clock.now()
+
+
+def measure_preemption(stage: Stage, master: Balancer) -> float:
+    """Return the seconds from the master's boot until it held the VIP again, or infinity."""
+    booted = max(e.at for e in stage.events if e.kind == "fault.healed")
+    return takeover_time(stage, master, booted) - booted
+
+
 def require_preemption_settings(master: Balancer, expected: set[str]) -> None:
-    settings = preemption.read_preemption_settings(master)
+    settings = read_preemption_settings(master)
     require(settings == expected, f"the master's preemption settings: {format_names(settings)}")
 
 

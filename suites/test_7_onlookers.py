@@ -30,11 +30,10 @@ from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL
 from pytest_rmqha.waiting import seconds
 
-pytestmark = pytest.mark.rmq_requires("majority", "haproxy", "quorum")
+pytestmark = [pytest.mark.rmq_requires("majority", "haproxy", "quorum"), pytest.mark.rmq_profile("nightly")]
 WRITTEN_WITHIN = seconds(2)
 
 
-@pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V18")
 @pytest.mark.rmq_requires("proxy_amqp")
 def test_new_connections_spread_over_all_brokers_before_a_broker_dies_and_after_it_is_back(observe, budget, blamed):
@@ -59,7 +58,6 @@ def test_new_connections_spread_over_all_brokers_before_a_broker_dies_and_after_
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
-@pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V19")
 @pytest.mark.rmq_requires("vip_management", "two_balancers")
 def test_the_management_api_behind_the_vip_lets_one_log_in_before_during_and_after_each_failover(
@@ -105,7 +103,6 @@ def check_management(
     )
 
 
-@pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V20")
 def test_haproxy_statistics_match_the_state_of_each_broker(observe, budget, blamed):
     """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder, if there is one. In each phase,
@@ -127,7 +124,6 @@ def test_haproxy_statistics_match_the_state_of_each_broker(observe, budget, blam
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
-@pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V21")
 @pytest.mark.rmq_requires("reference", "vip", "two_balancers")
 def test_the_notify_script_writes_each_transition_of_both_balancers_completely_and_in_order(observe, budget, blamed):
@@ -147,7 +143,6 @@ def test_the_notify_script_writes_each_transition_of_both_balancers_completely_a
     verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
 
 
-@pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V23")
 @pytest.mark.rmq_requires("reference", "vip", "two_balancers")
 def test_haproxys_log_has_each_transition_of_a_broker_and_each_session_of_a_client(observe, budget, blamed):

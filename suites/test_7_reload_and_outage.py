@@ -24,12 +24,11 @@ from pytest_rmqha.waiting import await_match, matches_in_time, seconds, watch_fo
 from pytest_rmqha.workload.history import PROBER, Connect
 from pytest_rmqha.workload.workload import Workload
 
-pytestmark = pytest.mark.rmq_requires("proxy_amqp", "quorum")
+pytestmark = [pytest.mark.rmq_requires("proxy_amqp", "quorum"), pytest.mark.rmq_profile("nightly")]
 WATCH = 5.0  # seconds for keepalived's check to fail twice; a longer hard-stop-after ends the sessions unobserved
 CONFIRM_TIMEOUT = 4.0  # seconds; a publisher notices a dead host only by its missing confirms
 
 
-@pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V10")
 @pytest.mark.rmq_requires("haproxy")
 @experiment(seconds=9)
@@ -65,7 +64,6 @@ def check_sessions(connects: Sequence[Connect], reloaded_at: float) -> Verdict:
 
 
 @ALLOW_FAILED_BOOT
-@pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V17")
 @experiment(seconds=28)
 def test_clients_return_when_one_proxy_does_after_all_were_down(stage, budget, blamed):

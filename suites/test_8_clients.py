@@ -6,8 +6,11 @@ import math
 import pytest
 from experiments.balancers.failover import await_takeover
 from experiments.clients.default_publisher import DefaultPublisherResult
-from experiments.clients.reconnection import kill_broker_of_clients
-from experiments.clients.stale_sessions import await_more_subscriptions, await_stable_subscriptions
+from experiments.clients.reconnection import (
+    await_more_subscriptions,
+    await_stable_subscriptions,
+    kill_broker_of_clients,
+)
 from experiments.clients.unsafe_clients import (
     BACKLOG,
     BESIDE,

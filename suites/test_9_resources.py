@@ -20,12 +20,11 @@ from pytest_rmqha.objectives import BROKER_KILL, MEMORY_ALARM
 from pytest_rmqha.waiting import await_match, poll_until, seconds
 from pytest_rmqha.workload.workload import Workload
 
-pytestmark = pytest.mark.rmq_requires("majority", "quorum")
+pytestmark = [pytest.mark.rmq_requires("majority", "quorum"), pytest.mark.rmq_profile("nightly")]
 QUEUE, BACKLOG = "ha.backlog", 500
 QUIET_PERIOD = 1.5
 
 
-@pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("L1")
 @experiment(seconds=11)
 def test_a_memory_alarm_on_one_broker_blocks_publishers_on_all_and_consumers_on_none(stage, budget, blamed):
@@ -64,7 +63,6 @@ def test_a_memory_alarm_on_one_broker_blocks_publishers_on_all_and_consumers_on_
     verify(workload.history, *build_safety_checkers(blamed), served)
 
 
-@pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("L2")
 @pytest.mark.rmq_requires("all_disc")
 @experiment(seconds=28)

@@ -16,9 +16,7 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.objectives import (
-    COLD_START,
-)
+from pytest_rmqha.objectives import COLD_START
 from pytest_rmqha.waiting import poll_until, seconds
 
 MAX_ROUNDS = 3

@@ -22,7 +22,7 @@ from pytest_rmqha.campaign.faults import StepFaults
 from pytest_rmqha.campaign.schedule import Repertoire, Schedule
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.checkers.vip import one_holder_outside_transitions
+from pytest_rmqha.checkers.vip import TRANSITION, one_holder_outside_transitions
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.execution.episode import RAN, RECOVERS, Episode
@@ -35,7 +35,6 @@ from pytest_rmqha.queues.size import extend_for_queues, slow_down_for_queues
 from pytest_rmqha.waiting import Budget, matches_in_time, seconds, watch_for
 from pytest_rmqha.workload.workload import NoProgress
 
-TRANSITION = seconds(5)
 START_SCRIPT = 60
 """Further seconds for recovery if a script stops each broker to join it, and boots it again."""
 RAM_NODE_WAITS = AllowedLog(

@@ -9,6 +9,7 @@ once a surviving broker has noticed the kill.
 from __future__ import annotations
 
 import math
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from experiments.partitions.cuts import find_injection_time
@@ -18,15 +19,21 @@ from pytest_rmqha.errors import NoVerdict, ToolFailed
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, matches_in_time, poll_until, seconds
+from pytest_rmqha.waiting import Budget, await_match, matches_in_time, poll_until, seconds
 from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.workload.workload import SHORT_HEARTBEAT, Workload
 
 LIST, NAME = "brokers.rmqha", "broker.rmqha"
 BY_LIST, BY_NAME, BY_ENTRY_POINT = "by a list of brokers", "by a DNS name with a short TTL", "by the entry point"
 MAX_CONSUMERS = 12
 MONITOR = seconds(8)
 QUEUE = "ha.consumed"
+
+# A broker counts the subscriptions of stale sessions until their heartbeats expire.
+COUNTED_WITHIN = seconds(10)
+STABLE_FOR = SHORT_HEARTBEAT  # seconds in which every client detects the move
+# Two missed heartbeats, the check that detects them, and the time that the count must then be stable.
+GONE_WITHIN = seconds(3 * SHORT_HEARTBEAT + 10 + STABLE_FOR)
 
 
 @dataclass(frozen=True)
@@ -166,3 +173,35 @@ def _await_events(stage: Stage, kind: str, clients: tuple[str, ...], since: floa
         within=seconds(20),
     )
     return {client: found.get(client, math.inf) for client in clients}
+
+
+def await_more_subscriptions(cluster: Cluster, queues: Sequence[str], *, than: int) -> int:
+    return _poll_count(cluster, queues, lambda count: count > than, COUNTED_WITHIN)
+
+
+def await_stable_subscriptions(cluster: Cluster, queues: Sequence[str], wanted: int) -> int:
+    """Wait for the count to stay at ``wanted``: a stale and a missing consumer can briefly cancel each other out."""
+    since: list[float] = []
+
+    def has_settled(count: int) -> bool:
+        if count != wanted:
+            since.clear()
+        elif not since:
+            since.append(clock.now())
+        return bool(since) and clock.now() - since[0] >= STABLE_FOR
+
+    return _poll_count(cluster, queues, has_settled, GONE_WITHIN)
+
+
+def _poll_count(cluster: Cluster, queues: Sequence[str], wanted: Callable[[int], bool], within: Budget) -> int:
+    """Return the first count that satisfies ``wanted``, the last one on a timeout, or 0 if no broker answered."""
+    seen = [0]
+
+    def poll() -> int:
+        api = cluster.any_answering().api
+        seen.append(sum(api.consumers(cluster.vhost, queue) for queue in queues))
+        return seen[-1]
+
+    what = "the expected number of subscriptions"
+    matches_in_time(poll, wanted, what=what, within=within, every=0.5, ignore=(ToolFailed, KeyError))
+    return seen[-1]

@@ -13,9 +13,7 @@ from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.membership import (
-    COOKIE,
-)
+from pytest_rmqha.faults.membership import COOKIE
 from pytest_rmqha.faults.node import app_stopped
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.outside import CommandResult

@@ -1,17 +1,25 @@
-"""Steps that the scenarios of node failure and mirroring share."""
+"""Steps and checks that the scenarios of node failure and mirroring share."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+from limits import check
+
+from pytest_rmqha.checkers.observed import format_names
+from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
+from pytest_rmqha.expectations import Line, expect_promotion
+from pytest_rmqha.expectations.queues import QueueOutcome
+from pytest_rmqha.expectations.scenarios import MIRRORED
 from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.timeline import Event
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.workload import Workload
+
+ACTIONS = {QueueOutcome.ELECTED: "elected", QueueOutcome.PROMOTED: "promoted"}
 
 
 @dataclass(frozen=True)
@@ -34,6 +42,20 @@ def await_failover(cluster: Cluster, victim: Node, in_sync_before: frozenset[str
     )
 
 
+def check_new_leaders(seen: Failover, line: Line, *, ends: str = "crash") -> tuple[Verdict, Verdict]:
+    """Check the new leaders of the replicated queue (mirrored, if the series has mirrors) and of the quorum queue."""
+    kind, policy = ("classic", MIRRORED) if line.has_mirrors else ("quorum", {})
+    expected = expect_promotion(line, kind, policy, ends=ends)
+    action, in_sync = ACTIONS[QueueOutcome(expected.outcome)], seen.mirrors_in_sync_before
+    replicated = f"{seen.mirror_promoted} was {action} ({expected.reason}); required: one of {format_names(in_sync)}, which were synchronised"
+    quorum = f"the quorum queue is led by {seen.quorum_leader_elected}; required: a node other than {seen.victim}"
+    name = "a_mirror_in_sync_is_promoted" if line.has_mirrors else "a_member_in_sync_is_elected"
+    return (
+        check(name, seen.mirror_promoted in in_sync, replicated),
+        check("another_leader_is_elected", seen.quorum_leader_elected != seen.victim, quorum),
+    )
+
+
 def await_replicas(
     cluster: Cluster, queue: str, match: Callable[[Replicas], bool], what: str, limit: float
 ) -> Replicas:
@@ -46,10 +68,6 @@ def await_replicas(
         ignore=(ToolFailed, KeyError),
         error=InvariantNotUpheld,
     )
-
-
-def find_injection_time(events: Iterable[Event]) -> float:
-    return next(e.at for e in events if e.kind == "fault.injected")
 
 
 def await_connected(workload: Workload, role: str) -> None:

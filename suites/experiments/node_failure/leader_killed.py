@@ -12,7 +12,8 @@ from dataclasses import dataclass
 
 from experiments.clients import default_publisher as ordinary
 from experiments.clients.default_publisher import DefaultPublisherResult
-from experiments.node_failure.failover import Failover, await_failover, await_replicas, find_injection_time
+from experiments.node_failure.failover import Failover, await_failover, await_replicas
+from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node

@@ -1,25 +1,25 @@
-"""Kill the leader's node with messages in every state: just confirmed, unacknowledged, acknowledged and purged.
+"""Fail the leader's node with messages in every state: just confirmed, unacknowledged, acknowledged and purged.
 
 Messages that must not reappear are published without confirms, ahead of confirmed ones in the same queue. Any that
 another replica restored would therefore be delivered first. The node also hosts unreplicated queues. N4, N7, N15, N18,
-S13 and S14 share this experiment.
+S13 and S14 share the kill, and N14 and N15 share ``stop_app``.
 """
 
 from __future__ import annotations
 
 import dataclasses
+from collections import Counter
 from dataclasses import dataclass
 
-from experiments.node_failure import unacknowledged_batch
-from experiments.node_failure.failover import await_connected, await_delivered
+from experiments.node_failure.failover import Failover, await_connected, await_delivered, await_failover
 from experiments.probes.unreplicated_queues import MisnamedQueue, UnreplicatedQueues, publish_unconfirmed
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import InvariantNotUpheld
+from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.expectations.line import QUORUM_MEMBERS
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.node import killed
+from pytest_rmqha.faults.node import app_stopped, killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History, Stream
@@ -31,6 +31,8 @@ SETTLED_STREAMS = ("halved.acked", "purged.before")
 ONE = ("ha.one", "quorum.one")
 BATCHES = ("ha.batch", "quorum.batch")
 IN_LINE, IN_LINE_MESSAGES = "quorum.in-line", 20  # the queue with a single active consumer
+
+BATCH = 50
 
 
 @dataclass(frozen=True)
@@ -74,8 +76,8 @@ def kill_leader_with_unsettled_messages(stage: Stage) -> UnsettledMessages:
     unreplicated = UnreplicatedQueues(stage, workload, victim)
     unreplicated.fill()
     acked = _acknowledge_and_purge(stage, workload, victim)
-    unacknowledged_batch.hold_a_batch(workload, "ha.batch", keeper)
-    unacknowledged_batch.hold_a_batch(workload, "quorum.batch", victim, reconnect=False)
+    hold_a_batch(workload, "ha.batch", keeper)
+    hold_a_batch(workload, "quorum.batch", victim, reconnect=False)
     delivered_to_active = start_single_active_consumers(stage, workload, victim, keeper)
     timeout = keeper.gives_up_consumers_after()
 
@@ -87,15 +89,15 @@ def kill_leader_with_unsettled_messages(stage: Stage) -> UnsettledMessages:
             one = _consume_single_messages(workload)
             _await_takeover(workload, timeout)
             taken_over_after = clock.now() - dead_at[0]
-            counts = unacknowledged_batch.delivery_counts(cluster, "quorum.batch", keeper, timeout)
+            counts = delivery_counts(cluster, "quorum.batch", keeper, timeout)
             remaining = _consume_remaining(workload)
-            redelivered = unacknowledged_batch.count_redelivered(stage, workload, "ha.batch")
+            redelivered = count_redelivered(stage, workload, "ha.batch")
             unreplicated.probe_during_outage()
             if misnamed is not None:
                 misnamed.probe_during_outage(workload)
             workload.await_progress(within=seconds(15))
         for queue in BATCHES:
-            unacknowledged_batch.release_batch(workload, queue)
+            release_batch(workload, queue)
         unreplicated.probe_after_outage()
 
     unreplicated.count_deliveries()
@@ -120,6 +122,50 @@ def kill_leader_with_unsettled_messages(stage: Stage) -> UnsettledMessages:
         consumer_timeout=timeout,
         unreplicated=unreplicated,
         misnamed=misnamed,
+    )
+
+
+@dataclass(frozen=True)
+class AppStopped:
+    history: History
+    failover: Failover
+    state: str  # of the broker's service, while the application was stopped
+    is_running: str  # the result of rabbit:is_running() meanwhile
+    redelivered: int
+    unreplicated: UnreplicatedQueues
+
+
+@experiment(seconds=13)
+def the_leaders_app_is_stopped(stage: Stage) -> AppStopped:
+    """Run ``stop_app`` on the leader's node, which also hosts unreplicated queues and an unacknowledged batch."""
+    cluster = stage.cluster
+    keeper, *_, victim = cluster.nodes
+    workload = stage.workload_led_by(victim)
+    batch = stage.replicated("ha.batch", home=victim)
+    in_sync = cluster.replicas("ha.load").in_sync
+    workload.prepare()
+    unreplicated = UnreplicatedQueues(stage, workload, victim)
+    unreplicated.fill()
+    hold_a_batch(workload, batch, keeper)
+
+    with workload.running():
+        with stage.chaos.inject(app_stopped(cluster, victim)):
+            failover = await_failover(cluster, victim, in_sync)
+            redelivered = count_redelivered(stage, workload, batch)
+            unreplicated.probe_during_outage()
+            state, is_running = victim.state(), victim.evaluate("rabbit:is_running().").strip()
+            workload.await_progress(within=seconds(15))
+        release_batch(workload, batch)
+        unreplicated.probe_after_outage()
+
+    unreplicated.count_deliveries()
+    return AppStopped(
+        history=workload.history,
+        failover=failover,
+        state=state,
+        is_running=is_running,
+        redelivered=redelivered,
+        unreplicated=unreplicated,
     )
 
 
@@ -204,3 +250,65 @@ def _await_takeover(workload: Workload, timeout: float) -> None:
     workload.publish_some(IN_LINE, IN_LINE_MESSAGES, stream="in-line")
     what, within = "deliveries to the waiting consumer", seconds(20 + timeout)
     await_delivered(workload, "in-line", IN_LINE_MESSAGES, what=what, within=within, error=InvariantNotUpheld)
+
+
+def hold_a_batch(workload: Workload, queue: str, on: Node, *, reconnect: bool = True) -> None:
+    """Publish the stream ``batch.<queue>`` and hold all of it in a consumer that is connected directly to ``on``."""
+    stream = f"batch.{queue}"
+    workload.publish_some(queue, BATCH, stream=stream)
+    workload.consume(queue, role=f"holder.{queue}", host=on.address, hold=True, prefetch=2 * BATCH, reconnect=reconnect)
+    what = f"the consumer of {queue} to hold the entire batch"
+    await_delivered(workload, stream, BATCH, what=what, within=seconds(15))
+
+
+def count_redelivered(stage: Stage, workload: Workload, queue: str) -> int:
+    """Return the number of redeliveries to the holder. A promoted mirror redelivers all; a quorum queue need not."""
+    if not stage.line.has_mirrors:
+        return _count_repeated(workload, queue)
+    return await_match(
+        lambda: _count_repeated(workload, queue),
+        lambda repeated: repeated >= BATCH,
+        what=f"the batch of {queue} to be redelivered",
+        within=seconds(20),
+        error=InvariantNotUpheld,
+    )
+
+
+def _count_repeated(workload: Workload, queue: str) -> int:
+    stream = next(Stream.of(s) for s in workload.ledger()["streams"] if s["name"] == f"batch.{queue}")
+    return stream.repeated.count()
+
+
+def delivery_counts(cluster: Cluster, queue: str, via: Node, timeout: float) -> dict[int, int]:
+    """Return the number of messages per delivery count, by reading the batch through the API and requeuing it.
+
+    A quorum queue requeues a lost consumer's messages in one step, so the first non-empty answer is complete.
+    ``timeout`` is how long the queue waits before it does so.
+    """
+
+    def peek() -> list[dict[str, object]]:
+        body = {"count": 2 * BATCH, "ackmode": "reject_requeue_true", "encoding": "auto"}
+        return list(via.api.ask("POST", f"queues/{cluster.vhost}/{queue}/get", body, timeout=10))
+
+    found = await_match(
+        peek,
+        bool,
+        what=f"the batch of {queue} to be requeued",
+        within=seconds(20 + timeout),
+        every=0.5,
+        ignore=(ToolFailed, KeyError),
+        error=InvariantNotUpheld,
+    )
+    return dict(Counter(_delivery_count(message) for message in found))
+
+
+def release_batch(workload: Workload, queue: str) -> None:
+    """Stop the holder and consume what it held."""
+    workload.stop(role=f"holder.{queue}", within=30)
+    workload.consume(queue)
+
+
+def _delivery_count(message: dict[str, object]) -> int:
+    properties = message.get("properties")
+    headers = properties.get("headers", {}) if isinstance(properties, dict) else {}
+    return int(headers.get("x-acquired-count", headers.get("x-delivery-count", 0)))  # renamed in 4.3

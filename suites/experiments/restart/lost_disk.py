@@ -14,9 +14,7 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.cluster import killed_whole, start_in_order
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.membership import (
-    grow_replicas,
-)
+from pytest_rmqha.faults.membership import grow_replicas
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import await_match, seconds

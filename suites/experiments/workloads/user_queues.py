@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
+import json
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote
 
 from experiments.baseline.declared_resources import self_deleting_queues
-from experiments.probes.effective_policies import EFFECTIVE_POLICY, fill_in_policies
 from pytest_rmqha.checkers.notes import ASSUMPTION, Note
-from pytest_rmqha.cluster import Cluster
+from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
-from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.lease import LOAD_USER, Stage
 from pytest_rmqha.queues.assumed import EXPLANATION, assumed_definitions
 from pytest_rmqha.queues.plan import Inventory
@@ -24,6 +25,16 @@ from pytest_rmqha.waiting import poll_until, seconds
 REPORTED_WITHIN = seconds(10)
 TIMEOUT = 30
 Entry = Mapping[str, Any]
+
+EFFECTIVE_POLICY = "effective_policy_definition"
+POLICIES = (
+    "base64:encode(iolist_to_binary(rabbit_json:encode([[V, N, "
+    "case rabbit_policy:name(Q) of P when is_binary(P) -> P; _ -> null end, "
+    "case rabbit_policy:effective_definition(Q) of undefined -> #{}; D -> rabbit_data_coercion:to_map(D) end] "
+    "|| Q <- rabbit_amqqueue:list(), amqqueue:get_type(Q) =:= rabbit_quorum_queue, "
+    "{resource, V, queue, N} <- [amqqueue:get_name(Q)]])))."
+)
+"""Reads the policies of quorum queues, which the management API reports only about 5 s after a declaration."""
 
 
 @dataclass(frozen=True)
@@ -160,3 +171,18 @@ def _list(stage: Stage, section: str) -> list[Entry]:
 
 def _is_users(entry: Entry) -> bool:
     return not entry["vhost"].startswith(VHOST_PREFIX) and not entry.get("exclusive")
+
+
+def fill_in_policies(queues: Sequence[Entry], node: Node) -> Sequence[Entry]:
+    """Return the API's queues, with missing quorum queue policies read from the broker if it answers."""
+    lacking = {(q["vhost"], q["name"]) for q in queues if EFFECTIVE_POLICY not in q and "online" in q}
+    if not lacking:
+        return queues
+    try:
+        rows = json.loads(base64.b64decode(node.evaluate(POLICIES).strip().strip('<">'), validate=True))
+    except (ToolFailed, ValueError):
+        return queues
+    reported = {
+        (v, name): {"policy": policy, EFFECTIVE_POLICY: keys} for v, name, policy, keys in rows if (v, name) in lacking
+    }
+    return tuple({**q, **reported.get((q["vhost"], q["name"]), {})} for q in queues)

@@ -27,6 +27,6 @@ SAID = f'<<"{base64.b64encode(json.dumps(ROWS).encode()).decode()}">>\n'
 )
 def test_only_a_lagging_policy_is_added(monkeypatch, queue, output, added):
     monkeypatch.syspath_prepend(str(SUITES))
-    completed = importlib.import_module("experiments.probes.effective_policies").fill_in_policies
+    completed = importlib.import_module("experiments.workloads.user_queues").fill_in_policies
 
     assert list(completed([queue], SimpleNamespace(evaluate=lambda _: output))) == [{**queue, **added}]

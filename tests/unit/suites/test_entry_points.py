@@ -71,7 +71,7 @@ class ProxiedLoad:
 
 
 def judge_kill(suite: Any, load: ProxiedLoad) -> Any:
-    return suite("experiments.baseline.proxy_killed").kill_proxy_and_check(load, load, load.entry_proxies[0])
+    return suite("test_0_promises").kill_proxy_and_check(load, load, load.entry_proxies[0])
 
 
 def test_an_only_proxy_fails_with_its_name_and_a_deviation_that_accepts_it(suite: Any) -> None:

@@ -88,7 +88,7 @@ class Simulation:
 def checks(monkeypatch):
     monkeypatch.syspath_prepend(str(SUITES))
     monkeypatch.setattr("test_0_promises.seconds", lambda _: seconds(0))
-    monkeypatch.setattr("experiments.baseline.entry_ports.NOTICED_WITHIN", seconds(0))
+    monkeypatch.setattr("experiments.probes.amqp_ports.NOTICED_WITHIN", seconds(0))
     return importlib.import_module("experiments.probes.certificates")
 
 

@@ -28,7 +28,7 @@ def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
     hands = Hands()
 
     def imported(name: str) -> Any:
-        module = importlib.import_module(f"experiments.{name}")
+        module = importlib.import_module(name)
         patched = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
         monkeypatch.setattr(module, "await_match", patched, raising=False)
         monkeypatch.setattr(waiting, "await_match", patched)
@@ -45,7 +45,7 @@ def balancers(world: World, amqp: str, web: str) -> list[Any]:
 
 
 def test_a_frozen_broker_counts_as_down_by_its_amqp_servers_alone(experiment: Any) -> None:
-    world, experiments = World(), experiment("balancers.frozen_broker")
+    world, experiments = World(), experiment("test_7_balancers")
     both = balancers(world, "DOWN", "UP")
     servers = {b: experiments.amqp_servers(b, world.nodes[2]) for b in both}
 
@@ -54,7 +54,7 @@ def test_a_frozen_broker_counts_as_down_by_its_amqp_servers_alone(experiment: An
 
 
 def test_management_that_is_down_does_not_stand_for_amqp_that_stays_up(experiment: Any) -> None:
-    world, experiments = World(), experiment("balancers.frozen_broker")
+    world, experiments = World(), experiment("test_7_balancers")
     both = balancers(world, "UP", "DOWN")
 
     seen = experiments.await_down({b: experiments.amqp_servers(b, world.nodes[2]) for b in both}, since=98.0)
@@ -66,7 +66,7 @@ def test_a_broker_that_no_server_leads_to_is_no_verdict(experiment: Any) -> None
     world = World()
 
     with pytest.raises(NoVerdict, match=r"lb1 has no server at 192\.0\.2\.1"):
-        experiment("balancers.frozen_broker").amqp_servers(balancers(world, "UP", "UP")[0], world.nodes[0])
+        experiment("test_7_balancers").amqp_servers(balancers(world, "UP", "UP")[0], world.nodes[0])
 
 
 def down(at: float, server: str) -> Event:
@@ -87,7 +87,7 @@ def test_a_killed_broker_is_down_when_the_last_of_its_servers_is(
 ) -> None:
     stage = SimpleNamespace(events=(Event(100, "fault.injected", "killed", "", {}), *downs))
 
-    seen = experiment("node_failure.leader_killed").await_marked_down(
+    seen = experiment("experiments.node_failure.leader_killed").await_marked_down(
         stage, {"lb1": frozenset({"rabbit/n3", "web/n3"})}
     )
 
@@ -96,7 +96,7 @@ def test_a_killed_broker_is_down_when_the_last_of_its_servers_is(
 
 def test_only_the_victims_own_servers_may_be_down(experiment: Any) -> None:
     own = {"lb1": frozenset({"rabbit/n3"})}
-    experiments = experiment("node_failure.leader_killed")
+    experiments = experiment("experiments.node_failure.leader_killed")
 
     assert experiments.only_victim_was_down(SimpleNamespace(events=(down(1, "lb1/rabbit/n3"),)), own)
     assert not experiments.only_victim_was_down(SimpleNamespace(events=(down(1, "lb1/rabbit/n1"),)), own)

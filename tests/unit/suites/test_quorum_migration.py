@@ -22,6 +22,7 @@ from tests.support.fakes import World
 
 EVERYBODY = frozenset({"rabbit@host1", "rabbit@host2", "rabbit@host3"})
 REPLICATED = Replicas("rabbit@host1", EVERYBODY, EVERYBODY, "running", 0)
+STEPS = ("shovel_plugin_enabled", "shovel_running", "await_empty", "delete_old_queue")
 
 
 @pytest.fixture
@@ -54,7 +55,7 @@ def moved(module: Callable[[str], Any], **changed: Any) -> Any:
     steps.shovel_plugin_enabled().__enter__.return_value = seen.switched_on
     steps.await_empty.return_value, steps.delete_old_queue.return_value = seen.left, seen.remains
     with (
-        patch.multiple(suite, migration=steps, verify=DEFAULT, build_checkers=DEFAULT),
+        patch.multiple(suite, verify=DEFAULT, build_checkers=DEFAULT, **{name: getattr(steps, name) for name in STEPS}),
         recording() as verdicts,
         contextlib.suppress(InvariantNotUpheld),
     ):
@@ -105,7 +106,7 @@ def test_the_queue_itself_is_asked_how_many_messages_it_has(module: Any) -> None
         return Answer(out=next(answers))
 
     world.containers.says = says
-    count = module("experiments.maintenance.quorum_migration").count_messages
+    count = module("test_6_migration").count_messages
 
     assert count(world.cluster, "ab") == 12
     assert "queue, <<97,98>>" in asked[0]
@@ -142,7 +143,7 @@ def test_the_plug_in_is_switched_on_where_it_is_off_and_off_again_there(module: 
     plugins = Plugins(world, "rmq2")
     file = "/etc/rabbitmq/enabled_plugins"
 
-    with module("experiments.maintenance.quorum_migration").shovel_plugin_enabled(world.cluster) as switched_on:
+    with module("test_6_migration").shovel_plugin_enabled(world.cluster) as switched_on:
         assert switched_on == {"rmq1": True, "rmq3": True}
         assert plugins.asked == [
             f"{node}: {output}"
@@ -163,7 +164,7 @@ def test_a_plug_in_that_can_not_be_switched_on_leaves_no_broker_with_it(module: 
 
     with (
         pytest.raises(ToolFailed, match="no"),
-        module("experiments.maintenance.quorum_migration").shovel_plugin_enabled(world.cluster),
+        module("test_6_migration").shovel_plugin_enabled(world.cluster),
     ):
         pass
     assert not plugins.running
@@ -185,7 +186,7 @@ def test_the_old_queue_is_deleted_only_if_it_is_empty_and_its_policy_with_it(mod
     node = SimpleNamespace(api=SimpleNamespace(ask=ask, get=get))
     cluster = SimpleNamespace(vhost="my/shop", nodes=(node,), any_answering=lambda: node)
 
-    assert module("experiments.maintenance.quorum_migration").delete_old_queue(cluster) == ()
+    assert module("test_6_migration").delete_old_queue(cluster) == ()
     assert asked == [
         "DELETE queues/my%2Fshop/orders.mirrored?if-empty=true",
         "DELETE policies/my%2Fshop/for-orders.mirrored",

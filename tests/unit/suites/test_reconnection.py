@@ -77,7 +77,7 @@ def test_consumers_are_counted_whatever_they_are(suite: Any, consumers: int, see
 def test_a_zombie_is_waited_for_as_long_as_its_heartbeats_may_take(
     suite: Any, hands: Hands, goes_after: float, count: int, took: float
 ) -> None:
-    left_behind, world = suite("experiments.clients.stale_sessions"), World()
+    left_behind, world = suite("experiments.clients.reconnection"), World()
     queue, began = world.has_queue("ha.load", consumers=2), hands.at
     world.has_queue("quorum.load")
 
@@ -92,7 +92,7 @@ def test_a_zombie_is_waited_for_as_long_as_its_heartbeats_may_take(
 
 
 def test_a_count_that_is_right_for_a_moment_is_not_the_end_of_a_zombie(suite: Any, hands: Hands) -> None:
-    left_behind, world = suite("experiments.clients.stale_sessions"), World()
+    left_behind, world = suite("experiments.clients.reconnection"), World()
     queue, began = world.has_queue("ha.load", consumers=1), hands.at
     world.has_queue("quorum.load")
 

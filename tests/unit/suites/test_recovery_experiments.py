@@ -74,7 +74,7 @@ def test_a_boot_is_broken_off_as_soon_as_it_has_come_so_far(experiment: Any, wor
     module = experiment("test_4_recovery")
     world.containers.lines["rmq1"] = [WAITS]
 
-    fault = module.interrupt_boot(world.cluster, world.nodes[0], (module.is_reachable, module.loads_tables), served)
+    fault = module.interrupt_boot(world.cluster, world.nodes[0], (module.is_reachable, module.reports_waiting), served)
     fault.inject()
 
     assert served == [frozenset(), frozenset()]
@@ -96,7 +96,7 @@ def test_a_broker_that_booted_faster_than_anybody_looked_is_told_by_its_ports(ex
     world.containers.says = lambda _service, _command: open_to_all({*CLUSTER, 5672})
     module = experiment("test_4_recovery")
 
-    assert module._await_boot(world.nodes[0], 100.0, module.loads_tables) == {5672}
+    assert module._await_boot(world.nodes[0], 100.0, module.reports_waiting) == {5672}
 
 
 def test_the_tools_for_a_stopped_broker_are_refused_while_it_runs(world: World) -> None:

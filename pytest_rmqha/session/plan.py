@@ -8,7 +8,7 @@ from pathlib import Path
 
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.config.deployment.application import read_application
-from pytest_rmqha.config.lint.whole_stack import check_stack
+from pytest_rmqha.config.lint.consistency import check_stack
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import format_findings
 from pytest_rmqha.expectations.scenarios import describe_expectations

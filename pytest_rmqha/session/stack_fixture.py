@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 import pytest
 
 from pytest_rmqha.adapters import allure
-from pytest_rmqha.config.lint.consistency import check_members
+from pytest_rmqha.config.lint.consistency import check_stack
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding
 from pytest_rmqha.errors import (
     BudgetSpent,
@@ -33,7 +34,7 @@ from pytest_rmqha.stack import versions
 from pytest_rmqha.stack.from_settings import configuration, describe_files, describe_stack
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.timeline import Journal
-from pytest_rmqha.topology import BY_SCRIPT, HAPROXY, Topology
+from pytest_rmqha.topology import Topology
 
 MAX_LINT_FINDINGS = 2
 STACK: pytest.StashKey[Stack] = pytest.StashKey()
@@ -87,7 +88,8 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         if timed_out and (overload := cpu.describe_overload()):
             raise NoVerdict(explain_overload(overload, error.args[0])) from error
         if isinstance(error, StackNotUp) and not rmq_settings.is_reference:
-            findings = _lint(stack, rmq_settings.version)
+            without_vip = replace(stack.topology, vip=None)
+            findings = check_stack(without_vip, stack.config_files, rmq_settings.version, stack.imported)
             raise blame_configuration(error, findings, stack.diagnose(error.measures, error.hosts)) from error
         if isinstance(error, StackNotUp):
             add_diagnosis(stack, error)
@@ -144,14 +146,3 @@ def _locate(finding: Finding, suspects: Sequence[Location]) -> Location:
 
 def _is_at(finding: Finding, location: Location) -> bool:
     return f"/{finding.file}".endswith(f"/{location.file}") and finding.line == (location.line or 0)
-
-
-def _lint(stack: Stack, version: str) -> list[Finding]:
-    """Return the preflight findings that need no running program."""
-    topology, files = stack.topology, stack.config_files
-    brokers = {broker.service: files[broker.service] for broker in topology.brokers}
-    balancers = {b.service: files[b.service] for b in topology.balancers if b.program == HAPROXY}
-    addresses = {b.service: b.address for b in topology.balancers}
-    hosts = {b.service: b.hostname for b in topology.balancers}
-    by_hand = topology.is_joined_by_hand or topology.joined_by == BY_SCRIPT
-    return check_members(brokers, balancers, addresses, version, hosts, imported=stack.imported, by_hand=by_hand)

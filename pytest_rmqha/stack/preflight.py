@@ -14,8 +14,8 @@ from pytest_rmqha.adapters import endpoint, leftovers
 from pytest_rmqha.adapters.engine import ENGINE_ERRORS, RUN_LABEL
 from pytest_rmqha.config.keepalived.parser import read as read_keepalived
 from pytest_rmqha.config.lint.checker_output import parse_broker_output, parse_haproxy_output, parse_keepalived_output
+from pytest_rmqha.config.lint.consistency import check_stack
 from pytest_rmqha.config.lint.image_files import check_file_limit, check_paths, check_shebangs, parse_shell_output
-from pytest_rmqha.config.lint.whole_stack import check_stack
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.source.config_file import ConfigFile, find_file
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding

@@ -21,6 +21,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile, find_file, find_h
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding, make_finding
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import KHEPRI, Line
+from pytest_rmqha.topology import BY_SCRIPT, HAPROXY, Topology
 
 _PORT_IN_ENVIRONMENT = re.compile(r"(?:\binet_dist_listen_(?:min|max)\W+|DIST_PORT\s*=\s*[\"']?)(\d+)")
 _SETTINGS_ELSEWHERE = re.compile(
@@ -195,6 +196,18 @@ def check_ignored_text(haproxy: ConfigFile) -> Iterator[Finding]:
             if words[:2] == ["stats", "uri"] and len(words) > 3:
                 text = f"the stats URI is {words[2]}, and HAProxy ignores {' '.join(words[3:])}; remove the space"
                 yield make_finding(haproxy, number, text, "cfgparse-listen.c")
+
+
+def check_stack(
+    topology: Topology, files: Mapping[str, Files], line: str, imported: ConfigFile | None
+) -> list[Finding]:
+    """Run the static checks on a whole stack. They need no container, so the plan can show their findings."""
+    brokers = {m.service: files[m.service] for m in topology.brokers}
+    balancers = {m.service: files[m.service] for m in topology.balancers if m.program == HAPROXY}
+    addresses = {m.service: m.address for m in topology.balancers}
+    named = {m.service: m.hostname for m in topology.balancers}
+    by_hand = topology.is_joined_by_hand or topology.joined_by == BY_SCRIPT
+    return check_members(brokers, balancers, addresses, line, named, topology.vip or "", imported, by_hand)
 
 
 def check_members(

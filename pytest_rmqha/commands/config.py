@@ -128,7 +128,7 @@ def run_check(arguments: argparse.Namespace) -> int:
     described = format_description(describe_as_run(files.deployment, settings)) if files.deployment else []
     for text in [*map(clean, described), *files.origin(), *describe_two_node_cluster(files.brokers, settings.line)]:
         print(text)
-    images = {**images, **build_members(files, images, Path.cwd())}
+    images = {**images, **build_members(files, images)}
     labels = owner_labels(f"check-{secrets.token_hex(4)}")
     found = preflight(topology, images, files.members, labels, settings.version, imported=files.imported)
     found += check_importable(files.imported, settings.version) if files.imported is not None else []

@@ -31,7 +31,6 @@ PACKAGES = ("pytest-rmqha", "pytest", "testcontainers", "docker", "pika", "toxip
 SUMS = "SHA256SUMS"
 DOCUMENT = "verdict.html"
 """The sign-off document prints the checksum of ``SHA256SUMS``, so it cannot be listed there."""
-NARROWED = "narrowed"
 SCHEMA = Path(__file__).with_name("manifest.schema.json")
 """The output of ``rmqha report schema``, shipped for other programs."""
 

@@ -1,30 +1,20 @@
-"""Attaches a failed test's evidence to its report: the error and the end of each member's log, as saved (redacted)."""
+"""Attaches a failed test's evidence to its report: the error and the end of each member's log, as saved (redacted).
+
+The stack saves it under ``evidence/NAME`` in the run folder, unless ``--rmq-dump=never`` is set.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import traceback
 from pathlib import Path
-from typing import Protocol
 
 from pytest_rmqha.adapters import allure
 from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.stack.stack import Stack
 
 MAX_LINES, MAX_CHARACTERS = 200, 60_000
 ERROR, LOGS = "error.txt", "-log.txt"
-
-
-class ServiceLister(Protocol):
-    def services(self) -> tuple[str, ...]: ...
-
-
-class EvidenceSource(Protocol):
-    """A stack that saves evidence under ``evidence/NAME`` in the run folder, unless ``--rmq-dump=never`` is set."""
-
-    @property
-    def engine(self) -> ServiceLister: ...
-    def dump(self, name: str, error: str, *, logs_only: bool = False) -> None: ...
-    def diagnoses(self, since: float, until: float | None = None) -> tuple[str, ...]: ...
 
 
 def has_evidence(folder: Path, name: str) -> bool:
@@ -53,7 +43,7 @@ def take_tail(text: str, path: str) -> str:
 
 
 def save_for_experiment(
-    stack: EvidenceSource, folder: Path, experiment: str, error: BaseException, since: float, until: float | None = None
+    stack: Stack, folder: Path, experiment: str, error: BaseException, since: float, until: float | None = None
 ) -> tuple[str, ...]:
     """Save and attach evidence when an experiment completed but one of its tests failed. It is saved only once.
 
@@ -70,7 +60,7 @@ def save_for_experiment(
     return ()
 
 
-def save_for_start_up(stack: EvidenceSource, folder: Path, error: BaseException) -> None:
+def save_for_start_up(stack: Stack, folder: Path, error: BaseException) -> None:
     """Save and attach evidence of a failed start-up, if containers exist. After an interrupt, save logs only, for speed."""
     with contextlib.suppress(Exception):
         if stack.engine.services():

@@ -76,7 +76,7 @@ def choose_vhost(application: ApplicationFile, configuration: Configuration) -> 
 @functools.cache
 def _build(file: Path) -> Mapping[str, str]:
     services = read_application(file).services
-    return build_images({name: one.build for name, one in services.items() if one.build}, {}, file.parent)
+    return build_images({name: one.build for name, one in services.items() if one.build}, {})
 
 
 class RunningContainers:

@@ -17,11 +17,8 @@ from pytest_rmqha.runs.identity import USER_BUILD
 from pytest_rmqha.stack.project import escape
 
 
-def build_images(builds: Mapping[str, Build], bases: Mapping[str, str], folder: Path) -> dict[str, str]:  # noqa: ARG001
-    """Build each service's image, on the base in ``bases`` if there is one, and return the tags by service.
-
-    ``folder`` has no effect, because every build names its context.
-    """
+def build_images(builds: Mapping[str, Build], bases: Mapping[str, str]) -> dict[str, str]:
+    """Build each service's image, on the base in ``bases`` if there is one, and return the tags by service."""
     sections = {name: _render(build, bases.get(name, build.base)) for name, build in builds.items()}
     tags = {
         name: f"{USER_BUILD}{hashlib.sha256(repr(one).encode()).hexdigest()[:16]}" for name, one in sections.items()

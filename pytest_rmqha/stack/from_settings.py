@@ -122,13 +122,11 @@ def require_images(settings: Settings, topology: Topology) -> Mapping[str, str]:
     return images
 
 
-def build_members(files: Configuration, images: Mapping[str, str], folder: Path) -> dict[str, str]:
+def build_members(files: Configuration, images: Mapping[str, str]) -> dict[str, str]:
     """Build the members that have a Dockerfile on the image of their role, and return their tags by service."""
     services = files.deployment.services if files.deployment is not None else {}
     builds = {name: service.build for name, service in services.items() if service.build is not None}
-    return build_images(
-        builds, {name: images["broker" if name in files.brokers else "balancer"] for name in builds}, folder
-    )
+    return build_images(builds, {name: images["broker" if name in files.brokers else "balancer"] for name in builds})
 
 
 def make_stack(
@@ -159,7 +157,7 @@ def make_stack(
         secrets=secrets,
         dump_policy=settings.dump,
         next_version=next_version.next_version(settings, files),
-        built_images=build_members(files, images, Path.cwd()),
+        built_images=build_members(files, images),
         rolls_out=settings.rollout,
     )
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from pathlib import Path
 
 from pytest_rmqha import clock
 from pytest_rmqha.adapters.archives import FileToPut
@@ -96,7 +95,7 @@ def start_deployed(stack: Stack, deployed: Configuration) -> Rollout:
     assert stack.tested_state is not None
     booted_at = clock.now()
     try:
-        release = Release(deployed, build_members(deployed, stack.images, Path.cwd()))
+        release = Release(deployed, build_members(deployed, stack.images))
         stack.rebuild(release=release)
     except (StackNotUp, UserInputError) as error:
         raise NoVerdict(f"the rollout was not tested, because the deployed files do not come up: {error}") from error

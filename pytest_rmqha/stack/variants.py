@@ -11,8 +11,8 @@ from pytest_rmqha.waiting import seconds
 RESTART_WITHIN = seconds(120)
 
 
-def enter(stack: Parts, name: str | None) -> tuple[str, ...]:
-    """Apply a variant, or the plain reference if ``name`` is None, and return the restarted members.
+def enter(stack: Parts, name: str | None) -> None:
+    """Apply a variant, or the plain reference if ``name`` is None.
 
     The affected brokers stop and start together. Raise StackNotUp unless the stack is healthy within 120 s.
     """
@@ -22,7 +22,7 @@ def enter(stack: Parts, name: str | None) -> tuple[str, ...]:
     changed = [m for m, files in after.items() if {f.target: (f.sha256, f.mode) for f in files} != before[m]]
     stack.config_files = after
     if not changed:
-        return ()
+        return
     stack.worn = True  # until it is healthy with the new files
     stack.timeline.add("note", name or "reference", f"configuration of {', '.join(changed)} changed")
     brokers = [node for node in stack.nodes if node.service in changed]
@@ -48,4 +48,3 @@ def enter(stack: Parts, name: str | None) -> tuple[str, ...]:
         when = f"with {name or 'the reference'}"
         stack.steady.wait(within=RESTART_WITHIN, error=StackNotUp, what=f"steady state {when}", when=when)
     stack.worn = False
-    return tuple(changed)

@@ -40,7 +40,7 @@ def build(engine, base, tmp_path):
     text = f"FROM absent\nCOPY payload /payload\nLABEL built='{TEMPLATE}'\n"
 
     def run():
-        tag = build_images({"mq": Build(tmp_path, text, "absent", (5, 11))}, {"mq": base}, tmp_path)["mq"]
+        tag = build_images({"mq": Build(tmp_path, text, "absent", (5, 11))}, {"mq": base})["mq"]
         tags.add(tag)
         return tag
 

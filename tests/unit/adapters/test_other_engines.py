@@ -109,7 +109,7 @@ pathlib.Path("{tmp_path}/seen").write_text(json.dumps([file.read_text(), file.pa
     install(tmp_path, "docker", program)
     monkeypatch.setenv("DOCKER_DEFAULT_PLATFORM", "linux/s390x")
 
-    build_images({"mq": Build(tmp_path, "FROM old\nRUN echo %{a} $b", "old", (5, 8))}, {"mq": "new:1"}, tmp_path)
+    build_images({"mq": Build(tmp_path, "FROM old\nRUN echo %{a} $b", "old", (5, 8))}, {"mq": "new:1"})
 
     assert json.loads((tmp_path / "seen").read_text()) == ["FROM new:1\nRUN echo %{a} $b", True, ["", "1"]]
 

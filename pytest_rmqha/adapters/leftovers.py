@@ -36,14 +36,16 @@ class LeftoverRun:
         return any(map(_is_container, self.resources))
 
 
-def build_owner_labels() -> dict[str, str]:
-    """Return the labels by which ``owner_is_alive`` recognises this process."""
+def build_owner_labels(run: str) -> dict[str, str]:
+    """Return the labels by which the resources of a run are found, and ``owner_is_alive`` recognises this process."""
     boot = Path("/proc/sys/kernel/random/boot_id")
     return {
+        RUN: run,
         "rmqha.pid": str(os.getpid()),
         "rmqha.host": socket.gethostname(),
         "rmqha.boot-id": boot.read_text().strip() if boot.exists() else "",
         "rmqha.start": read_start_ticks(os.getpid()),
+        "rmqha.started": f"{time.time():.0f}",
     }
 
 

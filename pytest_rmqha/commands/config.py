@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 from pytest_rmqha.adapters import endpoint
+from pytest_rmqha.adapters.leftovers import build_owner_labels
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.config.deployment.describe import format_description
 from pytest_rmqha.config.lint.definitions import check_importable
@@ -29,7 +30,7 @@ from pytest_rmqha.stack.from_settings import (
     resolve_series,
     validate_files,
 )
-from pytest_rmqha.stack.preflight import owner_labels, preflight
+from pytest_rmqha.stack.preflight import preflight
 from pytest_rmqha.stack.substitutions import describe_as_run
 
 ROLES = ("broker", "balancer")
@@ -129,7 +130,7 @@ def run_check(arguments: argparse.Namespace) -> int:
     for text in [*map(clean, described), *files.origin(), *describe_two_node_cluster(files.brokers, settings.line)]:
         print(text)
     images = {**images, **build_members(files, images)}
-    labels = owner_labels(f"check-{secrets.token_hex(4)}")
+    labels = build_owner_labels(f"check-{secrets.token_hex(4)}")
     found = preflight(topology, images, files.members, labels, settings.version, imported=files.imported)
     found += check_importable(files.imported, settings.version) if files.imported is not None else []
     for text in format_findings(found, most=200):

@@ -17,6 +17,7 @@ from pytest_rmqha.adapters.compose import ComposeProject, hash_services, image_v
 from pytest_rmqha.adapters.engine import Engine, as_tool_failure
 from pytest_rmqha.adapters.haproxy import STATS_PORT, STATS_URI, StatisticsPage
 from pytest_rmqha.adapters.hosts import SWITCH
+from pytest_rmqha.adapters.leftovers import build_owner_labels
 from pytest_rmqha.adapters.load_client import LoadClient
 from pytest_rmqha.adapters.management import Management
 from pytest_rmqha.adapters.netfilter import NetworkRedirect, PacketFilter
@@ -39,7 +40,6 @@ from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS, LinkAddress
 from pytest_rmqha.stack.composition import Composition
 from pytest_rmqha.stack.member_logs import MemberLogs
 from pytest_rmqha.stack.next_version import NextVersion
-from pytest_rmqha.stack.preflight import owner_labels
 from pytest_rmqha.stack.watchers import Watchers
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Timeline
@@ -102,7 +102,7 @@ class Parts:
         self._read: dict[str | None, Configuration] = {None: self.configuration}
         self.config_files = self.files_of_members()
         self.imported = self.configuration.imported
-        self.engine.helper_labels = {**owner_labels(self.run), DIGEST: digest(self)}
+        self.engine.helper_labels = {**build_owner_labels(self.run), DIGEST: digest(self)}
         cookie = self.secrets.cookie if self.configuration.needs_cookie else ""
         variables = project.find_broker_variables(self.topology, self.line, self.configuration.members, cookie)
         self.composition = Composition(

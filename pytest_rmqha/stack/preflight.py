@@ -6,12 +6,11 @@ checked once.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping
 from typing import Any
 
-from pytest_rmqha.adapters import endpoint, leftovers
-from pytest_rmqha.adapters.engine import ENGINE_ERRORS, RUN_LABEL
+from pytest_rmqha.adapters import endpoint
+from pytest_rmqha.adapters.engine import ENGINE_ERRORS
 from pytest_rmqha.config.keepalived.parser import read as read_keepalived
 from pytest_rmqha.config.lint.checker_output import parse_broker_output, parse_haproxy_output, parse_keepalived_output
 from pytest_rmqha.config.lint.consistency import check_stack
@@ -23,11 +22,6 @@ from pytest_rmqha.stack.member_setup import Member, PreflightContainer, hosts_fi
 from pytest_rmqha.stack.preflight_script import CHECKS, MARK, list_files, script, sections
 from pytest_rmqha.topology import HAPROXY, Topology
 from pytest_rmqha.waiting import truncate
-
-
-def owner_labels(run: str) -> dict[str, str]:
-    """Return the labels by which ``leftovers`` finds the resources of a dead run."""
-    return {RUN_LABEL: run, **leftovers.build_owner_labels(), "rmqha.started": f"{time.time():.0f}"}
 
 
 def preflight(

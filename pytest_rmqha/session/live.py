@@ -79,15 +79,10 @@ def hidden(config: pytest.Config) -> contextlib.AbstractContextManager[None]:
     return config.stash[LIVE].hidden() if LIVE in config.stash else contextlib.nullcontext()
 
 
-def follow(config: pytest.Config, timeline: Timeline) -> None:
-    """Show the phases of this timeline."""
+def follow(config: pytest.Config, timeline: Timeline, rates: Callable[[], str]) -> None:
+    """Show the phases of this timeline. The display thread calls ``rates`` up to twice a second, so it must not block."""
     if LIVE in config.stash:
         timeline.subscribe(config.stash[LIVE].status.on_event)
-
-
-def rates_from(config: pytest.Config, rates: Callable[[], str]) -> None:
-    """Show these rates. The display thread calls ``rates`` up to twice a second, so it must not block."""
-    if LIVE in config.stash:
         config.stash[LIVE].status.rates = rates
 
 
@@ -228,15 +223,7 @@ class Display:
         with self.showing():
             return (yield)
 
-    @pytest.hookimpl(wrapper=True, tryfirst=True)
-    def pytest_runtest_call(self) -> Generator[None, object, object]:
-        with self.showing():
-            return (yield)
-
-    @pytest.hookimpl(wrapper=True, tryfirst=True)
-    def pytest_runtest_teardown(self) -> Generator[None, object, object]:
-        with self.showing():
-            return (yield)
+    pytest_runtest_call = pytest_runtest_teardown = pytest_runtest_setup
 
     def pytest_enter_pdb(self) -> None:
         """Stop drawing while the debugger uses the terminal."""

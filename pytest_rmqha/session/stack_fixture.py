@@ -62,10 +62,9 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
     allure.write_categories(allure_folder)
     journal = Journal(stack.timeline, run.folder)
     try:
-        live.follow(request.config, stack.timeline)
         rates = LoadRates()
         stack.load_client.on_load = rates.counted
-        live.rates_from(request.config, rates)
+        live.follow(request.config, stack.timeline, rates)
         run.facts |= describe_files(stack)
         lifecycle.start(stack, rmq_settings, lambda warnings: run.facts.update({"preflight": warnings}))
         run.facts["bring_up_seconds"] = round(time.monotonic() - began, 1)

@@ -25,8 +25,7 @@ def test_it(request, monkeypatch):
     monkeypatch.setattr(live.Display, "_write", lambda self, text: (write(self, text), shown.append(text)))
     shows = request.config.pluginmanager.hasplugin("rmqha-display")
     timeline = Timeline()
-    live.follow(request.config, timeline)
-    live.rates_from(request.config, lambda: "300/s confirmed")
+    live.follow(request.config, timeline, lambda: "300/s confirmed")
     timeline.add("fault.seen", "SIGKILL rmq3")
     print("said by the test")
     until = time.monotonic() + 1.2

@@ -16,6 +16,7 @@ from typing import Any
 
 import allure
 import allure_commons
+from allure_commons.model2 import StatusDetails
 
 from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed
 from pytest_rmqha.masking.known import mask_file, mask_within
@@ -31,6 +32,8 @@ MEDIA_TYPES = {
 }
 """Suffix -> media type. Older versions of Allure have the wrong type for SVG."""
 STEPS = {"inject": "inject “{}” and confirm its effect", "heal": "heal “{}” and confirm that it is gone"}
+PASSED = (None, "passed")  # a successful fixture teardown has no status
+SHOWN_LABELS = frozenset({"epic", "feature", "story", "tag", "severity"})
 
 
 class SecretFilter:
@@ -54,6 +57,28 @@ class SecretFilter:
     @allure_commons.hookimpl(trylast=True)
     def report_attached_data(self, file_name: str) -> None:
         mask_file(self._folder / file_name)
+
+
+class ScenarioFilter:
+    """Removes the harness's labels and uneventful fixtures from scenarios. Other tests are not changed."""
+
+    def __init__(self) -> None:
+        self.scenarios: set[str] = set()
+
+    @allure_commons.hookimpl(tryfirst=True)
+    def report_result(self, result: Any) -> None:
+        if result.uuid not in self.scenarios:
+            return
+        result.labels = [label for label in result.labels if label.name in SHOWN_LABELS]
+        if result.status in PASSED and not result.descriptionHtml:
+            # Allure gives an interrupted test the status of its setup. pytest does not count such a test.
+            result.status, result.statusDetails = "skipped", StatusDetails(message="The run ended during this test.")
+
+    @allure_commons.hookimpl(tryfirst=True)
+    def report_container(self, container: Any) -> None:
+        if self.scenarios.intersection(container.children):
+            container.befores = [fixture for fixture in container.befores if _has_content(fixture)]
+            container.afters = [fixture for fixture in container.afters if _has_content(fixture)]
 
 
 def mask_results(folder: str | None) -> None:
@@ -83,6 +108,29 @@ def attach_file(path: Path, name: str) -> None:
 def attach_text(text: str, name: str) -> None:
     if _in_main_thread():
         allure.attach(text, name=name, attachment_type=MEDIA_TYPES[".txt"], extension="txt")
+
+
+def is_active() -> bool:
+    """Return whether Allure records the current test, which requires ``--alluredir``."""
+    return _find_result() is not None
+
+
+def begin_scenario(title: str) -> bool:
+    """Mark the current test as a scenario. Return False if it is marked already or Allure is not active."""
+    result, manager = _find_result(), allure_commons.plugin_manager
+    if result is None:
+        return False
+    if not manager.has_plugin(ScenarioFilter.__name__):
+        manager.register(ScenarioFilter(), ScenarioFilter.__name__)
+    scenarios = manager.get_plugin(ScenarioFilter.__name__).scenarios
+    is_new = result.uuid not in scenarios
+    scenarios.add(result.uuid)
+    result.name = title
+    return is_new
+
+
+def set_description(html: str) -> None:
+    _find_result().descriptionHtml = html
 
 
 def label(*, ids: Sequence[str], chapter: str, titles: Mapping[str, str], kind: str) -> None:
@@ -149,6 +197,17 @@ def replay(landed: Sequence[str], experiment: str) -> None:
 
 def _in_main_thread() -> bool:
     return threading.current_thread() is threading.main_thread()
+
+
+def _find_result() -> Any:
+    if not _in_main_thread():
+        return None
+    loggers = (getattr(plugin, "allure_logger", None) for plugin in allure_commons.plugin_manager.get_plugins())
+    return next((logger.get_test(None) for logger in loggers if logger), None)
+
+
+def _has_content(fixture: Any) -> bool:
+    return fixture.status not in PASSED or bool(fixture.steps or fixture.attachments)
 
 
 def _match_errors(name: str, *errors: type[Exception]) -> dict[str, Any]:

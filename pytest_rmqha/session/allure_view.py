@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+from base64 import b64encode
+from collections.abc import Mapping, Sequence
 
 import pytest
 
-from pytest_rmqha.adapters import allure, allure_page
+from pytest_rmqha.adapters import allure
 from pytest_rmqha.catalogue import CATALOGUE, CHAPTERS
-from pytest_rmqha.report.html.scenario_page import render_scenario
-from pytest_rmqha.results.model import ScenarioRecord
+from pytest_rmqha.report.html import content, manual
+from pytest_rmqha.report.html.rendering import render
+from pytest_rmqha.report.locales.translator import LANGUAGES
+from pytest_rmqha.results.model import FaultOutage, ScenarioRecord
 from pytest_rmqha.runs.shards import ON_EVERY_STACK
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import RUN, SETTINGS
@@ -18,7 +22,7 @@ from pytest_rmqha.session.stash import RUN, SETTINGS
 def begin(item: pytest.Item) -> None:
     marks = item.stash[MARKS]
     titles = {scenario.id: scenario.title for scenario in marks.scenarios}
-    if allure_page.begin("; ".join(f"{name}: {title}" for name, title in titles.items())):
+    if allure.begin_scenario("; ".join(f"{name}: {title}" for name, title in titles.items())):
         number = marks.scenarios[0].chapter
         chapter = f"{number} {CHAPTERS[number] if marks.ids[0] in CATALOGUE else 'User-defined scenarios'}"
         allure.label(ids=marks.ids, chapter=chapter, titles=titles, kind=marks.kind)
@@ -28,7 +32,7 @@ def begin(item: pytest.Item) -> None:
 
 def finish(item: pytest.Item, record: ScenarioRecord) -> None:
     begin(item)  # a test whose setup failed was never called
-    if not allure_page.is_active():
+    if not allure.is_active():
         return
     run, experiment = item.config.stash[RUN], record.measured.play
     titles = {scenario.id: scenario.title for scenario in item.stash[MARKS].scenarios}
@@ -36,4 +40,17 @@ def finish(item: pytest.Item, record: ScenarioRecord) -> None:
     svg = ""
     with contextlib.suppress(OSError):
         svg = (run.folder / "scenarios" / f"{experiment}.svg").read_text(encoding="utf-8") if experiment else ""
-    allure_page.show(render_scenario(record, titles, faults, svg))
+    allure.set_description(render_scenario(record, titles, faults, svg))
+
+
+def render_scenario(record: ScenarioRecord, titles: Mapping[str, str], faults: Sequence[FaultOutage], svg: str) -> str:
+    """Render the page, always in English. ``titles`` maps the test's ids to titles; ``svg`` is its chart, or empty."""
+    return render(
+        "scenario.html",
+        words=LANGUAGES["en"],
+        content=content,
+        record=record,
+        scenarios=[(name, title, manual.build_url(name)) for name, title in titles.items()],
+        faults=faults,
+        chart=b64encode(svg.encode()).decode(),
+    )

@@ -17,12 +17,12 @@ from pytest_rmqha.checkers.notes import Note
 from pytest_rmqha.location import Location
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.html.rendering import TEMPLATES
-from pytest_rmqha.report.html.scenario_page import render_scenario
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.document import Deviation
 from pytest_rmqha.results.legacy import parse_check
 from pytest_rmqha.results.model import Check, ScenarioRecord
 from pytest_rmqha.runs.manifest import DOCUMENT, parse_manifest
+from pytest_rmqha.session.allure_view import render_scenario
 from tests.support.manifests import left_out, scenario
 from tests.support.run_folders import ANY_STACK, LEDGER, PLAY, folder_of, measured, older
 

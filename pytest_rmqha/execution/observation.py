@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -21,6 +21,7 @@ from pytest_rmqha.results.metrics import figures as measurements
 from pytest_rmqha.results.metrics.figures import Figures, figures
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.metrics.phases import Outage, describe_longest_phase
+from pytest_rmqha.results.model import FaultOutage, Phase
 from pytest_rmqha.runs.records import Measured
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import History
@@ -178,6 +179,20 @@ def present(seen: Observed, folder: Path) -> Measured:
         undecided=sum(load.undecided for load in loads),
         why_undecided=next((load.why_undecided for load in loads if load.undecided), ""),
     )
+
+
+def to_fault_outages(outages: Sequence[Outage]) -> list[FaultOutage]:
+    """Convert the outages of an experiment into the form that the manifest stores."""
+    return [
+        FaultOutage(
+            fault=one.fault,
+            seconds=round(one.seconds, 3),
+            phases=tuple(Phase(phase.label, round(phase.seconds, 3)) for phase in one.phases),
+            at=clock.utc(one.struck).isoformat(timespec="milliseconds"),
+            lasted=next((round(m.after, 3) for m in one.milestones if m.label == "fault healed"), None),
+        )
+        for one in outages
+    ]
 
 
 def _find_longest_gap(load: Figures) -> float | None:

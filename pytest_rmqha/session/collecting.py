@@ -4,18 +4,22 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 import pytest
 
 from pytest_rmqha.adapters import endpoint
+from pytest_rmqha.campaign.reader import read_schedule
+from pytest_rmqha.campaign.schedule import CHECKS, Repertoire
 from pytest_rmqha.catalogue import CATALOGUE, Scenario
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.results.model import Shard
 from pytest_rmqha.runs import paths, shards
 from pytest_rmqha.runs import records as runs_records
 from pytest_rmqha.runs.records import Deselected
-from pytest_rmqha.session import agreement, order, replay, resumed_run, selection
+from pytest_rmqha.session import agreement, order, resumed_run, selection
 from pytest_rmqha.session.capabilities import Lack
 from pytest_rmqha.session.markers import MARKS, read
 from pytest_rmqha.session.stash import (
@@ -30,6 +34,7 @@ from pytest_rmqha.session.stash import (
     is_dry_run,
 )
 from pytest_rmqha.stack import from_settings
+from pytest_rmqha.topology import Topology
 
 
 def get_user_scenarios(config: pytest.Config) -> dict[str, Scenario]:
@@ -123,9 +128,16 @@ def _load_input(config: pytest.Config, items: Sequence[pytest.Item]) -> Configur
     if settings.app is not None:
         from_settings.validate_application(settings.app, files)
     if settings.replay is not None:
-        replay.validate_schedule(settings.replay, topology, items)
+        _validate_schedule(settings.replay, topology, items)
     config.stash[CONFIGURATION] = files
     return files
+
+
+def _validate_schedule(file: Path, topology: Topology, items: Sequence[pytest.Item]) -> None:
+    """Raise UserInputError for a mistake in the schedule. A user's own replay may make checks of any name."""
+    replays = [item.path.resolve() for item in items if "replay" in item.stash[MARKS].requires]
+    is_shipped = replays and all(path.is_relative_to(shipped.suites_folder().resolve()) for path in replays)
+    read_schedule(file, Repertoire.of(topology), CHECKS if is_shipped else None)
 
 
 def _check_machine(config: pytest.Config, items: Sequence[pytest.Item]) -> None:

@@ -13,14 +13,13 @@ from pytest_rmqha.adapters import allure
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge, recording
 from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld, UnsupportedSetting, UserInputError
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION, explain_by_known_bugs
-from pytest_rmqha.execution.observation import Observations, Observed, present
+from pytest_rmqha.execution.observation import Observations, Observed, present, to_fault_outages
 from pytest_rmqha.execution.overload import describe_overload_so_far, excuse_time_limits
 from pytest_rmqha.execution.safety import find_unreported
 from pytest_rmqha.execution.scenario import open_stage, prepare_stack
 from pytest_rmqha.execution.stated_load import carry_load, judge_load
 from pytest_rmqha.experiment import get_declaration
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.results.metrics.outages import to_fault_outages
 from pytest_rmqha.results.model import FAILED
 from pytest_rmqha.runs.records import Measured
 from pytest_rmqha.session import allure_view, failure_evidence

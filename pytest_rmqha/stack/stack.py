@@ -18,13 +18,13 @@ from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.config.loading.passwords import extract_secrets
-from pytest_rmqha.errors import StackNotUp, ToolFailed
+from pytest_rmqha.errors import HarnessError, StackNotUp, ToolFailed
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.rollout.state import State, read_state
 from pytest_rmqha.runs import saved_config
-from pytest_rmqha.stack import adaptation, bring_up, control, evidence, listening, project, replacing, variants
+from pytest_rmqha.stack import adaptation, bring_up, control, evidence, listening, project, variants
 from pytest_rmqha.stack.application import RunningContainers
 from pytest_rmqha.stack.diagnosis import diagnose
 from pytest_rmqha.stack.exits import ExitMonitor
@@ -106,7 +106,21 @@ class Stack(Parts):
         return RunningContainers(self, file, vhost)
 
     def upgrade(self, service: str) -> None:
-        replacing.put_next_version(self, service)
+        """Replace a stopped broker's container with one of the next version, as a package upgrade would, and do not start it.
+
+        The name, host, variables and volumes stay the same. Raise ToolFailed or StackNotUp.
+        """
+        if self.next_version is None:
+            raise HarnessError("--rmq-upgrade-to is not set; mark the scenario with rmq_requires('upgrade')")
+        before = bring_up.read_broker_ids(self, service)
+        self.logs.keep(service)
+        self.composition.service_images[service] = self.next_version.image
+        self.project.replace(service)
+        self.engine.forget()
+        bring_up.copy_broker_files(self, service, self.next_version.members[service])
+        owner = bring_up.read_broker_ids(self, service)
+        if owner != before:  # UIDs differ between images
+            self.engine.on_host_of(service, "chown", "-R", f"{owner[0]}:{owner[1]}", project.DATA)
 
     @property
     def upgrade_line(self) -> Line | None:

@@ -14,7 +14,7 @@ import pytest
 from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.results.compare.setup import differences
+from pytest_rmqha.results.compare.comparison import compare_setups
 from pytest_rmqha.results.model import Manifest, StackIdentity
 from pytest_rmqha.runs.identity import compare_stacks
 from pytest_rmqha.runs.manifest import read_manifest
@@ -173,7 +173,7 @@ def test_checkouts_of_one_application_merge_and_resume_until_it_changes(session:
             merge([first, other], "both")
     refused = session(SCENARIO, f"--rmq-app={copy}", f"--rmq-resume={first.run}")
     assert refused.ret == 4 and "the application, the configuration files or" in refused.stderr.str()
-    assert ("the setting app", "not set", str(app)) in differences(without, first)
+    assert ("the setting app", "not set", str(app)) in compare_setups(without, first)
 
 
 def test_a_rebuilt_image_is_another_application(app: Path, monkeypatch: pytest.MonkeyPatch) -> None:

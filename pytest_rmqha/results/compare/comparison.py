@@ -7,13 +7,16 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE
-from pytest_rmqha.results.compare import files, setup, times
+from pytest_rmqha.results.compare import files, times
 from pytest_rmqha.results.compare.outcomes import NOT_COLLECTED, Result, collect_ids, collect_results
 from pytest_rmqha.results.compare.times import PhaseChange, Time
 from pytest_rmqha.results.model import FAILED, SUCCESSFUL, FileChange, Manifest
 from pytest_rmqha.results.overall import OverallResult, overall_result
 from pytest_rmqha.runs import identity
-from pytest_rmqha.runs.identity import Row
+from pytest_rmqha.runs.identity import SAME_SETTINGS, Row, compare_stacks
+
+SETTINGS = (*(name for name in SAME_SETTINGS if name != "seed"), "deployment", "config", "app", "agreement")
+"""The seed is omitted, because every run draws its own."""
 
 
 @dataclass(frozen=True)
@@ -78,10 +81,22 @@ def compare(before: RunFolder, now: RunFolder) -> Comparison:
         (*_find_changes(first, other, PROMISE), *_find_changes(first, other, DEMONSTRATION)),
         {one: tuple(times.phases(one, first.outages, other.outages)) for one in moved},
         len(measured) - len(moved),
-        tuple(setup.differences(first, other)),
+        tuple(compare_setups(first, other)),
         tuple(identity.changed_files(first.code_sha256 or {}, other.code_sha256 or {})),
         tuple(files.changes(first, other, before.folder, now.folder)),
     )
+
+
+def compare_setups(first: Manifest, other: Manifest) -> list[Row]:
+    """Return the settings, images, programs and tools that differ. A stack that never started has only settings and tools."""
+    docker = [name for name in ("engine", "compose") if name in first.stack and name in other.stack]
+    rows = [
+        *((f"the setting {n}", first.setting(n) or "not set", other.setting(n) or "not set") for n in SETTINGS),
+        *compare_stacks(first, other),
+        *((f"docker {name}", first.stack[name], other.stack[name]) for name in docker),
+        *((name, version, other.versions[name]) for name, version in first.versions.items() if name in other.versions),
+    ]
+    return [row for row in rows if row[1] != row[2]]
 
 
 def _find_changes(first: Manifest, other: Manifest, kind: str) -> list[ResultChange]:

@@ -16,10 +16,10 @@ from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.upgrade import upgraded
-from pytest_rmqha.stack import replacing
 from pytest_rmqha.stack.member_logs import MemberLogs, between
 from pytest_rmqha.stack.next_version import NextVersion
 from pytest_rmqha.stack.project import DATA, add_data_volume
+from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.topology import BrokerSpec, Topology
 from tests.support.fakes import FakeClient, FakeStack, Hands, World
 
@@ -157,7 +157,7 @@ def replaced(engine: Engine) -> Any:
         secrets=SimpleNamespace(cookie="c", admin="a"),
         next_version=NextVersion("new:1", Line("4.2"), {"rmq1": []}),
     )
-    replacing.put_next_version(cast(Any, stack), "rmq1")
+    Stack.upgrade(cast(Any, stack), "rmq1")
     return stack
 
 
@@ -182,7 +182,7 @@ def test_data_that_has_its_owner_already_is_left_alone() -> None:
 
 def test_without_a_next_version_nothing_is_replaced() -> None:
     with pytest.raises(HarnessError, match="--rmq-upgrade-to is not set"):
-        replacing.put_next_version(cast(Any, SimpleNamespace(next_version=None)), "rmq1")
+        Stack.upgrade(cast(Any, SimpleNamespace(next_version=None)), "rmq1")
 
 
 def test_the_log_of_a_replaced_container_counts_in_its_time() -> None:

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.execution.observation import to_fault_outages
 from pytest_rmqha.report.terminal.ledger import format_ledger
 from pytest_rmqha.results.legacy import parse_ledger
 from pytest_rmqha.results.metrics.milestones import outages
-from pytest_rmqha.results.metrics.outages import to_fault_outages
 from pytest_rmqha.results.model import FaultOutage, Phase
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge

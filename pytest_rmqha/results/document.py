@@ -12,10 +12,10 @@ from pytest_rmqha.checkers.notes import Note, merge_notes
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.results.causes import Change, list_changes
 from pytest_rmqha.results.caveats import describe_caveats
-from pytest_rmqha.results.evidence import Evidence, read_evidence
 from pytest_rmqha.results.experiments import Impact
 from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, UNDECIDED, Manifest, ScenarioRecord
 from pytest_rmqha.results.overall import INCOMPLETE, OpenItem, OverallResult, overall_result
+from pytest_rmqha.runs.manifest import Evidence, read_evidence
 
 RESULTS = (FAILED, UNDECIDED, ACCEPTED, PASSED)
 SIGNS = {

@@ -1,4 +1,4 @@
-"""Builds, writes and reads ``manifest.json``, and writes the checksums beside it."""
+"""Builds, writes and reads ``manifest.json``, and writes and verifies the checksums beside it."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ import math
 import platform
 import time
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from importlib.metadata import PackageNotFoundError, version
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Any
 
 from pydantic import ValidationError
@@ -33,6 +34,19 @@ DOCUMENT = "verdict.html"
 """The sign-off document prints the checksum of ``SHA256SUMS``, so it cannot be listed there."""
 SCHEMA = Path(__file__).with_name("manifest.schema.json")
 """The output of ``rmqha report schema``, shipped for other programs."""
+
+
+@dataclass(frozen=True)
+class Evidence:
+    """``digest`` is the SHA-256 of ``SHA256SUMS``, empty if the run was killed. ``altered`` files are missing or changed."""
+
+    folder: Path
+    digest: str = ""
+    files: int = 0
+    altered: tuple[str, ...] = ()
+
+    def has(self, name: str) -> bool:
+        return (self.folder / name).exists()
 
 
 def installed_version(package: str) -> str:
@@ -114,6 +128,27 @@ def _quote_non_finite(value: Any) -> Any:
 def file_sha256(path: Path) -> str:
     with path.open("rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+def read_evidence(folder: Path) -> Evidence:
+    """Verify the files of a run against the checksums that it ended with."""
+    try:
+        listed = (folder / SUMS).read_bytes()
+    except OSError:
+        return Evidence(folder)
+    rows = [line.partition("  ") for line in listed.decode(errors="replace").splitlines() if line]
+    altered = tuple(name for expected, _, name in rows if _checksum(folder, name) != expected)
+    return Evidence(folder, hashlib.sha256(listed).hexdigest(), len(rows), altered)
+
+
+def _checksum(folder: Path, name: str) -> str:
+    """Return "" for a file that is unreadable or outside the folder."""
+    if not name or PurePosixPath(name).is_absolute() or ".." in PurePosixPath(name).parts:
+        return ""
+    try:
+        return file_sha256(folder / name)
+    except OSError:
+        return ""
 
 
 def parse_manifest(data: Mapping[str, Any], folder: Path | None = None) -> Manifest:

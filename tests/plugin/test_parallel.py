@@ -10,9 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.results.evidence import read_evidence
 from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.runs.manifest import read_manifest
+from pytest_rmqha.runs.manifest import read_evidence, read_manifest
 from tests.plugin.conftest import ALL_THERE_IS, CONFTEST, HEAD, Session, in_session
 from tests.support import sshd
 

@@ -36,7 +36,7 @@ RETRY = "dead_letter_worker_publisher_confirm_timeout"
 def test_at_least_once_dead_lettering_loses_nothing_in_a_partition(stage):
     """Messages expire from one quorum queue into another, while the broker that leads both is isolated.
 
-    Nobody consumes the source, so a message reaches the consumer only by expiring. The clients connect directly to a
+    The source has no consumer, so a message reaches the consumer only by expiring. The clients connect directly to a
     broker in the majority, because the balancers' reaction to a partition has its own scenarios.
     """
     cluster, (keeper, *_, victim) = stage.cluster, stage.cluster.nodes

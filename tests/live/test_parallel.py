@@ -18,7 +18,10 @@ from pytest_rmqha.runs.manifest import read_evidence, read_manifest
 from pytest_rmqha.waiting import await_match, seconds
 from tests.support import sshd
 
-EXPERIMENTS = {"N2": "the_leaders_node_is_stopped", "V2": "the_holders_host_is_killed"}
+EXPERIMENTS = {
+    "N2": "test_stopping_the_leader_hands_its_queues_over_without_loss",
+    "V2": "test_killing_the_holders_host_moves_the_vip_once",
+}
 """The longer one goes to the first worker."""
 SELECTION = "stopping_the_leader_hands_its_queues_over_without_loss or killing_the_holders_host"
 NO_VERDICT = 3  # also that of a run that -k has narrowed

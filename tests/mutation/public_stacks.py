@@ -309,7 +309,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
         "KILL",
         (Replaced(CFG, AMQP, f"{AMQP}    maxconn 14\n"),),
         ("G5",),
-        r"the_others_carry_new_clients",
+        r"survivors_accept_clients",
     ),
     Mutant(
         "vip-of-one",

@@ -13,6 +13,7 @@ from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.results.causes import Change, list_changes
 from pytest_rmqha.results.caveats import describe_caveats
 from pytest_rmqha.results.experiments import Impact
+from pytest_rmqha.results.former_names import EXPERIMENT, read_table
 from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, UNDECIDED, Manifest, ScenarioRecord
 from pytest_rmqha.results.overall import INCOMPLETE, OpenItem, OverallResult, overall_result
 from pytest_rmqha.runs.manifest import Evidence, read_evidence
@@ -85,6 +86,12 @@ class Document:
 
     def sort_ids(self, ids: Iterable[str]) -> list[str]:
         return sorted(dict.fromkeys(ids), key=catalogue.place)
+
+    def find_files(self, experiment: str) -> list[tuple[str, str]]:
+        """Return the experiment's chart and logs, by kind. In a stored run, they may have its former name."""
+        names = [experiment, *(old for old, new in read_table(EXPERIMENT).items() if new == experiment)]
+        files = (one for name in names for one in (("plot", f"scenarios/{name}.svg"), ("logs", f"evidence/{name}")))
+        return [(kind, file) for kind, file in files if experiment and self.evidence.has(file)]
 
     def shares_id(self, record: ScenarioRecord) -> bool:
         return any(other is not record and set(other.ids) & set(record.ids) for other in self.manifest.scenarios)

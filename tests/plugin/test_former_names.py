@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha import cli
 from pytest_rmqha.campaign import schedule
 from pytest_rmqha.results import former_names
 from pytest_rmqha.results.former_names import CHECK, EXPERIMENT, KINDS, TEST, read_table, to_present_nodeid
-from pytest_rmqha.runs.manifest import read_manifest
+from pytest_rmqha.runs.manifest import read_manifest, write
 from pytest_rmqha.session.recorder import properties
 
 ROOT = Path(__file__).parents[2]
@@ -71,3 +72,18 @@ def test_stored_run_opens_with_the_present_names():
     assert run.outages.keys() == {record.measured.play for record in run.scenarios} != stored["outages"].keys()
     assert not run.outages.keys() & read_table(EXPERIMENT).keys()
     assert not {check.name for record in run.scenarios for check in record.checks} & read_table(CHECK).keys()
+
+
+def test_stored_failure_links_to_its_files_under_their_former_name(tmp_path):
+    stored, run = json.loads((STORED / "manifest.json").read_text()), tmp_path / "run"
+    record = next(one for one in stored["scenarios"] if one["measured"]["play"] in read_table(EXPERIMENT))
+    record["outcome"], name = "failed", record["measured"]["play"]
+    for file in (run / "scenarios" / f"{name}.svg", run / "evidence" / name / "error.txt"):
+        file.parent.mkdir(parents=True)
+        file.write_text("content")
+    write(run, stored)
+
+    cli.main(["report", "verdict", str(run)])
+
+    page = (run / "verdict.html").read_text()
+    assert f'href="scenarios/{name}.svg"' in page and f'href="evidence/{name}"' in page

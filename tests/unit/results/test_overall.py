@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 from collections.abc import Collection
 from pathlib import Path
 from typing import Any
@@ -124,9 +125,12 @@ def test_the_catalogue_knows_which_promises_the_suites_answer() -> None:
     """Read from the markers of the suites, for a run of some of them has to know what it lacks."""
     found: dict[str, set[str]] = {profile: set() for profile in PROFILES}
     for file in sorted({*SUITES.glob("test_*.py")} - {SUITES / "test_9_campaign.py"}):  # which is in no profile
-        for node in ast.parse(file.read_text(encoding="utf-8")).body:
+        text = file.read_text(encoding="utf-8")
+        of_file = re.search(r'^pytestmark = .*rmq_profile\("(\w+)"\)', text, re.MULTILINE)
+        default = ast.Constant(of_file[1] if of_file else "gate")
+        for node in ast.parse(text).body:
             marks = _marks(node) if isinstance(node, ast.FunctionDef) else {}
-            profile = marks["rmq_profile"].args[0] if "rmq_profile" in marks else ast.Constant("gate")
+            profile = marks["rmq_profile"].args[0] if "rmq_profile" in marks else default
             for call in (inner for mark in marks.values() for inner in ast.walk(mark)):  # also in pytest.param
                 if isinstance(call, ast.Call) and getattr(call.func, "attr", "") == "rmq_scenario":
                     found[ast.literal_eval(profile)] |= _promised(call)

@@ -36,7 +36,9 @@ def survivors(leads: str) -> Any:
 
 @pytest.mark.parametrize(("version", "done"), [("3.10", "was promoted"), ("4.3", "was elected")])
 def test_a_verdict_says_how_the_line_keeps_the_promise(suite: Any, version: str, done: str) -> None:
-    took_over, elected = suite("expected").check_new_leaders(survivors("rabbit@rmq2"), Line(version))
+    took_over, elected = suite("experiments.node_failure.failover").check_new_leaders(
+        survivors("rabbit@rmq2"), Line(version)
+    )
 
     assert (took_over.outcome, elected.outcome) == (Outcome.HELD, Outcome.HELD)
     assert done in took_over.reason
@@ -44,7 +46,7 @@ def test_a_verdict_says_how_the_line_keeps_the_promise(suite: Any, version: str,
 
 @pytest.mark.parametrize("version", ["3.10", "4.3"])
 def test_an_expectation_excuses_nothing(suite: Any, version: str) -> None:
-    took_over, _ = suite("expected").check_new_leaders(survivors("rabbit@rmq3"), Line(version))
+    took_over, _ = suite("experiments.node_failure.failover").check_new_leaders(survivors("rabbit@rmq3"), Line(version))
     assert took_over.outcome is Outcome.BROKEN
 
 

@@ -14,7 +14,7 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge, recording
 from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld, UnsupportedSetting, UserInputError
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION, explain_by_known_bugs
 from pytest_rmqha.execution.observation import Observations, Observed, present, to_fault_outages
-from pytest_rmqha.execution.overload import describe_overload_so_far, excuse_time_limits
+from pytest_rmqha.execution.overload import CLOCKS, describe_overload_so_far, excuse_time_limits
 from pytest_rmqha.execution.safety import find_unreported
 from pytest_rmqha.execution.scenario import open_stage, prepare_stack
 from pytest_rmqha.execution.stated_load import carry_load, judge_load
@@ -90,6 +90,8 @@ def _judging_safety(item: pytest.Item) -> Iterator[None]:
     """
     if MARKS not in item.stash or not item.stash[MARKS].safety_checks:
         yield
+        # Without the marker too, no time that the test has judged can be trusted once a clock has stepped.
+        _raise_safety(item, [one for one in _list_safety(item) if one.checker == CLOCKS and MARKS in item.stash])
         return
     try:
         yield

@@ -97,7 +97,6 @@ def plan_export(files: Configuration) -> dict[str, Path]:
 
 def run_check(arguments: argparse.Namespace) -> int:
     """Check a folder. Return 1 if there are errors, 2 if something could not be checked, and otherwise 0."""
-    given = {role: getattr(arguments, f"{role}_image") for role in ROLES}
     folders = [folder for folder in (arguments.folder, arguments.config) if folder is not None]
     if len(folders) > 1:
         raise UserInputError("DIR", "--config as well", "one of the two", "omit one of them")
@@ -109,8 +108,8 @@ def run_check(arguments: argparse.Namespace) -> int:
         version=arguments.version,
         store=arguments.store,
         topology=arguments.topology,
-        image=given["broker"],
-        balancer_image=given["balancer"],
+        image=arguments.broker_image,
+        balancer_image=arguments.balancer_image,
     )
     if settings.own_files is None:
         raise UserInputError(

@@ -1,21 +1,25 @@
-"""``rmqha report``: merge, render and compare finished runs."""
+"""``rmqha report``: merge, render and compare finished runs, and show them in a CI pipeline."""
 
 from __future__ import annotations
 
 import argparse
+import os
+import shutil
+import subprocess
 from pathlib import Path
 
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.commands import allure_report, pipeline
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.errors import HarnessError, UserInputError
+from pytest_rmqha.report.ci.annotations import FORMATS, Checkout, build_annotations
+from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.html import matrix_page, page
 from pytest_rmqha.report.locales import texts_en
-from pytest_rmqha.report.terminal import comparison
-from pytest_rmqha.report.terminal.comparison import format_comparison
+from pytest_rmqha.report.terminal.comparison import format_comparison, format_matrix
 from pytest_rmqha.report.terminal.layout import get_width
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
 from pytest_rmqha.results.compare.matrix import Matrix, matrix
+from pytest_rmqha.results.document import build_document
 from pytest_rmqha.results.exit_code import SAFE, get_exit_code
 from pytest_rmqha.runs import manifest
 from pytest_rmqha.runs.folder import MANIFEST, find_run_folder
@@ -23,8 +27,15 @@ from pytest_rmqha.runs.manifest import DOCUMENT, read_manifest
 from pytest_rmqha.runs.merge import ASKED_BY, merge
 from pytest_rmqha.runs.settings import LANGUAGES
 
-COMPARE, MATRIX = "rmqha report compare", "rmqha report matrix"
+COMPARE, MATRIX, BUILD = "rmqha report compare", "rmqha report matrix", "rmqha report allure"
 RUN_HELP = "a run's name in the reports folder, or its folder"
+REPORTS_HELP = "folder in which run names are looked up (default: reports)"
+ALLURE, NODE = "allure@3.18.0", "node@22"  # Allure's quality gate crashes on Node 20
+ALLURE_SCRIPT = (
+    'allure generate "$RMQHA_RESULTS" --config "$RMQHA_SCRIPTS/allurerc.mjs" --output "$RMQHA_OUT"'
+    ' && node "$RMQHA_SCRIPTS/unfold.mjs" "$RMQHA_OUT/index.html"'
+)
+ALLURE_TIMEOUT = 300
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -49,12 +60,33 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     table.add_argument(
         "--into", metavar="FILE", type=Path, help="the page (default: matrix.html in the reports folder)"
     )
-    for command, action in ((merging, run), (rendering, verdict), (comparing, run_compare), (table, run_matrix)):
-        command.add_argument("--reports", default="reports", metavar="DIR", type=Path, help=pipeline.REPORTS_HELP)
-        command.set_defaults(run=action)
     commands.add_parser("schema", help="print the JSON schema of manifest.json").set_defaults(run=print_schema)
-    pipeline.add(commands)
-    allure_report.add(commands)
+    annotate = commands.add_parser("annotations", help="print each failure at the suspect lines of your repository")
+    annotate.add_argument(
+        "--format",
+        choices=FORMATS,
+        default="github",
+        help="GitHub workflow commands or a GitLab code quality report (default: github)",
+    )
+    markdown = commands.add_parser("summary", help="print a short summary as Markdown")
+    markdown.add_argument("--lang", choices=LANGUAGES, help="language of the summary (default: the run's)")
+    for command in (annotate, markdown):  # both exit with 0 whatever the result of the run
+        command.add_argument("name", metavar="RUN", help=RUN_HELP)
+    for command, action in (
+        (merging, run),
+        (rendering, verdict),
+        (comparing, run_compare),
+        (table, run_matrix),
+        (annotate, print_annotations),
+        (markdown, print_summary),
+    ):
+        command.add_argument("--reports", default="reports", metavar="DIR", type=Path, help=REPORTS_HELP)
+        command.set_defaults(run=action)
+    allure = commands.add_parser("allure", help="build the Allure report; needs npx, which comes with Node.js")
+    allure.add_argument("results", nargs="?", metavar="RESULTS", type=Path, help="default: REPORTS/allure-results")
+    allure.add_argument("--into", metavar="DIR", type=Path, help="default: allure-report beside the results")
+    allure.add_argument("--reports", default="reports", type=Path, help="the reports folder (default: reports)")
+    allure.set_defaults(run=run_allure)
 
 
 def print_schema(_: argparse.Namespace) -> int:
@@ -111,10 +143,8 @@ def run_compare(arguments: argparse.Namespace) -> int:
 
 def run_matrix(arguments: argparse.Namespace) -> int:
     folders = [find_run_folder(name, arguments.reports) for name in arguments.runs]
-    again = [
-        folder for number, folder in enumerate(folders) if folder.resolve() in {f.resolve() for f in folders[:number]}
-    ]
-    if again:
+    places = [folder.resolve() for folder in folders]
+    if again := [folder for number, folder in enumerate(folders) if places[number] in places[:number]]:
         raise UserInputError(MATRIX, f"{again[0]} twice", "each run once", "name each run once")
     found = matrix([RunFolder(read_manifest(folder, asked_by=MATRIX), folder) for folder in folders])
     return show(found, arguments.into or arguments.reports / "matrix.html")
@@ -123,13 +153,63 @@ def run_matrix(arguments: argparse.Namespace) -> int:
 def show(found: Matrix, page_file: Path) -> int:
     """Write the page, print the table and return the exit code."""
     matrix_page.write(found, page_file)
-    print("\n".join(comparison.format_matrix(found)))
+    print("\n".join(format_matrix(found)))
     print(f"page: {page_file}")
     incomplete = [one.name for one in found.columns if one.overall and one.overall.open]
     if found.failed:
         print(f"matrix: not passed: {', '.join(found.failed)}")
+    elif incomplete:
+        print(f"matrix: nothing failed, but incomplete: {', '.join(incomplete)}")
     else:
-        print(
-            f"matrix: nothing failed, but incomplete: {', '.join(incomplete)}" if incomplete else "matrix: all passed"
-        )
+        print("matrix: all passed")
     return 1 if found.failed else 0
+
+
+def print_annotations(arguments: argparse.Namespace) -> int:
+    found = read_manifest(find_run_folder(arguments.name, arguments.reports), asked_by="rmqha report annotations")
+    files = Checkout(found.own_folder, Path.cwd())
+    print(FORMATS[arguments.format](build_annotations(found, files), files), end="")
+    return 0
+
+
+def print_summary(arguments: argparse.Namespace) -> int:
+    folder = find_run_folder(arguments.name, arguments.reports)
+    found = read_manifest(folder, asked_by="rmqha report summary")
+    print(format_markdown(build_document(found, folder, arguments.lang)), end="")
+    return 0
+
+
+def run_allure(arguments: argparse.Namespace) -> int:
+    """Build a single-file report with a pinned Allure 3. The exit code reports whether it was built, not the result of the run."""
+    results: Path = (arguments.results or arguments.reports / "allure-results").resolve()
+    into: Path = (arguments.into or results.parent / "allure-report").resolve()
+    if not any(results.glob("*-result.json")):
+        remedy = "run rmqha verify, or pytest with --alluredir=DIR, first"
+        raise UserInputError(BUILD, f"no test results in {results}", "files named *-result.json", remedy)
+    if results.is_relative_to(into) or (into.exists() and not _is_replaceable(into)):
+        expected = "a new or empty folder, or an earlier report"
+        raise UserInputError(f"{BUILD} --into", f"{into}, which has other files", expected, "name another folder")
+    if shutil.which("npx") is None:
+        remedy = f"install Node.js and npm, e.g. with 'apt-get install npm'; the results stay in {results}"
+        raise UserInputError(BUILD, "no npx", "npx on the PATH", remedy)
+    shutil.rmtree(into, ignore_errors=True)
+    places = {"RESULTS": results, "OUT": into, "HISTORY": into.parent / "allure-history.jsonl"}
+    variables = {f"RMQHA_{name}": str(path) for name, path in {**places, "SCRIPTS": Path(__file__).parent}.items()}
+    command = ["npx", "-y", "-p", NODE, "-p", ALLURE, "-c", ALLURE_SCRIPT]
+    try:
+        is_built = subprocess.run(command, env=os.environ | variables, timeout=ALLURE_TIMEOUT).returncode == 0
+    except subprocess.TimeoutExpired:
+        is_built = False
+    if not (is_built and (into / "index.html").is_file()):
+        raise HarnessError(
+            f"{ALLURE} built no report within {ALLURE_TIMEOUT} s; its first use needs the npm registry. "
+            f"The results stay in {results}"
+        )
+    print(into / "index.html")
+    return 0
+
+
+def _is_replaceable(folder: Path) -> bool:
+    """Return whether the folder is empty or holds a report. A web site has an index.html too, so its text is checked."""
+    page = folder / "index.html"
+    return b"allure" in page.read_bytes() if page.is_file() else folder.is_dir() and not any(folder.iterdir())

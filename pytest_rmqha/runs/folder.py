@@ -33,7 +33,10 @@ def refuse_unwritable(reports: Path) -> None:
     try:
         free = shutil.disk_usage(place).free
         if free >= REQUIRED_SPACE:
-            _write(place)
+            with tempfile.TemporaryFile(dir=place) as probe:
+                probe.write(b"\0" * PROBE)
+                probe.flush()
+                os.fsync(probe.fileno())
     except OSError as error:
         raise UserInputError(
             what,
@@ -48,10 +51,3 @@ def refuse_unwritable(reports: Path) -> None:
             f"{REQUIRED_SPACE // 2**20} MiB for the evidence of a run",
             "free some space, or name a place on another disk",
         )
-
-
-def _write(place: Path) -> None:
-    with tempfile.TemporaryFile(dir=place) as probe:
-        probe.write(b"\0" * PROBE)
-        probe.flush()
-        os.fsync(probe.fileno())

@@ -7,7 +7,7 @@ certificates, the manifest has only checksums. Comments can contain old password
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.source.config_file import DROP_INS, ConfigFile, find_file, is_drop_in
@@ -39,7 +39,7 @@ def masked(file: ConfigFile, mask: Callable[[str], str]) -> str | None:
 
 def read_saved_text(folder: Path, member: str, name: str) -> str | None:
     """Return the saved text, or None for an old run, a merge or a type of file that is never saved."""
-    if any(part in ("", "..") or len(PurePosixPath(part).parts) != 1 or "/" in part for part in (member, name)):
+    if any(part in ("", ".", "..") or "/" in part for part in (member, name)):
         return None
     try:
         return (folder / FOLDER / member / name).read_text(encoding="utf-8", errors="replace")

@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from pytest_rmqha.results.model import Reason
+from pytest_rmqha.results.model import Reason, Shard
 
 ON_EVERY_STACK = frozenset({"G10", "G11"})
 """Ids that run in every shard, because they check the shard's own stack before and after its faults."""
@@ -50,13 +50,11 @@ def why_elsewhere(part: int, count: int) -> Reason:
     return Reason(f"belongs to shard {part}/{count}", "shard", shard=f"{part}/{count}")
 
 
-def describe_missing(shards: Sequence[Mapping[str, object]]) -> list[str]:
+def describe_missing(shards: Sequence[Shard]) -> list[str]:
     """Return a message for each missing shard, or one if the shards do not belong together."""
     if not shards:
         return []
-    splits = {(shard.get("count"), shard.get("of")) for shard in shards}
-    if len(splits) > 1:
+    if len({(shard.count, shard.of) for shard in shards}) > 1:
         return ["the shards do not belong together: their tests or shard counts differ"]
-    count = int(str(shards[0]["count"]))
-    present = {int(str(shard["index"])) for shard in shards}
+    count, present = shards[0].count, {shard.index for shard in shards}
     return [f"shard {n}/{count} is not among the runs" for n in range(1, count + 1) if n not in present]

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.results import model
 from pytest_rmqha.runs.parsers import BadValue, Shard, read_shard
 from pytest_rmqha.runs.shards import assign_shards, describe_missing, digest, find_shards_for_check, why_elsewhere
 
@@ -47,8 +48,8 @@ def test_a_reason_is_known_again() -> None:
     assert (why_elsewhere(2, 4).code, why_elsewhere(2, 4).shard) == ("shard", "2/4")
 
 
-def part(index: int, count: int = 3, of: str = "x") -> dict[str, object]:
-    return {"index": index, "count": count, "of": of}
+def part(index: int, count: int = 3, of: str = "x") -> model.Shard:
+    return model.Shard(index, count, of)
 
 
 def test_what_is_missing_is_said() -> None:

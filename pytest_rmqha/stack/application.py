@@ -50,13 +50,9 @@ def list_images(application: ApplicationFile) -> list[ImageSpec]:
 
 def require_images(application: ApplicationFile) -> None:
     if absent := find_missing(list_images(application)):
-        got, remedy = (
-            f"no {', '.join(spec.tag for spec in absent)} on the engine",
-            "pull or build them, or use 'rmqha verify'",
-        )
-        raise UserInputError(
-            "images of the application", got, "images that were pulled or built before the run", remedy
-        )
+        got = f"no {', '.join(spec.tag for spec in absent)} on the engine"
+        expected = "images that were pulled or built before the run"
+        raise UserInputError("images of the application", got, expected, "pull or build them, or use 'rmqha verify'")
 
 
 def choose_vhost(application: ApplicationFile, configuration: Configuration) -> str:

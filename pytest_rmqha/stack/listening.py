@@ -9,7 +9,7 @@ from pytest_rmqha import dialling
 from pytest_rmqha.checkers.logs import find_failed_boots
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.errors import BudgetSpent, StackNotUp, UserInputError
-from pytest_rmqha.expectations.problems import Measure, blaming
+from pytest_rmqha.expectations.problems import Symptom, blaming
 from pytest_rmqha.node import Node
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.stack.parts import Parts
@@ -32,7 +32,7 @@ def await_listeners(stack: Parts, check: Callable[[], None] = lambda: None) -> N
         check()
         for node in stack.nodes:
             if node.state() == ServiceState.STOPPED:
-                with blaming([Measure.FORMED], [node.service]):
+                with blaming([Symptom.FORMED], [node.service]):
                     raise StackNotUp(f"broker {node} exited while booting\n{stack.engine.logs(node.service, 15)}")
         found = {node: [port for port in wanted if not _is_open(node.address, port)] for node in stack.nodes}
         closed = {node: ports for node, ports in found.items() if ports}
@@ -60,7 +60,7 @@ def await_listeners(stack: Parts, check: Callable[[], None] = lambda: None) -> N
                 f"AMQP on {wanted[0]} and the management API on {wanted[1]}, which the harness uses",
                 "enable the AMQP listener and the rabbitmq_management plugin",
             ) from None
-        with blaming([Measure.FORMED], hosts):
+        with blaming([Symptom.FORMED], hosts):
             raise StackNotUp(str(timeout)) from None
 
 
@@ -68,7 +68,7 @@ def _refuse_failing_boots(stack: Parts, nodes: Iterable[Node]) -> None:
     """Raise StackNotUp for a broker that keeps failing to boot. The restart loop keeps its container running."""
     for node in nodes:
         failed = find_failed_boots(stack.engine.logs(node.service))
-        with blaming([Measure.FORMED], [node.service]):
+        with blaming([Symptom.FORMED], [node.service]):
             if len(failed) > 1 and failed[-1] == failed[-2]:
                 raise StackNotUp(f"{node} failed to boot twice with the same error: {failed[-1]}")
             if len(failed) >= MAX_FAILED_BOOTS:
@@ -82,7 +82,7 @@ def _make_unreachable_error(stack: Parts, closed: Mapping[Node, Sequence[int]]) 
     messages = (f"broker {node} is running but unreachable on {format_value(ports)}" for node, ports in closed.items())
     error = StackNotUp("; ".join(messages))
     for node in closed:
-        error.locations += (*find_suspects([Measure.LISTENING], [files[node.service]], stack.line, reached),)
+        error.locations += (*find_suspects([Symptom.LISTENING], [files[node.service]], stack.line, reached),)
     return error
 
 

@@ -19,8 +19,7 @@ from pytest_rmqha.config.loading.folder import check_folder, find_unused_files
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding
-from pytest_rmqha.stack.preflight import preflight, read
-from pytest_rmqha.stack.preflight_script import ESCRIPT, script, sections
+from pytest_rmqha.stack.preflight import ESCRIPT, preflight, read, script, sections
 from pytest_rmqha.topology import Topology
 
 pytestmark = pytest.mark.usefixtures("engine_grants_open_files")

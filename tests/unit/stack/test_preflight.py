@@ -18,8 +18,7 @@ from pytest_rmqha.config.loading.origin import read_topology_to_import
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS, ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding, format_findings, refuse
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.stack.preflight import read
-from pytest_rmqha.stack.preflight_script import BALANCER, script
+from pytest_rmqha.stack.preflight import BALANCER, read, script
 
 MINE = Path("/mine")
 PLACES = {**BROKER_TARGETS, **BALANCER_TARGETS}

@@ -22,8 +22,7 @@ from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
 from pytest_rmqha.stack import bring_up
 from pytest_rmqha.stack.accounts import Secrets
 from pytest_rmqha.stack.parts import Parts
-from pytest_rmqha.stack.preflight import read
-from pytest_rmqha.stack.preflight_script import script
+from pytest_rmqha.stack.preflight import read, script
 from pytest_rmqha.topology import BalancerSpec
 from tests.support.file_variants import QUICK, typed
 

@@ -7,32 +7,36 @@ not show that this is a scenario run, it stays out of the way until a worker ann
 from __future__ import annotations
 
 import contextlib
+import json
 import threading
-from collections.abc import Generator, Iterator, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import Any, NoReturn, cast
 
 import pytest
 
+from pytest_rmqha.adapters import leftovers
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.masking.known import clean
-from pytest_rmqha.results.model import Gap
-from pytest_rmqha.runs import merge, shards
+from pytest_rmqha.masking.known import clean, learn
+from pytest_rmqha.results.model import Gap, Manifest
+from pytest_rmqha.runs import merge, mirror, shards
+from pytest_rmqha.runs.manifest import parse_manifest, read_manifest
 from pytest_rmqha.runs.parsers import Shard
-from pytest_rmqha.runs.records import Facts
+from pytest_rmqha.runs.records import Facts, Run
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session import live, recorder
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.parallel import ORDERS, remote
-from pytest_rmqha.session.parallel.peer import Peer
-from pytest_rmqha.session.parallel.scheduler import ShardScheduling
 from pytest_rmqha.session.parallel.sizing import CAPACITY, is_scenario_run
+from pytest_rmqha.session.parallel.worker import ALLURE, RESULTS
 from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, LEFT_OUT, RECORDS, RUN, SETTINGS, is_dry_run
 
 STOP_TIMEOUT = 120.0
 """The seconds that interrupted workers have to save their evidence and remove their stacks."""
 SAME_FILES = "install the same pytest-rmqha there, and copy your files to the folder of //chdir="
+WORKERS = "workers"
 
 
 def register(config: pytest.Config) -> None:
@@ -98,6 +102,7 @@ class Controller:
         self._workers = self._stacks = 0
         self._has_collected = self._is_active = self._has_begun = self._is_stopping = False
         self._interrupted: Peer | None = None
+        self._chosen: list[str] = []
 
     @property
     def _xdist(self) -> Any:
@@ -143,7 +148,7 @@ class Controller:
                 self._xdist.sched = self._make_scheduler(self._xdist.sched.nodes)
 
     def _make_scheduler(self, nodes: Sequence[Any]) -> ShardScheduling:
-        return ShardScheduling(self._config, nodes, self._workers, self._collections, self._begin)
+        return ShardScheduling(self._config, list(nodes), self._workers, self._collections, self._begin)
 
     def _collect(self) -> None:
         """Collect and validate like a serial session, and take over if there are scenarios to run."""
@@ -169,11 +174,11 @@ class Controller:
     def _begin(self) -> dict[Any, list[int]]:
         """Check that every worker tests the same thing, and return what each runs. The first also runs the other tests."""
         config, peers = self._config, self._peers.values()
-        chosen = [item.nodeid for item in config.stash[CHOSEN]]
+        self._chosen = chosen = [item.nodeid for item in config.stash[CHOSEN]]
         own = recorder.build_manifest(config, chosen, None)
         for peer in peers:
             if peer.announced is None:
-                self._refuse(peer, self._await_refusal(peer))
+                peer.refuse()
             differences = merge.compare_with_worker(own, peer.announced)
             if not differences and getattr(peer.announced.shard, "of", "") != shards.digest(chosen):
                 differences = ["other scenarios"]
@@ -192,16 +197,6 @@ class Controller:
         live.begin_for_workers(config, lambda: [(peer.id, peer.line, peer.left) for peer in peers if peer.line])
         return plan
 
-    def _await_refusal(self, peer: Peer) -> str:
-        """Return why a worker has no scenarios. It reports its collection before its usage error."""
-        peer.node.shutdown()
-        with contextlib.suppress(Exception):
-            peer.node.channel.waitclose(STOP_TIMEOUT)
-        return "; ".join(getattr(peer.node, "workeroutput", {}).get("usage_error") or ["no scenarios"])
-
-    def _refuse(self, peer: Peer, problem: str) -> NoReturn:
-        raise pytest.UsageError(clean(f"{peer.name} could not start: {problem}"))
-
     def _write(self, line: str, *, is_detail: bool = False) -> None:
         reporter = self._config.pluginmanager.get_plugin("terminalreporter")
         if reporter and not (is_detail and self._config.get_verbosity() < 0):
@@ -219,7 +214,7 @@ class Controller:
         """Save a failure at once, so that it counts even if this process is killed."""
         if self._has_begun and report.failed:
             self._gather()
-            recorder.write_progress(self._config, [item.nodeid for item in self._config.stash[CHOSEN]])
+            recorder.write_progress(self._config, self._chosen)
 
     def pytest_runtest_logfinish(self) -> None:
         if self._has_begun and self._session.shouldfail:
@@ -229,7 +224,7 @@ class Controller:
     def pytest_testnodedown(self, node: Any, error: object) -> None:
         peer = self._peers[node]
         if self._is_active and not self._has_begun:
-            self._refuse(peer, remote.describe_error(error) if error else self._await_refusal(peer))
+            peer.refuse(error)
         elif self._has_begun and peer.status is None:
             self._write(f"rmqha: {peer.name} died; its remaining tests are not run")
             peer.remove_stack()  # the other stacks need the cores; a failure is reported at the second attempt
@@ -293,22 +288,19 @@ class Controller:
     def _has_unreached(self) -> bool:
         stash = self._config.stash
         done = {record.nodeid for record in stash[RECORDS]} | {one.nodeid for one in stash[LEFT_OUT]}
-        return any(item.nodeid not in done for item in stash[CHOSEN])
+        return not done.issuperset(self._chosen)
 
     def _await_workers(self) -> None:
         """Stop the workers that still run, as after an error. A second Ctrl-C has asked not to wait for them."""
         self._stop("the controller has ended")
         deadline = now() + (0 if self._config.stash[CLEAN_STOP].is_impatient else STOP_TIMEOUT)
-        for node in self._peers:
-            node.shutdown()
-            with contextlib.suppress(Exception):
-                node.channel.waitclose(max(0.0, deadline - now()))
+        for peer in self._peers.values():
+            peer.await_end(max(0.0, deadline - now()))
 
     def _gather(self) -> list[str]:
         """Adopt the workers' records and facts. Return the ways in which their stacks differ."""
-        stash = self._config.stash
+        stash, chosen = self._config.stash, self._chosen
         manifests = [found for peer in self._peers.values() if (found := peer.read_manifest())]
-        chosen = [item.nodeid for item in stash[CHOSEN]]
         records, facts, differences = merge.merge_workers(manifests)
         stash[RECORDS][:] = sorted(records, key=lambda record: chosen.index(record.nodeid))
         inapplicable = [
@@ -320,3 +312,132 @@ class Controller:
         stash[LEFT_OUT][:] = dict.fromkeys([*stash[LEFT_OUT], *inapplicable])
         stash[RUN].facts |= cast("Facts", facts)  # with the keys that users' hooks have added
         return differences
+
+
+class Peer:
+    """A worker as the controller sees it. Its messages are received in a thread of execnet.
+
+    ``announced`` is its manifest before the first test, if it has collected scenarios. ``status`` stays None if it dies.
+    ``problems`` are the ways in which its evidence is incomplete.
+    """
+
+    def __init__(self, node: Any, index: int, run: Run, allure_folder: str | None) -> None:
+        self.node, self.index, self.id = node, index, str(node.gateway.id)
+        spec = node.gateway.spec
+        self.name = f"worker {self.id}" + (f" ({spec.ssh.split()[-1]})" if spec.ssh else "")
+        self.is_remote = remote.is_remote(spec)
+        self.run, self.folder = f"{run.name}-w{index}", run.folder / WORKERS / str(index)
+        self.own_folder = f".rmqha-{self.run}" if self.is_remote else str(self.folder)
+        self.announced: Manifest | None = None
+        self.status: int | None = None
+        self.reason, self.line, self.left, self.has_stack = "", "", 0.0, False
+        self.problems: list[str] = []
+        folders = {RESULTS: self.folder} | ({ALLURE: Path(allure_folder).absolute()} if allure_folder else {})
+        self._receiver = mirror.Receiver(folders)
+        self.channel = node.gateway.newchannel()
+        self.channel.setcallback(self._receive)
+
+    def _receive(self, message: tuple[Any, ...]) -> None:
+        try:
+            match message:
+                case "manifest", text:
+                    self.announced = parse_manifest(json.loads(text))
+                case "secrets", values:
+                    learn(values)
+                case "status", line, left:
+                    self.line, self.left = line, left
+                case ("stack",):
+                    self.has_stack = True
+                case "file", name, offset, content:
+                    self._receiver.apply(name, offset, content)
+                case "end", status, reason:
+                    self.status, self.reason, self.line, self.left = status, reason, "", 0.0
+        except Exception as error:  # execnet would close the channel, and the worker could not be stopped
+            self.problems = self.problems or [f"the evidence of {self.name} is incomplete: {error}"]
+
+    def read_manifest(self) -> Manifest | None:
+        """Return the worker's results so far."""
+        try:
+            return read_manifest(self.folder, asked_by=self.name, with_ledgers=False)
+        except UserInputError:
+            return self.announced
+
+    def stop(self, reason: str) -> None:
+        """Interrupt the worker as SIGTERM would: it removes its stack and keeps its evidence."""
+        with contextlib.suppress(OSError):
+            self.channel.send(reason)
+
+    def await_end(self, timeout: float) -> None:
+        self.node.shutdown()
+        with contextlib.suppress(Exception):
+            self.node.channel.waitclose(timeout)
+
+    def refuse(self, error: object = None) -> NoReturn:
+        """Raise UsageError with the reason why the worker has no scenarios."""
+        if not error:
+            self.await_end(STOP_TIMEOUT)  # it reports its collection before its usage error
+        reasons = getattr(self.node, "workeroutput", {}).get("usage_error") or ["no scenarios"]
+        problem = remote.describe_error(error) if error else "; ".join(reasons)
+        raise pytest.UsageError(clean(f"{self.name} could not start: {problem}"))
+
+    def remove_stack(self) -> str:
+        """Remove what a dead worker has left. Return a warning if that fails."""
+        self.line, self.left = "", 0.0
+        try:
+            if self.is_remote:
+                remote.clean_up(self.node, self.run if self.has_stack else "", self.own_folder)
+            elif self.has_stack:
+                leftovers.take_down(self.run)
+        except Exception as error:
+            problem = remote.describe_error(error)
+            return f"the stack of {self.name} could not be removed ({problem}); run rmqha clean on its machine"
+        return ""
+
+
+@dataclass(eq=False)
+class ShardScheduling:
+    """The scheduler for pytest-xdist. It runs a fixed list of tests on each worker; those of a dead one are not run elsewhere.
+
+    ``collections`` holds the node ids that each of the ``count`` workers has collected so far. Once all have, ``begin`` returns
+    the indices that each is to run.
+    """
+
+    config: pytest.Config  # other plugins read this and ``nodes``
+    nodes: list[Any]
+    count: int
+    collections: Mapping[Any, Sequence[str]]
+    begin: Callable[[], dict[Any, list[int]]]
+    _pending: dict[Any, list[int]] = field(default_factory=dict)
+
+    @property
+    def collection_is_completed(self) -> bool:
+        return len(self.collections) >= self.count
+
+    @property
+    def tests_finished(self) -> bool:
+        return self.collection_is_completed and not self.has_pending
+
+    @property
+    def has_pending(self) -> bool:
+        return any(self._pending.values())
+
+    def add_node(self, node: Any) -> None:
+        self.nodes.append(node)
+
+    def add_node_collection(self, *_: object) -> None:
+        """Do nothing: the controller has noted the collection."""
+
+    def schedule(self) -> None:
+        self._pending = self.begin()
+        for node, indices in self._pending.items():
+            node.send_runtest_some(indices)
+            node.shutdown()
+
+    def mark_test_complete(self, node: Any, item_index: int, _duration: float = 0) -> None:
+        self._pending[node].remove(item_index)
+
+    def remove_node(self, node: Any) -> str | None:
+        """Return the test during which the worker died, if it did."""
+        self.nodes = [known for known in self.nodes if known is not node]
+        pending = self._pending.pop(node, [])
+        return self.collections[node][pending[0]] if pending and not hasattr(node, "workeroutput") else None

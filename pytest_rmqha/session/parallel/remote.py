@@ -8,7 +8,7 @@ import re
 import shlex
 import signal
 import threading
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Generator, Sequence
 from concurrent.futures import Future
 from dataclasses import replace
 from pathlib import Path
@@ -131,27 +131,18 @@ def translate(word: str, moved: dict[Path, str]) -> str:
 
 def clean_up(node: Any, run: str, folder: str) -> None:
     """Remove a dead worker's folder, and the stack of ``run`` if one is named, through a new gateway to its machine."""
-
-    def connect_and_remove() -> None:
-        spec = copy.copy(node.gateway.spec)
-        spec.id = None
-        channel = node.nodemanager.group.makegateway(spec).remote_exec(CLEAN_UP)
-        channel.send((run, folder))
-        channel.waitclose()
-
-    _call_with_timeout(connect_and_remove)
-
-
-def _call_with_timeout(function: Callable[[], None]) -> None:
-    """Raise TimeoutError if the call takes too long, as it does if the machine has gone."""
     result: Future[None] = Future()
 
-    def call() -> None:
+    def connect_and_remove() -> None:
         try:
-            function()
+            spec = copy.copy(node.gateway.spec)
+            spec.id = None
+            channel = node.nodemanager.group.makegateway(spec).remote_exec(CLEAN_UP)
+            channel.send((run, folder))
+            channel.waitclose()
             result.set_result(None)
         except Exception as error:
             result.set_exception(error)
 
-    threading.Thread(target=call, daemon=True).start()
-    result.result(TIMEOUT)
+    threading.Thread(target=connect_and_remove, daemon=True).start()
+    result.result(TIMEOUT)  # the call hangs if the machine has gone

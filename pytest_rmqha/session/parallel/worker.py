@@ -1,6 +1,6 @@
 """The plugin of a pytest-xdist worker. It runs one shard, and reports to the controller on a channel of its own.
 
-A message is a tuple: the name of a method of ``peer.Peer`` without its prefix, then the arguments.
+A message is a tuple: its kind, then the arguments. ``controller.Peer`` receives them.
 """
 
 from __future__ import annotations

@@ -8,9 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from typing import Generic, TypeVar, cast
 
 from pytest_rmqha.errors import UserInputError
 
+T = TypeVar("T")
 MNESIA, KHEPRI = STORES = ("mnesia", "khepri")
 KHEPRI_FLAG = "khepri_db"
 """The feature flag that moves a cluster to Khepri. It cannot be disabled again."""
@@ -93,14 +95,14 @@ class Expectation:
     source: str
 
 
-class _Flag:
-    """A read-only attribute of ``Line`` that returns the boolean fact of the same name."""
+class _Value(Generic[T]):
+    """A read-only attribute of ``Line`` that returns the value of the fact of the same name."""
 
     def __set_name__(self, owner: type, name: str) -> None:
         self._name = name
 
-    def __get__(self, line: Line | None, owner: type) -> bool:
-        return line is not None and line.facts[self._name].value is True
+    def __get__(self, line: Line | None, owner: type) -> T:
+        return cast("T", self if line is None else line.facts[self._name].value)
 
 
 @dataclass(frozen=True)
@@ -116,28 +118,34 @@ class Line:
     may_mirror: bool = field(default=True, compare=False, repr=False)
     """False on a stack whose policies mirror nothing, so that scenarios treat it like a series without mirrors."""
 
-    has_mirrors = _Flag()
+    has_mirrors = _Value[bool]()
     """Whether classic queues can be mirrored with the ``ha-*`` policy keys."""
-    has_ram_nodes = _Flag()
-    has_partition_strategies = _Flag()
+    has_ram_nodes = _Value[bool]()
+    has_partition_strategies = _Value[bool]()
     """Whether ``cluster_partition_handling`` decides what an isolated node does."""
-    withholds_confirms_in_minority = _Flag()
+    withholds_confirms_in_minority = _Value[bool]()
     """Whether ``pause_minority`` on Khepri keeps the nodes of a minority up and withholds confirms."""
-    allows_transient_queues = _Flag()
+    allows_transient_queues = _Value[bool]()
     """Whether queues that are neither durable nor exclusive can be declared without an opt-in."""
-    metadata_needs_majority = _Flag()
-    keeps_every_exchange = _Flag()
+    metadata_needs_majority = _Value[bool]()
+    keeps_every_exchange = _Value[bool]()
     """Whether a transient exchange survives a cluster restart."""
-    strands_publishers = _Flag()
+    strands_publishers = _Value[bool]()
     """Whether a client that publishes just after a quorum queue's leader died may get no confirms until it reconnects."""
-    answers_for_dead_homes = _Flag()
+    answers_for_dead_homes = _Value[bool]()
     """Whether declaring a queue whose only node is down is refused. Otherwise the request hangs."""
-    waits_for_disconnected = _Flag()
+    waits_for_disconnected = _Value[bool]()
     """Whether a quorum queue waits ``consumer_disconnected_timeout`` before requeueing a lost node's deliveries."""
-    store_is_by_default = _Flag()
+    store_is_by_default = _Value[bool]()
     """Whether a blank node uses this metadata store by default."""
-    forms_alone_in_time = _Flag()
+    forms_alone_in_time = _Value[bool]()
     """Whether a blank node that reaches no peer forms its own cluster within seconds rather than minutes."""
+    delivery_limit = _Value[int | None]()
+    """The default delivery limit of quorum queues, or None if there is none."""
+    home_argument = _Value[str]()
+    """The queue argument that sets where the leader of a classic queue is placed."""
+    configured_like = _Value[str]()
+    """The series whose shipped configuration also suits this one."""
 
     def __post_init__(self) -> None:
         if self.name not in SERIES:
@@ -147,12 +155,11 @@ class Line:
                 f"one of the release series {', '.join(SERIES)}",
                 "choose one of these, or add the series with its sources to expectations/line.py",
             )
-        default, choice = self._default_store()
         if not self.store:
-            object.__setattr__(self, "store", default)
-        elif self.store not in choice:
+            object.__setattr__(self, "store", self._default_store)
+        elif self.store not in self.stores:
             what = f"metadata store of RabbitMQ {self.name}"
-            raise UserInputError(what, self.store, " or ".join(choice), "omit it to use the default")
+            raise UserInputError(what, self.store, " or ".join(self.stores), "omit it to use the default")
 
     def __str__(self) -> str:
         return f"{self.name} ({self.store})"
@@ -169,14 +176,13 @@ class Line:
     @property
     def stores(self) -> tuple[str, ...]:
         """Return the metadata stores that the series supports."""
-        return self._default_store()[1]
-
-    def _default_store(self) -> tuple[str, tuple[str, ...]]:
         if self._number < (4, 0):
-            return MNESIA, (MNESIA,)
-        if self._number < (4, 3):
-            return (KHEPRI if self._number >= (4, 2) else MNESIA), STORES
-        return KHEPRI, (KHEPRI,)
+            return (MNESIA,)
+        return STORES if self._number < (4, 3) else (KHEPRI,)
+
+    @property
+    def _default_store(self) -> str:
+        return KHEPRI if self._number >= (4, 2) else MNESIA
 
     @cached_property
     def facts(self) -> dict[str, Fact]:
@@ -196,7 +202,7 @@ class Line:
             "strands_publishers": Fact(number < (4, 0), STRANDED),
             "metadata_needs_majority": Fact(khepri, KHEPRI_FAQ),
             "keeps_every_exchange": Fact(khepri, RECOVERED),
-            "store_is_by_default": Fact(self.store == self._default_store()[0], FLAGS),
+            "store_is_by_default": Fact(self.store == self._default_store, FLAGS),
             "home_argument": Fact("x-queue-leader-locator" if number >= (4, 0) else "x-queue-master-locator", LOCATORS),
             "forms_alone_in_time": Fact(number < (3, 13), DISCOVERY),
             "configured_like": Fact(self._configured_like(), NOTES_4_3 if khepri else FORMATION),
@@ -209,19 +215,3 @@ class Line:
         if self._number >= (4, 0):
             return "4.0"
         return "3.8" if self._number < (3, 9) else REFERENCE
-
-    @property
-    def delivery_limit(self) -> int | None:
-        """The default delivery limit of quorum queues, or None if there is none."""
-        value = self.facts["delivery_limit"].value
-        return value if isinstance(value, int) else None
-
-    @property
-    def home_argument(self) -> str:
-        """The queue argument that sets where the leader of a classic queue is placed."""
-        return str(self.facts["home_argument"].value)
-
-    @property
-    def configured_like(self) -> str:
-        """The series whose shipped configuration also suits this one."""
-        return str(self.facts["configured_like"].value)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Mapping
 
 from pytest_rmqha.errors import UserInputError
@@ -44,23 +45,19 @@ def refuse_upgrade(running: str, wished: str) -> None:
     Within a series, any later patch release is allowed. If a patch level is missing, the brokers are checked later.
     """
     current, target_series = series(running), series(wished)
-    both = f"{wished}, from {running}"
+    refusal = functools.partial(UserInputError, "--rmq-upgrade-to", f"{wished}, from {running}")
     if current == target_series:
         patches = [tuple(int(part) for part in v.split(".") if part.isdecimal()) for v in (running, wished)]
         if all(len(patch) > 2 for patch in patches) and patches[1] <= patches[0]:
-            raise _make_error(both, f"a later release than {running}", "choose a later release")
+            raise refusal(f"a later release than {running}", "choose a later release")
         return
     if target_series in PATHS.get(current, ()):
         return
     following = " or ".join(PATHS.get(current, ())) or f"none: {current} is the newest supported series"
     if parse_version(wished) < parse_version(running):
         remedy = "keep a copy of each broker's data folder, or build a second cluster and move the messages"
-        raise _make_error(both, following, f"downgrades are not supported: {remedy}")
+        raise refusal(following, f"downgrades are not supported: {remedy}")
     steps = find_upgrade_path(current, target_series)
     if not steps:
-        raise _make_error(both, following, f"upgrade to one of the series {', '.join(SERIES)}")
-    raise _make_error(both, following, f"upgrade in steps, with one run for each: {', then '.join(steps)}")
-
-
-def _make_error(got: str, allowed: str, remedy: str) -> UserInputError:
-    return UserInputError("--rmq-upgrade-to", got, allowed, remedy)
+        raise refusal(following, f"upgrade to one of the series {', '.join(SERIES)}")
+    raise refusal(following, f"upgrade in steps, with one run for each: {', then '.join(steps)}")

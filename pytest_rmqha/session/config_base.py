@@ -47,11 +47,9 @@ def record_changes(config: pytest.Config) -> list[FileChange]:
 def _truncate(change: FileChange) -> FileChange:
     """Truncate a change for the report: a definitions export can differ in thousands of lines."""
     more = len(change.lines) - MAX_LINES
-    return (
-        replace(change, lines=change.lines[:MAX_LINES], note=f"and {format_count(more, 'more line')}")
-        if more > 0
-        else change
-    )
+    if more <= 0:
+        return change
+    return replace(change, lines=change.lines[:MAX_LINES], note=f"and {format_count(more, 'more line')}")
 
 
 def read_deployed(settings: Settings, files: Configuration) -> Configuration:

@@ -7,13 +7,13 @@ dynamically (``getattr``, a registry) is not found; such a test counts as an exp
 
 from __future__ import annotations
 
+import contextlib
 import inspect
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
-from typing import Any
 
 import pytest
 
@@ -23,7 +23,6 @@ from pytest_rmqha.runs.estimates import REQUESTED, Estimate, estimate_without_hi
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import SETTINGS
 
-PACKAGE = "pytest_rmqha"
 GroupKey = tuple[FunctionType | str, str | None]
 
 
@@ -150,12 +149,11 @@ def _find_reachable(start: FunctionType) -> list[FunctionType]:
     """Return the functions that ``start`` names, directly or through helpers. Experiments are not entered."""
     found: dict[FunctionType, None] = {}
     waiting = [start]
-    seen = {start}
     while waiting:
         for function in _find_named(waiting.pop(0)):
+            is_new = function not in found and function is not start
             found.setdefault(function)
-            if function not in seen and not _is_in_package(function) and not is_experiment(function):
-                seen.add(function)
+            if is_new and not _is_in_package(function) and not is_experiment(function):
                 waiting.append(function)
     return list(found)
 
@@ -163,7 +161,10 @@ def _find_reachable(start: FunctionType) -> list[FunctionType]:
 def _find_named(function: FunctionType) -> Iterator[FunctionType]:
     """Yield the plain functions that a function's code names. ``module.name`` is followed by one step."""
     names = list(dict.fromkeys(name for code in _walk_code(function.__code__) for name in code.co_names))
-    known: dict[str, Any] = {**function.__globals__, **_get_closure(function)}
+    known = dict(function.__globals__)
+    for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
+        with contextlib.suppress(ValueError):  # not set yet
+            known[name] = cell.cell_contents
     values = [known[name] for name in [*names, *function.__code__.co_freevars] if name in known]
     modules = [value for value in values if isinstance(value, ModuleType)]
     values += [vars(module)[name] for module in modules for name in names if name in vars(module)]
@@ -180,18 +181,8 @@ def _walk_code(code: CodeType) -> Iterator[CodeType]:
             yield from _walk_code(constant)
 
 
-def _get_closure(function: FunctionType) -> dict[str, Any]:
-    found: dict[str, Any] = {}
-    for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
-        try:
-            found[name] = cell.cell_contents
-        except ValueError:  # not set yet
-            continue
-    return found
-
-
-def _is_in_package(function: Callable[..., object]) -> bool:
-    return function.__module__ == PACKAGE or function.__module__.startswith(PACKAGE + ".")
+def _is_in_package(function: FunctionType) -> bool:
+    return function.__module__.partition(".")[0] == "pytest_rmqha"
 
 
 def _returns_fault(function: FunctionType) -> bool:

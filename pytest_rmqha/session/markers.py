@@ -5,10 +5,10 @@ The first line of each docstring appears in ``pytest --markers`` and docs/option
 
 from __future__ import annotations
 
-import difflib
 import inspect
 import math
 import re
+from collections import ChainMap
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -20,7 +20,7 @@ from pytest_rmqha.budgets import BUDGETS
 from pytest_rmqha.catalogue import Scenario
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.runs.settings import PROFILES
 from pytest_rmqha.session.capabilities import CAPABILITIES
 
@@ -190,15 +190,12 @@ def _combine(values: Mapping[str, list[Any]], more: Mapping[str, Scenario], capa
     for name in requires:
         if name not in capabilities:
             raise _build_unknown_error("marker rmq_requires: capability", name, capabilities)
-    budgets: dict[str, float] = {}
-    for outer in reversed(values["rmq_slo"]):
-        budgets.update(outer)
     return Marks(
         scenarios=scenarios,
         kind=_choose_kind(scenarios, kind),
         fresh_cluster=bool(values["rmq_fresh_cluster"]),
         requires=requires,
-        budgets=budgets,
+        budgets=dict(ChainMap(*values["rmq_slo"])),
         allowed_logs=tuple(values["rmq_allows_log"]),
         variant=next(iter(values["rmq_variant"]), None),
         profile=next(iter(values["rmq_profile"]), PROFILES[0]),
@@ -220,5 +217,4 @@ def _choose_kind(scenarios: tuple[Scenario, ...], stated: str | None) -> str:
 
 
 def _build_unknown_error(what: str, got: object, known: Collection[str]) -> UserInputError:
-    close = difflib.get_close_matches(str(got), known, n=1, cutoff=0.6)
-    return UserInputError(what, repr(got), ", ".join(known), f"write {close[0]}" if close else "use one of these")
+    return UserInputError(what, repr(got), ", ".join(known), suggest(str(got), known, "use one of these"))

@@ -107,22 +107,17 @@ class Status:
 
     def on_event(self, event: Event) -> None:
         """Update the phase from a timeline event."""
-        phase = self._phase_of(event)
-        if phase is None:
-            return
         with self._lock:
-            self._phase = phase
-            if event.kind == "scenario.begin" and not self._has_leased:  # a campaign has many leases
-                self._is_up, self._has_leased, self._current_began = True, True, event.at
-
-    def _phase_of(self, event: Event) -> str | None:
-        if event.kind in FAULT_PHASES:
-            return f"{FAULT_PHASES[event.kind]}: {event.subject}"
-        if event.kind == "wait.begin" and event.subject.startswith((BRING_UP, "steady state")):
-            return event.subject
-        if event.kind == "scenario.begin":
-            return "no fault yet"
-        return "scenario finished" if event.kind == "scenario.end" else None
+            if event.kind in FAULT_PHASES:
+                self._phase = f"{FAULT_PHASES[event.kind]}: {event.subject}"
+            elif event.kind == "wait.begin" and event.subject.startswith((BRING_UP, "steady state")):
+                self._phase = event.subject
+            elif event.kind == "scenario.end":
+                self._phase = "scenario finished"
+            elif event.kind == "scenario.begin":
+                self._phase = "no fault yet"
+                if not self._has_leased:  # a campaign has many leases
+                    self._is_up, self._has_leased, self._current_began = True, True, event.at
 
     def left(self) -> float:
         """Estimate the seconds until the session ends. An overdue experiment counts as zero."""

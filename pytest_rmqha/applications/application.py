@@ -18,8 +18,7 @@ from pytest_rmqha.applications.activity import (
     QueueName,
     read_activity,
 )
-from pytest_rmqha.applications.loss import check_loss, explain_missing, report_unmeasured
-from pytest_rmqha.applications.output import OutputLedger
+from pytest_rmqha.applications.output import OutputLedger, check_loss, explain_missing, report_unmeasured
 from pytest_rmqha.applications.profile import SUBSCRIBE, Profile, Sample, build_profile, has_settled, is_judged
 from pytest_rmqha.applications.recovery import Recovery
 from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note, format_count, format_list

@@ -155,11 +155,6 @@ def count_work(samples: Sequence[Sample]) -> list[Counter[Duty]]:
     return work[1:]
 
 
-def list_progress(samples: Sequence[Sample]) -> list[set[Duty]]:
-    """Return, for each sample but the first, the duties whose counter has risen."""
-    return [set(risen) for risen in count_work(samples)]
-
-
 def list_subscriptions(activity: Activity, queues: Collection[QueueName]) -> set[Duty]:
     """Return what each connection and each service consumes from. All but the lasting ``queues`` count as one."""
     return {
@@ -225,7 +220,7 @@ def _find_longest_pause(samples: Sequence[Sample], seen: Sequence[int]) -> float
 
 def _index_work(samples: Sequence[Sample]) -> dict[Duty, list[int]]:
     seen = defaultdict(list)
-    for index, duties in enumerate(list_progress(samples), 1):
+    for index, duties in enumerate(count_work(samples), 1):
         for duty in duties:
             seen[duty].append(index)
     return seen

@@ -16,7 +16,6 @@ from pytest_rmqha.applications.profile import (
     Profile,
     Sample,
     count_work,
-    list_progress,
     list_subscriptions,
 )
 from pytest_rmqha.checkers.observed import observed
@@ -96,7 +95,7 @@ class Recovery:
         seen: dict[Duty, list[float]] = defaultdict(list)
         counts = []
         lasting = {*self.profile.queues, *(duty.queue for duty in self.profile.duties)}
-        for before, sample, done in zip(samples, samples[1:], list_progress(samples), strict=False):
+        for before, sample, done in zip(samples, samples[1:], map(set, count_work(samples)), strict=False):
             subscribed = list_subscriptions(sample.activity, lasting)
             for duty in done | subscribed | _list_excused(sample.activity, done):
                 seen[duty].append(before.at)

@@ -37,13 +37,6 @@ def parse_registry(image: str) -> str:
     return first if slash and ("." in first or ":" in first or first == "localhost") else DEFAULT_REGISTRY
 
 
-def apply_prefix(prefix: str | None, image: str) -> str:
-    """Return the image name with its registry replaced by ``prefix``."""
-    if not prefix:
-        return image
-    return f"{prefix.rstrip('/')}/{image.removeprefix(parse_registry(image) + '/')}"
-
-
 def split_tag(image: str) -> tuple[str, str]:
     """Split an image name. The tag defaults to ``latest``, because the engine would otherwise pull every tag."""
     name, at, digest = image.partition("@")
@@ -93,7 +86,10 @@ class Puller:
         self.failed_registries = _failed_registries if failed_registries is None else failed_registries
 
     def name(self, image: str) -> str:
-        return apply_prefix(self.registry, image)
+        """Return the image name with its registry replaced by this one, if there is one."""
+        if not self.registry:
+            return image
+        return f"{self.registry.rstrip('/')}/{image.removeprefix(parse_registry(image) + '/')}"
 
     def pull(self, image: str, *, exactly: bool = False) -> str | None:
         """Return the name of the pulled image, or report the reason and return None."""

@@ -120,16 +120,14 @@ def image_specs(series: str, overrides: Mapping[str, str]) -> tuple[ImageSpec, .
     specs = []
     for role in ROLES:
         suite = packages.suite if role in ("broker", "balancer") else "bookworm"
-        override = overrides.get(role)
-        role_series = series if role in ("broker", "balancer") else ""
-        if override:
-            specs.append(ImageSpec(role, override, suite, {}, override, line=role_series))
-            continue
-        if role == "broker" and series not in PACKAGED:
-            specs.append(ImageSpec(role, official_image(series), suite, {}, None, versions[role], role_series))
-            continue
-        context = _client_context() if role == "client" else _folder(role)
-        digest = _digest(context, role, TOXIPROXY if role == "toxiproxy" else suite)
-        tag = f"rmqha/{role}:{names[role]}-{digest}"
-        specs.append(ImageSpec(role, tag, suite, context, None, versions.get(role), role_series))
+        line = series if role in ("broker", "balancer") else ""
+        if override := overrides.get(role):
+            specs.append(ImageSpec(role, override, suite, {}, override, line=line))
+        elif role == "broker" and series not in PACKAGED:
+            specs.append(ImageSpec(role, official_image(series), suite, {}, None, versions[role], line))
+        else:
+            context = _client_context() if role == "client" else _folder(role)
+            digest = _digest(context, role, TOXIPROXY if role == "toxiproxy" else suite)
+            tag = f"rmqha/{role}:{names[role]}-{digest}"
+            specs.append(ImageSpec(role, tag, suite, context, None, versions.get(role), line))
     return tuple(specs)

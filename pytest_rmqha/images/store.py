@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 import docker
 import docker.errors
@@ -30,14 +31,20 @@ def _engine(timeout: int) -> docker.DockerClient:
     return engine_check.client(timeout)
 
 
-def _exists(client: docker.DockerClient, tag: str) -> bool:
+@contextlib.contextmanager
+def _reporting(failure: str) -> Iterator[None]:
+    """Turn an error of the engine into a ToolFailed that begins with ``failure``."""
     try:
-        client.images.get(tag)
-    except docker.errors.NotFound:
-        return False
+        yield
     except ENGINE_ERRORS as error:
-        raise ToolFailed(f"could not inspect image {tag}: {str(error)[:300]}") from error
-    return True
+        raise ToolFailed(f"{failure}: {str(error)[:300]}") from error
+
+
+def _exists(client: docker.DockerClient, tag: str) -> bool:
+    with _reporting(f"could not inspect image {tag}"), contextlib.suppress(docker.errors.NotFound):
+        client.images.get(tag)
+        return True
+    return False
 
 
 def find_missing(specs: Sequence[ImageSpec]) -> tuple[ImageSpec, ...]:
@@ -78,10 +85,8 @@ def detect_version(image: str) -> str:
 
 
 def _read_declared_version(client: docker.DockerClient, image: str) -> str:
-    try:
+    with _reporting(f"could not inspect image {image}"):
         variables = (client.images.get(image).attrs.get("Config") or {}).get("Env") or []
-    except ENGINE_ERRORS as error:
-        raise ToolFailed(f"could not inspect image {image}: {str(error)[:300]}") from error
     return str(dict(v.partition("=")[::2] for v in variables).get("RABBITMQ_VERSION", ""))
 
 
@@ -150,7 +155,9 @@ def _build_broker(client: docker.DockerClient, spec: ImageSpec, puller: Puller, 
         _build_from_debian(client, spec, puller, say)
         check_programs([spec])
     except ToolFailed as error:
-        _remove(client, spec.tag)
+        with _reporting(f"the unusable image {spec.tag} could not be removed"):
+            if _exists(client, spec.tag):
+                client.images.remove(spec.tag, force=True)
         problem = f"Debian {spec.suite} did not provide RabbitMQ {spec.line}"
         pulled = puller.pull(official_image(spec.line))
         if pulled is None:
@@ -160,14 +167,6 @@ def _build_broker(client: docker.DockerClient, spec: ImageSpec, puller: Puller, 
             ) from error
         say(f"broker: using {pulled} because {problem}: {error}")
         build(client, spec, {"Dockerfile": f"FROM {pulled}\n".encode()}, {}, say)
-
-
-def _remove(client: docker.DockerClient, tag: str) -> None:
-    try:
-        if _exists(client, tag):
-            client.images.remove(tag, force=True)
-    except ENGINE_ERRORS as error:
-        raise ToolFailed(f"the unusable image {tag} could not be removed: {str(error)[:300]}") from error
 
 
 def _pull_and_tag(client: docker.DockerClient, spec: ImageSpec, puller: Puller) -> None:
@@ -188,10 +187,8 @@ def _pull_and_tag(client: docker.DockerClient, spec: ImageSpec, puller: Puller) 
             "check its name, or load it with 'docker load'",
         )
     if pulled != spec.tag:
-        try:
+        with _reporting(f"could not tag {pulled} as {spec.tag}"):
             client.images.get(pulled).tag(spec.tag)
-        except ENGINE_ERRORS as error:
-            raise ToolFailed(f"could not tag {pulled} as {spec.tag}: {str(error)[:300]}") from error
 
 
 def _build_toxiproxy(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> None:
@@ -234,7 +231,7 @@ def check_programs(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
 def _run(client: docker.DockerClient, spec: ImageSpec, command: list[str]) -> tuple[int, str]:
     """Run a command in a temporary container without a network, and return its exit code and output."""
     labels = {"rmqha.image": spec.role}
-    try:
+    with _reporting(f"{spec.tag}: could not run its programs"):
         container = client.containers.create(
             spec.tag, entrypoint=command[:1], command=command[1:], network_mode="none", labels=labels
         )
@@ -244,5 +241,3 @@ def _run(client: docker.DockerClient, spec: ImageSpec, command: list[str]) -> tu
             return code, bytes(container.logs()).decode(errors="replace")
         finally:
             container.remove(force=True, v=True)
-    except ENGINE_ERRORS as error:
-        raise ToolFailed(f"{spec.tag}: could not run its programs: {str(error)[:300]}") from error

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -12,7 +13,7 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Cluster
 from pytest_rmqha.config.rabbitmq.definitions import matches_queue
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.rollout.settings import read_settings
+from pytest_rmqha.node import Node
 from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.waiting import truncate
 
@@ -44,6 +45,19 @@ CHECK_LOGIN = (
     "element(1, rabbit_access_control:check_user_pass_login(Read(default_user), Read(default_pass)))."
 )
 """A broker applies ``default_user`` and ``default_pass``, or the variables that override them, on its first boot only."""
+
+# Other applications, such as mnesia and amqp_client, change their environment as they run, and so does dist_auto_connect.
+# A string may be a secret, so only numbers and atoms leave the broker; anything else is replaced by its hash.
+LIST_SETTINGS = (
+    'Own = [A || {A, _, _} <- application:which_applications(), lists:prefix("rabbit", atom_to_list(A))], '
+    "Apps = Own ++ [kernel, ra, aten, osiris, syslog, sysmon_handler], "
+    "All = [{A, K, V} || A <- Apps, {K, V} <- application:get_all_env(A), K =/= dist_auto_connect] "
+    "++ [{plugins, A, running} || A <- rabbit_plugins:active()] "
+    "++ [{erlang, K, erlang:system_info(K)} || K <- [process_limit, port_limit, atom_limit, schedulers]], "
+    '[case (is_number(V) or is_atom(V)) and (re:run(atom_to_list(K), "pass|secret|token|key|cookie") =:= nomatch) of '
+    "true -> {A, K, shown, V}; false -> {A, K, hashed, erlang:phash2(V, 1 bsl 32)} end || {A, K, V} <- All]."
+)
+SETTING = re.compile(r"\{(\w+),\s*([^,\s]+),\s*(shown|hashed),\s*([^}]+)\}")
 
 
 @dataclass(frozen=True)
@@ -180,3 +194,17 @@ def find_temporary(states: Sequence[State], age: float, deleted: Collection[tupl
 
 def _format(value: object) -> str:
     return truncate(json.dumps(value, sort_keys=True, ensure_ascii=False), 200)
+
+
+def read_settings(node: Node) -> dict[str, dict[str, Any]]:
+    """Return the environments of a broker's applications, its plugins and its runtime's limits.
+
+    They are keyed by their description, which names the broker: each is compared only with itself.
+    """
+    return {
+        f"setting {application}.{key} of {node}": {
+            "broker": node.service,
+            "running value" if form == "shown" else "value": int(value) if value.isdigit() else value,
+        }
+        for application, key, form, value in SETTING.findall(node.evaluate(LIST_SETTINGS))
+    }

@@ -173,7 +173,7 @@ def reject_config_overrides(name: str, services: Mapping[str, Any], members: Ite
             expected = "an image that reads its configuration from /etc/rabbitmq, which Bitnami's does not"
             remedy = "use an official image such as rabbitmq:4.2-management, and set its options in rabbitmq.conf"
             raise UserInputError(f"image of service {service} in topology {name}", image, expected, remedy)
-        for variable, value in read_environment(services[service]):
+        for variable, value in read_pairs(services[service], "environment"):
             if FILE_VARIABLE.fullmatch(variable) and value and not _is_standard_path(value):
                 expected = "no variable that makes the broker read configuration files other than the standard ones"
                 remedy = "supply the file with --rmq-config, and remove the variable"
@@ -203,7 +203,7 @@ def read_container_settings(config: Mapping[str, Any], service: str, dns: Pairs 
     pairs = declared.items() if isinstance(declared, Mapping) else split
     known = ((str(name), str(address).strip("[]")) for name, address in pairs)
     hosts = tuple(one for one in known if one[1] != "host-gateway")
-    return read_environment(body), list_read_only_mounts(config, service), (*hosts, *dns)
+    return read_pairs(body, "environment"), list_read_only_mounts(config, service), (*hosts, *dns)
 
 
 def list_dns_names(config: Mapping[str, Any], network: str, members: Collection[str]) -> Pairs:
@@ -219,8 +219,8 @@ def list_dns_names(config: Mapping[str, Any], network: str, members: Collection[
     return tuple(found.items())
 
 
-def read_environment(service: Mapping[str, Any]) -> Pairs:
-    """Return a service's variables. One without a value is returned as empty."""
-    declared = service.get("environment") or {}
+def read_pairs(service: Mapping[str, Any], key: str) -> Pairs:
+    """Return a service's variables, labels or sysctls, from a mapping or a list. One without a value is empty."""
+    declared = service.get(key) or {}
     pairs = declared.items() if isinstance(declared, Mapping) else (str(one).partition("=")[::2] for one in declared)
-    return tuple((str(key), "" if value is None else str(value)) for key, value in pairs)
+    return tuple((str(name), "" if value is None else str(value)) for name, value in pairs)

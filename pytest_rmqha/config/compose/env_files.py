@@ -19,6 +19,7 @@ FILES, DISABLED, PROJECT = "COMPOSE_ENV_FILES", "COMPOSE_DISABLE_ENV_FILE", "COM
 TRUE = ("1", "t", "T", "true", "TRUE", "True")
 BLANKS = r"[^\S\n]*"
 GAP = re.compile(r"(?:\s+|#.*)*")
+"""The white space and comments between two statements."""
 KEY = re.compile(rf"(?:export[^\S\n]+)?(?P<key>[\w.\-\[\]]+){BLANKS}(?:(?P<sign>[=:]){BLANKS}|\n)")
 """Compose rejects a name without a value at the very end of the file."""
 QUOTED = re.compile(r"""(?P<quote>["'])(?P<text>(?:\\.|(?!(?P=quote))[^\\])*)(?P=quote)""", re.DOTALL)
@@ -67,8 +68,8 @@ def derive_project_name(compose_file: Path, declared: object) -> str:
 
 def _parse_assignments(text: str, known: dict[str, str], environment: Mapping[str, str], file: Path) -> None:
     """Add a file's assignments to ``known``. A name without a value takes the environment's value, if any."""
-    at = _skip_to_statement(text, 0)
-    while at < len(text):
+    at = 0
+    while (gap := GAP.match(text, at)) and (at := gap.end()) < len(text):
         place = f"line {text.count(chr(10), 0, at) + 1} of env file {file}"
         found = KEY.match(text, at)
         if found is None:
@@ -82,13 +83,6 @@ def _parse_assignments(text: str, known: dict[str, str], environment: Mapping[st
                 raise UserInputError(place, why.found, why.expected, why.remedy) from None
         elif found["key"] in environment:
             known[found["key"]] = environment[found["key"]]
-        at = _skip_to_statement(text, at)
-
-
-def _skip_to_statement(text: str, at: int) -> int:
-    """Return the position of the next statement, skipping white space and comments."""
-    found = GAP.match(text, at)
-    return found.end() if found else at
 
 
 def _parse_value(text: str, at: int, known: Mapping[str, str]) -> tuple[str, int]:
@@ -99,10 +93,7 @@ def _parse_value(text: str, at: int, known: Mapping[str, str]) -> tuple[str, int
     found = QUOTED.match(text, at)
     if found is None:
         raise InterpolationError("an unterminated quote", "a closing quote at the end of the value", "add it")
-    quote = found["quote"]
-    value = found["text"].replace("\\" + quote, quote) if quote == "'" else found["text"]
-    return (value if quote == "'" else interpolate(_unescape(value), known)), found.end()
-
-
-def _unescape(text: str) -> str:
-    return ESCAPE.sub(lambda m: ESCAPED.get(m[1], m[1]) if m[1] else chr(int(m[2], 8)), text)
+    if found["quote"] == "'":
+        return found["text"].replace("\\'", "'"), found.end()
+    value = ESCAPE.sub(lambda m: ESCAPED.get(m[1], m[1]) if m[1] else chr(int(m[2], 8)), found["text"])
+    return interpolate(value, known), found.end()

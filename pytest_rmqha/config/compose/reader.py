@@ -9,6 +9,7 @@ from typing import Any
 from pytest_rmqha.config.compose.container_settings import (
     list_dns_names,
     read_container_settings,
+    read_pairs,
     reject_config_overrides,
     reject_swarm_features,
     reject_unsafe_mounts,
@@ -24,8 +25,9 @@ SHIPPED_IMAGE_PREFIX = "rmqha/"
 def from_compose(config: Mapping[str, Any], name: str) -> Topology:
     """Return the topology in ``config``. Raise UserInputError if a label, name or address is missing or conflicts."""
     services = _read_services(name, config)
-    labels = {service: _read_labels(body) for service, body in services.items()}
-    roles = {service: _read_role(name, service, labels[service]) for service in services}
+    labels = {service: dict(read_pairs(body, "labels")) for service, body in services.items()}
+    hint = ", or remove the label if the service is not part of the stack"
+    roles = {s: _read_choice(name, s, labels[s], "rmqha.role", ROLES, hint) for s in services}
     brokers = [s for s, role in roles.items() if role == "broker"]
     balancers = [s for s, role in roles.items() if role == "balancer"]
     if not brokers:
@@ -47,7 +49,8 @@ def from_compose(config: Mapping[str, Any], name: str) -> Topology:
     _require_unique(name, list(names.items()), "host name")
     dns = list_dns_names(config, network, members)
     extras = {s: read_container_settings(config, s, dns) for s in members}
-    types = {s: _read_node_type(name, s, labels[s]) for s in brokers}
+    hint = "; without the label a broker is a disc node"
+    types = {s: _read_choice(name, s, labels[s], "rmqha.node-type", NODE_TYPES, hint) or "disc" for s in brokers}
     limits = {s: read_nofile(services[s]) for s in balancers}
     return Topology(
         name=name,
@@ -64,9 +67,8 @@ def from_compose(config: Mapping[str, Any], name: str) -> Topology:
 
 def _read_host(name: str, address: str, service: Mapping[str, Any]) -> HostSpec:
     """Return a member's host, which takes over the settings of the member's network namespace."""
-    stated, dns = service.get("sysctls") or {}, service.get("dns") or ()
-    pairs = stated.items() if isinstance(stated, Mapping) else (str(one).partition("=")[::2] for one in stated)
-    sysctls = tuple((str(key), str(value)) for key, value in pairs if str(key).startswith("net."))
+    dns = service.get("dns") or ()
+    sysctls = tuple((key, value) for key, value in read_pairs(service, "sysctls") if key.startswith("net."))
     return HostSpec(name, address, sysctls=sysctls, nameservers=(dns,) if isinstance(dns, str) else tuple(dns))
 
 
@@ -119,31 +121,15 @@ def _reject_unlabelled_members(
             raise UserInputError(f"label rmqha.role of service {service} in topology {name}", "none", expected, remedy)
 
 
-def _read_labels(service: Mapping[str, Any]) -> Mapping[str, str]:
-    labels = service.get("labels") or {}
-    if isinstance(labels, Mapping):
-        return {key: str(value) for key, value in labels.items()}
-    return {key: value for key, _, value in (str(label).partition("=") for label in labels)}
-
-
-def _read_role(name: str, service: str, labels: Mapping[str, str]) -> str | None:
-    role = labels.get("rmqha.role")
-    if role is not None and role not in ROLES:
-        what = f"label rmqha.role of service {service} in topology {name}"
-        remedy = (
-            f"{suggest(role, ROLES, 'correct the label')}, or remove the label if the service is not part of the stack"
-        )
-        raise UserInputError(what, role, ", ".join(ROLES), remedy)
-    return role
-
-
-def _read_node_type(name: str, service: str, labels: Mapping[str, str]) -> str:
-    node_type = labels.get("rmqha.node-type", "disc")
-    if node_type not in NODE_TYPES:
-        what = f"label rmqha.node-type of service {service} in topology {name}"
-        remedy = f"{suggest(node_type, NODE_TYPES, 'correct the label')}; without the label a broker is a disc node"
-        raise UserInputError(what, node_type, ", ".join(NODE_TYPES), remedy)
-    return node_type
+def _read_choice(
+    name: str, service: str, labels: Mapping[str, str], key: str, choices: Sequence[str], hint: str
+) -> str | None:
+    """Return a label that must be one of ``choices``, if it is set. ``hint`` ends the remedy."""
+    value = labels.get(key)
+    if value is not None and value not in choices:
+        remedy = suggest(value, choices, "correct the label") + hint
+        raise UserInputError(f"label {key} of service {service} in topology {name}", value, ", ".join(choices), remedy)
+    return value
 
 
 def _read_hostname(name: str, service: str, body: Mapping[str, Any]) -> str:
@@ -155,22 +141,19 @@ def _read_hostname(name: str, service: str, body: Mapping[str, Any]) -> str:
     return str(hostname)
 
 
-def _read_network(name: str, services: Mapping[str, Any], members: Iterable[str]) -> str:
-    first: tuple[str, str] | None = None
+def _read_network(name: str, services: Mapping[str, Any], members: Sequence[str]) -> str:
+    first = next(iter(services[members[0]].get("networks") or {}), "")
     for service in members:
         networks = list(services[service].get("networks") or {})
         if len(networks) != 1:
             what = f"networks of service {service} in topology {name}"
             remedy = "keep one network, with an ipv4_address; a second one would bypass network faults"
             raise UserInputError(what, _format_names(networks) if networks else "none", "exactly one", remedy)
-        if first is None:
-            first = (service, networks[0])
-        elif networks[0] != first[1]:
+        if networks[0] != first:
             what = f"network of service {service} in topology {name}"
-            expected = f"{first[1]}, the network of service {first[0]}"
+            expected = f"{first}, the network of service {members[0]}"
             raise UserInputError(what, networks[0], expected, "put all brokers and balancers on one network")
-    assert first is not None, "there is at least one member"
-    return first[1]
+    return first
 
 
 def _read_subnet(name: str, network: str, config: Mapping[str, Any]) -> tuple[ipaddress.IPv4Network, str]:
@@ -219,23 +202,22 @@ def _read_address(name: str, service: str, body: Mapping[str, Any], network: str
 
 def _read_vip(name: str, labels: Mapping[str, Mapping[str, str]], subnet: ipaddress.IPv4Network) -> str | None:
     """Return the VIP that all balancers name, or None if there are no balancers."""
-    agreed: tuple[str, str] | None = None
-    for service, found in labels.items():
-        label = found.get("rmqha.vip", "").replace(" ", "")
+    if not labels:
+        return None
+    vips = {service: found.get("rmqha.vip", "").replace(" ", "") for service, found in labels.items()}
+    first, vip = next(iter(vips.items()))
+    for service, label in vips.items():
+        what = f"label rmqha.vip of balancer {service} in topology {name}"
         if not label:
-            what = f"label rmqha.vip of balancer {service} in topology {name}"
             remedy = "set the label to the VIP that keepalived manages, the same on each balancer"
             raise UserInputError(what, "none", f"an address in {subnet}", remedy)
-        if agreed is not None and label != agreed[1]:
-            what = f"label rmqha.vip of balancer {service} in topology {name}"
-            expected = f"{agreed[1]}, as on balancer {agreed[0]}"
-            raise UserInputError(what, label, expected, "name the same VIP on each balancer")
-        agreed = (service, label)
+        if label != vip:
+            raise UserInputError(what, label, f"{vip}, as on balancer {first}", "name the same VIP on each balancer")
     what = f"label rmqha.vip of topology {name}"
-    if agreed is not None and "," in agreed[1]:
+    if "," in vip:
         remedy = "name the address that clients use to reach the brokers"
-        raise UserInputError(what, agreed[1], "one address, because only one VIP can be tested", remedy)
-    return _require_in_subnet(what, agreed[1], subnet) if agreed else None
+        raise UserInputError(what, vip, "one address, because only one VIP can be tested", remedy)
+    return _require_in_subnet(what, vip, subnet)
 
 
 def _list_other_addresses(

@@ -23,7 +23,6 @@ from pytest_rmqha.config.compose.env_files import (
 )
 from pytest_rmqha.config.compose.interpolation import NAME, interpolate_tree
 from pytest_rmqha.config.compose.secrets import register_project_secrets
-from pytest_rmqha.config.compose.services import resolve_services
 from pytest_rmqha.config.source.config_file import convert_to_utf8
 from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
 from pytest_rmqha.errors import UserInputError
@@ -85,11 +84,39 @@ def read_project(files: Sequence[Path], variables: Mapping[str, str] = {}, *, st
     project = reader.merge_files(files, folder, known, 0)
     for body in () if strict else project["services"].values():
         _replace_missing_env_files(body, [str(example)] if example else [])
-    declared, project = project["services"], resolve_services(project, files[0], known)
+    declared, active = project["services"], {name.strip() for name in known.get("COMPOSE_PROFILES", "").split(",")}
+    project["services"] = {
+        name: {**body, "environment": _merge_environment(body, name, files[0], known)}
+        for name, body in declared.items()
+        if _is_active(body.get("profiles"), active)
+    }
     learn(find_secrets_in_data(project))
     project[INACTIVE] = {name: body for name, body in declared.items() if name not in project["services"]}
     project[INHERITED], project[READ] = sorted(reader.used & os.environ.keys() - {"PWD"}), reader.files
     return {"name": known[PROJECT], **project, FOLDER: str(folder), UNSET: sorted(reader.unset)}
+
+
+def _is_active(profiles: object, active: set[str]) -> bool:
+    return not isinstance(profiles, list) or not profiles or "*" in active or not active.isdisjoint(map(str, profiles))
+
+
+def _merge_environment(service: Tree, name: str, file: Path, known: Mapping[str, str]) -> dict[str, str]:
+    """Merge the env files in order, then ``environment``. A name without a value takes its value from ``known``."""
+    own = {key: known.get(key) if value is None else value for key, value in service.get("environment", {}).items()}
+    set_here = {key: _format_scalar(value) for key, value in own.items() if value is not None}
+    from_files: dict[str, str] = {}
+    for entry in service.get("env_file", ()):
+        if (path := Path(entry["path"])).is_file():
+            from_files |= read_env_file(path, from_files, {**set_here, **known})
+        elif entry.get("required") is not False:
+            what = f"env_file of service {name} in Compose file {file}"
+            raise UserInputError(what, path, "a file", "create it, or remove the entry")
+    return {**from_files, **set_here}
+
+
+def _format_scalar(value: object) -> str:
+    """Format a YAML scalar as Compose does."""
+    return str(value).lower() if isinstance(value, bool) else str(value)
 
 
 def find_example(path: Path) -> Path | None:

@@ -23,7 +23,7 @@ from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile
 from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.errors import UserInputError
 
-BROKER, PROXY, KEEPALIVED, IGNORE = "broker", "proxy", "keepalived", "ignore"
+BROKER, PROXY, IGNORE = "broker", "proxy", "ignore"
 LABELS = {"broker": BROKER, "balancer": PROXY, "proxy": PROXY, "client": IGNORE, "toxiproxy": IGNORE, "ignore": IGNORE}
 FILE_SUFFIXES = (".conf", ".config", ".cfg", ".json", ".sh", ".pem", ".crt", ".key", ".yaml", ".yml", ".ez")
 _TOOL = re.compile(r"exporter|perf-?test|consumer|producer|publisher|client|admin|operator|scout")

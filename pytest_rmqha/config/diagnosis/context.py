@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import re
 from collections.abc import Sequence
@@ -19,10 +20,8 @@ from pytest_rmqha.config.haproxy.parser import (
     join_words,
     list_backends,
     read_sections,
-    select_amqp_lines,
     select_effective_lines,
     split_words,
-    words_by_line,
 )
 from pytest_rmqha.config.keepalived.parser import ReadLine, parse_statements, read
 from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance, read_vrrp
@@ -111,11 +110,9 @@ class StackContext:
 
     def amqp_lines(self, files: Files) -> list[list[str]]:
         """Return the words of each line with which a member's HAProxy serves AMQP."""
-        known, found = get_member(files).environment, []
-        for cfg in join_haproxy_configs(files):
-            read_as = words_by_line(read_sections(cfg, known))
-            found += [read_as[number] for number, _ in select_amqp_lines(cfg.bare_lines, self.amqp, known)]
-        return [words for words in found if words]
+        each = (read_sections(cfg, get_member(files).environment) for cfg in join_haproxy_configs(files))
+        found = (select_effective_lines(find_amqp_sections(sections, self.amqp), sections) for sections in each)
+        return [words for lines in found for _, words in lines if words]
 
     @cached_property
     def expects_proxy(self) -> bool:
@@ -147,12 +144,9 @@ class StackContext:
         """The brokers' Erlang node names, except those that only a shell could evaluate."""
         found = set()
         for files in (files for files, _ in self._settings if files.host):
-            try:
-                found.add(
-                    resolve_node_name(files, files.environment.get("HOSTNAME", files.host or ""), files.environment)
-                )
-            except UserInputError:
-                continue
+            hostname = files.environment.get("HOSTNAME", files.host or "")
+            with contextlib.suppress(UserInputError):
+                found.add(resolve_node_name(files, hostname, files.environment))
         return frozenset(found)
 
     @cached_property
@@ -223,10 +217,11 @@ class Context:
     def haproxy(self) -> Sequence[tuple[ConfigFile, Lines, Lines]]:
         """HAProxy's configuration, all its normalised lines, and those of them that serve AMQP."""
         cfg = find_haproxy_config(self.own)
-        read_as = {number: join_words(words) for number, words in words_by_line(self.sections).items() if words}
-        serving = select_effective_lines(self._serving, self.sections) if self._serving else [*read_as.items()]
-        lines = [(number, read_as[number]) for number, _ in serving if number in read_as]
-        return [(cfg, [*read_as.items()], lines)] if cfg else []
+        everything, serving = (
+            [(number, join_words(words)) for number, words in select_effective_lines(chosen, self.sections) if words]
+            for chosen in ((), self._serving)
+        )
+        return [(cfg, everything, serving)] if cfg else []
 
     @cached_property
     def expects_a_reply(self) -> bool:

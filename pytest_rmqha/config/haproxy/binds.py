@@ -245,14 +245,11 @@ def binds(section: Section, port: int | None) -> bool:
     return port is not None and any(one and int(one[1]) <= port <= int(one[2] or one[1]) for one in found)
 
 
-def _is_legacy_bind(words: Sequence[str]) -> bool:
-    """Return whether this may be ``listen NAME ADDRESS:PORT`` or its ``frontend`` form, as before HAProxy 1.6."""
-    return words[:1] in (["listen"], ["frontend"]) and words[2:3] != ["from"]
-
-
 def list_bind_addresses(section: Section) -> Iterator[tuple[int, str, str]]:
     """Yield (line, text, address) for each address that the section binds, without a TCP family prefix."""
     for number, text, words in section.lines:
-        at = 1 if words[:1] == ["bind"] else 2 if _is_legacy_bind(words) else 0
+        # Before HAProxy 1.6, the heading of a listen or frontend section could have an address after its name.
+        is_legacy = words[:1] in (["listen"], ["frontend"]) and words[2:3] != ["from"]
+        at = 1 if words[:1] == ["bind"] else 2 if is_legacy else 0
         for address in words[at].split(",") if at and len(words) > at else ():
             yield number, text, FAMILY.sub("", address)

@@ -219,7 +219,7 @@ class Section:
         return off is not None and (on is None or on[0] < off[0])
 
 
-def parse_sections(lines: Lines, environment: Mapping[str, str] | None = None) -> list[Section]:
+def read_sections(file: ConfigFile, environment: Mapping[str, str] | None = None) -> list[Section]:
     """Return the sections in file order. The first one holds any lines before the first heading.
 
     A section inherits from the defaults that it names with ``from``; a proxy otherwise inherits from the preceding
@@ -227,7 +227,7 @@ def parse_sections(lines: Lines, environment: Mapping[str, str] | None = None) -
     """
     known = dict(environment or {})
     found, last, by_name = [Section()], None, dict[str, Section]()
-    for number, text in lines:
+    for number, text in enumerate(file.lines, 1):
         words = expand_words(text, known)
         _set_variables(words, known)
         if words and _HEADING.fullmatch(words[0]):
@@ -256,22 +256,14 @@ def _set_variables(words: Sequence[str], known: dict[str, str]) -> None:
                 del known[name]
 
 
-def read_sections(file: ConfigFile, environment: Mapping[str, str] | None = None) -> list[Section]:
-    return parse_sections(list(enumerate(file.lines, 1)), environment)
-
-
-def words_by_line(sections: Iterable[Section]) -> Mapping[int, list[str]]:
-    return {number: words for section in sections for number, _, words in section.lines}
-
-
 def find_amqp_sections(sections: Iterable[Section], ports: Collection[int] = DEFAULT_AMQP_PORTS) -> list[Section]:
     """Return the proxies with an AMQP port, their backends and their frontends.
 
     ``ports`` holds the brokers' ports; the default AMQP ports always count.
     """
     everything, port = list(sections), re.compile(rf"\b({'|'.join(map(str, {*ports, *DEFAULT_AMQP_PORTS}))})\b")
-    idle = {id(section) for section in find_unused_backends(everything)}
-    known = [section for section in everything if id(section) not in idle]
+    idle = find_unused_backends(everything)
+    known = [section for section in everything if section not in idle]
     serving = [
         s for s in known if s.kind != "defaults" and any(port.search(" ".join(words)) for _, _, words in s.lines)
     ]
@@ -312,23 +304,17 @@ def list_backends(section: Section) -> list[str]:
     return [words[1] for words in chosen if len(words) > 1]
 
 
-def select_amqp_lines(
-    lines: Lines, ports: Collection[int] = DEFAULT_AMQP_PORTS, environment: Mapping[str, str] | None = None
-) -> Lines:
-    """Return the lines that apply to AMQP, or all lines if no section has an AMQP port."""
-    sections = parse_sections(lines, environment)
-    serving = find_amqp_sections(sections, ports)
-    return select_effective_lines(serving, sections) if serving else lines
+def select_effective_lines(serving: Sequence[Section], sections: Sequence[Section]) -> list[tuple[int, list[str]]]:
+    """Return the lines of the ``serving`` sections and of their defaults, except defaults that all of them override.
 
-
-def select_effective_lines(serving: Sequence[Section], sections: Iterable[Section]) -> Lines:
-    """Return the lines of the ``serving`` sections and of their defaults, except defaults that all of them override."""
-    kept = [(number, text) for section in serving for number, text, _ in section.lines]
+    Without any such section, return all lines.
+    """
+    kept = [(number, words) for section in serving or sections for number, _, words in section.lines]
     for defaults in (section for section in sections if section.kind == "defaults"):
         children = [section for section in serving if defaults in section.ancestors()]
-        for number, text, words in defaults.lines if children else ():
+        for number, _, words in defaults.lines if children else ():
             if not all(_overrides(child, words, defaults) for child in children):
-                kept.append((number, text))
+                kept.append((number, words))
     return sorted(kept)
 
 

@@ -70,7 +70,7 @@ def read(files: Sequence[ConfigFile], host: str | None = None) -> Reading:
 
     ``@host`` conditions are compared with the short name ``host``. Without a host, all of them match.
     """
-    reader = _Reader({file.target: file for file in files}, host)
+    reader = _Reader({file.target: file for file in files}, host, {"_INSTANCE": host} if host else {})
     if main := find_file(files, "keepalived.conf"):
         reader.read(main)
     return reader.found
@@ -93,13 +93,10 @@ def find_expanded_paths(files: Sequence[ConfigFile], host: str = "") -> Iterator
 class _Reader:
     places: Mapping[str, ConfigFile]
     host: str | None
+    parameters: dict[str, str]
     found: Reading = field(default_factory=Reading)
-    parameters: dict[str, str] = field(default_factory=dict)
     unfinished: str = ""
     """The parameter whose value continues on the next line."""
-
-    def __post_init__(self) -> None:
-        self.parameters |= {"_INSTANCE": self.host} if self.host else {}
 
     def read(self, file: ConfigFile, depth: int = 0) -> None:
         self.found.files += [] if file in self.found.files else [file]
@@ -139,7 +136,7 @@ class _Reader:
         text = line.text
         if text.startswith("@"):
             condition = _CONDITION.fullmatch(text)
-            if condition is None or not self._matches_host(condition[2], bool(condition[1])):
+            if condition is None or (self.host is not None and (condition[2] == self.host) == bool(condition[1])):
                 return
             text = condition[3]
         if text.startswith("$") and (defines := _DEFINES.fullmatch(text)):
@@ -155,9 +152,6 @@ class _Reader:
             self._include(ReadLine(line.file, line.number, text), include[1].strip("\"' \t"), depth)
         else:
             self.found.lines.append(ReadLine(line.file, line.number, text))
-
-    def _matches_host(self, name: str, is_negated: bool) -> bool:
-        return self.host is None or (name == self.host) != is_negated
 
     def _get_parameter(self, use: re.Match[str]) -> str:
         """Return a parameter's value. An undefined parameter is left as written."""

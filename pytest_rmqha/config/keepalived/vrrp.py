@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from pytest_rmqha.config.keepalived.parser import ReadLine, Statement, parse_statements, read
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -18,7 +18,6 @@ SCRIPTS = ("vrrp_script", "vrrp_track_process")
 TRACKED = ("track_script", "track_process")
 OWNER = "255"
 """The priority of the address owner, which weights do not change."""
-Weights = Mapping[str, tuple[ReadLine, int]]
 
 
 @dataclass(frozen=True)
@@ -29,7 +28,7 @@ class TrackedChecks:
     their weight. ``unknown`` holds the line of checks that are tracked before they are defined.
     """
 
-    weights: Weights = field(default_factory=dict)
+    weights: Mapping[str, tuple[ReadLine, int]] = field(default_factory=dict)
     left_out: Mapping[str, tuple[ReadLine, str]] = field(default_factory=dict)
     unknown: Mapping[str, ReadLine] = field(default_factory=dict)
 
@@ -52,10 +51,6 @@ class VrrpInstance:
     advertised: frozenset[str] = frozenset()
     no_accept_line: ReadLine | None = None
     is_complete: bool = True
-
-    @property
-    def weights(self) -> Weights:
-        return self.tracked.weights
 
     @property
     def source(self) -> str:
@@ -106,15 +101,11 @@ def read_vrrp(files: Sequence[ConfigFile], host: str | None = None) -> Vrrp | No
         s.words[0] == "script_user" or (s.words[0] == "user" and s.block and s.block[0].startswith("vrrp_script"))
         for s in known
     )
-    version = next((s.words[1] for s in known if s.words[0] == "vrrp_version" and len(s.words) > 1), "")
-    strict = next((s.line for s in known if s.words[0] == "vrrp_strict"), None)
     first, duplicates = _find_headings(known)
     instances = []
     for name, line in first.items():
         inside = [s for s in known if s.heading == line and s.block[:1] == (name,)]
-        tracked = find_tracked_checks(name.partition(" ")[2], inside, known, reading.is_complete)
-        instance = _build_instance(name, line, inside, tracked, version, strict)
-        instances.append(replace(instance, is_complete=reading.is_complete))
+        instances.append(_build_instance(name.partition(" ")[2], line, inside, known, reading.is_complete))
     ignored = [(line, f"{name} is already defined, so keepalived ignores this block") for name, line in duplicates]
     skipped = (*reading.skipped, *ignored)
     unread, unused = tuple(reading.unparsed), find_unused_check_lines(known)
@@ -148,32 +139,30 @@ def _find_headings(known: Sequence[Statement]) -> tuple[Mapping[str, ReadLine], 
 
 
 def _build_instance(
-    name: str,
-    heading: ReadLine,
-    inside: Sequence[Statement],
-    tracked: TrackedChecks,
-    version: str,
-    strict: ReadLine | None,
+    name: str, heading: ReadLine, inside: Sequence[Statement], known: Sequence[Statement], is_complete: bool
 ) -> VrrpInstance:
+    def list_addresses(block: str) -> list[str]:
+        return [normalise_address(s.words[0]) for s in inside if s.block[1:] == (block,)]
+
+    version = next((s.words[1] for s in known if s.words[0] == "vrrp_version" and len(s.words) > 1), "")
+    strict = next((s.line for s in known if s.words[0] == "vrrp_strict"), None)
     own = [s for s in inside if s.block[1:] in ((), ("authentication",))]
     values = {s.words[0]: (s.line, s.words[1] if len(s.words) > 1 else "") for s in own}
-    listed = [normalise_address(s.words[0]) for s in inside if s.block[1:] == ("virtual_ipaddress",)]
+    listed = list_addresses("virtual_ipaddress")
     is_v6 = ":" in "".join(listed[:1])  # the first address sets the family; others are ignored
     advertised = frozenset(address for address in listed if (":" in address) is is_v6)
-    excluded = frozenset(
-        normalise_address(s.words[0]) for s in inside if s.block[1:] == ("virtual_ipaddress_excluded",)
-    )
     version = values["version"][1] if "version" in values else version or ("3" if is_v6 else "2")  # IPv6 needs 3
     return VrrpInstance(
-        name.partition(" ")[2],
+        name,
         heading,
         values,
-        frozenset(normalise_address(s.words[0]) for s in inside if s.block[1:] == ("unicast_peer",)),
-        advertised | excluded,
-        tracked,
+        frozenset(list_addresses("unicast_peer")),
+        advertised.union(list_addresses("virtual_ipaddress_excluded")),
+        _find_tracked_checks(name, inside, known, is_complete),
         version,
         advertised,
         _find_no_accept(values, strict, version),
+        is_complete,
     )
 
 
@@ -201,8 +190,8 @@ def normalise_address(word: str) -> str:
         return host
 
 
-def find_tracked_checks(
-    name: str, inside: Sequence[Statement], known: Sequence[Statement], is_complete: bool = True
+def _find_tracked_checks(
+    name: str, inside: Sequence[Statement], known: Sequence[Statement], is_complete: bool
 ) -> TrackedChecks:
     """Return an instance's checks. ``inside`` holds its own statements, and ``known`` those of the entire file."""
     group = _find_sync_group(name, known)
@@ -252,19 +241,16 @@ def _find_weights(
     inside: Iterable[Statement], known: Iterable[Statement]
 ) -> Iterator[tuple[str, tuple[ReadLine, int]]]:
     """Yield each check's weight: the one given where it is tracked, or else the one in its definition."""
-    defaults = dict(_find_default_weights(known))
+    defaults = {}
+    for s in known:
+        heading = s.block[0].split() if len(s.block) == 1 else []
+        if len(heading) > 1 and heading[0] in SCRIPTS and s.words[0] == "weight" and _is_number(s, at=1):
+            defaults[" ".join(heading[1:])] = (s.line, int(s.words[1]))
     for s in (s for s in inside if s.block[1:2] and s.block[1] in TRACKED):
         if s.words[1:2] == ("weight",) and _is_number(s, at=2):
             yield s.words[0], (s.line, int(s.words[2]))
         elif s.words[0] in defaults:
             yield s.words[0], defaults[s.words[0]]
-
-
-def _find_default_weights(known: Iterable[Statement]) -> Iterator[tuple[str, tuple[ReadLine, int]]]:
-    for s in known:
-        heading = s.block[0].split() if len(s.block) == 1 else []
-        if len(heading) > 1 and heading[0] in SCRIPTS and s.words[0] == "weight" and _is_number(s, at=1):
-            yield " ".join(heading[1:]), (s.line, int(s.words[1]))
 
 
 def _is_number(statement: Statement, at: int) -> bool:

@@ -7,7 +7,7 @@ import re
 import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
 
-from pytest_rmqha.config.rabbitmq.rabbitmq_conf import find_quoted_values
+from pytest_rmqha.config.rabbitmq.broker_settings import find_quoted_values
 from pytest_rmqha.config.source.comments import is_cuttlefish
 from pytest_rmqha.config.source.config_file import ConfigFile, find_file
 from pytest_rmqha.config.source.findings import Finding, make_finding

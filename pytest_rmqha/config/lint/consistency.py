@@ -124,7 +124,7 @@ def _check_balancer(vrrp: Vrrp, vip: str, peer_instances: list[VrrpInstance]) ->
         yield _warn_at(line, reason)
     for instance in vrrp.instances:
         partners = [one for one in peer_instances if one.vips & instance.vips]
-        for check, (line, weight) in instance.weights.items() if instance.keeps_the_vip(partners) else ():
+        for check, (line, weight) in instance.tracked.weights.items() if instance.keeps_the_vip(partners) else ():
             if weight:
                 text = f"weight {weight} of {check} cannot move the VIP because {instance.name} uses nopreempt"
                 yield _warn_at(line, f"{text}; remove the weight so that a failed check releases the VIP")

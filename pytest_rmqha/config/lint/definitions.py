@@ -164,11 +164,8 @@ def check_policies(files: Files, series: str, imported: ConfigFile | None = None
         removed = sorted(key for key in definition if key.startswith("ha-")) if isinstance(definition, dict) else []
         if removed and not Line(series).has_mirrors:
             text = f"policy {name} sets {', '.join(removed)}, but mirroring was removed in 4.0: queues are not replicated, and 4.3 does not boot"
-            found.append(
-                make_finding(
-                    file, find_entry_line(file, "policies", policy, removed[0]), text, "RabbitMQ 4.0 release notes"
-                )
-            )
+            number = find_entry_line(file, "policies", policy, removed[0])
+            found.append(make_finding(file, number, text, "RabbitMQ 4.0 release notes"))
         if not queues or policy.get("apply-to") == "exchanges":
             continue
         if is_each_reached and vhost not in (queue_vhost for queue_vhost, _ in queues):

@@ -69,7 +69,8 @@ def _find_port(options: Sequence[str]) -> str:
 
 def _find_httpchk(section: Section) -> tuple[int, list[str]] | None:
     """Return the ``option httpchk`` line if it is the last check option, which is the one that applies."""
-    kinds = [(number, words) for number, words in section.find_all("option") if _is_check_option(words)]
+    options = [(number, words) for number, words in section.find_all("option") if len(words) > 1]
+    kinds = [(number, words) for number, words in options if words[1] == "httpchk" or words[1].endswith("-check")]
     return kinds[-1] if kinds and kinds[-1][1][1] == "httpchk" else None
 
 
@@ -89,7 +90,3 @@ def _accepts_401(expect: Sequence[str]) -> bool:
     else:
         return True
     return is_met != (expect[at - 1] == "!")
-
-
-def _is_check_option(words: Sequence[str]) -> bool:
-    return len(words) > 1 and (words[1] == "httpchk" or words[1].endswith("-check"))

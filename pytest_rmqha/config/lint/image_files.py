@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from pytest_rmqha.config.haproxy.parser import read_sections
 from pytest_rmqha.config.loading.origin import Files
-from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config
+from pytest_rmqha.config.source.config_file import find_haproxy_config
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding, make_finding
 from pytest_rmqha.config.source.references import find_required_paths
 
@@ -36,12 +36,8 @@ def parse_shell_output(output: str) -> list[Finding]:
     """Parse ``sh -n`` and ``bash -n``. Programs start despite a broken script, so these are warnings."""
     places = (match for line in output.splitlines() if (match := _SCRIPT_PLACE.match(line)))
     found = {(m[1], m[2]): Finding(m[1], int(m[2]), WARNING, m[3], "sh -n") for m in reversed([*places])}
-    return [*found.values(), *_report_missing_shells(output)]
-
-
-def _report_missing_shells(output: str) -> list[Finding]:
     shells = dict.fromkeys(_NO_SHELL.findall(output))
-    return [Finding("scripts", 0, UNCHECKED, f"the image has no {shell}", "sh -n") for shell in shells]
+    return [*found.values(), *(Finding("scripts", 0, UNCHECKED, f"the image has no {one}", "sh -n") for one in shells)]
 
 
 def check_shebangs(files: Files) -> list[Finding]:
@@ -58,26 +54,16 @@ def check_file_limit(most: str, files: Files) -> list[Finding]:
     raise FD limit" and compute_ideal_maxconn in src/haproxy.c.
     """
     haproxy = find_haproxy_config(files)
-    line, maxconn = _find_maxconn(haproxy) if haproxy else (0, 0)
+    sections = [section for section in read_sections(haproxy) if section.kind == "global"] if haproxy else []
+    directives = filter(None, (section.find_last("maxconn") for section in sections))
+    stated = [(number, int(words[1])) for number, words in directives if words[1:2] and words[1].isdecimal()]
+    line, maxconn = stated[-1] if stated else (0, 0)  # without the directive, HAProxy derives it from the limit
     if haproxy is None or not line or not most.isdigit() or 2 * maxconn + EXTRA_FILES <= int(most):
         return []
     text = f"maxconn {maxconn} needs about {2 * maxconn + EXTRA_FILES} open files, but the container allows {most}"
-    if not _has_strict_limits(haproxy):
-        return [
-            make_finding(haproxy, line, f"{text}; HAProxy still starts because of 'no strict-limits'", "ulimit -Hn")
-        ]
+    strict = [words for section in sections for _, _, words in section.lines if "strict-limits" in words[:2]]
+    if strict[-1:] == [["no", "strict-limits"]]:  # it applies by default since 2.3, and the last directive wins
+        text += "; HAProxy still starts because of 'no strict-limits'"
+        return [make_finding(haproxy, line, text, "ulimit -Hn")]
     remedy = "raise ulimits in the Compose file or LimitNOFILE of docker.service, or lower maxconn"
     return [make_finding(haproxy, line, f"{text}; {remedy}", "ulimit -Hn", ERROR)]
-
-
-def _has_strict_limits(haproxy: ConfigFile) -> bool:
-    """Return whether ``strict-limits`` applies, as it does by default since 2.3. The last directive wins."""
-    directives = [words for s in read_sections(haproxy) if s.kind == "global" for _, _, words in s.lines]
-    return [words for words in directives if "strict-limits" in words[:2]][-1:] != [["no", "strict-limits"]]
-
-
-def _find_maxconn(haproxy: ConfigFile) -> tuple[int, int]:
-    """Return (line, value) of the global ``maxconn``, or (0, 0) if HAProxy derives it from the limit."""
-    directives = [s.find_last("maxconn") for s in read_sections(haproxy) if s.kind == "global"]
-    found = [(n, int(words[1])) for n, words in filter(None, directives) if words[1:2] and words[1].isdecimal()]
-    return found[-1] if found else (0, 0)

@@ -39,17 +39,17 @@ def check_peers(brokers: Mapping[str, Files], series: str) -> Iterator[Finding]:
         nodes = {service: _get_node_name(files) for service, files in brokers.items()}
     except UserInputError:
         return
-    backends = {service: _get_backend(files) for service, files in brokers.items()}
-    for backend in filter(None, backends.values()):
-        name = backend.value.removeprefix("rabbit_peer_discovery_")
+    backends = [one for files in brokers.values() if (one := read_settings(files).values.get(BACKEND))]
+    names = [backend.value.removeprefix("rabbit_peer_discovery_") for backend in backends]
+    for backend, name in zip(backends, names, strict=True):
         platform = PLATFORMS.get(name, "")
         if platform and (platform != "Kubernetes" or () < parse_version(series) < KUBERNETES_API_UNTIL):
             text = f"peer discovery by {name} needs {platform}, which a run lacks, so each broker boots alone"
             remedy = f"list the brokers for this run, starting with {NODES}1 = {next(iter(nodes.values()))}"
             yield make_finding(backend.file, backend.line, f"{text}; {remedy}", FORMATION)
-    if len(nodes) < 2 or "" in nodes.values() or any(one and _is_a_service(one.value) for one in backends.values()):
+    if len(nodes) < 2 or "" in nodes.values() or any(name not in CLASSIC for name in names):
         return
-    listed = {service: _list_peers(files) for service, files in brokers.items()}
+    listed = {service: _list_settings(files, NODES) for service, files in brokers.items()}
     groups = _group_nodes({nodes[s]: {one.value for one in peers} & {*nodes.values()} for s, peers in listed.items()})
     first = max(groups, key=len)
     for service, files in brokers.items():
@@ -78,7 +78,7 @@ def check_preferred_nodes(brokers: Mapping[str, Files], series: str) -> Iterator
     if "" in nodes or MNESIA not in Line(series).stores:
         return
     for files in brokers.values():
-        listed = [one for key, one in read_settings(files).values.items() if key.startswith(PREFERRED)]
+        listed = _list_settings(files, PREFERRED)
         unknown = [one for one in listed if one.value not in nodes]
         for one in unknown:
             effect = " and no node ever pauses" if len(unknown) == len(listed) else ""
@@ -94,16 +94,8 @@ def _get_node_name(files: Files) -> str:
     return resolve_node_name(files, host, member.environment) if host else ""
 
 
-def _get_backend(files: Files) -> Setting | None:
-    return read_settings(files).values.get(BACKEND)
-
-
-def _is_a_service(backend: str) -> bool:
-    return backend.removeprefix("rabbit_peer_discovery_") not in CLASSIC
-
-
-def _list_peers(files: Files) -> list[Setting]:
-    return [one for key, one in read_settings(files).values.items() if key.startswith(NODES)]
+def _list_settings(files: Files, prefix: str) -> list[Setting]:
+    return [one for key, one in read_settings(files).values.items() if key.startswith(prefix)]
 
 
 def _group_nodes(known: Mapping[str, set[str]]) -> list[set[str]]:

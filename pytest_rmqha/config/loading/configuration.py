@@ -136,12 +136,10 @@ class Configuration:
         if self.deployment is not None:
             at = "the VIP" if self.topology.vip else "the proxy"
             return format_header_lines(self.services, at) if self.topology.balancers else []
-        later = (
-            {"cluster": [self.imported]}
-            if self.imported is not None and is_user_supplied(self.imported, self.own)
-            else {}
-        )
-        lines = describe_origins(self.own, {**self.members, **later})
+        members = dict(self.members)
+        if self.imported is not None and is_user_supplied(self.imported, self.own):
+            members["cluster"] = [self.imported]
+        lines = describe_origins(self.own, members)
         lines += describe_omitted_files(self.folders, self.own, self.brokers)
         if self.export is not None:
             lines.append(f"{self.export.name} is imported after the cluster has formed: none of your settings loads it")

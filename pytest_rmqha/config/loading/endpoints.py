@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
+from statistics import mode
 
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.haproxy.binds import (
@@ -41,8 +41,8 @@ def find_services(
     known = environments or {}
     reject_loopback_only([(files, known.get(name, {})) for name, files in brokers.items()])
     each = [read_listeners(files, known.get(name)) for name, files in brokers.items()]
-    amqp = _choose_most_common([one.amqp for one in each])
-    management = _choose_most_common([one.management for one in each])
+    # A broker whose listeners differ from those of most others is misconfigured, and will be unreachable.
+    amqp, management = mode(one.amqp for one in each), mode(one.management for one in each)
     if not balancers:
         behind = next((way for way in amqp if way.port == entry_port), amqp[0])
         return Services(amqp[0], management[0], ServiceEndpoint(entry_port, behind.tls) if entry_port else None, None)
@@ -77,11 +77,6 @@ def format_header_lines(services: Services, entry: str = "the VIP") -> list[str]
     if services.others:
         found.append(f"behind {entry} but not tested: {format_list(services.others, MAX_SHOWN)}")
     return found
-
-
-def _choose_most_common(ways: Sequence[tuple[ServiceEndpoint, ...]]) -> tuple[ServiceEndpoint, ...]:
-    """Return the listeners that most brokers have. A broker that differs is misconfigured and will be unreachable."""
-    return Counter(ways).most_common(1)[0][0]
 
 
 def find_unrelated_servers(

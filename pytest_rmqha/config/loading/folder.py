@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.config.loading.member_files import load_member_files, select_member_files
+from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE, list_files
 from pytest_rmqha.config.source.config_file import (
     BALANCER_TARGETS,
@@ -45,24 +45,19 @@ def list_config_files(folder: Path) -> list[Path]:
 
 def find_unused_files(folder: Path) -> list[Path]:
     """Return the files that no member of any topology would read, and that would therefore go untested."""
-    files = list_files(folder)
-    left = {*list_config_files(folder)} - {folder / TOPOLOGY_FILE} - {*_list_used_files(folder, files)}
+    left = {*list_config_files(folder)} - {folder / TOPOLOGY_FILE} - {*_list_used_files(folder)}
     places = sorted({path.relative_to(folder).parts[0] for path in left if path.parent != folder})
     for place in places[:MAX_MEMBERS]:  # a sub-folder may belong to a member
-        left -= {*_list_used_files(folder, files, place)}
+        left -= {*_list_used_files(folder, place)}
     return sorted(left)
 
 
 def _list_used_files(
-    folder: Path,
-    files: Mapping[str, Path],
-    member: str = "",
-    members: Collection[str] = (),
-    roles: Collection[str] = tuple(TARGETS),
+    folder: Path, member: str = "", members: Collection[str] = (), roles: Iterable[str] = TARGETS
 ) -> Iterator[Path]:
     """Yield the files that a member with any of these roles would read."""
     for role in roles:
-        yield from (f.origin for f in select_member_files({folder: files}, member, role, members=members).values())
+        yield from (f.origin for f in load_member_files([folder], member, role, members=members).values())
 
 
 def check_folder(folder: Path, topology: Topology) -> None:
@@ -70,8 +65,8 @@ def check_folder(folder: Path, topology: Topology) -> None:
     owners = _map_member_folders(folder, topology)
     files = load_members(topology, [folder], None)
     read = {file.origin for member_files in files.values() for file in member_files}
-    below, names = list_files(folder), _list_member_names(topology)
-    used = read.union(_list_used_files(folder, below, members=names))
+    names = _list_member_names(topology)
+    used = read.union(_list_used_files(folder, members=names))
     _reject_unused_folders(folder, topology, {*owners.values()}, used)
     for member, place in ((m, owners[m.service]) for m in topology.members if m.service in owners):
         role = "broker" if member in topology.brokers else "balancer"
@@ -84,7 +79,7 @@ def check_folder(folder: Path, topology: Topology) -> None:
                 "move the file to the host that reads it, refer to it by its absolute path, or remove it",
             )
     roles = TARGETS if topology.balancers else ("broker",)
-    _reject_shadowed_files(folder, topology, {*_list_used_files(folder, below, members=names, roles=[*roles])} - read)
+    _reject_shadowed_files(folder, topology, {*_list_used_files(folder, members=names, roles=roles)} - read)
     _require_main_haproxy_file(folder, files)
 
 

@@ -37,25 +37,12 @@ def load_member_files(
     detection or a missing setting. Other reference files fill gaps, but never satisfy a path in a user's file.
     """
     listed = {folder: list_files(folder) for folder in folders}
-    return select_member_files(listed, member, role, hostname, own, members, environment)
-
-
-def select_member_files(
-    folders: Mapping[Path, Mapping[str, Path]],
-    member: str,
-    role: str,
-    hostname: str = "",
-    own: Path | None = None,
-    members: Collection[str] = (),
-    environment: Mapping[str, str] | None = None,
-) -> Mapping[str, ConfigFile]:
-    """Select a member's files from folders that are already listed, as mappings of relative path to file."""
     layers: list[dict[str, Path]] = []
     other_languages = {"broker": {"keepalived"}, "balancer": {"rabbitmq"}}[role]
-    tested = [folders[own]] if own is not None and own in folders else folders.values()
+    tested = [listed[own]] if own is not None and own in listed else listed.values()
     if role == "broker" and any(name.endswith("keepalived.conf") for files in tested for name in files):
         other_languages.add("unclear")  # a fragment of a keepalived block, such as auth_pass
-    for folder, files in folders.items():
+    for folder, files in listed.items():
         folder_layers = _split_layers(files, member, hostname, members)
         if folder == own and role == "broker":
             for name in _find_replaced_files(Tree(folder_layers), other_languages):
@@ -139,16 +126,13 @@ class Collector:
         self.visited.add((path, from_user))
         one = self.tree.at(path)
         if one is None and WILDCARD.search(path):
-            places = self._match_pattern(path)
+            try:
+                places = self.tree.matching(path)
+            except ValueError:  # the file's parser reports the pattern
+                return []
         else:
             places = {path: one} if one else self.tree.below(path)
         return self._add_files({at: f for at, f in places.items() if self._is_user_supplied(f) or not from_user})
-
-    def _match_pattern(self, pattern: str) -> dict[str, Path]:
-        try:
-            return self.tree.matching(pattern)
-        except ValueError:  # the file's parser reports the pattern
-            return {}
 
     def _add_files(self, places: Mapping[str, Path], only_new: bool = False) -> list[ConfigFile]:
         taken = []

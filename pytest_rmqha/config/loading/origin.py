@@ -67,10 +67,8 @@ def describe_omitted_files(folders: Sequence[Path], own: Path, files: Mapping[st
     return [f"reference files not used: {', '.join(found)}"] if found else []
 
 
-def _format_files(names: Mapping[str, Iterable[str]]) -> str:
-    shown = [(name, ", ".join(members)) for name, members in names.items()]
-    labels = [f"{name} (on {members})" if members else name for name, members in shown]
-    return format_list(labels, MAX_SHOWN)
+def _format_files(names: Mapping[str, Sequence[str]]) -> str:
+    return format_list([f"{name} (on {', '.join(on)})" if on else name for name, on in names.items()], MAX_SHOWN)
 
 
 def defer_export(brokers: Sequence[list[ConfigFile]], own: Path) -> None:
@@ -122,9 +120,9 @@ def topology_to_import(folders: Sequence[Path], own: Path | None, brokers: Itera
     The user's file is always imported. The reference file is imported only if every broker loads the reference
     definitions: they declare its vhost, and its queues would otherwise be tested as if they were the user's.
     """
-    if own is not None and (own / TOPOLOGY_FILE).is_file():
-        return own / TOPOLOGY_FILE
     if own is not None:
+        if (own / TOPOLOGY_FILE).is_file():
+            return own / TOPOLOGY_FILE
         loaded = [loaded_definitions(files) for files in brokers]
         if any(file is None or is_user_supplied(file, own) for file in loaded):
             return None

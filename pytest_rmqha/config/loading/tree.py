@@ -29,10 +29,8 @@ def list_files(folder: Path) -> dict[str, Path]:
 
     Raise UserInputError if the folder is too large or too deep, as with a link loop.
     """
-    found: dict[str, Path] = {}
-    if folder.is_dir():
-        for path in itertools.islice(_walk(folder, folder, 1), MAX_FILES + 1):
-            found[path.relative_to(folder).as_posix()] = path
+    paths = itertools.islice(_walk(folder, folder, 1), MAX_FILES + 1) if folder.is_dir() else ()
+    found = {path.relative_to(folder).as_posix(): path for path in paths}
     if len(found) > MAX_FILES:
         raise _make_error(folder, f"more than {MAX_FILES} files")
     return found

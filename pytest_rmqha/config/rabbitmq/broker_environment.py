@@ -11,9 +11,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.config.rabbitmq.env_conf import Assignment, read_env_conf
+from pytest_rmqha.config.rabbitmq.env_conf import LITERAL, Assignment, read_env_conf
 from pytest_rmqha.config.source.config_file import ConfigFile, get_member
-from pytest_rmqha.config.source.shell_words import LITERAL
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import Topology
 
@@ -52,21 +51,15 @@ def resolve_node_name(files: Sequence[ConfigFile], hostname: str, environment: M
         remedy = "write the literal name in a rabbitmq-env.conf in that broker's sub-folder"
         raise UserInputError(f"node name in {place}", value.replace(LITERAL, "$"), expected, remedy)
     name = name if "@" in name else f"{name or 'rabbit'}@{host}"
-    _validate_name_form(name, is_long, place or f"host name {hostname}")
-    return name
-
-
-def _validate_name_form(name: str, is_long: bool, place: str) -> None:
-    """Reject a short name with a dot (Erlang exits) and a long name without one (inet_tcp_dist.erl cannot connect)."""
-    has_dot = "." in name.partition("@")[2]
-    if is_long and not has_dot:
+    what, has_dot = f"node name from {place or f'host name {hostname}'}", "." in name.partition("@")[2]
+    if is_long and not has_dot:  # inet_tcp_dist.erl cannot connect
         expected = "a fully qualified host name, which Erlang requires when RABBITMQ_USE_LONGNAME is set"
         remedy = "give the broker a host name such as mq1.example.org, or remove RABBITMQ_USE_LONGNAME"
-        raise UserInputError(f"node name from {place}", name, expected, remedy)
-    if has_dot and not is_long:
+        raise UserInputError(what, name, expected, remedy)
+    if has_dot and not is_long:  # Erlang exits
         expected = "a host name without a dot, which Erlang requires unless long names are enabled"
-        remedy = "set RABBITMQ_USE_LONGNAME=true on every broker"
-        raise UserInputError(f"node name from {place}", name, expected, remedy)
+        raise UserInputError(what, name, expected, "set RABBITMQ_USE_LONGNAME=true on every broker")
+    return name
 
 
 def resolve_node_names(topology: Topology, files: Mapping[str, Sequence[ConfigFile]]) -> dict[str, str]:

@@ -17,7 +17,7 @@ from pytest_rmqha.config.rabbitmq.broker_environment import PREFIX, find_effecti
 from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
 from pytest_rmqha.config.rabbitmq.erlang_settings import get_erlang_variable, parse_erlang_settings
 from pytest_rmqha.config.rabbitmq.erlang_terms import ErlangSyntaxError
-from pytest_rmqha.config.rabbitmq.rabbitmq_conf import parse_settings
+from pytest_rmqha.config.source.comments import strip_cuttlefish_comment
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, find_file, get_member, is_drop_in
 from pytest_rmqha.config.source.patterns import matches
 from pytest_rmqha.config.source.references import (
@@ -36,6 +36,9 @@ _ARGUMENTS = re.compile(
 BY_VARIABLES = "listeners.tcp.by_variables"
 MAX_INCLUDE_DEPTH = 10
 CACHE_SIZE = 16
+_KEY = r"[ \t]*((?:\\\.|[\w-])+(?:\.(?:\\\.|[\w-])+)*)[ \t]*=[ \t]*"
+_SETTING = re.compile(rf"{_KEY}(?:'([^']*)'|(.*?))[ \t]*", re.ASCII)
+_MULTILINE = re.compile(rf"{_KEY}'''(.*)", re.ASCII)
 
 
 @dataclass(frozen=True)
@@ -81,8 +84,8 @@ class _Reader:
                 self.values[what.key] = what
             elif depth >= MAX_INCLUDE_DEPTH:
                 self.unparsed.append((file, number, f"includes are nested more than {MAX_INCLUDE_DEPTH} levels deep"))
-            elif included := self._find_included(what):
-                for other in included:
+            elif included := [other for other in self.places if matches(other.target, what)]:
+                for other in sorted(included, key=lambda one: one.target):
                     self.read_conf(other, depth + 1)
             else:
                 self.skipped.append((file, number, f"no file in the folder matches {what}, so nothing is included"))
@@ -118,9 +121,6 @@ class _Reader:
             return found[0]
 
         return VARIABLE.sub(substitute, setting.value)
-
-    def _find_included(self, pattern: str) -> list[ConfigFile]:
-        return sorted((f for f in self.places if matches(f.target, pattern)), key=lambda file: file.target)
 
     def read_terms(self, file: ConfigFile) -> None:
         """Read a file of Erlang terms. Each variable replaces its earlier value, including all nested keys."""
@@ -189,3 +189,34 @@ def _read_settings(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, st
         reading.values[one.key] = arguments[one.key] = one
     reading.read += dict.fromkeys(one.file for one in arguments.values())
     return Settings(tuple(reading.read), reading.values, tuple(reading.unparsed), tuple(reading.skipped))
+
+
+def parse_settings(file: ConfigFile) -> Iterator[tuple[int, str, str]]:
+    """Yield (line, key, value) for each setting of a file in rabbitmq.conf syntax. Keys and values are case-sensitive.
+
+    Double quotes are part of a value and single quotes are not. A value in triple single quotes may span lines
+    (cuttlefish's conf_parse.peg).
+    """
+    lines = enumerate(file.lines, 1)
+    for number, line in lines:
+        if opened := _MULTILINE.fullmatch(line):
+            value = opened[2]
+            while "'''" not in value and (more := next(lines, None)):
+                value += f"\n{more[1]}"
+            yield number, _unescape_key(opened), value.partition("'''")[0].strip("\r\n")
+        elif setting := _SETTING.fullmatch(strip_cuttlefish_comment(line)):
+            yield number, _unescape_key(setting), setting[2] if setting[2] is not None else setting[3]
+
+
+def find_quoted_values(file: ConfigFile) -> Iterator[tuple[int, str]]:
+    """Yield (line, quotation mark) for each value that is enclosed in quotes."""
+    for number, line in enumerate(file.lines, 1):
+        if setting := _SETTING.fullmatch(strip_cuttlefish_comment(line)):
+            if setting[2] is not None:
+                yield number, "'"
+            elif re.fullmatch(r'".*"', setting[3]):
+                yield number, '"'
+
+
+def _unescape_key(found: re.Match[str]) -> str:
+    return found[1].replace("\\.", ".")

@@ -8,6 +8,7 @@ rabbit_definitions.erl).
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
 from collections import defaultdict
@@ -16,7 +17,7 @@ from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from typing import Any
 
-from pytest_rmqha.config.source.config_file import ConfigFile, convert_to_utf8
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, make_finding
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
 from pytest_rmqha.expectations.line import parse_version
@@ -38,7 +39,7 @@ Keys = dict[str, int]
 
 def parse_definitions(file: ConfigFile) -> Any:
     """Parse the file as the most lenient RabbitMQ does. Raise ValueError if no version accepts it."""
-    return parse_lenient_json(convert_to_utf8(file.content).decode(errors="replace"))
+    return parse_lenient_json(file.text)
 
 
 def parse_lenient_json(text: str) -> Any:
@@ -79,11 +80,13 @@ def check_json(file: ConfigFile, series: str) -> Iterator[Finding]:
         reason = f"invalid UTF-8: {error.reason} at byte {error.start}"
         text = f"{reason}; RabbitMQ up to 3.10 substitutes �, and later versions reject the file"
         yield make_finding(file, at, text, SOURCE, severity)
-    text = convert_to_utf8(file.content).decode(errors="replace")
     try:
-        json.loads(text)
+        json.loads(file.text)
     except json.JSONDecodeError as error:
-        is_read = is_lenient and _is_json(_normalise_like_jsx(text))
+        is_read = False
+        with contextlib.suppress(ValueError):
+            parse_definitions(file)
+            is_read = is_lenient
         reason = f"invalid JSON: {error.msg} (column {error.colno})" + (f"; {note}" if is_read else "")
         yield make_finding(file, error.lineno, reason, SOURCE if is_read else "JSON", WARNING if is_read else ERROR)
 
@@ -93,14 +96,6 @@ def _normalise_like_jsx(text: str) -> str:
     bare = _STRING_OR_COMMENT.sub(lambda m: m[0] if m[0][0] == '"' else " " + "\n" * m[0].count("\n"), text)
     escaped = _ESCAPE.sub(lambda m: m[0] if len(m[0]) > 1 else r"\\", bare)
     return _STRING_OR_COMMA.sub(lambda m: m[0] if m[0][0] == '"' else "", escaped)
-
-
-def _is_json(text: str) -> bool:
-    try:
-        json.loads(text, strict=False)
-    except ValueError:
-        return False
-    return True
 
 
 def find_entry_line(file: ConfigFile, section: str, entry: Mapping[str, Any], key: str = "name") -> int:
@@ -163,17 +158,9 @@ class Definitions:
         default = {str(vhost.get("name")): _get_default_type(vhost) for vhost in self.every("vhosts")}
         types = [(queue, default.get(str(queue.get("vhost"))) or self.usual_type) for queue in self.every("queues")]
         queues = [queue for queue, default_type in types if _is_classic(queue, default_type)]
-        policies = [policy for policy in self.policies if applies_to_queues(policy)]
+        policies = [one for one in self.policies if one.get("apply-to", "all") in ("all", "queues", "classic_queues")]
         reached = [(queue, next((p for p in policies if matches_queue(p, queue)), None)) for queue in queues]
         return [(q, p) for q, p in reached if p is None or not is_mirroring_policy(p)] if types else None
-
-    def policies_with(self, key: str, value: object) -> list[Entry]:
-        """Return the policies with this value. Operator policies are parameters, so they are not included."""
-        return [policy for policy in self.policies if policy.get(key) == value]
-
-
-def applies_to_queues(policy: Entry) -> bool:
-    return policy.get("apply-to", "all") in ("all", "queues", "classic_queues")
 
 
 def matches_queue(policy: Entry, queue: Entry) -> bool:

@@ -125,6 +125,5 @@ def _find_management_listeners(values: Mapping[str, Setting]) -> list[ServiceEnd
     old = read_listener("listener", ssl is not None and ssl.value == "true")
     tcp, tls = read_listener("tcp", False), read_listener("ssl", True)
     found = [*tcp, *tls] if tcp and tls else [*old, *tcp, *tls]
-    return sorted(found, key=lambda listener: listener.tls) or [
-        ServiceEndpoint(MANAGEMENT.port, prefix=prefix and f"/{prefix}")
-    ]
+    default = ServiceEndpoint(MANAGEMENT.port, prefix=prefix and f"/{prefix}")
+    return sorted(found, key=lambda listener: listener.tls) or [default]

@@ -117,14 +117,6 @@ def get_member(files: Sequence[ConfigFile]) -> MemberFiles:
     return files if isinstance(files, MemberFiles) else MemberFiles(files)
 
 
-def join_files(parts: Sequence[ConfigFile]) -> ConfigFile:
-    first = parts[0]
-    if len(parts) == 1:
-        return first
-    content = b"\n".join(part.content for part in parts)
-    return JoinedFiles(first.name, first.origin, first.target, content, first.mode, tuple(parts))
-
-
 def convert_to_utf8(content: bytes) -> bytes:
     """Convert UTF-16 text, or text with a byte order mark, to plain UTF-8."""
     encoding = json.detect_encoding(content)
@@ -159,7 +151,12 @@ def join_haproxy_configs(files: Sequence[ConfigFile]) -> list[ConfigFile]:
             found.append([file])
         elif found and is_drop_in(file, "balancer"):
             found[-1].append(file)
-    return [join_files([first, *sorted(more, key=lambda file: file.target)]) for first, *more in found]
+    return [_join(first, *sorted(more, key=lambda file: file.target)) if more else first for first, *more in found]
+
+
+def _join(first: ConfigFile, *more: ConfigFile) -> JoinedFiles:
+    content = b"\n".join(part.content for part in (first, *more))
+    return JoinedFiles(first.name, first.origin, first.target, content, first.mode, (first, *more))
 
 
 def is_drop_in(file: ConfigFile, role: str) -> bool:

@@ -24,12 +24,6 @@ _FILES = re.compile(r"/(?:etc|usr|opt|srv|home|root|bin|sbin|lib|lib64|mnt|media
 _RUNTIME_PATHS = re.compile(r"/(?:var/(?:run|log|lib|cache|tmp|spool)|usr/share/zoneinfo|etc/default)(?:/|$)")
 
 
-def find_named_paths(file: ConfigFile) -> Iterator[tuple[int, str]]:
-    """Yield the line number and text of everything outside comments that looks like an absolute path, even a URI."""
-    for number, line in _strip_parameters(file):
-        yield from ((number, found.rstrip(".")) for found in _PATH.findall(line))
-
-
 def _strip_parameters(file: ConfigFile) -> Sequence[tuple[int, str]]:
     """Return the lines without words that contain keepalived parameters: ``${D}/two.conf`` is not ``/two.conf``."""
     if not _may_be_keepalived_file(file):
@@ -51,9 +45,9 @@ def find_required_paths(files: Iterable[ConfigFile]) -> Iterator[tuple[ConfigFil
     """Yield (file, line number, path) for each path that a configuration file, not a script, needs at startup."""
     for file in files:
         if PurePosixPath(file.target).suffix in (".conf", ".cfg", ".config"):
-            for number, path in find_named_paths(file):
-                if _FILES.match(path) and not _RUNTIME_PATHS.match(path):
-                    yield file, number, path
+            for number, line in _strip_parameters(file):
+                paths = (found.rstrip(".") for found in _PATH.findall(line))
+                yield from ((file, number, at) for at in paths if _FILES.match(at) and not _RUNTIME_PATHS.match(at))
 
 
 def resolve_path(file: ConfigFile, name: str) -> str:

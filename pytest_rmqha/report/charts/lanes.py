@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
+from typing import TypeVar
 
 from pytest_rmqha.report.charts import svg
 from pytest_rmqha.results.metrics.fault_intervals import FaultInterval, find_fault_intervals
@@ -22,7 +23,7 @@ MARK_SPACING = 9
 HIGHLIGHT, PLAIN = "#f0e442", ("#dfe4ea", "#c3ccd6")
 MARKED = ("disconnected", "cancelled", "connected", "first_confirm", "first_delivery")
 
-Draw = Callable[[float], list[str]]
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -31,7 +32,7 @@ class Lane:
 
     group: str
     label: str
-    draw: Draw
+    draw: Callable[[float], list[str]]
 
 
 @dataclass(frozen=True)
@@ -65,11 +66,11 @@ def _fault_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
             rows.append(row)
         row.append(interval)
     for place, row in enumerate(rows):
-        yield Lane("faults", "fault" if place == 0 else "", partial(_draw_faults, row, axis))
+        yield Lane("faults", "fault" if place == 0 else "", partial(_draw_row, _draw_fault, row, axis))
 
 
-def _draw_faults(row: Sequence[FaultInterval], axis: svg.Axis, top: float) -> list[str]:
-    return [shape for interval in row for shape in _draw_fault(interval, axis, top)]
+def _draw_row(draw: Callable[[T, svg.Axis, float], list[str]], row: list[T], axis: svg.Axis, top: float) -> list[str]:
+    return [shape for one in row for shape in draw(one, axis, top)]
 
 
 def _fault_label(interval: FaultInterval) -> str:
@@ -108,7 +109,9 @@ def find_intervals(events: Sequence[Event], axis: svg.Axis, state: Callable[[Eve
     return [interval for interval in found if interval.end > interval.start]
 
 
-def _group_events(events: Sequence[Event], kind: str, key: Callable[[Event], str]) -> dict[str, list[Event]]:
+def _group_events(
+    events: Sequence[Event], kind: str, key: Callable[[Event], str] = lambda event: event.subject
+) -> dict[str, list[Event]]:
     groups: dict[str, list[Event]] = {}
     for event in events:
         if event.kind == kind:
@@ -127,7 +130,7 @@ def _draw_unknown_start(found: Sequence[Interval], axis: svg.Axis, top: float) -
 def _peer_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
     """Yield a lane for each peer that a broker reported down. Subjects look like ``rmq1/rabbit@rmq2``."""
     missed = {e.subject for e in events if e.kind == "peer" and e.at >= axis.start and e.data.get("state") == "down"}
-    for subject, found in _group_events(events, "peer", lambda event: event.subject).items():
+    for subject, found in _group_events(events, "peer").items():
         viewer, _, peer = subject.partition("/")
         if subject in missed:
             seen = find_intervals(found, axis, lambda event: str(event.data.get("state")))
@@ -137,9 +140,8 @@ def _peer_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
 
 def _leader_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
     """Ignore earlier events: a queue of the same name in an earlier scenario was in another vhost."""
-    for queue, found in _group_events(
-        [e for e in events if e.at >= axis.start], "leader", lambda event: event.subject
-    ).items():
+    recent = [event for event in events if event.at >= axis.start]
+    for queue, found in _group_events(recent, "leader").items():
         held = find_intervals(found, axis, lambda event: event.text or str(event.data.get("node", "?")))
         yield Lane("leaders", f"leader of {queue}", partial(_draw_leaders, held, axis))
 
@@ -175,7 +177,7 @@ def _vip_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
 
 def _backend_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
     """Yield a lane for each server, except those of management and statistics proxies."""
-    groups = _group_events(events, "backend", lambda event: event.subject)
+    groups = _group_events(events, "backend")
     loaded = {name: found for name, found in groups.items() if not AUXILIARY_PROXY.search(proxy_of(name))}
     groups = loaded or groups
     proxies = {proxy_of(name) for name in groups}
@@ -209,7 +211,7 @@ def _draw_states(
 def _client_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
     """Yield a lane for each client that was disconnected or cancelled."""
     recent = [event for event in events if event.at >= axis.start]
-    groups = _group_events(recent, "client", lambda event: event.subject)
+    groups = _group_events(recent, "client")
     cut = {role: found for role, found in groups.items() if any(e.text in ("disconnected", "cancelled") for e in found)}
     for role in list(cut)[:MAX_CLIENTS]:
         yield Lane("clients", f"client {role}", partial(_draw_client, cut[role], axis))
@@ -246,16 +248,8 @@ def _draw_client(found: Sequence[Event], axis: svg.Axis, top: float) -> list[str
         elif event.text in ("first_confirm", "first_delivery"):
             marks.append(svg.diamond(x, y, svg.PUBLISH if event.text == "first_confirm" else svg.DELIVER, tooltip))
     if down_since is not None:
-        shapes.append(
-            svg.rect(
-                axis.x(down_since),
-                y - 3,
-                axis.right - axis.x(down_since),
-                6,
-                "url(#gap)",
-                title="disconnected until the end",
-            )
-        )
+        x = axis.x(down_since)
+        shapes.append(svg.rect(x, y - 3, axis.right - x, 6, "url(#gap)", title="disconnected until the end"))
     return shapes + marks
 
 
@@ -269,7 +263,7 @@ def phase_lanes(outages: Sequence[Outage], axis: svg.Axis) -> Iterator[Lane]:
             rows.append(row)
         row.append(outage)
     for place, row in enumerate(rows):
-        yield Lane("faults", "outage, by phase" if place == 0 else "", partial(_draw_outages, row, axis))
+        yield Lane("faults", "outage, by phase" if place == 0 else "", partial(_draw_row, _draw_outage, row, axis))
 
 
 def _span(outage: Outage, axis: svg.Axis) -> tuple[float, float]:
@@ -290,10 +284,6 @@ def _is_left(outage: Outage, axis: svg.Axis) -> bool:
 def _phase_ends(outage: Outage, axis: svg.Axis) -> float:
     end = _span(outage, axis)[1]
     return end if _is_left(outage, axis) else end + svg.width_of(_phase_label(outage)) + 8
-
-
-def _draw_outages(row: Sequence[Outage], axis: svg.Axis, top: float) -> list[str]:
-    return [shape for outage in row for shape in _draw_outage(outage, axis, top)]
 
 
 def _draw_outage(outage: Outage, axis: svg.Axis, top: float) -> list[str]:

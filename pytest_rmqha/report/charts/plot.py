@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Callable, Sequence
 from datetime import datetime, timedelta
 
-from pytest_rmqha.report.charts import lanes, rates, svg
+from pytest_rmqha.report.charts import lanes, svg
 from pytest_rmqha.report.charts.lanes import HIGHLIGHT, phase_lanes
 from pytest_rmqha.results.metrics.fault_intervals import began_at, find_fault_intervals
 from pytest_rmqha.results.metrics.figures import Figures, figures
-from pytest_rmqha.results.metrics.gaps import seconds_or_less
+from pytest_rmqha.results.metrics.gaps import BUCKET, is_open, merge_gaps, seconds_or_less, worst_gap
 from pytest_rmqha.results.metrics.latency import KINDS, RANKS, Percentiles, latencies, milliseconds
 from pytest_rmqha.results.metrics.phases import Outage, worst
 from pytest_rmqha.timeline import Event
@@ -33,16 +34,19 @@ SWATCHES: tuple[tuple[str, Callable[[float, float], str]], ...] = (
     ("first confirm", lambda x, y: svg.diamond(x + 9, y, svg.PUBLISH)),
     ("first delivery", lambda x, y: svg.diamond(x + 9, y, svg.DELIVER)),
 )
+PANEL_HEIGHT = 112
+MAX_BINS = 450
+LABELS = {"publish": ("confirms", "no confirm", svg.PUBLISH), "deliver": ("deliveries", "no delivery", svg.DELIVER)}
 
 
-def _draw_heading(title: str, lines: Sequence[str], width: float) -> tuple[list[str], float]:
+def _draw_heading(title: str, lines: Sequence[str]) -> tuple[list[str], float]:
     """Return the shapes of the heading and their total height."""
-    shapes = [svg.text(HEADING_LEFT, 26, title, room=width - 2 * HEADING_LEFT, size=18, bold=True)]
+    shapes = [svg.text(HEADING_LEFT, 26, title, room=WIDTH - 2 * HEADING_LEFT, size=18, bold=True)]
     y = 28.0
-    for row in (row for line in lines for row in _wrap(line, width - 2 * HEADING_LEFT)):
+    for row in (row for line in lines for row in _wrap(line, WIDTH - 2 * HEADING_LEFT)):
         y += LINE
         shapes.append(svg.text(HEADING_LEFT, y, row, fill=svg.SOFT, size=13))
-    drawn, y = _draw_legend(y + LINE, width)
+    drawn, y = _draw_legend(y + LINE)
     return [*shapes, *drawn], y + LINE
 
 
@@ -86,12 +90,12 @@ def _wrap(line: str, room: float) -> list[str]:
     return rows
 
 
-def _draw_legend(y: float, width: float) -> tuple[list[str], float]:
+def _draw_legend(y: float) -> tuple[list[str], float]:
     shapes: list[str] = []
     x = float(HEADING_LEFT)
     for label, swatch in SWATCHES:
         needed = 23 + svg.width_of(label)
-        if x > HEADING_LEFT and x + needed > width - HEADING_LEFT:
+        if x > HEADING_LEFT and x + needed > WIDTH - HEADING_LEFT:
             x, y = float(HEADING_LEFT), y + LINE
         shapes += [swatch(x, y), svg.text(x + 23, y + 4, label, fill=svg.SOFT)]
         x += needed + 18
@@ -116,15 +120,15 @@ def plot(history: History, events: Sequence[Event], *, title: str, anchor: datet
         _format_phases(numbers.outages),
         *(_format_latencies(kind, latencies(history, ordered, kind)) for kind in KINDS),
     ]
-    head, head_bottom = _draw_heading(title, lines, WIDTH)
+    head, head_bottom = _draw_heading(title, lines)
     top = head_bottom + 4
     found = lanes.all_lanes(ordered, axis)
     found[sum(lane.group == "faults" for lane in found) : 0] = phase_lanes(numbers.outages, axis)
     rows, panels = _place_lanes(found, top)
-    bottom = max([at for at, _ in rows] + [panels + 2 * rates.HEIGHT + PANEL_GAP - lanes.HEIGHT]) + lanes.HEIGHT
+    bottom = max([at for at, _ in rows] + [panels + 2 * PANEL_HEIGHT + PANEL_GAP - lanes.HEIGHT]) + lanes.HEIGHT
     body = [*_shade_faults(ordered, axis, top, bottom), *_draw_grid(axis, top, bottom, anchor)]
-    body += rates.panel(history, "publish", axis, panels)
-    body += rates.panel(history, "deliver", axis, panels + rates.HEIGHT + PANEL_GAP)
+    body += _draw_panel(history, "publish", axis, panels)
+    body += _draw_panel(history, "deliver", axis, panels + PANEL_HEIGHT + PANEL_GAP)
     for at, lane in rows:
         body.append(svg.text(LEFT - 10, at + 15, lane.label, room=LEFT - 14, anchor="end"))
         body += lane.draw(at)
@@ -141,7 +145,7 @@ def _place_lanes(found: Sequence[lanes.Lane], start: float) -> tuple[list[tuple[
     above = [lane for lane in found if lane.group == "faults"]
     rows = [(start + place * lanes.HEIGHT, lane) for place, lane in enumerate(above)]
     panels = start + len(above) * lanes.HEIGHT + 6.0
-    top, group = panels + 2 * rates.HEIGHT + PANEL_GAP + 4, ""
+    top, group = panels + 2 * PANEL_HEIGHT + PANEL_GAP + 4, ""
     for lane in found:
         if lane.group == "faults":
             continue
@@ -173,3 +177,96 @@ def _draw_grid(axis: svg.Axis, top: float, bottom: float, anchor: datetime) -> l
             shapes.append(svg.text(x, bottom + 35, utc, anchor=edge, fill=svg.SOFT, size=11))
     shapes.append(svg.text(axis.left - 30, bottom + 35, "UTC", anchor="end", fill=svg.SOFT, size=11))
     return shapes
+
+
+def _draw_panel(history: History, kind: str, axis: svg.Axis, top: float) -> list[str]:
+    """Draw the confirms or the deliveries per second, with the gaps hatched."""
+    noun, gap_label, colour = LABELS[kind]
+    bottom = top + PANEL_HEIGHT
+    bins = rates(history, kind, axis)
+    highest, peak = scale([rate for _, _, rate in bins])
+
+    def y(rate: float) -> float:
+        return bottom - min(rate / highest, 1) * (PANEL_HEIGHT - 14)
+
+    shapes = [
+        svg.text(axis.left - 10, top + 48, f"{noun} / s", anchor="end", bold=True, fill=colour),
+        svg.text(axis.left - 10, top + 64, "of all clients", anchor="end", fill=svg.SOFT, size=11),
+    ]
+    for share in (0.0, 0.5, 1.0):
+        shapes.append(svg.line(axis.left, y(share * highest), axis.right, y(share * highest), svg.RULE))
+    shapes += [
+        svg.rect(
+            axis.x(a),
+            top,
+            max(axis.x(b) - axis.x(a), 1.5),
+            PANEL_HEIGHT,
+            "url(#gap)",
+            title=f"{gap_label} for {b - a:.2f} s",
+        )
+        for a, b in merge_gaps(history, kind)
+    ]
+    if bins:
+        steps = " ".join(f"L{axis.x(a):.1f} {y(rate):.1f}H{axis.x(b):.1f}" for a, b, rate in bins)
+        edges = f"M{axis.x(bins[0][0]):.1f} {bottom:.1f}{steps}V{bottom:.1f}"
+        shapes.append(f'<path d="{edges}z" fill="{colour}" fill-opacity="0.22"/>')
+        shapes.append(f'<path d="{edges}" fill="none" stroke="{colour}" stroke-width="1.4"/>')
+    else:
+        shapes.append(
+            svg.text((axis.left + axis.right) / 2, top + PANEL_HEIGHT / 2, f"no {noun}", anchor="middle", fill=svg.SOFT)
+        )
+    shapes.append(svg.line(axis.left, bottom, axis.right, bottom, svg.SOFT))
+    for share in (0.5, 1.0) if bins else ():
+        rate = share * highest
+        shapes.append(svg.text(axis.left + 4, y(rate) + 4, f"{rate:,.0f}", fill=svg.SOFT, size=11, halo=True))
+    if peak > highest:
+        label = f"clipped, peak {peak:,.0f}"
+        shapes.append(svg.text(axis.left - 10, top + 80, label, anchor="end", fill=svg.SOFT, size=11))
+    return shapes + _mark_longest_gap(history, kind, gap_label, axis, top)
+
+
+def _mark_longest_gap(history: History, kind: str, gap_label: str, axis: svg.Axis, top: float) -> list[str]:
+    gap = worst_gap(history, kind)
+    if gap is None:
+        return []
+    ongoing = " or more" if is_open(history, gap) else ""
+    label = f"{gap_label} for {gap.seconds:.1f} s{ongoing} ({gap.role})"
+    a, b, y = axis.x(gap.start), axis.x(gap.end), top + 30
+    half = svg.width_of(label) / 2
+    middle = min(max((a + b) / 2, axis.left + half + 40), axis.right - half - 4)
+    return [
+        svg.line(a, y, b, y, svg.INK, width=1.6),
+        svg.line(a, y - 5, a, y + 5, svg.INK, width=1.6),
+        svg.line(b, y - 5, b, y + 5, svg.INK, width=1.6),
+        svg.text(middle, y - 8, label, anchor="middle", bold=True, halo=True),
+    ]
+
+
+def rates(history: History, kind: str, axis: svg.Axis) -> list[tuple[float, float, float]]:
+    """Return (start, end, messages per second) for equal bins that cover the workload."""
+    counts = Counter[int]()
+    for at, count in history.rates.get(kind, ()):
+        counts[round(at / BUCKET)] += count
+    if not counts:
+        return []
+    wide = max(1, math.ceil((axis.end - axis.start) / BUCKET / MAX_BINS))
+    first = min([math.floor(history.window[0] / BUCKET), min(counts)])
+    last = max([math.floor(history.window[1] / BUCKET), max(counts)])
+    return [
+        (low * BUCKET, (low + wide) * BUCKET, sum(counts[low + n] for n in range(wide)) / (wide * BUCKET))
+        for low in range(first, last + 1, wide)
+    ]
+
+
+def scale(values: Sequence[float]) -> tuple[float, float]:
+    """Return the top of the axis and the peak. A peak above three times the usual rate is clipped."""
+    moving = sorted(value for value in values if value)
+    if not moving:
+        return 1.0, 0.0
+    peak, usual = moving[-1], moving[int(len(moving) * 0.9)]
+    return _round_up(usual * 1.5 if peak > 3 * usual else peak), peak
+
+
+def _round_up(value: float) -> float:
+    power = 10.0 ** math.floor(math.log10(value))
+    return next(step * power for step in (1, 1.5, 2, 3, 4, 5, 6, 8, 10) if step * power >= value * 0.999)

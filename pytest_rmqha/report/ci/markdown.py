@@ -84,10 +84,9 @@ def _format_changes(doc: Document) -> Iterator[str]:
     """Yield a collapsed diff for each file that differs from the deployed configuration."""
     for change in doc.manifest.config_changes or ():
         lines = [sanitise(line) for line in change.lines]
-        shown = [
-            *lines[:MAX_DIFF_LINES],
-            *([f"and {len(lines) - MAX_DIFF_LINES} more lines"] if len(lines) > MAX_DIFF_LINES else []),
-        ]
+        shown = lines[:MAX_DIFF_LINES]
+        if len(lines) > MAX_DIFF_LINES:
+            shown.append(f"and {len(lines) - MAX_DIFF_LINES} more lines")
         head = _escape(doc.words("file_of", file=change.name, members=" ".join(change.members)))
         content = _escape(change.note or ("" if lines else change.what))
         fence = "`" * max(3, 1 + max((len(run) for run in re.findall("`+", "".join(shown))), default=0))

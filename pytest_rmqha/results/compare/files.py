@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from difflib import unified_diff
 from itertools import islice
@@ -65,7 +65,8 @@ def _change(bare: FileChange, texts: Texts, lost: str) -> FileChange:
     before, now = texts
     if before is None or now is None:
         return replace(bare, note=lost if bare.what == CHANGED else "")
-    lines = tuple(_diff(_lines(bare.name, before), _lines(bare.name, now)))
+    diff = unified_diff(_lines(bare.name, before), _lines(bare.name, now), lineterm="", n=0)
+    lines = tuple(line for line in islice(diff, 2, None) if not line.startswith("@@"))
     return replace(bare, lines=lines, note=SILENT if bare.what == CHANGED and not lines else "")
 
 
@@ -78,13 +79,6 @@ def _lines(name: str, text: str) -> list[str]:
     return [line for line in lines if line]
 
 
-def _diff(before: list[str], now: list[str]) -> Iterator[str]:
-    """Yield the added and removed lines, without context."""
-    for line in islice(unified_diff(before, now, lineterm="", n=0), 2, None):
-        if not line.startswith("@@"):
-            yield line
-
-
 def deployed_changes(base: Configuration, now: Configuration, mask: Callable[[str], str]) -> list[FileChange]:
     """Compare the files as the members read them, including the reference files that fill in for missing ones."""
     was, here = _files(base), _files(now)
@@ -94,11 +88,8 @@ def deployed_changes(base: Configuration, now: Configuration, mask: Callable[[st
         before, after = (masked(file, mask) if file else "" for file in its)
         return before, after
 
-    return describe_differences(_configuration_digests(was), _configuration_digests(here), texts, NOT_SHOWN)
-
-
-def _configuration_digests(files: Files) -> Sums:
-    return {place: file.sha256 for place, file in files.items()}
+    old, new = ({place: file.sha256 for place, file in files.items()} for files in (was, here))
+    return describe_differences(old, new, texts, NOT_SHOWN)
 
 
 def _files(configuration: Configuration) -> Files:

@@ -57,13 +57,9 @@ def collect_results(manifest: Manifest, known: Ids, kind: str = PROMISE) -> dict
 def _reduce(records: list[ScenarioRecord]) -> Result:
     outcome = worst(record.outcome for record in records)
     state = name_outcome(outcome)
-    return Result(state, "" if state == PASSED else next(_reason(r) for r in records if r.outcome == outcome))
-
-
-def _reason(record: ScenarioRecord) -> str:
-    """Return the first problem of a test, without its suspect lines. Accepted failures come last."""
-    problems = sorted(record.problems, key=lambda one: getattr(one, "accepted", False))
-    return problems[0].summary if problems else ""
+    problems = () if state == PASSED else next(record.problems for record in records if record.outcome == outcome)
+    first = min(problems, key=lambda one: getattr(one, "accepted", False), default=None)  # accepted failures come last
+    return Result(state, first.summary if first else "")
 
 
 def _add_deselected(found: dict[str, Result], manifest: Manifest, kind: str) -> None:

@@ -6,8 +6,8 @@ enough to that limit to matter. Lower bounds are ignored: how long an idle clien
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 
 from pytest_rmqha.catalogue import PROMISE
 from pytest_rmqha.results.model import STALL_CHECKS, Check, FaultOutage, Manifest, ScenarioRecord
@@ -21,11 +21,6 @@ RULE = (
     f"a time counts as changed when it moved by more than {MOVED:g} s and by more than {SHARE:.0%} of its limit, "
     f"and one of the runs used at least {NEAR:.0%} of that limit"
 )
-
-
-def is_change(before: float, now: float, limit: float) -> bool:
-    """``limit`` is the smaller one if the runs had different limits."""
-    return abs(now - before) > max(MOVED, SHARE * limit) and max(before, now) >= NEAR * limit
 
 
 Outages = Mapping[str, Sequence[FaultOutage]]
@@ -54,7 +49,8 @@ class Time:
 
     @property
     def is_change(self) -> bool:
-        return is_change(self.before, self.now, min(self.limits))
+        limit = min(self.limits)
+        return abs(self.now - self.before) > max(MOVED, SHARE * limit) and max(self.before, self.now) >= NEAR * limit
 
 
 def times(first: Manifest, other: Manifest) -> list[Time]:
@@ -63,21 +59,12 @@ def times(first: Manifest, other: Manifest) -> list[Time]:
     found: dict[Time, list[str]] = {}
     for record in other.scenarios:
         if record.kind == PROMISE and record.nodeid in before:
-            for one in _pairs(before[record.nodeid], record):
-                found.setdefault(one, []).extend(record.ids)
-    return [
-        Time(tuple(dict.fromkeys(ids)), one.name, one.before, one.now, one.limits, one.play)
-        for one, ids in found.items()
-    ]
-
-
-def _pairs(first: ScenarioRecord, other: ScenarioRecord) -> Iterator[Time]:
-    before = _measured(first)
-    for key, check in _measured(other).items():
-        if key in before:
-            was = before[key]
-            values, limits = (was.value or 0.0, check.value or 0.0), (was.limit or 0.0, check.limit or 0.0)
-            yield Time((), check.name, *values, limits, other.measured.play)
+            earlier = _measured(before[record.nodeid])
+            for key, check in _measured(record).items():
+                if was := earlier.get(key):
+                    values, limits = (was.value or 0.0, check.value or 0.0), (was.limit or 0.0, check.limit or 0.0)
+                    found.setdefault(Time((), check.name, *values, limits, record.measured.play), []).extend(record.ids)
+    return [replace(one, ids=tuple(dict.fromkeys(ids))) for one, ids in found.items()]
 
 
 def _measured(record: ScenarioRecord) -> dict[tuple[str, int], Check]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import takewhile
 
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import History
@@ -32,23 +33,13 @@ def began_at(history: History, events: Sequence[Event]) -> float:
 
 def find_fault_intervals(events: Sequence[Event], start: float, end: float = math.inf) -> list[FaultInterval]:
     """Return an interval for each injection since ``start``. A healed fault can be injected again."""
-    open_: dict[str, dict[str, float]] = {}
-    done: list[FaultInterval] = []
-
-    def close(title: str) -> None:
-        times = open_.pop(title, None)
-        if times is not None:
-            gone = times.get("gone", end)
-            done.append(FaultInterval(title, times["injected"], min(times.get("healed", gone), gone), gone))
-
-    for event in sorted((event for event in events if event.at >= start), key=lambda event: event.at):
+    changes = sorted((e for e in events if e.at >= start and e.kind.startswith("fault.")), key=lambda event: event.at)
+    found = []
+    for index, event in enumerate(changes):
         if event.kind == "fault.injected":
-            close(event.subject)
-            open_[event.subject] = {"injected": event.at}
-        elif event.kind in ("fault.healed", "fault.gone") and event.subject in open_:
-            open_[event.subject].setdefault(event.kind.removeprefix("fault."), event.at)
-            if event.kind == "fault.gone":
-                close(event.subject)
-    for title in list(open_):
-        close(title)
-    return sorted(done, key=lambda interval: interval.injected)
+            later = (e for e in changes[index + 1 :] if e.subject == event.subject)
+            own = list(takewhile(lambda e: e.kind != "fault.injected", later))
+            gone = next((e.at for e in own if e.kind == "fault.gone"), end)
+            healed = next((e.at for e in own if e.kind == "fault.healed"), gone)
+            found.append(FaultInterval(event.subject, event.at, min(healed, gone), gone))
+    return found

@@ -7,9 +7,11 @@ the counts of unknown and lost messages.
 from __future__ import annotations
 
 import math
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from itertools import accumulate
 
 from pytest_rmqha.results.metrics.fault_intervals import began_at, find_fault_intervals
 from pytest_rmqha.timeline import Event
@@ -59,18 +61,10 @@ def latencies(history: History, events: Sequence[Event], kind: str) -> dict[str,
 
 def percentiles(counts: Mapping[int, int]) -> Percentiles:
     """Return the percentiles of a non-empty histogram (microseconds -> count)."""
-    total = sum(counts.values())
-    ordered = sorted(counts.items())
-
-    def ranked(share: float) -> float:
-        rank, seen = math.ceil(share * total), 0
-        for micros, count in ordered:
-            seen += count
-            if seen >= rank:
-                return micros / 1e6
-        return ordered[-1][0] / 1e6
-
-    return Percentiles(total, **{name: ranked(share) for name, share in RANKS.items()})
+    steps = sorted(counts)
+    seen = list(accumulate(counts[micros] for micros in steps))
+    ranks = {name: bisect_left(seen, math.ceil(share * seen[-1])) for name, share in RANKS.items()}
+    return Percentiles(seen[-1], **{name: steps[at] / 1e6 for name, at in ranks.items()})
 
 
 def milliseconds(seconds: float) -> str:

@@ -70,7 +70,7 @@ def _outage(
         *_stack_rows(after, _find_stalled_queues(history, stalls)),
         *_client_rows(history, after, slot, stalls),
     ]
-    found = sorted((row for row in rows if row is not None), key=lambda row: row.after)
+    found = sorted(rows, key=lambda row: row.after)
     struck = fault.injected
     milestones = tuple(
         Milestone(m.label, m.after - struck, m.detail, m.counts and _is_waited_for(m, found, stalls)) for m in found
@@ -125,11 +125,8 @@ def _first(events: Iterable[Event], matches: Callable[[Event], bool]) -> Event |
 
 
 def _fault_rows(fault: FaultInterval, events: Sequence[Event]) -> Iterator[Milestone]:
-    seen = _first(
-        events,
-        lambda e: e.kind == "fault.seen" and e.subject == fault.title and fault.injected < e.at <= fault.gone,
-    )
-    if seen is not None:
+    during = (event for event in events if fault.injected < event.at <= fault.gone)
+    if seen := _first(during, lambda e: e.kind == "fault.seen" and e.subject == fault.title):
         yield _to_milestone(seen, "seen in effect", counts=False)
     if math.isfinite(fault.healed):
         yield Milestone("fault healed", fault.healed, fault.title)
@@ -139,50 +136,44 @@ def _fault_rows(fault: FaultInterval, events: Sequence[Event]) -> Iterator[Miles
 
 def _stack_rows(after: Sequence[Event], stalled: set[str]) -> Iterator[Milestone]:
     """Yield the milestones of the stack. A queue's first new leader counts unless only other queues stalled."""
-    peer = _first(after, lambda e: e.kind == "peer" and e.data.get("state") == "down")
-    if peer is not None:
+    if peer := _first(after, lambda e: e.kind == "peer" and e.data.get("state") == "down"):
         yield _to_milestone(peer, "noticed by the brokers", peer.subject.replace("/", " lost "))
-    for queue in dict.fromkeys(event.subject for event in after if event.kind == "leader"):
-        leader = _first(after, lambda e, queue=queue: e.kind == "leader" and e.subject == queue)  # type: ignore[misc]
-        if leader is not None:
-            yield _to_milestone(leader, "new leader", f"{queue} on {leader.text}", not stalled or queue in stalled)
-    down = _first(after, is_down)
-    if down is not None:
+    leaders: dict[str, Event] = {}
+    for event in (event for event in after if event.kind == "leader"):
+        leaders.setdefault(event.subject, event)
+    for queue, leader in leaders.items():
+        yield _to_milestone(leader, "new leader", f"{queue} on {leader.text}", not stalled or queue in stalled)
+    if down := _first(after, is_down):
         yield _to_milestone(down, "backend DOWN")
-    moved = _first(after, lambda e: e.kind == "vip" and bool(e.data.get("held")))
-    if moved is not None:
+    if moved := _first(after, lambda e: e.kind == "vip" and bool(e.data.get("held"))):
         yield _to_milestone(moved, "VIP moved", f"{moved.subject} to {moved.data.get('member', '?')}")
 
 
 def _client_rows(
     history: History, after: Sequence[Event], slot: Sequence[Event], stalls: Sequence[Gap]
-) -> Iterator[Milestone | None]:
+) -> Iterator[Milestone]:
     """Yield the milestones of the stalled clients or, if no publisher stalled, of the first client affected."""
     stalled = {stall.kind: stall for stall in stalls}
     first = stalled.get("publish") or stalled.get("deliver")
     cut = _first(after, lambda e: e.kind == "client" and e.text in CUT_OFF and (not first or e.subject == first.role))
-    yield _to_milestone(cut, "client cut off") if cut else None
+    if cut:
+        yield _to_milestone(cut, "client cut off")
     for kind, back, served in (
         ("publish", "client reconnected", "first confirm"),
         ("deliver", "consumer reconnected", "first delivery"),
     ):
-        stall = stalled.get(kind)
-        if stall is not None:
-            yield _find_reconnect(after, stall, back)
-            yield None if is_open(history, stall) else Milestone(served, stall.end, stall.role)
+        if stall := stalled.get(kind):
+            own = [e for e in after if _is_reconnect(e) and e.subject == stall.role and stall.start < e.at <= stall.end]
+            if own:  # the last reconnect before the client recovered
+                yield _to_milestone(own[-1], back)
+            if not is_open(history, stall):
+                yield Milestone(served, stall.end, stall.role)
             continue
-        if kind == "publish":
-            again = _first(slot, _is_reconnect)
-            yield _to_milestone(again, back, counts=False) if again else None
-        event = _first(slot, lambda e, text=served.replace(" ", "_"): e.kind == "client" and e.text == text)  # type: ignore[misc]
-        yield _to_milestone(event, served, counts=False) if event else None
+        if kind == "publish" and (again := _first(slot, _is_reconnect)):
+            yield _to_milestone(again, back, counts=False)
+        if event := next((e for e in slot if e.kind == "client" and e.text == served.replace(" ", "_")), None):
+            yield _to_milestone(event, served, counts=False)
 
 
 def _is_reconnect(event: Event) -> bool:
     return event.kind == "client" and event.text == "connected" and event.data.get("again") is not False
-
-
-def _find_reconnect(after: Sequence[Event], stall: Gap, label: str) -> Milestone | None:
-    """Return the last reconnect before the client recovered."""
-    own = [e for e in after if _is_reconnect(e) and e.subject == stall.role and stall.start < e.at <= stall.end]
-    return _to_milestone(own[-1], label) if own else None

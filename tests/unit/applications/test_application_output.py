@@ -7,8 +7,14 @@ import tracemalloc
 
 import pytest
 
-from pytest_rmqha.applications.loss import check_loss, explain_missing
-from pytest_rmqha.applications.output import KEPT_LINES, SHOWN_LENGTH, Missing, OutputLedger
+from pytest_rmqha.applications.output import (
+    KEPT_LINES,
+    SHOWN_LENGTH,
+    Missing,
+    OutputLedger,
+    check_loss,
+    explain_missing,
+)
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.masking.known import learn
 

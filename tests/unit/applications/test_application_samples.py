@@ -27,8 +27,8 @@ from pytest_rmqha.applications.profile import (
     Profile,
     Sample,
     build_profile,
+    count_work,
     has_settled,
-    list_progress,
 )
 from pytest_rmqha.applications.recovery import Recovery
 from pytest_rmqha.checkers.verdict import Outcome
@@ -78,7 +78,7 @@ def test_work_that_was_under_way_is_not_a_recovery():
 
 def test_a_broker_that_misses_a_sample_does_not_look_like_progress():
     first, _, third = sample_work([0], 2)
-    assert list_progress([first, Sample(1, Activity()), third]) == [set(), set()]
+    assert count_work([first, Sample(1, Activity()), third]) == [{}, {}]
 
 
 def test_a_subscription_that_is_lost_again_does_not_count():

@@ -20,7 +20,6 @@ from pytest_rmqha.images import store as image_store
 from pytest_rmqha.images.pulling import (
     Puller,
     PullFailed,
-    apply_prefix,
     is_exact,
     is_image_error,
     parse_registry,
@@ -213,7 +212,7 @@ def test_an_unknown_role_is_named() -> None:
     ],
 )
 def test_a_prefix_takes_the_place_of_the_registry(prefix: str | None, image: str, name: str) -> None:
-    assert apply_prefix(prefix, image) == name
+    assert Puller(prefix, silent).name(image) == name
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.results.compare.times import RULE, is_change
+from pytest_rmqha.results.compare.times import RULE, Time
 from pytest_rmqha.runs.manifest import parse_manifest
 from tests.support.manifests import left_out, merge, scenario
 from tests.support.run_folders import LOST, PLAY, STALL, STOOD, folder_of, measured, older
@@ -38,7 +38,7 @@ def compare(capsys: pytest.CaptureFixture[str], *folders: Path) -> tuple[int, li
     ],
 )
 def test_the_rule_for_noise(before: float, now: float, limit: float, counts: bool) -> None:
-    assert is_change(before, now, limit) is counts
+    assert Time((), "recovery", before, now, (limit, limit)).is_change is counts
 
 
 def test_the_manual_has_the_rule_word_for_word() -> None:

@@ -7,12 +7,12 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.rollout.settings import read_settings
 from pytest_rmqha.rollout.state import (
     LOGIN,
     compare_states,
     find_temporary,
     list_definitions,
+    read_settings,
     read_state,
 )
 from pytest_rmqha.workload.history import Connect, Gap, History

@@ -142,7 +142,8 @@ rule(
 def misses_a_queue(entry: str, context: Context) -> bool:
     """Return whether a mirroring policy misses a queue, or another policy takes precedence over it."""
     key, value = _parse(entry)
-    policies, unmirrored = context.stack.defined.policies_with(key, value), context.stack.defined.unmirrored
+    policies = [policy for policy in context.stack.defined.policies if policy.get(key) == value]
+    unmirrored = context.stack.defined.unmirrored
     if value is not None and not policies:  # an operator policy, which has no effect on mirroring
         return False
     if key == "apply-to":

@@ -105,7 +105,7 @@ def has_no_effect(line: str, context: Context) -> bool:
 
 
 def _weighted_by(line: str, context: Context) -> list[VrrpInstance]:
-    return [one for one in context.instances if any(at.text == line for at, _ in one.weights.values())]
+    return [one for one in context.instances if any(at.text == line for at, _ in one.tracked.weights.values())]
 
 
 def _can_lose_by_weight(instance: VrrpInstance, context: Context) -> bool:

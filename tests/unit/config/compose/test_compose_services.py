@@ -6,13 +6,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
-from pytest_rmqha.config.compose.services import resolve_services
+from pytest_rmqha.config.deployment.compose_files import read_project
 from pytest_rmqha.errors import UserInputError
 
 
 def composed(folder: Path, service: dict[str, Any], **known: str) -> Any:
-    return resolve_services({"services": {"mq": service}}, folder / "compose.yaml", known)["services"].get("mq")
+    file = folder / "compose.yaml"
+    file.write_text(yaml.safe_dump({"services": {"mq": service}}))
+    return read_project([file], known)["services"].get("mq")
 
 
 @pytest.mark.parametrize("stated", ["broker.env", ["broker.env"], [{"path": "broker.env"}]])
@@ -45,8 +48,3 @@ def test_only_a_file_that_may_be_missing_is_missed_by_nobody(tmp_path: Path) -> 
 )
 def test_a_service_of_another_profile_is_not_started(tmp_path: Path, active: str, is_there: bool) -> None:
     assert (composed(tmp_path, {"profiles": ["five"]}, COMPOSE_PROFILES=active) is not None) == is_there
-
-
-@pytest.mark.parametrize("services", [None, [1], {"mq": None}])
-def test_another_shape_is_left_to_whoever_names_it(tmp_path: Path, services: object) -> None:
-    assert resolve_services({"services": services}, tmp_path / "compose.yaml", {}) == {"services": services}

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
-from pytest_rmqha.config.haproxy.parser import select_amqp_lines
+from pytest_rmqha.config.haproxy.parser import find_amqp_sections, read_sections, select_effective_lines
+from pytest_rmqha.config.source.config_file import ConfigFile
 
 GLOBAL = "global\n  maxconn 9"
 DEFAULTS = "defaults\n  mode tcp"
@@ -16,8 +19,10 @@ SERVERS = "backend other\nserver rmq1 192.0.2.1:5672 check"
 PAGE = "backend page\n  server rmq1 192.0.2.1:15672 check"
 
 
-def lines(*sections: str) -> list[tuple[int, str]]:
-    return list(enumerate("\n".join(sections).split("\n"), 1))
+def select_amqp_lines(*sections: str) -> list[tuple[int, str]]:
+    file = ConfigFile("haproxy.cfg", Path("haproxy.cfg"), "", ("\n".join(sections) + "\n").encode(), 0o644)
+    found = read_sections(file)
+    return [(number, file.lines[number - 1]) for number, _ in select_effective_lines(find_amqp_sections(found), found)]
 
 
 @pytest.mark.parametrize(
@@ -34,8 +39,8 @@ def lines(*sections: str) -> list[tuple[int, str]]:
     ],
 )
 def test_sections_with_the_port_are_kept_with_what_they_use(sections: tuple[str, ...], kept: tuple[str, ...]) -> None:
-    assert [text for _, text in select_amqp_lines(lines(*sections))] == "\n".join(kept).split("\n")
+    assert [text for _, text in select_amqp_lines(*sections)] == "\n".join(kept).split("\n")
 
 
 def test_a_line_keeps_its_number() -> None:
-    assert select_amqp_lines(lines(PAGE, LISTEN)) == [(3, "listen amqp"), (4, "  bind :5672")]
+    assert select_amqp_lines(PAGE, LISTEN) == [(3, "listen amqp"), (4, "  bind :5672")]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.config.lint.consistency import check_members
-from pytest_rmqha.config.rabbitmq.rabbitmq_conf import parse_settings
+from pytest_rmqha.config.rabbitmq.broker_settings import parse_settings
 from pytest_rmqha.config.source.findings import WARNING
 from tests.support.rewritten import by_other_hands, file
 

@@ -146,7 +146,7 @@ class Cluster:
         known = {str(one["name"]) for one in via.api.queues(self.vhost)}
         return self.settled_messages(queue, via) if queue in known else None
 
-    def await_written(self, queue: str) -> None:
+    def await_written(self, queue: str, vhost: str = "") -> None:
         """Wait until every broker has its metadata on disk, and the quorum queue's name in Ra's ``names.dets``.
 
         A member that is killed earlier restarts empty (docs/known-behaviour.md).
@@ -156,7 +156,7 @@ class Cluster:
             node.flush_metadata()
             folder = "".join(node.evaluate("application:get_env(ra, data_dir).").split('"')[1:2])
             await_match(
-                lambda: node.try_run("sh", "-c", FIND_RA_NAME, "sh", f"{self.vhost}_{queue}", folder).code,
+                lambda: node.try_run("sh", "-c", FIND_RA_NAME, "sh", f"{vhost or self.vhost}_{queue}", folder).code,
                 lambda code: code == 0,
                 what=f"the name of {queue} in {folder} of {node}",
                 within=seconds(15),

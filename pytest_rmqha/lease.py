@@ -27,7 +27,7 @@ from pytest_rmqha.links import Detour, Links
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.objectives import Objectives
 from pytest_rmqha.outside import BrokerApi, ClientWire, Filter
-from pytest_rmqha.queues.queue import LossyQueues
+from pytest_rmqha.queues.queue import LossyQueues, RecoveryPoint
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Event, Timeline
 from pytest_rmqha.topology import Services, Topology
@@ -141,6 +141,7 @@ class Stage:
     expected_splits: list[str] = field(default_factory=list)
     safety: tuple[Verdict, ...] = ()
     """After the scenario, these are the lease's safety checks that did not pass."""
+    recovery_points: tuple[RecoveryPoint, ...] = ()
 
     def expect_loss(self, *streams: str, reason: str) -> None:
         """Declare that the scenario loses confirmed messages of these streams on purpose. Names may contain ``*``."""

@@ -14,9 +14,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from pytest_rmqha.backends.member import Member
-from pytest_rmqha.errors import HarnessError, ToolFailed
+from pytest_rmqha.errors import HarnessError, ToolFailed, UnsupportedSetting
 from pytest_rmqha.expectations.line import Line, find_series
-from pytest_rmqha.outside import BrokerApi, Containers, Hosts
+from pytest_rmqha.outside import BrokerApi, Containers, Disks, Hosts
 from pytest_rmqha.topology import DEFAULT_SERVICES, Services
 from pytest_rmqha.waiting import truncate
 
@@ -94,6 +94,7 @@ class Node(Member):
     called: str = ""
     services: Services = field(default=DEFAULT_SERVICES, repr=False, compare=False)
     has_start_script: bool = field(default=False, repr=False, compare=False)
+    disks: Disks | None = field(default=None, repr=False, compare=False)
 
     @property
     def name(self) -> str:
@@ -112,8 +113,18 @@ class Node(Member):
         version = self.version
         return Line(find_series(version) or version)
 
+    @property
+    def without_disk(self) -> str:
+        """Why the broker has no disk that a fault can strike, or ""."""
+        return "this back end has no disks" if self.disks is None else self.disks.obstacle
+
+    def get_disks(self) -> Disks:
+        if self.disks is None or self.without_disk:
+            raise UnsupportedSetting(f"{self} has no disk of its own: {self.without_disk}")
+        return self.disks
+
     def kill(self) -> None:
-        """Send SIGKILL to the node. This simulates a crash, not a power loss: the page cache survives."""
+        """Send SIGKILL to the node. This is a crash: the page cache survives, unlike in ``faults.disk.power_cut``."""
         self.containers.kill(self.service)
 
     def kill_host(self) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from enum import StrEnum
 from typing import Any, Protocol
@@ -75,6 +75,31 @@ class Hosts(Protocol):
 
     def answer(self, address: str, port: int) -> str:
         """Probe the address from another member and return "open", "refused" or "silent"."""
+
+
+class Disks(Protocol):
+    """The disks of the brokers' hosts, addressed by the broker's service. ``obstacle`` says why there are none, if so."""
+
+    obstacle: str
+
+    def sync(self) -> None:
+        """Write all cached data to every disk."""
+
+    def cut(self, services: Sequence[str], halt: Callable[[], object]) -> None:
+        """Call ``halt``, and at once drop every write that was not synced. The disks then fail until the services restart."""
+
+    def has_lost_unsynced(self, service: str) -> bool:
+        """Return whether the stopped service's disk has kept the synced marker of its last cut, and lost the unsynced one."""
+
+    def fill(self, service: str, leave: int | None) -> None:
+        """Take up all but ``leave`` bytes with a file. None deletes that file."""
+
+    def measure_free(self, service: str) -> int:
+        """Return the free bytes, or 0 if a write fails with ENOSPC."""
+
+    def stall(self, service: str, longest: float) -> None: ...
+    def is_stalled(self, service: str) -> bool: ...
+    def resume(self, service: str) -> None: ...
 
 
 class BrokerApi(Protocol):

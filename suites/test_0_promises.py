@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 
 import pytest
 from experiments.baseline.balancer_failover import fail_over_each_balancer
-from experiments.baseline.declared_resources import DeclaredResources, inspect_resources
+from experiments.baseline.declared_resources import DeclaredResources, inspect_resources, judge_resources
 from experiments.baseline.healthy_stack import CONNECTIONS, inspect_healthy_stack
 from experiments.baseline.idle_connections import IdleClients
 from experiments.baseline.queue_leader_killed import (
@@ -35,7 +35,7 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.checkers.ignored_settings import IgnoredSetting, find_ignored_settings, shows_warnings
 from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, TESTED, Note, format_count, format_list
-from pytest_rmqha.checkers.observed import format_names, observed
+from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.verdict import Checker, Verdict, judge, verify
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import HarnessError, NoVerdict, ToolFailed
@@ -448,19 +448,3 @@ def test_everything_that_the_files_declare_is_still_on_every_node_at_the_end(res
 def find_faults_since_build(events: Sequence[Event]) -> list[Event]:
     built = max((e.at for e in events if e.kind == "note" and e.subject == "stack"), default=0.0)
     return [e for e in events if e.kind == "fault.gone" and e.at > built]
-
-
-def judge_resources(seen: DeclaredResources, blamed: Blamed) -> None:
-    largest = max(seen.members.values(), key=len)
-    isolated = [node for node, peers in seen.members.items() if peers != largest or len(peers) < len(seen.members)]
-    missing = seen.missing
-    sizes = format_names({node: len(peers) for node, peers in seen.members.items()})
-    judge(observed("members_are_whole", not isolated, f"cluster members seen by each node: {sizes}; each must see all"))
-    if seen.declared:
-        found = f"missing: {format_list(missing, 3, '; ')}" if missing else "none is missing"
-        reason = f"the definitions declare {format_count(seen.declared, 'object')}, required on every node; {found}"
-        count = Count(len(missing), "objects")
-        judge(check("declared_things_are_there", not missing, reason, blamed(Symptom.DECLARED_THINGS), count))
-    if seen.declares_users:
-        found = f"{format_count(len(seen.permitted_users), 'configured user')} with permissions in a vhost; at least 1 is required"
-        judge(check("somebody_can_log_in", seen.permitted_users, found, blamed(Symptom.LOGINS)))

@@ -119,7 +119,7 @@ def test_cluster_restart_keeps_only_durable_objects_and_stored_messages(observe,
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B6", kind="demonstration")
-def test_one_broker_started_alone_after_a_power_cut_waits_for_the_others_and_serves_nobody(observe):
+def test_broker_started_alone_after_all_were_killed_waits_for_its_peers(observe):
     """One node gets SIGKILL under load, and then all the others. The node that died first is started alone."""
     seen = observe(kill_all_nodes_and_start_one)
 
@@ -128,7 +128,7 @@ def test_one_broker_started_alone_after_a_power_cut_waits_for_the_others_and_ser
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B6", kind="promise")
-def test_after_a_power_cut_and_a_lonely_start_the_others_complete_the_cluster_without_loss(observe, budget, blamed):
+def test_cluster_recovers_when_one_broker_starts_first_after_all_were_killed(observe, budget, blamed):
     """One node gets SIGKILL under load, and then all the others. It is started alone, and they follow while it waits."""
     seen = observe(kill_all_nodes_and_start_one)
 

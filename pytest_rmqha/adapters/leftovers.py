@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import socket
 import time
@@ -19,6 +20,7 @@ from pytest_rmqha.errors import ToolFailed
 
 RUN = "rmqha.run"
 KEPT = "rmqha.kept"
+STALL_ROLE = "disk-stall"
 GRACE = 60.0
 
 
@@ -168,6 +170,10 @@ def _remove_resources(run: LeftoverRun, say: Callable[[str], None]) -> list[str]
         else:
             say(f"removed {name}")
 
+    # A helper that is killed leaves its disk frozen, and a broker that writes to it cannot be killed.
+    for stall in (resource for resource in run.resources if _labels(resource).get("rmqha.role") == STALL_ROLE):
+        with contextlib.suppress(docker.errors.APIError):
+            stall.stop(timeout=10)
     with ThreadPoolExecutor(max_workers=8) as pool:
         list(pool.map(remove_one, filter(_is_container, run.resources)))
         for resource in run.resources:

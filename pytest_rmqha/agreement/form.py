@@ -8,7 +8,7 @@ from typing import Any
 from pytest_rmqha.budgets import BUDGETS
 from pytest_rmqha.objectives import SITUATIONS
 
-OBJECTIVES, DEVIATIONS, LOSSY_QUEUES = "objectives", "deviations", "lossy_queues"
+OBJECTIVES, DEVIATIONS, LOSSY_QUEUES, RECOVERY_POINTS = "objectives", "deviations", "lossy_queues", "recovery_points"
 SAFETY = "no exception is possible for a lost message, a second leader or a second VIP holder"
 
 FIELDS: Mapping[str, Mapping[str, str]] = {
@@ -30,6 +30,12 @@ FIELDS: Mapping[str, Mapping[str, str]] = {
         "vhost": "the vhost of these queues; without it, every vhost",
         "reason": "why they may lose messages",
     },
+    RECOVERY_POINTS: {
+        "pattern": "a regular expression for queue names, as in a policy",
+        "vhost": "the vhost of these queues; without it, every vhost",
+        "seconds": "how long before the cut a lost message may have been published",
+        "reason": "why this loss is accepted",
+    },
 }
 LOAD, SIZE = "load", "message_size"
 LOAD_FIELDS: Mapping[str, tuple[str, int, int]] = {  # description, minimum and maximum
@@ -46,6 +52,7 @@ LISTS: Mapping[str, str] = {
     OBJECTIVES: "your own service levels, which replace the defaults",
     DEVIATIONS: f"failures that are accepted for a limited time; {SAFETY}",
     LOSSY_QUEUES: "queues that lose messages by design; the report lists them, but they are not tested",
+    RECOVERY_POINTS: "queues that may lose their latest messages in a power cut, and in no other fault",
 }
 WITH_UNIT = r"^([0-9][0-9. _]*[A-Za-z]+ ?)+$"
 SHAPES: Mapping[str, Mapping[str, Any]] = {

@@ -22,6 +22,7 @@ from pytest_rmqha.agreement.form import (
     MOST_BYTES,
     OBJECTIVES,
     OPTIONAL,
+    RECOVERY_POINTS,
     SAFETY,
     SIZE,
 )
@@ -32,7 +33,7 @@ from pytest_rmqha.config.source.quantities import advise_on_comma, parse_bytes, 
 from pytest_rmqha.config.source.yaml_reader import YamlReader, describe_node, get_line, is_null
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.objectives import SITUATIONS, list_metrics
-from pytest_rmqha.queues.queue import LossyQueues
+from pytest_rmqha.queues.queue import LossyQueues, RecoveryPoint
 from pytest_rmqha.workload.load import Load
 
 
@@ -45,6 +46,11 @@ def read_agreement(file: Path, scenarios: Collection[str]) -> Agreement:
             "agreement", str(file), "a readable file", f"make it readable ({error.strerror})"
         ) from None
     return _Reader(f"agreement {file.name}", scenarios).read(raw)
+
+
+def read_load(file: Path) -> Load | None:
+    """Read only the load, for which the scenarios need not be known."""
+    return _Reader(f"agreement {file.name}", ()).read_load(file.read_bytes())
 
 
 @dataclass(frozen=True)
@@ -71,7 +77,15 @@ class _Reader(YamlReader):
             deviations[found.scenario, found.measure] = found
         lossy = tuple(self._read_lossy_queues(entry) for _, entry in self._read_entries(lists, LOSSY_QUEUES))
         load = self._read_load(lists.get(LOAD))
-        return Agreement(objectives, tuple(deviations.values()), hashlib.sha256(raw).hexdigest(), lossy, load)
+        points = tuple(
+            RecoveryPoint(**vars(self._read_lossy_queues(entry)), seconds=self._read_seconds(entry["seconds"]))
+            for _, entry in self._read_entries(lists, RECOVERY_POINTS)
+        )
+        return Agreement(objectives, tuple(deviations.values()), hashlib.sha256(raw).hexdigest(), lossy, load, points)
+
+    def read_load(self, raw: bytes) -> Load | None:
+        root = self._parse_yaml(self._decode(raw))
+        return None if root is None else self._read_load(self._read_mapping(root, KEYS, "the file").get(LOAD))
 
     def _read_entries(self, lists: Mapping[str, yaml.Node], name: str) -> Iterator[tuple[int, dict[str, yaml.Node]]]:
         node = lists.get(name)

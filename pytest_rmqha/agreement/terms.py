@@ -1,4 +1,4 @@
-"""The contents of an agreement, and whether it accepts a missed service level. Safety failures are never accepted."""
+"""The contents of an agreement, and whether it accepts a missed service level. Of all losses, only a power cut's can be."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date
 
+from pytest_rmqha.checkers.delivery import RECOVERY_POINT
 from pytest_rmqha.checkers.verdict import Acceptance, Verdict
 from pytest_rmqha.objectives import SILENT_CLIENT, Objectives
-from pytest_rmqha.queues.queue import LossyQueues
+from pytest_rmqha.queues.queue import LossyQueues, RecoveryPoint, find_recovery_point
 from pytest_rmqha.waiting import Budget
 from pytest_rmqha.workload.load import Load
 
@@ -37,6 +38,7 @@ class Agreement:
     sha256: str = ""
     lossy_queues: tuple[LossyQueues, ...] = ()
     load: Load | None = None
+    recovery_points: tuple[RecoveryPoint, ...] = ()
 
     def covering(self, scenario: str, measure: str) -> Deviation | None:
         return next((one for one in self.deviations if (one.scenario, one.measure) == (scenario, measure)), None)
@@ -61,6 +63,11 @@ class Agreement:
 def apply_deviations(agreement: Agreement, scenarios: Sequence[str], verdict: Verdict, day: date) -> Acceptance:
     """Accept a failure only if every scenario of the test has an unexpired deviation that covers the measured value."""
     assert verdict.measured is not None
+    if verdict.measure == RECOVERY_POINT:
+        point = find_recovery_point(agreement.recovery_points, *verdict.queue)
+        if point is None or verdict.measured > point.seconds:
+            return Acceptance()
+        return Acceptance(True, f"accepted up to {point.seconds:g} s: {point.reason}")
     found = {name: agreement.covering(name, verdict.measure) for name in scenarios}
     known = [deviation for deviation in found.values() if deviation is not None]
     if not known:

@@ -19,6 +19,7 @@ from pytest_rmqha.topology import Topology
 OPTIONAL_CAPABILITIES = {
     "disposable": "a stack that may be rebuilt, reconfigured or left without its data",
     "links": "links between brokers that can be cut and slowed",
+    "disks": "disks that can lose power, fill up and stall",
 }
 
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.campaign.schedule import BALANCER, BROKER, PAIR, Repertoire, Step
 from pytest_rmqha.cluster import Node
+from pytest_rmqha.faults import disk as disk_faults
 from pytest_rmqha.faults import node as broker_faults
 from pytest_rmqha.faults import vip as balancer_faults
 from pytest_rmqha.faults.fault import Fault
@@ -58,7 +59,7 @@ class StepFaults:
             return self._build_for_balancer(step.fault, self.balancers[step.targets[0]])
         nodes = [self.brokers[role] for role in step.targets]
         if step.type.hits == BROKER:
-            return self._build_for_broker(step.fault, nodes[0])
+            return self._build_for_broker(step, nodes[0])
         return self._build_for_links(*LINK_FAULTS[step.fault], nodes, self._list_links(step))
 
     def is_masked(self, step: Step) -> bool:
@@ -71,18 +72,24 @@ class StepFaults:
         nodes = [self.brokers[role] for role in step.targets]
         return self.stage.links.between(*nodes) if step.type.hits == PAIR else self.stage.links.around(nodes[0])
 
-    def _build_for_broker(self, name: str, node: Node) -> Fault:
+    def _build_for_broker(self, step: Step, node: Node) -> Fault:
         def has_exited(host: str) -> Callable[[], bool]:
             return lambda: node.state() == ServiceState.STOPPED and node.dialled() in (host, "unknown")
 
         cluster = self.stage.cluster
-        fault = {
-            "kill": replace(broker_faults.killed(cluster, node), in_effect=has_exited("refused")),
-            "kill-host": replace(broker_faults.host_killed(cluster, node), in_effect=has_exited("silent")),
+        faults: Mapping[str, Callable[[], Fault]] = {
+            "kill": lambda: replace(broker_faults.killed(cluster, node), in_effect=has_exited("refused")),
+            "kill-host": lambda: replace(broker_faults.host_killed(cluster, node), in_effect=has_exited("silent")),
             # A broker that cannot reach its peers may hang in its shutdown. A service manager then kills it too.
-            "stop": replace(broker_faults.stopped(cluster, node), inject=node.stop, in_effect=has_exited("refused")),
-            "freeze": broker_faults.frozen(cluster, node),
-        }[name]
+            "stop": lambda: replace(
+                broker_faults.stopped(cluster, node), inject=node.stop, in_effect=has_exited("refused")
+            ),
+            "freeze": lambda: broker_faults.frozen(cluster, node),
+            "power-cut": lambda: disk_faults.power_cut(cluster, node),
+            "fill-disk": lambda: disk_faults.disk_filled(cluster, node),
+            "stall-disk": lambda: disk_faults.disk_stalled(cluster, node, duration=step.seconds),
+        }
+        fault = faults[step.fault]()
         return replace(fault, is_gone=fault.undone)
 
     def _build_for_balancer(self, name: str, balancer: Balancer) -> Fault:

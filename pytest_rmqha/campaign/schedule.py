@@ -9,6 +9,7 @@ from pytest_rmqha.objectives import (
     BALANCER_FAILOVER,
     BROKER_KILL,
     CLEAN_PARTITION,
+    COLD_START,
     ISOLATED_BROKER,
     SILENT_PARTITION,
 )
@@ -42,6 +43,9 @@ FAULTS: Mapping[str, FaultType] = {
     "kill-host": FaultType(BROKER, (SILENT_PARTITION,)),
     "stop": FaultType(BROKER, (BROKER_KILL,)),
     "freeze": FaultType(BROKER, (SILENT_PARTITION,)),
+    "power-cut": FaultType(BROKER, (SILENT_PARTITION,)),
+    "fill-disk": FaultType(BROKER, (COLD_START,)),
+    "stall-disk": FaultType(BROKER, (COLD_START,)),
     "isolate": FaultType(LINKS, (CLEAN_PARTITION, ISOLATED_BROKER)),
     "isolate-silently": FaultType(LINKS, (SILENT_PARTITION, ISOLATED_BROKER)),
     "slow": FaultType(LINKS, (CLEAN_PARTITION,), is_disabling=False),
@@ -52,6 +56,10 @@ FAULTS: Mapping[str, FaultType] = {
     "freeze-haproxy": FaultType(BALANCER, (BALANCER_FAILOVER,)),
     "stop-keepalived": FaultType(BALANCER, (BALANCER_FAILOVER,)),
 }
+
+
+DISK_FAULTS = ("power-cut", "fill-disk", "stall-disk")
+"""A campaign draws these only on request, because further faults change the schedules of every seed."""
 
 
 @dataclass(frozen=True)
@@ -130,11 +138,11 @@ class Repertoire:
     balancers: tuple[str, ...]
 
     @classmethod
-    def of(cls, topology: Topology) -> Repertoire:
+    def of(cls, topology: Topology, *, with_disks: bool = False) -> Repertoire:
         brokers = (LEADER, *(f"follower-{number}" for number in range(1, len(topology.brokers))))
         count = len(topology.balancers)
         proxies = tuple(f"proxy-{number}" for number in range(1, count + 1))
-        unavailable = set(_list_unavailable(topology))
+        unavailable = {*_list_unavailable(topology), *(() if with_disks else DISK_FAULTS)}
         faults = tuple(name for name in FAULTS if name not in unavailable)
         return cls(faults, brokers, (VIP_HOLDER, STANDBY)[:count] if topology.vip else proxies)
 
@@ -149,7 +157,7 @@ def _list_unavailable(topology: Topology) -> Iterator[str]:
         yield from (name for name, fault in FAULTS.items() if fault.hits == BALANCER)
     # Killing a shared host would hit a member that the step does not name.
     if len({member.address for member in topology.members}) < len(topology.members):
-        yield from ("kill-host", "kill-balancer")
+        yield from ("kill-host", "power-cut", "kill-balancer")
     # These faults act on programs that run side by side in one balancer.
     if not topology.vip or any(balancer.program != HAPROXY for balancer in topology.balancers):
         yield from ("kill-haproxy", "freeze-haproxy", "stop-keepalived")

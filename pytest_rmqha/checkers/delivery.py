@@ -13,6 +13,7 @@ from pytest_rmqha.workload.history import History
 
 LOSS = "nothing_confirmed_is_lost"
 APPLICATION_LOSS = "application_loses_nothing"
+RECOVERY_POINT = "recovery_point"
 PHANTOM = "nothing_comes_from_nowhere"
 REPEAT = "repeats_say_so"
 

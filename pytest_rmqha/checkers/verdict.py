@@ -41,6 +41,7 @@ class Verdict:
     hosts reported; neither is part of ``reason``. ``depends_on_timing`` marks a check that is not measured in seconds, but
     that a sound stack can fail on a starved machine. ``is_safety`` marks a failure that no starvation excuses, although it
     is measured in seconds. ``fix`` is the change to make, where the check itself knows it. ``symptoms`` were diagnosed.
+    ``queue`` is the vhost and name of the queue whose recovery point was measured.
     """
 
     outcome: Outcome
@@ -61,6 +62,7 @@ class Verdict:
     is_safety: bool = False
     fix: str = ""
     symptoms: tuple[str, ...] = ()
+    queue: tuple[str, str] = ("", "")
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "evidence", truncate_lines(self.evidence))

@@ -48,7 +48,8 @@ class Consumer(threading.Thread):
     It reconnects if its queue confirms messages for 15 s but delivers none, because the broker may consider it served. With
     ``hold``, it acknowledges nothing until ``release``. With ``follow``, its queue may also receive messages that were
     published to other queues. With ``timed``, its waits count as stalls. If it subscribes to a stream with an offset, it
-    resubscribes at the offset after its last message.
+    resubscribes at the offset after its last message. With ``resume``, it reads a stream from where this workload's last
+    consumer stopped, and skips what other workloads have left in it.
     """
 
     def __init__(
@@ -65,6 +66,9 @@ class Consumer(threading.Thread):
         self.reconnect = bool(options.get("reconnect", True))
         self.follow = bool(options.get("follow", False))
         self.timed = bool(options.get("timed", True))
+        self.resume = bool(options.get("resume", False))
+        if self.resume:
+            self.arguments[OFFSET] = ledger.offsets.get((target.vhost, self.queue), "first")
         self.stopping = threading.Event()
         self.connected = False
         self.last_arrival = time.monotonic()
@@ -207,7 +211,9 @@ class Consumer(threading.Thread):
         self.last_arrival = time.monotonic()
         if OFFSET in self.arguments and OFFSET in (properties.headers or {}):
             self.arguments[OFFSET] = int(properties.headers[OFFSET]) + 1
-        if self.follow and self._record_foreign(body, properties.headers or {}):
+            self.ledger.offsets[self.target.vhost, self.queue] = self.arguments[OFFSET]
+        is_old = self.resume and message.parse(body).load != self.ledger.load
+        if is_old or (self.follow and self._record_foreign(body, properties.headers or {})):
             channel.basic_ack(method.delivery_tag)
             return
         hold = self.hold

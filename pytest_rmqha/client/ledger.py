@@ -227,6 +227,7 @@ class Ledger:
         self.streams: dict[str, StreamLedger] = {}
         self.unexpected = SampledCount()
         self.left_over = 0
+        self.offsets: dict[tuple[str, str], int] = {}  # the next offset to read, by vhost and stream
         self._held: dict[tuple[str, int], str] = {}
         self._only_kept: set[tuple[str, int]] = set()
 

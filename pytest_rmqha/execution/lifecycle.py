@@ -19,7 +19,7 @@ from pytest_rmqha.stack import from_settings
 from pytest_rmqha.stack.stack import Stack
 
 IMAGES = ("image", "balancer_image", "client_image", "toxiproxy_image")
-STACK_OPTIONS = ("deployment", "topology", "version", "store", *IMAGES, "config", "reports")
+STACK_OPTIONS = ("deployment", "topology", "version", "store", *IMAGES, "config", "disks", "reports")
 
 
 def get_backend(_settings: Settings) -> Backend[Any]:

@@ -57,7 +57,7 @@ def stopped_at_once(cluster: Cluster) -> Fault:
 
 
 def killed_whole(cluster: Cluster) -> Fault:
-    """Kill all brokers at once with SIGKILL. Unlike a real power cut, this leaves the page cache intact."""
+    """Kill all brokers at once with SIGKILL. Unlike ``disk.power_cut_everywhere``, this leaves the page cache intact."""
     return Fault(
         title="every broker killed at once",
         inject=lambda: cluster.at_once(Node.kill),

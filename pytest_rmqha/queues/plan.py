@@ -191,7 +191,7 @@ def _obstacle(target: Target, consumed: Collection[Queue]) -> str:
     queue, router = target.queue, target.router
     if not queue.durable:
         return "not durable, so its messages are not expected to survive a broker failure"
-    if queue.type not in ("classic", "quorum"):
+    if queue.type not in ("classic", "quorum", "stream"):
         return f"the workload cannot consume from a queue of type {queue.type}; only its replicas are checked"
     if queue in consumed:
         return "a shovel or federation link consumes from it"

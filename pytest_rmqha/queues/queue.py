@@ -1,10 +1,10 @@
-"""One queue with its arguments and effective policy, and the agreement's declaration that a queue may lose messages."""
+"""One queue with its arguments and effective policy, and the agreement's declarations that a queue may lose messages."""
 
 from __future__ import annotations
 
 import math
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -47,6 +47,8 @@ class Queue:
 
     def limit(self, key: str) -> float:
         """Return a numeric limit, infinite if there is none. The lower of argument and policy applies; -1 disables it."""
+        if self.type == "stream":  # its retention deletes whole segments only, which no workload fills
+            return math.inf
         values = (self.arguments.get(f"x-{key}"), self.effective_policy.get(key))
         return min((value for value in values if isinstance(value, int) and value >= 0), default=math.inf)
 
@@ -76,6 +78,18 @@ class LossyQueues:
 
     def matches(self, vhost: str, name: str) -> bool:
         return self.vhost in ("", vhost) and re.search(self.pattern, name) is not None
+
+
+@dataclass(frozen=True)
+class RecoveryPoint(LossyQueues):
+    """Queues that may lose the messages of the last ``seconds`` before a power cut, and no others."""
+
+    seconds: float = 0.0
+
+
+def find_recovery_point(points: Iterable[RecoveryPoint], vhost: str, name: str) -> RecoveryPoint | None:
+    """Return the strictest recovery point that applies to a queue."""
+    return min((one for one in points if one.matches(vhost, name)), key=lambda one: one.seconds, default=None)
 
 
 def describe(kind: str, vhost: str, name: str) -> str:

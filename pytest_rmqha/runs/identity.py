@@ -31,7 +31,7 @@ DISTRIBUTION = "pytest-rmqha"
 INSTALLED = frozenset({"site-packages", "dist-packages"})
 SAME_SETTINGS = (
     *("topology", "version", "store", "image", "upgrade_to", "balancer_image", "client_image", "toxiproxy_image"),
-    *("profile", "budget_scale", "seed", "campaign", "shrink"),
+    *("profile", "budget_scale", "seed", "campaign", "shrink", "disks", "campaign_disks"),
 )
 STACK_FIELDS = tuple(StackIdentity.model_fields)
 PROGRAMS = ("rabbitmq", "erlang", "haproxy", "keepalived", "toxiproxy")

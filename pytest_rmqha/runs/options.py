@@ -83,6 +83,8 @@ OPTIONS: tuple[Option, ...] = (
          "image with HAProxy and keepalived (default: chosen by --rmq-version)"),
     Option("client_image", "", _parser("image"), "IMAGE", "load client image (default: the shipped one)"),
     Option("toxiproxy_image", "", _parser("image"), "IMAGE", "Toxiproxy image for broker links (default: the shipped one)"),
+    Option("disks", "auto", _parser("one_of", "auto", "off"), "WHEN",
+         "give each broker a disk for power cuts, on a loop device: auto (if the engine allows it) or off"),
     Option("config", "", _parser("configuration"), "DIR", "folder with the configuration to test (default: the reference)"),
     Option("config_base", "", _parser("deployed"), "DIR",
          "currently deployed files; scenarios affected by their differences from the tested ones run first"),
@@ -91,6 +93,8 @@ OPTIONS: tuple[Option, ...] = (
     Option("app", "", _parser("application"), "FILE", "Compose file of your application, to test it under the same faults"),
     Option("campaign", "", _parser("minutes"), "MINUTES",
          "instead of the profile, run random combinations of faults, drawn from --rmq-seed, for this many minutes"),
+    Option("campaign_disks", "0", _parser("flag"), "",
+         "let a campaign also draw power cuts, full disks and stalled disks, which changes the schedules of its seed"),
     Option("replay", "", _parser("schedule"), "FILE", "instead of the profile, run the schedule of faults in this YAML file"),
     Option("shrink", "", _parser("minutes"), "MINUTES",
          "reduce the --rmq-replay schedule for this many minutes while it still fails, as rmqha shrink does"),
@@ -118,10 +122,20 @@ OPTIONS: tuple[Option, ...] = (
 # fmt: on
 
 TASKS = {
-    "choose what to test": ("deployment", "app", "version", "store", "image", "balancer_image", "topology", "config"),
+    "choose what to test": (
+        "deployment",
+        "app",
+        "version",
+        "store",
+        "image",
+        "balancer_image",
+        "topology",
+        "config",
+        "disks",
+    ),
     "choose the scenarios": ("plan", "profile", "scenario", "shard", "resume"),
     "test a change": ("config_base", "rollout", "upgrade_to"),
-    "search for failures": ("campaign", "replay", "shrink", "seed"),
+    "search for failures": ("campaign", "campaign_disks", "replay", "shrink", "seed"),
     "set the limits": ("agreement", "budget_scale", "deadline"),
     "get reports and evidence": ("reports", "lang", "dump", "keep", "reuse"),
 }

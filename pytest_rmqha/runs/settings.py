@@ -76,6 +76,8 @@ class Settings:
     replay: Path | None = None
     shrink: float | None = None
     scenario: str | None = None
+    disks: str = "auto"
+    campaign_disks: bool = False
 
     @property
     def line(self) -> Line:
@@ -229,6 +231,12 @@ def refuse_empty(option: str, text: str | None) -> None:
 def _check_schedule_options(values: Mapping[str, Any]) -> None:
     if values["shrink"] and not values["replay"]:
         raise UserInputError("--rmq-shrink", "no --rmq-replay", "a schedule to reduce", "use rmqha shrink FILE")
+    if values["campaign_disks"] and (not values["campaign"] or values["disks"] == "off"):
+        got, remedy = (
+            "--rmq-disks=off" if values["campaign"] else "no --rmq-campaign",
+            "add the campaign, or omit an option",
+        )
+        raise UserInputError("--rmq-campaign-disks", got, "a campaign on a stack with disks", remedy)
     given = [name for name in ("campaign", "replay", "rollout", "upgrade_to") if values[name]]
     if len(given) > 1 and given[0] in ("campaign", "replay"):
         got, expected = (

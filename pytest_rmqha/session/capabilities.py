@@ -1,7 +1,8 @@
 """The capabilities for ``rmq_requires``. Each is a function that returns why the stack lacks it, or "".
 
 ``reference``, ``mirroring_policy``, ``proxy_amqp``, ``vip_amqp``, ``vip_management`` and ``upgrade`` also depend on
-options or configuration files, which ``selection`` checks. ``disposable`` and ``links`` depend on the back end. A balancer is a proxy that runs HAProxy.
+options or configuration files, which ``selection`` checks. ``disposable``, ``links`` and ``disks`` depend on the back end.
+A balancer is a proxy that runs HAProxy.
 """
 
 from __future__ import annotations
@@ -114,6 +115,7 @@ SERIES_CHECKS: Mapping[str, SeriesCheck] = {
     "ram": _require_ram,
     "safe_dead_lettering": _require_series("3.10", "at-least-once dead-lettering"),
     "streams": _require_series("3.9", "streams"),
+    "unsynced_classic_queues": _require_series("4.0", "classic queues that confirm before they sync"),
     "stranded_publishers": _require_stranded_publishers,
     "no_stranded_publishers": _require_no_stranded_publishers,
 }
@@ -129,6 +131,7 @@ CAPABILITIES: Mapping[str, Lack] = {
     "reference": lambda _topology, _series: "",
     "upgrade": lambda _topology, _series: "",
     "disposable": lambda _topology, _series: "",
+    "disks": lambda _topology, _series: "",
     "rollout": lambda _topology, _series: "",
     "campaign": lambda _topology, _series: "",
     "replay": lambda _topology, _series: "",

@@ -137,7 +137,7 @@ def _validate_schedule(file: Path, topology: Topology, items: Sequence[pytest.It
     """Raise UserInputError for a mistake in the schedule. A user's own replay may make checks of any name."""
     replays = [item.path.resolve() for item in items if "replay" in item.stash[MARKS].requires]
     is_shipped = replays and all(path.is_relative_to(shipped.suites_folder().resolve()) for path in replays)
-    read_schedule(file, Repertoire.of(topology), CHECKS if is_shipped else None)
+    read_schedule(file, Repertoire.of(topology, with_disks=True), CHECKS if is_shipped else None)
 
 
 def _check_machine(config: pytest.Config, items: Sequence[pytest.Item]) -> None:

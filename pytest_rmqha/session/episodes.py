@@ -32,7 +32,7 @@ from pytest_rmqha.session.notes import CAMPAIGN, add_notes
 from pytest_rmqha.session.parallel.worker import send_evidence
 from pytest_rmqha.session.recorder import save_failures
 from pytest_rmqha.session.stage_fixture import open_lease, show
-from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN
+from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN, SETTINGS
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.waiting import format_error
 from pytest_rmqha.workload.history import History
@@ -47,7 +47,8 @@ class Episodes:
 
     def __init__(self, item: pytest.Item, stack: Stack, experiment: Callable[[Stage, Episode, Repertoire], None]):
         self.item, self.stack, self.experiment = item, stack, experiment
-        self.repertoire = Repertoire.of(stack.topology)
+        settings = item.config.stash[SETTINGS]
+        self.repertoire = Repertoire.of(stack.topology, with_disks=settings.campaign_disks or bool(settings.replay))
         self.problems: list[Verdict] = []
         self._passed: dict[str, Verdict] = {}
         self._folder, self._began = item.config.stash[RUN].folder, time.monotonic()

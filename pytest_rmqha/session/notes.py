@@ -16,6 +16,7 @@ from pytest_rmqha.session.config_base import list_rollout_notes
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
 
 _NOTES: pytest.StashKey[list[Note]] = pytest.StashKey()
+_OF_STACK: pytest.StashKey[list[Note]] = pytest.StashKey()
 RUNBOOK: pytest.StashKey[tuple[RunbookStep, ...]] = pytest.StashKey()
 CAMPAIGN: pytest.StashKey[CampaignResult] = pytest.StashKey()
 MIRRORED_RACE = (
@@ -28,6 +29,10 @@ def add_notes(item: pytest.Item, *notes: Note) -> None:
     item.stash.setdefault(_NOTES, []).extend(notes)
 
 
+def add_run_notes(config: pytest.Config, *notes: Note) -> None:
+    config.stash.setdefault(_OF_STACK, []).extend(notes)
+
+
 def add_runbook(item: pytest.Item, *steps: RunbookStep) -> None:
     item.stash[RUNBOOK] = steps
 
@@ -38,7 +43,7 @@ def collect_notes(item: pytest.Item) -> tuple[Note, ...]:
     if _NOTES not in stash and CONFIGURATION in stash:
         stash[_NOTES] = known_risks(stash[CONFIGURATION], stash[SETTINGS].line)
         stash[_NOTES] += list_rollout_notes(stash[SETTINGS], stash[CONFIGURATION])
-    return tuple(merge_notes([*stash.get(_NOTES, []), *item.stash.get(_NOTES, [])]))
+    return tuple(merge_notes([*stash.get(_NOTES, []), *stash.get(_OF_STACK, []), *item.stash.get(_NOTES, [])]))
 
 
 def known_risks(configuration: Configuration, line: Line) -> list[Note]:

@@ -108,6 +108,8 @@ def _explain_inapplicable(
         return "requires a change: the tested files equal the deployed ones"
     if "rollout" in marks.requires and (reason := explain_untested_rollout(settings, files)):
         return f"the rollout is not tested: {reason}"
+    if "disks" in marks.requires and settings.disks == "off":
+        return "requires disks, which --rmq-disks=off turns off"
     if "app" in marks.requires and settings.app is None:
         return "requires --rmq-app"
     if PROFILES.index(marks.profile) > PROFILES.index(settings.profile):

@@ -26,6 +26,7 @@ from pytest_rmqha.session import allure_view, failure_evidence
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.config_base import read_deployed
+from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.session.markers import MARKS, Marks
 from pytest_rmqha.session.mirroring import may_mirror
 from pytest_rmqha.session.notes import CAMPAIGN
@@ -51,12 +52,19 @@ _SAFETY: pytest.StashKey[list[Verdict]] = pytest.StashKey()
 def rmq_stage(request: pytest.FixtureRequest, rmq_stack: Stack) -> Stage:
     """Implement the fixture of this name in ``fixtures``."""
     item = request.node
+    _require_disks(item, rmq_stack)
     load = _get_load(item, item.function)
     leased = open_lease(item, rmq_stack, item.name, load)
     stage = leased.__enter__()
     item.stash[STAGE], item.stash[_LEASE] = stage, leased
     request.addfinalizer(lambda: _leave_uncalled(request, leased))
     return stage
+
+
+def _require_disks(item: pytest.Item, stack: Stack) -> None:
+    """Whether the engine allows disks is known only once the stack runs."""
+    if "disks" in item.stash[MARKS].requires and (obstacle := stack.cluster.nodes[0].without_disk):
+        deselect(item, f"requires disks: {obstacle}")
 
 
 def _get_load(item: pytest.Item, function: object) -> Load | None:
@@ -226,6 +234,7 @@ def rmq_observe(
     """Implement the fixture of this name in ``fixtures``."""
 
     def observe(play: Callable[[Stage], Any]) -> Any:
+        _require_disks(request.node, rmq_stack)
         load = _get_load(request.node, play)
         variant = request.node.stash[MARKS].variant
         seen = _rmq_observations.of(play, lambda: open_lease(request.node, rmq_stack, play.__name__, load), variant)
@@ -249,6 +258,7 @@ def open_lease(item: pytest.Item, stack: Stack, name: str, load: Load | None) ->
     with open_stage(stack, config.stash[SETTINGS], name, marks.allowed_logs, is_loaded=load is not None) as stage:
         item.stash[_LATEST] = stage
         stage.objectives, stage.lossy_queues = get_objectives(config), config.stash[AGREEMENT].lossy_queues
+        stage.recovery_points = config.stash[AGREEMENT].recovery_points
         stage.may_mirror = "mirrors" in marks.requires or may_mirror(config, stack)
         stage.rollout, stage.is_used_up = rollout, rollout is not None
         with carry_load(stage, load):

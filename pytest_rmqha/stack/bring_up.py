@@ -33,6 +33,7 @@ from pytest_rmqha.stack import adaptation
 from pytest_rmqha.stack.accounts import ADMIN, CHECK_USER, SECRETS_FILE
 from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS
 from pytest_rmqha.stack.definitions import import_file
+from pytest_rmqha.stack.disks import HIGHEST_LIMIT, find_stray_data
 from pytest_rmqha.stack.member_setup import Member, generate_certificates, list_copies, read_owner, read_user_ids
 from pytest_rmqha.stack.member_setup import parse_user_ids as parse_user_ids  # public name
 from pytest_rmqha.stack.parts import Parts
@@ -63,9 +64,11 @@ def create_containers(stack: Parts) -> None:
             f"a subnet that overlaps no other Docker network, for {', '.join(composition.on_uplink)}",
             "stop the other run (rmqha clean), remove that network, or give the topology another subnet",
         )
-    with ThreadPoolExecutor(max_workers=1) as pool:
+    with ThreadPoolExecutor(max_workers=2) as pool:
         hosts = pool.submit(composition.hosts.start, with_uplink=with_uplink)
+        disks = pool.submit(_create_disks, stack)
         composition.open_files = granted_limits(stack.engine.client, stack.images["client"], stack.engine.helper_labels)
+        disks.result()
         stack.project.create()
         hosts.result()
     if misplaced := composition.hosts.list_misplaced(composition.placed):
@@ -73,6 +76,29 @@ def create_containers(stack: Parts) -> None:
     stack.engine.put(SWITCH, [FileToPut(SECRETS_FILE, json.dumps(asdict(stack.secrets)).encode(), 0o600)])
     stack.enter_network()
     copy_files(stack)
+
+
+def _create_disks(stack: Parts) -> None:
+    """Where the engine does not allow disks, the brokers keep their data in ordinary volumes."""
+    try:
+        if not stack.disks.obstacle:
+            stack.disks.create(stack.disk_room)
+    except ToolFailed as error:
+        stack.disks.obstacle = str(error)
+    stack.composition.disks = None if stack.disks.obstacle else stack.disks
+
+
+def settle_disks(stack: Parts) -> None:
+    """Cap the disks at the brokers' ``disk_free_limit`` plus their room, and write out what the first boot has left cached.
+
+    Otherwise a power cut could empty the Erlang cookie, which a cluster in production wrote long ago.
+    """
+    if stack.composition.disks is None:
+        return
+    limit = int(stack.nodes[0].evaluate(HIGHEST_LIMIT))
+    will_change = stack.configuration is not stack.tested.configuration  # a rollout may raise the limit
+    stack.disks.sync(None if will_change else limit + stack.disk_room)
+    stack.disks.obstacle = find_stray_data(stack.nodes, stack.disks)
 
 
 def copy_files(stack: Parts, only: Collection[str] | None = None) -> None:

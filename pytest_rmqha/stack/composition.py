@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from pytest_rmqha.adapters.disks import LoopDisks
 from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.adapters.haproxy import STATS_FILE
 from pytest_rmqha.adapters.hosts import Host, Hosts
@@ -14,6 +15,7 @@ from pytest_rmqha.config.compose.container_settings import PLACEHOLDER_ADDRESS
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.stack import project, restart_loop
 from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS, allocate, list_names, render_hosts_file
+from pytest_rmqha.stack.disks import mount_disks
 from pytest_rmqha.topology import HAPROXY, HostSpec, Topology
 
 KEEPALIVED_NEEDS = ("NET_ADMIN", "NET_RAW", "NET_BROADCAST")
@@ -23,7 +25,8 @@ KEEPALIVED_NEEDS = ("NET_ADMIN", "NET_RAW", "NET_BROADCAST")
 class Composition:
     """The plan of a run's containers. ``source`` is the user's project, and ``images`` are keyed by role.
 
-    ``service_images`` replace the image of single services: those that were built, and upgraded brokers.
+    ``service_images`` replace the image of single services: those that were built, and upgraded brokers. ``disks``
+    is set once they exist.
     """
 
     engine: Engine
@@ -34,6 +37,7 @@ class Composition:
     service_images: dict[str, str] = field(default_factory=dict)
     open_files: Mapping[str, int] = field(default_factory=dict)
     replaces_brokers: bool = False
+    disks: LoopDisks | None = None
 
     def __post_init__(self) -> None:
         topology = self.topology
@@ -79,6 +83,8 @@ class Composition:
                     body["ulimits"] = {"nofile": limit, **(body.get("ulimits") or {})}
         for broker in topology.brokers:
             self._complete_broker(document, broker.service)
+        if self.disks is not None:
+            mount_disks(document, self.disks)
         for balancer in topology.balancers if self.configuration.deployment is not None else ():
             self._complete_proxy(document["services"][balancer.service], balancer.program)
         project.add_harness(document, self.images, with_links=bool(topology.links))

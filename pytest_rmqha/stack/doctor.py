@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import secrets
 import shutil
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -10,11 +11,14 @@ from pathlib import Path
 
 import docker
 
-from pytest_rmqha.adapters import endpoint, engine_check
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.adapters import endpoint, engine_check, leftovers
+from pytest_rmqha.adapters.disks import LoopDisks
+from pytest_rmqha.adapters.engine import Engine
+from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations import line
 from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.images.store import find_missing
+from pytest_rmqha.stack.disks import ROOM
 from pytest_rmqha.waiting import truncate
 
 MEMORY, DISK = 4.0, 5.0
@@ -99,6 +103,22 @@ def _nftables() -> CheckResult:
         container.remove(force=True, v=True)
 
 
+def _power_cuts() -> CheckResult:
+    """Create and remove one disk, as a run does for each broker."""
+    client = next(spec for spec in image_specs(line.REFERENCE, {}) if spec.role == "client")
+    if find_missing([client]):
+        return None, "cannot be checked until the images are built (make images)"
+    engine = Engine(f"doctor-{secrets.token_hex(4)}")
+    engine.helper_labels = leftovers.build_owner_labels(engine.run)
+    try:
+        LoopDisks(engine, client.tag, {"broker": "/"}).create(3 * ROOM)
+    except ToolFailed as error:
+        return None, f"runs will not test them: {error}"
+    finally:
+        leftovers.take_down(engine.run)
+    return True, "the engine allows loop devices, and a helper with SYS_ADMIN"
+
+
 def _memory() -> CheckResult:
     total = int(_client().info()["MemTotal"]) / 2**30
     return total >= MEMORY, f"{total:.1f} GiB on the engine's host, {MEMORY:.0f} GiB required"
@@ -118,6 +138,7 @@ CHECKS: tuple[Check, ...] = (
     Check("compose plug-in", _compose, f"install the Compose v2 plugin ({INSTALL_HINT})"),
     Check("one engine", _same_engine, "set DOCKER_HOST to the intended engine (see: docker context ls)"),
     Check("nftables", _nftables, "use a kernel with nf_tables (network faults require it)"),
+    Check("power cuts", _power_cuts, "use an engine that runs as root, on Linux 5.8 or later", stops=False),
     Check("memory", _memory, "give the engine's host more memory", stops=False),
     Check("disk", _disk, "free some disk space", stops=False),
 )

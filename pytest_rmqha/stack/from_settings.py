@@ -11,6 +11,7 @@ from pathlib import Path
 from pytest_rmqha.adapters import engine_check, leftovers
 from pytest_rmqha.adapters.commit import read_commit
 from pytest_rmqha.adapters.engine import Engine
+from pytest_rmqha.agreement.reader import read_load
 from pytest_rmqha.config.compose import reader
 from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.deployment.compose_files import read_project
@@ -41,13 +42,14 @@ from pytest_rmqha.stack.accounts import Secrets
 from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS, allocate
 from pytest_rmqha.stack.building import build_images
 from pytest_rmqha.stack.definitions import refuse_too_many_queues
+from pytest_rmqha.stack.disks import measure_room
 from pytest_rmqha.stack.preflight import preflight
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.stack.versions import check_running_version, image_tags
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import Topology
 
-CAPABILITIES = frozenset({"disposable", "links"})
+CAPABILITIES = frozenset({"disposable", "links", "disks"})
 
 
 @functools.cache
@@ -145,6 +147,7 @@ def make_stack(
         if name in kept.kept_runs():
             secrets = kept.read_secrets(Engine(name))
     learn(secrets.own)
+    load = read_load(settings.agreement) if settings.agreement else None
     return Stack(
         run=name,
         topology=topology,
@@ -159,6 +162,7 @@ def make_stack(
         next_version=next_version.next_version(settings, files),
         built_images=build_members(files, images),
         rolls_out=settings.rollout,
+        disk_room=0 if settings.disks == "off" else measure_room(load),
     )
 
 

@@ -14,6 +14,7 @@ from typing import Any
 import docker.errors
 
 from pytest_rmqha.adapters import leftovers
+from pytest_rmqha.adapters.disks import SYNCED
 from pytest_rmqha.adapters.engine import RUN_LABEL, Engine
 from pytest_rmqha.adapters.haproxy import STATS_PORT, STATS_URI
 from pytest_rmqha.adapters.hosts import SWITCH
@@ -21,6 +22,7 @@ from pytest_rmqha.errors import HarnessError, StackNotUp, ToolFailed, UserInputE
 from pytest_rmqha.expectations.line import REFERENCE
 from pytest_rmqha.stack import bring_up
 from pytest_rmqha.stack.accounts import SECRETS_FILE, Secrets
+from pytest_rmqha.stack.disks import find_stray_data
 from pytest_rmqha.stack.parts import DIGEST, Parts, digest
 from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.waiting import seconds
@@ -121,6 +123,11 @@ def attach(stack: Parts) -> None:
             stack.cluster.delete_vhosts(VHOST_PREFIX)
         _start_client(stack)
         stack.steady.wait(within=seconds(60), error=StackNotUp, what=f"the kept stack {stack.run} in steady state")
+    if stack.engine.holds(first := stack.nodes[0].service, f"{stack.disks.folders[first]}/{SYNCED}"):
+        stack.composition.disks = stack.disks
+        stack.disks.obstacle = stack.disks.obstacle or find_stray_data(stack.nodes, stack.disks)
+    else:
+        stack.disks.obstacle = stack.disks.obstacle or "the kept stack was started without disks"
     stack.connect()
 
 

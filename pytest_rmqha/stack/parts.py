@@ -14,6 +14,7 @@ from pytest_rmqha.adapters import tunnel
 from pytest_rmqha.adapters.archives import FileToPut
 from pytest_rmqha.adapters.certificate import Certificates
 from pytest_rmqha.adapters.compose import ComposeProject, hash_services, image_variables, read_config
+from pytest_rmqha.adapters.disks import LoopDisks
 from pytest_rmqha.adapters.engine import Engine, as_tool_failure
 from pytest_rmqha.adapters.haproxy import STATS_PORT, STATS_URI, StatisticsPage
 from pytest_rmqha.adapters.hosts import SWITCH
@@ -34,7 +35,7 @@ from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.links import Detour, Link, Links
 from pytest_rmqha.outside import ClientWire
-from pytest_rmqha.stack import project
+from pytest_rmqha.stack import disks, project
 from pytest_rmqha.stack.accounts import ADMIN, Secrets
 from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS, LinkAddress
 from pytest_rmqha.stack.composition import Composition
@@ -59,6 +60,7 @@ class Parts:
     ``compose_file`` is not used for a deployment, whose ``built_images`` are keyed by service.
     ``expect_proxy`` has the endpoints that expect the PROXY protocol; ``certificates`` is set if the clients need one.
     ``tested`` is the release that the stack was created with. Only a stack that ``rolls_out`` ever runs another.
+    ``disk_room`` is the number of bytes that each broker may write to a disk of its own; with 0 it gets none.
     """
 
     run: str
@@ -82,6 +84,7 @@ class Parts:
     rolls_out: bool = False
     expect_proxy: set[tuple[str, int]] = field(default_factory=set)
     certificates: Certificates | None = field(default=None, repr=False)
+    disk_room: int = 0
 
     def __post_init__(self) -> None:
         self.engine = Engine(self.run)
@@ -114,6 +117,9 @@ class Parts:
             dict(self.built_images),
             replaces_brokers=self.next_version is not None or self.rolls_out,
         )
+        folders = disks.find_data_folders(self.configuration, source)
+        obstacle = disks.find_obstacle(folders, source) if self.disk_room else disks.TURNED_OFF
+        self.disks = LoopDisks(self.engine, self.images["client"], folders, obstacle)
         self.link_map = self.composition.addresses.links
         self.project = ComposeProject(f"rmqha-{self.run}", folder, self.composition.render)
         self._tunnel: tunnel.Tunnel | None = None
@@ -162,7 +168,9 @@ class Parts:
         name, services = self.configuration.node_names[spec.service], self.services
         api = Management(spec.address, ADMIN, self.secrets.admin, way=services.management, amqp=services.amqp)
         hosts, scripted = self.composition.hosts, self.composition.has_start_script(spec.service)
-        return Node(spec.service, spec.hostname, spec.address, api, self.engine, hosts, name, services, scripted)
+        return Node(
+            spec.service, spec.hostname, spec.address, api, self.engine, hosts, name, services, scripted, self.disks
+        )
 
     def _make_balancer(self, spec: BalancerSpec) -> Balancer:
         page = StatisticsPage(spec.address, "stats", self.secrets.statistics, STATS_PORT, STATS_URI)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -180,14 +181,18 @@ class Stack(Parts):
             self.steady.wait(
                 within=seconds(60), error=StackNotUp, what="the stack to become healthy", check=exits.check
             )
-        with self._timed("files in place"):
-            bring_up.require_unchanged_files(self)
-        if self.rolls_out and self.configuration is self.tested.configuration:
-            self.tested_state = self.read_state()
-        self.connect()
-        if "control" not in self.took:  # a rebuild has the same settings
-            with self._timed("control"):
-                control.run_control(self)
+        with ThreadPoolExecutor(max_workers=1) as pool:
+            settled = pool.submit(bring_up.settle_disks, self)
+            with self._timed("files in place"):
+                bring_up.require_unchanged_files(self)
+            if self.rolls_out and self.configuration is self.tested.configuration:
+                self.tested_state = self.read_state()
+            self.connect()
+            if "control" not in self.took:  # a rebuild has the same settings
+                with self._timed("control"):
+                    control.run_control(self)
+            with self._timed("disks"):
+                settled.result()
 
     def down(self) -> None:
         try:

@@ -19,7 +19,7 @@ from pytest_rmqha import clock
 from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.campaign.analysis import METRICS, Injection, check_availability, leaves_service, list_periods
 from pytest_rmqha.campaign.faults import StepFaults
-from pytest_rmqha.campaign.schedule import Repertoire, Schedule
+from pytest_rmqha.campaign.schedule import DISK_FAULTS, Repertoire, Schedule
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.checkers.vip import TRANSITION, one_holder_outside_transitions
@@ -100,6 +100,8 @@ def _load(stage: Stage, episode: Episode) -> Iterator[tuple[QueueLoad, Node]]:
         leader = cluster.node(str(own[0].queue.replicas.leader)) if own else cluster.nodes[-1]
         live, backlog = (stage.quorum(name, home=leader) for name in ("quorum.load", "quorum.backlog"))
         cluster.await_written(backlog)
+        if any(step.fault in DISK_FAULTS for step in episode.schedule.steps):
+            leader.get_disks().sync()
         standard, test_queue = (to_target(leader.api.queue(cluster.vhost, name)) for name in (live, backlog))
         filled = [*own, test_queue]
         with load_access(stage, {queue for target in own for queue in target.affected_queues}):

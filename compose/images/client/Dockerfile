@@ -1,11 +1,11 @@
-# The load generator: python, pika and the client program; nothing else runs in it.
+# The load generator: Python, pika and the client program. The hosts and the disks' helpers use this image too.
 ARG BASE
 FROM ${BASE}
 ARG APT_OPTIONS=""
 ENV DEBIAN_FRONTEND=noninteractive LANG=C.UTF-8 PYTHONUNBUFFERED=1
 RUN apt-get ${APT_OPTIONS} update -qq \
  && apt-get ${APT_OPTIONS} install -y -qq --no-install-recommends python3-minimal iproute2 nftables \
- && apt-get ${APT_OPTIONS} install -y -qq --no-install-recommends python3 procps \
+ && apt-get ${APT_OPTIONS} install -y -qq --no-install-recommends python3 procps e2fsprogs \
  && rm -rf /var/lib/apt/lists/*
 COPY site /opt/rmqha/site
 COPY client /opt/rmqha/rmqha_client

@@ -8,10 +8,16 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from limits import Blamed, Count, check
+
+from pytest_rmqha.checkers.notes import format_count, format_list
+from pytest_rmqha.checkers.observed import format_names, observed
+from pytest_rmqha.checkers.verdict import judge
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, matches_queue, read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, Export
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.lease import LeasedStack
 from pytest_rmqha.queues.queue import LossyQueues
 
@@ -52,6 +58,22 @@ def inspect_resources(stack: LeasedStack, lossy: Sequence[LossyQueues] = ()) -> 
         members={str(node): node.running_peers() for node in cluster.nodes},
         declares_users=any(section == "users" and entry.get("name") != DEFAULT_USER for _, section, entry in expected),
     )
+
+
+def judge_resources(seen: DeclaredResources, blamed: Blamed) -> None:
+    largest = max(seen.members.values(), key=len)
+    isolated = [node for node, peers in seen.members.items() if peers != largest or len(peers) < len(seen.members)]
+    missing = seen.missing
+    sizes = format_names({node: len(peers) for node, peers in seen.members.items()})
+    judge(observed("members_are_whole", not isolated, f"cluster members seen by each node: {sizes}; each must see all"))
+    if seen.declared:
+        found = f"missing: {format_list(missing, 3, '; ')}" if missing else "none is missing"
+        reason = f"the definitions declare {format_count(seen.declared, 'object')}, required on every node; {found}"
+        count = Count(len(missing), "objects")
+        judge(check("declared_things_are_there", not missing, reason, blamed(Symptom.DECLARED_THINGS), count))
+    if seen.declares_users:
+        found = f"{format_count(len(seen.permitted_users), 'configured user')} with permissions in a vhost; at least 1 is required"
+        judge(check("somebody_can_log_in", seen.permitted_users, found, blamed(Symptom.LOGINS)))
 
 
 def self_deleting_queues(files: Sequence[ConfigFile]) -> set[tuple[Any, Any]]:

@@ -1,6 +1,6 @@
 """Kill the leader of one user queue of each kind under load, then leave the queues without consumers.
 
-Quorum queue leaders are first moved to one broker. Classic queues cannot be moved, so each other broker that leads one
+Quorum queue leaders are first moved to one broker. Classic queues and streams are not moved, so each other broker that leads one
 is killed in a separate round. The broker returns to a backlog, which exposes mirrors that do not synchronise.
 """
 
@@ -78,7 +78,7 @@ def kill_leaders_of_user_queues(stage: Stage) -> LeaderKills:
         rounds: list[Round] = []
         serving = sole_active_broker(stage)  # backup servers take clients only if this broker is killed
         for _ in range(len(stage.cluster.nodes) + 1):
-            victim, targets = _choose_victim(stage, pending, None if rounds else serving)
+            victim, targets = choose_victim(stage, pending, None if rounds else serving)
             with load_access(stage, {queue for target in targets for queue in target.affected_queues}):
                 rounds.append(_run_round(stage, victim, targets))
             pending = [kind for kind in pending if not any(target in kind for target in targets)]
@@ -93,7 +93,7 @@ def kill_leaders_of_user_queues(stage: Stage) -> LeaderKills:
     return LeaderKills(plan=plan, rounds=tuple(rounds), skipped=(*found.unread, *skipped), notes=notes)
 
 
-def _choose_victim(stage: Stage, kinds: Sequence[Kind], victim: Node | None) -> tuple[Node, list[Target]]:
+def choose_victim(stage: Stage, kinds: Sequence[Kind], victim: Node | None) -> tuple[Node, list[Target]]:
     """Return the broker to kill, and a queue of each kind that it leads."""
     restore_deleted(stage)
     replicas = {queue: queue.replicas for queue in map(Queue.from_api, stage.cluster.any_answering().api.queues())}
@@ -128,7 +128,7 @@ def _choose_victim(stage: Stage, kinds: Sequence[Kind], victim: Node | None) -> 
 def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
     lasting = [target for target in targets if not target.is_short_lived]
     # Dead-lettering is at-most-once while the receiving queue elects a leader: loading it then would fail by chance.
-    live = [target for target in lasting if not target.forwards] or [_declare_test_queue(stage, victim)]
+    live = [target for target in lasting if not target.forwards] or [declare_test_queue(stage, victim)]
     load = QueueLoad(stage, [*dict.fromkeys((*targets, *live))])
     load.leave_backlog([target for target in targets if target.is_short_lived])
     load.start(live, victim)
@@ -167,7 +167,7 @@ def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
     )
 
 
-def _declare_test_queue(stage: Stage, home: Node) -> Target:
+def declare_test_queue(stage: Stage, home: Node) -> Target:
     """Declare a queue, so that brokers and balancers are under load even if no user queue can be loaded."""
     declare = stage.quorum if len(stage.cluster.nodes) > 2 else stage.replicated  # one of two is no majority
     name = declare(f"quorum.load.{len(stage.workloads)}", home=home)

@@ -175,6 +175,7 @@ def choose_filled(kinds: Sequence[Sequence[Target]]) -> list[Target]:
     def can_keep(queue: Queue) -> bool:
         return (
             len(queue.replicas.members) > 1
+            and queue.type != "stream"
             and queue.capacity(MESSAGE_BYTES) >= 1
             and not may_drop(queue, SHORTEST, FILLING)
         )

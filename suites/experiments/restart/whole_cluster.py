@@ -193,7 +193,7 @@ def configured_name(node: Node) -> str:
 
 @dataclass(frozen=True, kw_only=True)
 class OneAlone:
-    """Observations of a broker that was started before its peers after a power failure."""
+    """Observations of a broker that was started before its peers after all were killed."""
 
     history: History
     peer_wait: PeerWait
@@ -208,13 +208,13 @@ def kill_all_nodes_and_start_one(stage: Stage) -> OneAlone:
 
     with workload.running():
         stage.cluster.await_written("quorum.load")
-        with stage.chaos.inject(_cut_power(stage.cluster, first)):
+        with stage.chaos.inject(_kill_all(stage.cluster, first)):
             wait = watch_waiting(first, start_timed(first), stage.line)
         healthy_after = seconds_since_heal(stage.events)
     return OneAlone(history=workload.history, peer_wait=wait, healthy_after=healthy_after)
 
 
-def _cut_power(cluster: Cluster, first: Node) -> Fault:
+def _kill_all(cluster: Cluster, first: Node) -> Fault:
     """Kill every broker. One is killed before the others, so it cannot start without them."""
 
     def inject() -> None:

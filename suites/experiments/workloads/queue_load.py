@@ -21,7 +21,7 @@ from pytest_rmqha.waiting import Budget, await_match, matches_in_time, seconds
 from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.workload import HOLDS, Counters
 
-RATE, TOTAL_RATE = 60, 240
+RATE, STEADY_RATE, TOTAL_RATE = 60, 20, 240
 FILLING, TRICKLE = 1000, 10
 READY_WITHIN = seconds(20)
 MAX_FILLED = 10
@@ -45,7 +45,7 @@ def choose_lasting(stage: Stage, queues: Sequence[Queue]) -> list[Target]:
 
 
 def keeps_all(queue: Queue) -> bool:
-    return not queue.auto_delete and all(queue.limit(key) == float("inf") for key in LIMITS)
+    return queue.type != "stream" and not queue.auto_delete and all(queue.limit(key) == float("inf") for key in LIMITS)
 
 
 def to_target(entry: Mapping[str, Any]) -> Target:
@@ -60,6 +60,11 @@ def list_coverage(queues: Sequence[Queue], targets: Sequence[Target], during: st
         Note(NOT_TESTED, f"held no messages during {during}", names[False]),
     )
     return [note for note in notes if note.names]
+
+
+def _requeuing(targets: Sequence[Target]) -> list[Target]:
+    """Omit streams, which do not redeliver what a consumer has left unacknowledged."""
+    return [target for target in targets if target.queue.type != "stream"]
 
 
 class QueueLoad:
@@ -80,10 +85,10 @@ class QueueLoad:
     def start(self, targets: Sequence[Target], victim: Node) -> None:
         """Start live traffic. A consumer on the victim holds the first messages of each queue unacknowledged."""
         self._live = targets
-        self._subscribe(targets, "held", hold=True, prefetch=HOLDS, reconnect=False, host=victim.address)
+        self._subscribe(_requeuing(targets), "held", hold=True, prefetch=HOLDS, reconnect=False, host=victim.address)
         for target in targets:
             self._publish(target, "live", rate=min(RATE, TOTAL_RATE // len(targets)))
-        self._await_roles(targets, "held", "held", "a consumer that holds unacknowledged messages")
+        self._await_roles(_requeuing(targets), "held", "held", "a consumer that holds unacknowledged messages")
         self._subscribe(targets, "consumer")
 
     def is_served(self, targets: Collection[Target], within: Budget, *, deliveries: bool) -> bool:
@@ -96,17 +101,17 @@ class QueueLoad:
 
     def stop(self) -> None:
         """Stop every client. The broker must redeliver the messages that consumers were holding."""
-        for target in self._live:
+        for target in _requeuing(self._live):
             self.workload.stop(role=self._name(target, "held"))
         self.workload.stop(role="*")
 
     def leave_backlog(self, targets: Sequence[Target]) -> None:
         """Fill the queues while a consumer acknowledges nothing, then disconnect it, as a failover would."""
-        self._subscribe(targets, "stalled", hold=True, prefetch=HOLDS, reconnect=False)
+        self._subscribe(_requeuing(targets), "stalled", hold=True, prefetch=HOLDS, reconnect=False)
         for target in targets:
             self._publish(target, "backlog", limit=target.backlog, window=50)
         self._await_backlog(targets)
-        for target in targets:
+        for target in _requeuing(targets):
             self.workload.stop(role=self._name(target, "stalled"))
         # One failover can return a message twice. Do so on purpose, or a delivery limit of 1 would fail by chance.
         twice = [target for target in targets if target.queue.limit("delivery-limit") == 1]
@@ -122,7 +127,7 @@ class QueueLoad:
         self.workload.collect()
         self.mark_unread()
         streams = {stream.name: stream for stream in self.workload.history.streams}
-        return self.workload.history.only(lambda name: not name.startswith("backlog.")), tuple(
+        return self.workload.history.only(lambda name: not name.startswith(("backlog.", "end."))), tuple(
             Messages(
                 target,
                 streams.get(self._name(target, "live")),
@@ -140,6 +145,14 @@ class QueueLoad:
             for number, node in enumerate(through):
                 self._publish(target, f"live.{number}", rate=TRICKLE, host=node.address)
         self._await_backlog(targets)
+
+    def publish_steadily(self, limit: int) -> dict[str, Target]:
+        """Publish up to ``limit`` messages to each queue, without a consumer. Return the queues by the name of the stream."""
+        for target in self.targets:
+            self._publish(
+                target, "live", rate=min(STEADY_RATE, TOTAL_RATE // len(self.targets)), limit=limit, patience=4
+            )
+        return {self._name(target, "live"): target for target in self.targets}
 
     def overfill(self, target: Target, role: str, count: int, size: int) -> None:
         """Publish ``count`` messages of ``size`` bytes to a queue without consumers. ``role`` begins the stream's name."""
@@ -163,9 +176,14 @@ class QueueLoad:
         """Start a reader on each of the queues that still exists. Return the vhosts and names of all existing queues."""
         existing = {(one["vhost"], one["name"]) for one in self.stage.cluster.any_answering().api.queues()}
         self._deleted |= {queue for queue in queues if (queue.vhost, queue.name) not in existing}
+        # A stream never becomes empty. It has been read to its end once a last message has arrived.
+        streams = [one for one in self.targets if one.queue.type == "stream" and one.queue in {*queues} - self._deleted]
+        for target in streams:
+            self._publish(target, "end", limit=1)
+        self._await_backlog(streams, "end")
         for number, queue in enumerate(queues):
             if (queue.vhost, queue.name) in existing:
-                self.workload.consume(queue.name, role=f"reader.{number}", vhost=queue.vhost, follow=True, timed=False)
+                self._consume(queue, f"reader.{number}", timed=False)
         return existing
 
     def mark_unread(self) -> None:
@@ -203,9 +221,12 @@ class QueueLoad:
 
     def _subscribe(self, targets: Sequence[Target], role: str, **options: Any) -> None:
         for target in targets:
-            queue = target.queue
-            self.workload.consume(queue.name, role=self._name(target, role), vhost=queue.vhost, follow=True, **options)
+            self._consume(target.queue, self._name(target, role), **options)
         self._await_roles(targets, role, "connected", "a consumer")
+
+    def _consume(self, queue: Queue, role: str, **options: Any) -> None:
+        options |= {"resume": True} if queue.type == "stream" else {}
+        self.workload.consume(queue.name, role=role, vhost=queue.vhost, follow=True, **options)
 
     def _await_roles(self, targets: Sequence[Target], role: str, state: str, what: str) -> None:
         def lacking() -> str:
@@ -224,6 +245,9 @@ class QueueLoad:
         }
 
     def _may_hold(self, queue: Queue) -> bool:
+        if queue.type == "stream":
+            ends = (self._name(target, "end") for target in self.targets if target.queue == queue)
+            return queue not in self._deleted and not any(self.workload.progress().get(end, (0, 0))[1] for end in ends)
         try:
             api = self.stage.cluster.any_answering().api
             # The queue and the channels are asked too: after a partition, a queue's statistics can stay stale.

@@ -1,0 +1,168 @@
+"""A power cut under load, and the check of what it cost: the lost messages, and how long before the cut they were published.
+
+Nobody consumes before the cut, because a message that was delivered at once would hide that it never reached a disk.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from limits import check
+
+from experiments.restart.whole_cluster import seconds_since_heal
+from experiments.workloads.queue_load import QueueLoad
+from experiments.workloads.queue_loss import QueueLoss
+from experiments.workloads.user_queues import load_access
+from pytest_rmqha import clock
+from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
+from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.queues.plan import MAX_BACKLOG, Target
+from pytest_rmqha.queues.queue import RecoveryPoint, find_recovery_point
+from pytest_rmqha.waiting import await_match, matches_in_time, seconds
+from pytest_rmqha.workload.history import History, Stream
+
+LEAD = 2.0
+WRITEBACK = 40.0
+"""Seconds within which Linux writes cached data by default: ``dirty_expire_centisecs``, one more interval, and a margin."""
+MOST = MAX_BACKLOG - 10
+SERVED_WITHIN = seconds(30)
+REMEDY = (
+    "Use a quorum queue, which syncs before it confirms, or accept the loss under recovery_points in the "
+    "--rmq-agreement file"
+)
+
+
+@dataclass(frozen=True, kw_only=True)
+class PowerCut:
+    """Observations of a power cut."""
+
+    history: History
+    targets: Mapping[str, Target]  # by the name of the stream of messages
+    attempts: Sequence[tuple[float, Mapping[str, int]]]  # seconds before the cut, and each stream's messages by then
+    attempted: Mapping[str, int]  # each stream's messages when the cut had been confirmed
+    healthy_after: float
+    is_served: bool
+
+    def measure_age(self, stream: Stream) -> float:
+        """Return at most how many seconds before the cut the oldest lost message was published."""
+        oldest = next(stream.lost.ones())
+        return min(before for before, counts in self.attempts if counts.get(stream.name, 0) <= oldest)
+
+    def has_recovery_point(self, stream: Stream) -> bool:
+        """Return whether the loss has both ends: an older message survived, and so did all that followed the cut."""
+        lost = [*stream.lost.ones()]
+        return next(stream.confirmed.ones()) < lost[0] and lost[-1] < self.attempted[stream.name]
+
+    def describe_loss(self, stream: Stream) -> str:
+        loss = f"{self.targets[stream.name].queue} lost {stream.lost.count()} of {stream.confirmed.count()} messages"
+        if max(stream.lost.ones()) >= self.attempted[stream.name]:
+            return f"{loss}, including some that were published after the cut"
+        age = f"{self.measure_age(stream):.1f} s before the cut"
+        if self.has_recovery_point(stream):
+            return f"{loss}, published up to {age}"
+        return f"{loss}, back to the first, published {age}: its recovery point is at least that"
+
+
+def cut_power_under_load(stage: Stage, fault: Fault, targets: Sequence[Target]) -> PowerCut:
+    """Publish to the queues, cut the power, boot the hosts, and read the queues back.
+
+    The load begins longer before the cut than an agreed recovery point, or a loss could never exceed it.
+    """
+    agreed = [point.seconds for target in targets if (point := _find_point(stage, target))]
+    lead = LEAD + min(max(agreed, default=0), WRITEBACK)
+    with load_access(stage, {queue for target in targets for queue in target.affected_queues}):
+        _write_declarations(stage, targets)
+        load = QueueLoad(stage, targets)
+        samples: list[tuple[float, Mapping[str, int]]] = [(clock.now(), {})]
+
+        def sample() -> float:
+            at = clock.now()
+            samples.append((at, {name: one["attempted"] for name, one in load.workload.status()["streams"].items()}))
+            return at
+
+        streams = load.publish_steadily(MOST)
+        if not _is_served(load):
+            raise NoVerdict("the power was not cut, because not every publisher was served beforehand")
+        due = sample() + lead
+        with stage.timeline.waiting("the load before the power cut"):
+            await_match(sample, lambda at: at >= due, what="the power cut", within=seconds(lead + 10), every=0.1)
+        with stage.chaos.inject(fault):
+            cut_at = max(event.at for event in stage.events if event.kind == "fault.injected")
+            sample()
+            if any(node.service not in fault.targets for node in stage.cluster.nodes):
+                _is_served(load)  # so that new leaders confirm messages that the returning broker must catch up with
+        stage.stack.steady.wait(
+            within=seconds(60), error=InvariantNotUpheld, what="a healthy stack", when="after its boot"
+        )
+        healthy_after, is_served = seconds_since_heal(stage.events), _is_served(load)
+        load.workload.stop(stream="*")
+        history, _ = load.collect()
+    return PowerCut(
+        history=history,
+        targets=streams,
+        attempts=[(cut_at - at, counts) for at, counts in samples[:-1]],
+        attempted=samples[-1][1],
+        healthy_after=healthy_after,
+        is_served=is_served,
+    )
+
+
+def _write_declarations(stage: Stage, targets: Sequence[Target]) -> None:
+    """Imitate a cluster that has run for some time: only the load is still cached when the power fails."""
+    if quorum := [target.queue for target in targets if target.queue.type == "quorum"]:
+        stage.cluster.await_written(quorum[-1].name, quorum[-1].vhost)
+    else:
+        stage.cluster.at_once(lambda node: node.flush_metadata())
+    stage.cluster.nodes[0].get_disks().sync()
+
+
+def _is_served(load: QueueLoad) -> bool:
+    before = load.workload.progress()
+
+    def has_advanced() -> bool:
+        now = load.workload.status()["streams"]
+        return all(one["confirmed"] > before[name][0] or one["attempted"] >= MOST for name, one in now.items())
+
+    return matches_in_time(has_advanced, bool, what="a confirm for every publisher", within=SERVED_WITHIN, every=0.1)
+
+
+def _find_point(stage: Stage, target: Target) -> RecoveryPoint | None:
+    return find_recovery_point(stage.recovery_points, target.queue.vhost, target.queue.name)
+
+
+def check_loss(stage: Stage, seen: PowerCut) -> Iterator[Verdict]:
+    """Check that no confirmed message is lost. A loss within an agreed recovery point is judged apart, as a condition."""
+    losing = {stream.name: stream for stream in seen.history.streams if stream.lost.count()}
+    excused, exceeded = [], []
+    for name, stream in losing.items():
+        queue, point = seen.targets[name].queue, _find_point(stage, seen.targets[name])
+        age = math.ceil(10 * seen.measure_age(stream)) / 10 if seen.has_recovery_point(stream) else math.inf
+        if point and age <= point.seconds:
+            excused.append(name)
+            stage.expect_loss(name, reason=f"the agreement accepts a recovery point of {point.seconds:g} s for {queue}")
+            verdict = replace(check(RECOVERY_POINT, False, seen.describe_loss(stream)), is_safety=True, unit="s")
+            yield replace(verdict, measured=age, budget=0, measure=RECOVERY_POINT, queue=(queue.vhost, queue.name))
+        else:
+            exceeded.append(seen.describe_loss(stream) + (f" (agreed: {point.seconds:g} s)" if point else ""))
+    rest = seen.history.only(lambda name: name not in excused)
+    if exceeded:
+        loss = QueueLoss(stage.stack)
+        verdict = loss.check(rest, [], "in the power cut")
+        queues = [seen.targets[name].queue for name in losing if name not in excused]
+        lines = [line for one in queues for line in loss.locate(one, ["name"], f"its type is {one.type}")]
+        reason = f"{verdict.reason}: {format_list(exceeded, separator='; ')}"
+        has_quorum = any(queue.type == "quorum" for queue in queues)
+        fix = "A quorum queue syncs before it confirms: look for a setting that disables that" if has_quorum else REMEDY
+        yield replace(verdict, reason=reason, locations=tuple(dict.fromkeys(lines)), fix=fix)
+    elif unsure := [str(seen.targets[one.name].queue) for one in seen.history.streams if one.unseen.count()]:
+        yield Verdict(
+            Outcome.UNDECIDED, LOSS, f"{format_list(unsure)} could not be read to the end after the power cut"
+        )
+    elif rest.streams:
+        yield QueueLoss(stage.stack).check(rest, [], "in the power cut")

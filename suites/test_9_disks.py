@@ -1,0 +1,110 @@
+"""Chapter 9, disks: a broker's disk fills up, is full, or stalls."""
+
+import pytest
+from limits import check, check_time
+from oracle import build_safety_checkers, require
+
+from pytest_rmqha import clock
+from pytest_rmqha.checkers.availability import measure_stall_after
+from pytest_rmqha.checkers.verdict import judge, verify
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.disk import MEGABYTE, disk_filled, disk_stalled
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.objectives import BROKER_KILL, REJOIN
+from pytest_rmqha.waiting import await_match, poll_until, seconds, watch_for
+
+pytestmark = [pytest.mark.rmq_requires("disks", "majority", "quorum", "all_disc"), pytest.mark.rmq_profile("nightly")]
+HEADROOM, SIZE, MOST = 40 * MEGABYTE, 64 * 1024, 4000
+FULL_FOR, STALLED_FOR = 15, 30
+
+
+@pytest.mark.rmq_scenario("L12")
+@experiment(seconds=35)
+def test_disk_alarm_blocks_publishers_before_the_disk_is_full(stage, blamed):
+    """A leader's disk has 40 MiB more than its ``disk_free_limit``, and a backlog of up to 250 MiB uses them up."""
+    leader = stage.cluster.nodes[0]
+    workload = stage.workload(stage.quorum("quorum.backlog", home=leader))
+    workload.prepare()
+    leave = read_own_state(leader)["disk_free_limit"] + HEADROOM
+
+    with stage.chaos.inject(disk_filled(stage.cluster, leader, leave=leave)):
+        await_free_space_report(leader, leave)
+        workload.publish(workload.queue, body=SIZE, limit=MOST, rate=100, window=20, reconnect=False)
+        poll_until(
+            lambda: was_blocked(stage) or not workload.status()["streams"]["p.quorum.backlog"]["alive"],
+            bool,
+            what="the publisher to be blocked",
+            within=seconds(90),
+        )
+        is_blocked, free = was_blocked(stage), leader.get_disks().measure_free(leader.service)
+        published = workload.count_messages("p.quorum.backlog")[1] * SIZE
+    workload.stop(stream="*")
+    workload.consume(workload.queue)
+    history = workload.collect()
+
+    require(is_blocked or free < leave - HEADROOM, f"{free // MEGABYTE} MiB stayed free, which is above the limit")
+    state = f"after {published // MEGABYTE} MiB of messages, with {free // MEGABYTE} MiB free"
+    reason = f"the publisher was {'' if is_blocked else 'not '}blocked {state}; it must be before the disk is full"
+    judge(check("alarm_precedes_a_full_disk", is_blocked and free > 0, reason))
+    verify(history, *build_safety_checkers(blamed))
+
+
+@pytest.mark.rmq_scenario("L13")
+@pytest.mark.rmq_allows_log(
+    r"the broker ended with \d+ by itself|[Cc]rash dump is being written", reason="a broker may crash on a full disk"
+)
+@experiment(seconds=45)
+def test_broker_recovers_when_its_full_disk_is_freed(stage, budget, blamed):
+    """Another program fills a leader's disk for 15 s under load, so that writes fail with ENOSPC. Then it is freed."""
+    leader = stage.cluster.nodes[0]
+    workload = stage.workload(stage.quorum("quorum.load", home=leader))
+    stage.cluster.await_written(workload.queue)
+    limit = budget.of(REJOIN, "recovery")
+
+    with workload.running(progress_within=limit), stage.chaos.inject(disk_filled(stage.cluster, leader)):
+        watch_for(FULL_FOR, "the full disk")
+        freed_at = clock.now()
+
+    history = workload.history
+    took = measure_stall_after(history, freed_at)
+    judge(check_time("clients_resume", took, limit, "clients", "resume once the disk was freed", history=history))
+    verify(history, *build_safety_checkers(blamed))
+
+
+@pytest.mark.rmq_scenario("L14")
+@experiment(seconds=40)
+def test_stalled_disk_of_a_leader_loses_no_confirmed_message(stage, budget, blamed):
+    """No write to the leader's disk returns for 30 s. Clients may wait meanwhile, but must be served soon afterwards."""
+    leader = stage.cluster.nodes[0]
+    workload = stage.workload_led_by(leader)
+
+    with workload.running(), stage.chaos.inject(disk_stalled(stage.cluster, leader, duration=STALLED_FOR)) as stall:
+        watch_for(STALLED_FOR, "the stalled disk")
+        has_lasted, resumed_at = stall.in_effect(), clock.now()
+
+    require(has_lasted, f"the stall ended before {STALLED_FOR} s had passed")
+    history, limit = workload.history, budget.of(BROKER_KILL, "recovery")
+    took = measure_stall_after(history, resumed_at)
+    judge(check_time("clients_resume", took, limit, "clients", "resume after the stall", history=history))
+    verify(history, *build_safety_checkers(blamed))
+
+
+def read_own_state(node: Node) -> dict[str, int]:
+    return dict(node.view()[node.name])
+
+
+def await_free_space_report(node: Node, free: int) -> None:
+    """Wait until the broker has seen the new free space. While there is plenty, it looks only every 10 s."""
+    await_match(
+        lambda: read_own_state(node)["disk_free"],
+        lambda reported: reported < free + HEADROOM,
+        what=f"{node} to notice its free disk space",
+        within=seconds(30),
+        error=NoVerdict,
+    )
+
+
+def was_blocked(stage: Stage) -> bool:
+    return any(event.kind == "client" and event.text == "blocked" for event in stage.events)

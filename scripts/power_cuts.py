@@ -14,6 +14,7 @@ from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.execution.lifecycle import open_stack, read_settings
 from pytest_rmqha.faults.disk import power_cut, power_cut_everywhere
 from pytest_rmqha.lease import Stage
+from pytest_rmqha.waiting import seconds
 
 
 def measure(stage: Stage, *, everywhere: bool) -> str:
@@ -28,25 +29,28 @@ def measure(stage: Stage, *, everywhere: bool) -> str:
     cluster.await_synced("stream", copies=len(cluster.nodes))
     stage.expect_loss("*", reason="the loss is being measured")
     fault = power_cut_everywhere(cluster) if everywhere else power_cut(cluster, home)
-    seen = cut_power_under_load(stage, fault, [to_target(home.api.queue(cluster.vhost, name)) for name in names])
+    targets = [to_target(home.api.queue(cluster.vhost, name)) for name in names]
+    seen = cut_power_under_load(stage, fault, targets, seconds(20))
+    stage.is_broken_off = stage.chaos.stayed_down = bool(seen.problems)
     return "; ".join(
         f"{one.queue} {one.lost.count()} of {seen.attempted[one.name]}"
         + (f" ({seen.measure_age(one):.1f} s)" if one.lost.count() else "")
         + (f" ({one.unseen.count()} unread)" if one.unseen.count() else "")
         for one in seen.history.streams
-    )
+    ) + "".join(f"; {problem}" for problem in seen.problems)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="power_cuts", description=__doc__)
     for option in ("--version", "--image", "--reuse"):
         parser.add_argument(option)
+    parser.add_argument("--hosts", nargs="+", choices=("one", "all"), default=["one", "all"])
     parser.add_argument("--cuts", type=int, default=5)
     options = vars(parser.parse_args())
-    cuts = options.pop("cuts")
+    cuts, scopes = options.pop("cuts"), options.pop("hosts")
     sys.path.insert(0, str(suites_folder()))
     with open_stack(read_settings(**options)) as stack:
-        for hosts, number in ((hosts, number) for hosts in ("one", "all") for number in range(cuts)):
+        for hosts, number in ((hosts, number) for hosts in scopes for number in range(cuts)):
             try:
                 with stack.lease(f"{hosts}-{number}") as stage:
                     print(f"{hosts}: {measure(stage, everywhere=hosts == 'all')}", flush=True)

@@ -13,7 +13,7 @@ from limits import Blamed, check, mark_time_limit
 from oracle import ALLOW_FAILED_BOOT, UNIVERSAL, count_lost
 
 from pytest_rmqha.budgets import Budgets
-from pytest_rmqha.checkers.notes import NOT_TESTED, TESTED, Note
+from pytest_rmqha.checkers.notes import NOT_TESTED, TESTED, Note, format_list
 from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.expectations.problems import Symptom
@@ -83,6 +83,10 @@ def choose_kinds(stage: Stage, found: UserQueues, note: Callable[..., None]) -> 
 
 def judge_power_cut(stage: Stage, seen: PowerCut, budget: Budgets, blamed: Blamed) -> None:
     served = f"publishers were {'' if seen.is_served else 'not '}served within {SERVED_WITHIN} of the stack's recovery"
+    if seen.problems:
+        stage.chaos.stayed_down = stage.is_broken_off = True  # the lease need not wait for it again
+        reason = f"the stack did not become healthy after its boot: {format_list(seen.problems, separator='; ')}"
+        judge(*check_loss(stage, seen), check("whole_again", False, reason, blamed(Symptom.FORMED), timed=True))
     judge(
         *check_loss(stage, seen),
         check_healthy(seen.healthy_after, budget, blamed),

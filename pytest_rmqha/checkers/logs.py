@@ -74,6 +74,10 @@ DEFECTS: tuple[tuple[re.Pattern[str], str], ...] = (
         "a mirrored queue was stopped on every node because its leader shut down without a synchronised mirror (mirrored queues were removed in 4.0)",
     ),
     (
+        re.compile(r"case_clause,(?s:.{0,300}?)<<0,0,0,0(?s:.{0,600}?)osiris_log,recover_tracking"),
+        "a stream cannot start, because a power cut has left zeros at the end of its segment (seen on 3.10.8)",
+    ),
+    (
         re.compile(_DECLINED % (r"(\S+)", r"(\{\d+,\d+\})") + rf"(?:(?s:.)*?{_DECLINED_AGAIN}){{4}}"),
         "a quorum queue elects no leader: a member declined the same candidate at least five times (Ra issue 439, fixed in 3.13)",
     ),

@@ -19,12 +19,12 @@ from pytest_rmqha import clock
 from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.queues.plan import MAX_BACKLOG, Target
 from pytest_rmqha.queues.queue import RecoveryPoint, find_recovery_point
-from pytest_rmqha.waiting import await_match, matches_in_time, seconds
+from pytest_rmqha.waiting import Budget, await_match, matches_in_time, poll_until, seconds
 from pytest_rmqha.workload.history import History, Stream
 
 LEAD = 2.0
@@ -46,6 +46,7 @@ class PowerCut:
     targets: Mapping[str, Target]  # by the name of the stream of messages
     attempts: Sequence[tuple[float, Mapping[str, int]]]  # seconds before the cut, and each stream's messages by then
     attempted: Mapping[str, int]  # each stream's messages when the cut had been confirmed
+    problems: Sequence[str]  # why the stack did not become healthy
     healthy_after: float
     is_served: bool
 
@@ -69,7 +70,9 @@ class PowerCut:
         return f"{loss}, back to the first, published {age}: its recovery point is at least that"
 
 
-def cut_power_under_load(stage: Stage, fault: Fault, targets: Sequence[Target]) -> PowerCut:
+def cut_power_under_load(
+    stage: Stage, fault: Fault, targets: Sequence[Target], healthy_within: Budget = seconds(60)
+) -> PowerCut:
     """Publish to the queues, cut the power, boot the hosts, and read the queues back.
 
     The load begins longer before the cut than an agreed recovery point, or a loss could never exceed it.
@@ -97,17 +100,19 @@ def cut_power_under_load(stage: Stage, fault: Fault, targets: Sequence[Target]) 
             sample()
             if any(node.service not in fault.targets for node in stage.cluster.nodes):
                 _is_served(load)  # so that new leaders confirm messages that the returning broker must catch up with
-        stage.stack.steady.wait(
-            within=seconds(60), error=InvariantNotUpheld, what="a healthy stack", when="after its boot"
-        )
-        healthy_after, is_served = seconds_since_heal(stage.events), _is_served(load)
+        what = "a healthy stack after its boot"
+        problems = poll_until(stage.stack.steady.problems, lambda found: not found, what=what, within=healthy_within)
+        healthy_after, is_served = seconds_since_heal(stage.events), not problems and _is_served(load)
         load.workload.stop(stream="*")
+        # A queue that has not come back must not hide what the others have lost.
+        load.readable = [queue for queue in load.readable if not any(f"{queue} " in text for text in problems)]
         history, _ = load.collect()
     return PowerCut(
         history=history,
         targets=streams,
         attempts=[(cut_at - at, counts) for at, counts in samples[:-1]],
         attempted=samples[-1][1],
+        problems=problems,
         healthy_after=healthy_after,
         is_served=is_served,
     )

@@ -50,7 +50,9 @@ def find_obstacle(folders: Mapping[str, str], project: Mapping[str, Any]) -> str
     services = project["services"]
     mounts = [(name, mount) for name, body in services.items() for mount in body.get("volumes") or ()]
     for service, folder in folders.items():
-        mount = next((one for name, one in mounts if name == service and one["target"] == folder), {})
+        mount: Mapping[str, Any] = next(
+            (one for name, one in mounts if name == service and one["target"] == folder), {}
+        )
         volume = (project.get("volumes") or {}).get(mount.get("source")) or {}
         in_memory = [str(one).partition(":")[0] for one in services[service].get("tmpfs") or ()]
         if folder in (*in_memory, "/") or mount.get("type", "volume") != "volume" or volume.get("driver_opts"):

@@ -68,6 +68,13 @@ CLAIMS: Mapping[str, Mapping[str, tuple[Answer, ...]]] = {
             Answer(EVERY, "true of classic queues only",
                    "a durable classic queue kept only the persistent messages; a quorum queue kept all", ("B12",)),
         ),
+        "A persistent message in a durable queue survives the failure of its node.": (
+            Answer(MIRRORS, "true of a crash; a power cut is tested on your own queues",
+                   "every confirmed message survived SIGKILL, which keeps the page cache", ("B7",)),
+            Answer(LATER, "true of a crash; in a power cut, true of quorum queues but not of classic queues",
+                   "every confirmed message survived SIGKILL, which keeps the page cache; in a power cut, a classic queue lost "
+                   "confirmed persistent messages and a quorum queue none (4.3.6)", ("B7", "B14", "G20")),
+        ),
         "Mirrors copy messages when they are published, not when a consumer requests them.": (
             Answer(MIRRORS, "true", "a message confirmed just before the leader was killed was on the remaining nodes", ("N4",)),
             NO_MIRRORS,
@@ -106,7 +113,8 @@ CLAIMS: Mapping[str, Mapping[str, tuple[Answer, ...]]] = {
         ),
         "After a power cut, a node must be forced to boot.": (
             Answer(EVERY, "false, provided that every node returns",
-                   "a node started alone waited; once the others were up, the cluster was healthy and had every confirmed message", ("B6", "B7")),
+                   "after a power cut on all hosts, the cluster booted by itself; after SIGKILL, a node started alone waited for "
+                   "the others", ("G20", "B6")),
         ),
         "`force_boot` starts any node.": (
             Answer(ON_MNESIA, "true, but the cluster loses all changes made after that node stopped",
@@ -153,7 +161,7 @@ CLAIMS: Mapping[str, Mapping[str, tuple[Answer, ...]]] = {
     },
     "Disc and RAM nodes": {
         "Durable data is also safe on RAM nodes.": (
-            Answer(ON_MNESIA, "true of persistent messages, while a disc node is running",
+            Answer(ON_MNESIA, "true of persistent messages across a restart, while a disc node is running",
                    "after a restart, a RAM node had the 100 persistent messages out of 140", ("C12",)),
         ),
         "One disc node is enough.": (

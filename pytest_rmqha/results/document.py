@@ -19,6 +19,7 @@ from pytest_rmqha.results.overall import INCOMPLETE, OpenItem, OverallResult, ov
 from pytest_rmqha.runs.manifest import Evidence, read_evidence
 
 RESULTS = (FAILED, UNDECIDED, ACCEPTED, PASSED)
+POWER_CUTS = frozenset({"G19", "G20"})
 SIGNS = {
     "safe": "✓",
     "conditions": "✓",
@@ -69,6 +70,14 @@ class Document:
     @property
     def sign(self) -> str:
         return SIGNS[self.verdict]
+
+    @property
+    def has_power_cuts(self) -> bool:
+        """Whether a power cut has a result, in this run or in the one that it resumed."""
+        started = (one for one in self.promises if not (one.exception and one.exception.stack_not_up))
+        decided = [one.ids for one in started if self.result(one) != UNDECIDED]
+        settled = [one.ids for one in self.manifest.left_out if one.is_settled]
+        return any(POWER_CUTS.intersection(ids) for ids in (*decided, *settled))
 
     def _records(self, kind: str) -> list[ScenarioRecord]:
         found = [record for record in self.manifest.scenarios if record.kind == kind]

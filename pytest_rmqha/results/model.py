@@ -21,7 +21,7 @@ from pytest_rmqha.workload.load import Load
 FORMAT: Final = 3
 PASSED, FAILED, UNDECIDED, HARNESS, SKIPPED = "passed", "failed", "undecided", "harness", "skipped"
 ACCEPTED = "accepted"
-"""Every check was made, and each one that failed is an accepted deviation."""
+"""Every check was made, and each one that failed is an accepted deviation or recovery point."""
 WORST_FIRST = (FAILED, UNDECIDED, HARNESS, SKIPPED, ACCEPTED, PASSED)
 SUCCESSFUL = frozenset({PASSED, ACCEPTED})
 
@@ -33,6 +33,8 @@ SAFETY_CHECKS = frozenset({"nothing_confirmed_is_lost", "nothing_comes_from_nowh
 """The lease makes these for every scenario. Nothing that happens after a run can excuse a failure of one."""
 STALL_CHECKS = frozenset({"publishing_stalls_for_at_most", "delivery_stalls_for_at_most"})
 """The client records no stall below 0.25 s, so a value of 0 means "less than that"."""
+IMPLIED_SETTINGS = {"disks": "off", "campaign_disks": False}
+"""How the runs behaved that were stored before these settings existed."""
 
 Number = Annotated[float, WithJsonSchema({"anyOf": [{"type": "number"}, {"enum": ["Infinity", "-Infinity", "NaN"]}]})]
 """JSON has no literals for non-finite numbers, so they are stored as strings."""
@@ -85,6 +87,11 @@ class Check:
     def counts_lost(self) -> bool:
         """Whether ``value`` is the number of confirmed messages that were lost, out of ``total``."""
         return self.total is not None and self.unit == "messages" and self.limit == 0 and not self.is_minimum
+
+    @property
+    def accepted_as(self) -> str:
+        """The kind of entry in the agreement that has accepted this failure, or ""."""
+        return ("recovery point" if self.metric == "recovery_point" else "deviation") if self.accepted else ""
 
     @property
     def summary(self) -> str:
@@ -445,8 +452,8 @@ class Manifest(StackIdentity):
     lacking: list[str] = Field([], description="The text of each gap")
 
     def setting(self, name: str) -> Any:
-        """Return the value of a setting, or None if the run did not have it."""
-        return self.settings[name].value if name in self.settings else None
+        """Return the value of a setting. If the run did not have it, return the value that it behaved like, or None."""
+        return self.settings[name].value if name in self.settings else IMPLIED_SETTINGS.get(name)
 
     @property
     def subject(self) -> str:

@@ -64,9 +64,7 @@ def _format_result(manifest: Manifest, result: OverallResult) -> list[str]:
     if result.state == PASSED:
         return [f"{word}: every promise passed.{_describe_impact(impact)}"]
     if result.state == CONDITIONS:
-        ids = list_ids(record for record in records if record.outcome == ACCEPTED)
-        accepted = f"{format_count(len(ids), 'failure')} accepted as a deviation ({_list_ids(ids)})"
-        return [f"{word}: {accepted}.{_describe_impact(impact)}"]
+        return [f"{word}: {_describe_conditions(records, impact)}"]
     if result.verdict == "incomplete":
         return [f"{word}: nothing failed, but {gaps or 'only demonstrations ran'}.{resume}"]
     if failed := [record for record in records if record.kind == PROMISE and record.outcome == FAILED]:
@@ -128,12 +126,25 @@ def _describe_loss(lost: int, noun: str = "confirmed message") -> str:
     return f"{format_count(lost, noun)} {'was' if lost == 1 else 'were'} lost"
 
 
-def _describe_impact(impact: Impact) -> str:
+def _describe_conditions(records: Sequence[ScenarioRecord], impact: Impact) -> str:
+    accepted = [
+        (record, {one.accepted_as for one in record.checks}) for record in records if record.outcome == ACCEPTED
+    ]
+    losing = list_ids(record for record, kinds in accepted if "recovery point" in kinds)
+    ids = list_ids(record for record, kinds in accepted if "deviation" in kinds or "recovery point" not in kinds)
+    deviations = f"{format_count(len(ids), 'failure')} accepted as a deviation ({_list_ids(ids)})"
+    if not losing:
+        return f"{deviations}.{_describe_impact(impact)}"
+    loss = f"a power cut loses messages within the agreed recovery point ({_list_ids(losing)})"
+    return f"{loss}{f'; {deviations}' if ids else ''}.{_describe_impact(impact, 'as agreed')}"
+
+
+def _describe_impact(impact: Impact, excuse: str = "which no promise forbids") -> str:
     """Describe the loss and the longest outage of a safe run, as far as they were measured."""
     text, lost, unverified = "", impact.lost, impact.unverified
     if lost is not None or unverified:
         loss = "No confirmed message " + ("is known to be lost" if unverified else "was lost")
-        loss = f"{_describe_loss(lost)}, which no promise forbids" if lost else loss
+        loss = f"{_describe_loss(lost)}, {excuse}" if lost else loss
         text = f" {loss}, but {unverified} could not be verified." if unverified else f" {loss}."
     if longest := impact.longest:
         text += f" Longest outage: {longest.outage:.1f} s ({longest.title})." if longest.outage else " No outage."

@@ -200,7 +200,7 @@ def _list_notes(manifest: Manifest, experiments: Sequence[Experiment], verbose: 
     if verbose:
         yield from dict.fromkeys(f"cost: {cost}" for record in records for cost in record.costs)
     accepted = ((record, check) for record in records for check in record.checks if check.accepted)
-    yield from dict.fromkeys(f"accepted deviation: {' '.join(one.ids)}: {check.summary}" for one, check in accepted)
+    yield from dict.fromkeys(f"accepted {c.accepted_as}: {' '.join(one.ids)}: {c.summary}" for one, c in accepted)
     yield from (f"missing: {gap.text}" for gap in manifest.gaps)
 
 

@@ -60,7 +60,7 @@ class WithoutEngine(Stack):
         self.engine: Any = Engine()
         compose.read_config(self.compose_file, {})
         self.config_files, self.imported = self.configuration.members, self.configuration.imported
-        self.cluster: Any = SimpleNamespace(nodes=())
+        self.cluster: Any = SimpleNamespace(nodes=(SimpleNamespace(without_disk=""),))
         self.load_client: Any = SimpleNamespace(on_load=None)
         self.logs: Any = SimpleNamespace(earlier={})
         self.reports.mkdir(parents=True, exist_ok=True)

@@ -9,14 +9,15 @@ import pytest
 from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.campaign.analysis import METRICS, Injection, get_limit, leaves_service, list_pairs
 from pytest_rmqha.campaign.draw import draw_schedules
-from pytest_rmqha.campaign.schedule import FAULTS, Repertoire
+from pytest_rmqha.campaign.schedule import DISK_FAULTS, FAULTS, Repertoire
 from pytest_rmqha.objectives import Objectives
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
-from tests.support.schedules import THREE, schedule, step
+from tests.support.schedules import schedule, step
 
 BROKERS = tuple(BrokerSpec(f"rmq{n}", f"rmq{n}", f"198.18.40.{n}") for n in (1, 2, 3))
 BALANCERS = tuple(BalancerSpec(f"lb{n}", f"lb{n}", f"198.18.40.1{n}") for n in (1, 2))
 FULL = Topology("t", BROKERS, BALANCERS, "198.18.40.46", "198.18.40.0/24", "198.18.40.254", "stack")
+THREE = Repertoire.of(FULL)
 PROGRAMS = {"kill-haproxy", "freeze-haproxy", "stop-keepalived"}
 LINKS = {"isolate", "isolate-silently", "slow", "cut", "cut-silently"}
 
@@ -73,7 +74,7 @@ def test_only_faults_and_roles_of_the_stack_are_drawn(topology, missing, balance
     schedules = draw(3, 200, repertoire)
 
     assert repertoire.balancers == balancers
-    assert {step.fault for one in schedules for step in one.steps} == FAULTS.keys() - missing
+    assert {step.fault for one in schedules for step in one.steps} == FAULTS.keys() - missing - {*DISK_FAULTS}
     assert not any(a.conflicts_with(b) for one in schedules for a, b in itertools.combinations(one.steps, 2))
 
 

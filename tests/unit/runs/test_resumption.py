@@ -24,6 +24,7 @@ IMAGES = {"broker": "rmqha/broker:3.10-0123456789ab", "balancer": "mine/balancer
 
 
 def manifest(run: str, *scenarios: dict[str, Any], **more: Any) -> Manifest:
+    more["settings"] = {"disks": "auto", **more.get("settings", {})}
     return manifests.parse(manifests.manifest(run, *scenarios, **{"images_asked": IMAGES, **more}))
 
 

@@ -231,6 +231,7 @@ class Creation:
             client=None, helper_labels=LABELS, put=lambda *_: None, clashing_networks=lambda _: ["other"]
         )
         self.project, self.secrets, self.enter_network = SimpleNamespace(create=bool), Secrets(), bool
+        self.disks = SimpleNamespace(obstacle="disks are turned off")
         monkeypatch.setattr(bring_up, "granted_limits", lambda *_: {})
         monkeypatch.setattr(bring_up, "copy_files", lambda _: self.done.append("files"))
 

@@ -75,7 +75,8 @@ def test_queues_of_a_killed_run_are_gone_before_the_kept_stack_is_looked_at(monk
         monkeypatch.setattr(kept, name, lambda _stack, answer=answer: answer)
     more = {"run": "r7", "nodes": stack.cluster.nodes, "config_files": {}, "enter_network": bool, "connect": bool}
     more["configuration"] = SimpleNamespace(deployment=None)
-    engine = SimpleNamespace(container=lambda _service: SimpleNamespace(labels={DIGEST: "d"}))
+    engine = SimpleNamespace(container=lambda _service: SimpleNamespace(labels={DIGEST: "d"}), holds=lambda *_: False)
+    more["disks"] = SimpleNamespace(folders={"rmq1": "/data"}, obstacle="")
 
     kept.attach(cast(Any, SimpleNamespace(**vars(stack), **more, engine=engine)))
 

@@ -1,0 +1,138 @@
+"""What the reports say of an accepted recovery point, and of a run without disks."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.report.ci.markdown import format_markdown
+from pytest_rmqha.report.html import page
+from pytest_rmqha.report.locales.translator import LANGUAGES
+from pytest_rmqha.report.terminal.comparison import format_comparison
+from pytest_rmqha.results.compare.comparison import RunFolder, compare
+from pytest_rmqha.results.document import build_document
+from pytest_rmqha.runs.manifest import DOCUMENT, read_manifest
+from pytest_rmqha.session.allure_view import render_scenario
+from tests.plugin.conftest import ALL_THERE_IS
+
+AGREED = """
+recovery_points: [{pattern: ^log, seconds: 30, reason: replayed}]
+deviations: [{scenario: G20, measure: boot, seconds: 200, owner: Ann, reason: slow disks, expires: 2099-12-31}]
+"""
+CUT = """
+@pytest.mark.rmq_scenario("G20")
+def test_cut(request):
+    request.node.stash[MEASURED] = Measured(outage=12.0, lost=40)
+    reason, queue = "log lost 40 of 900 messages", ("/", "log")
+    judge(Verdict(Outcome.BROKEN, "recovery_point", reason, (), {age}, 0, "recovery_point", unit="s", queue=queue))
+    {more}
+"""
+ACCEPTED = "log lost 40 of 900 messages; accepted up to 30 s: replayed"
+WITH_STACK = """
+from unittest.mock import MagicMock, Mock
+from pytest_rmqha.session import collecting, stack_fixture
+
+stack = MagicMock(cluster=Mock(nodes=[Mock(without_disk={obstacle!r})]))
+collecting._check_machine = lambda *_: None
+stack_fixture.lifecycle = MagicMock(get_backend=lambda _: Mock(make_stack=lambda *_: stack))
+stack_fixture.describe_files = stack_fixture.describe_stack = lambda *_: {{}}
+stack_fixture.versions = Mock(read_versions=lambda _: {{}})
+for name in ("live", "Journal", "failure_evidence"):
+    setattr(stack_fixture, name, MagicMock())
+
+
+@pytest.mark.rmq_scenario("G3")
+def test_other(_rmq_stack):
+    holds()
+
+
+@pytest.mark.rmq_scenario("G20")
+@pytest.mark.rmq_requires("disks")
+def test_cut(rmq_stage):
+    holds()
+"""
+
+
+@pytest.fixture
+def run(session):
+    def run(body, *options):
+        Path("agreed.yaml").write_text(AGREED)
+        before = {*Path("reports").glob("*")}
+        result = session(f"{ALL_THERE_IS}\n{body}", "--rmq-agreement=agreed.yaml", *options)
+        [folder] = {*Path("reports").glob("*")} - before
+        return result, RunFolder(read_manifest(folder, asked_by="the test"), folder)
+
+    return run
+
+
+def read_document(stored, lang="en"):
+    page.write(stored.manifest, stored.folder, lang=lang)
+    return re.sub(r"<[^>]+>", " ", (stored.folder / DOCUMENT).read_text(encoding="utf-8")).replace("&#39;", "'")
+
+
+def list_limits(stored):
+    texts = {lang: read_document(stored, lang) for lang in LANGUAGES}
+    return [key for lang in texts for key in ("limit_power", "limit_no_power") if LANGUAGES[lang](key) in texts[lang]]
+
+
+def test_accepted_recovery_point_is_a_condition_of_its_own_and_no_outage(run):
+    result, stored = run(CUT.format(age=27.5, more="holds()"), "--junitxml=junit.xml")
+    _, later = run(CUT.format(age=2, more="holds()"))
+    _, sound = run('@pytest.mark.rmq_scenario("G20")\ndef test_cut(): holds()')
+
+    assert result.ret == pytest.ExitCode.OK
+    final = (
+        "SAFE, with conditions: a power cut loses messages within the agreed recovery point (G20). "
+        "40 confirmed messages were lost, as agreed. Longest outage: 12.0 s *"
+    )
+    result.stdout.fnmatch_lines(
+        ["* 40 (allowed)  12.0 s  accepted", f"accepted recovery point: G20: {ACCEPTED}", final]
+    )
+    reports = {
+        "summary": result.stdout.str(),
+        "sign-off": read_document(stored),
+        "Markdown": format_markdown(build_document(stored.manifest, stored.folder, "en")),
+        "Allure": render_scenario(stored.manifest.scenarios[0], {"G20": ""}, (), ""),
+        "JUnit": Path("junit.xml").read_text(),
+        "compare": "\n".join(format_comparison(compare(sound, stored))),
+    }
+    for name, text in reports.items():
+        assert ACCEPTED in text and not re.search(r"deviation|Accepted by|27\.5 s", text), name
+    assert not compare(later, stored).times
+    assert list_limits(stored) == ["limit_power"] * 2
+
+
+def test_recovery_point_and_deviation_are_named_apart(run):
+    slow = 'judge(Verdict(Outcome.BROKEN, "healthy", "slow", (), 150, 120, "boot"))'
+
+    result, _ = run(CUT.format(age=2, more=slow))
+
+    final = "SAFE, with conditions: * recovery point (G20); 1 failure accepted as a deviation (G20). *"
+    result.stdout.fnmatch_lines(["accepted recovery point: G20: *", "accepted deviation: G20: slow*", final])
+
+
+@pytest.mark.parametrize(
+    ("body", "limit"),
+    [("broken()", "limit_power"), ('judge(Verdict(Outcome.UNDECIDED, "cut", "not cut"))', "limit_no_power")],
+)
+def test_only_a_power_cut_with_a_result_counts_as_tested(run, body, limit):
+    _, stored = run(f'@pytest.mark.rmq_scenario("G19")\ndef test_cut(): {body}')
+
+    assert list_limits(stored) == [limit] * 2
+
+
+@pytest.mark.parametrize(
+    ("option", "obstacle", "reason"),
+    [
+        ("off", "disks are turned off", "requires disks, which --rmq-disks=off turns off"),
+        ("auto", "no loop devices", "requires disks: no loop devices"),
+    ],
+)
+def test_run_without_disks_goes_on_and_says_that_power_cuts_were_not_tested(run, option, obstacle, reason):
+    result, stored = run(WITH_STACK.format(obstacle=obstacle), f"--rmq-disks={option}")
+
+    assert result.ret == pytest.ExitCode.OK
+    assert [one.ids for one in stored.manifest.scenarios] == [("G3",)]
+    assert [(one.ids, one.reason) for one in stored.manifest.left_out] == [(("G20",), reason)]
+    result.stdout.fnmatch_lines([f"not tested: power cuts, because {obstacle}*", "SAFE: *not tested*"])
+    assert list_limits(stored) == ["limit_no_power"] * 2

@@ -1,0 +1,24 @@
+"""A run that was stored before brokers had disks counts as one with ``--rmq-disks=off``."""
+
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.results.compare.comparison import compare_setups
+from pytest_rmqha.results.model import Setting
+from pytest_rmqha.runs.manifest import read_manifest
+from pytest_rmqha.runs.resume import find_differences
+from tests.unit.runs.test_resumption import settings
+
+
+@pytest.mark.parametrize("folder", sorted(Path(__file__).with_name("old_runs").iterdir()), ids=lambda one: one.name)
+@pytest.mark.parametrize("disks", ["off", "auto"])
+def test_stored_run_differs_only_from_one_with_disks(folder, disks):
+    old = read_manifest(folder, asked_by="a test")
+    added = {"disks": Setting(disks), "campaign_disks": Setting(False)}
+    new = old.model_copy(update={"settings": old.settings | added})
+
+    refusals = [one for one in find_differences(old, settings(disks=disks), "", {}, {}) if "disks" in one]
+
+    assert compare_setups(old, new) == [("the setting disks", "off", "auto")] * (disks == "auto")
+    assert refusals == ["disks was off, here auto"] * (disks == "auto")

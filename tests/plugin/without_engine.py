@@ -55,12 +55,19 @@ class Engine:
         return SimpleNamespace(out=said(), err=said())
 
 
+class Broker:
+    without_disk, api = "", SimpleNamespace(get=lambda *_, **__: {})
+
+    def __str__(self) -> str:
+        return "rmq1"
+
+
 class WithoutEngine(Stack):
     def __post_init__(self) -> None:
         self.engine: Any = Engine()
         compose.read_config(self.compose_file, {})
         self.config_files, self.imported = self.configuration.members, self.configuration.imported
-        self.cluster: Any = SimpleNamespace(nodes=(SimpleNamespace(without_disk=""),))
+        self.cluster: Any = SimpleNamespace(nodes=(Broker(),))
         self.load_client: Any = SimpleNamespace(on_load=None)
         self.logs: Any = SimpleNamespace(earlier={})
         self.reports.mkdir(parents=True, exist_ok=True)

@@ -244,7 +244,8 @@ session_stack.lifecycle.leave_or_keep = lambda *_, **__: None
 session_stack.versions = SimpleNamespace(read_versions=lambda stack: {"haproxy": os.environ["HAPROXY"]})
 session_stack.describe_files = lambda stack: {}
 session_stack.describe_stack = lambda *_: {"image_tags": {"lb1": "mine:latest"}, "images": {"lb1": os.environ["IMAGE_ID"]}}
-readiness.make_stack = lambda settings, *_: SimpleNamespace(timeline=Timeline(), load_client=SimpleNamespace())
+cluster = SimpleNamespace(nodes=[SimpleNamespace(without_disk="")])
+readiness.make_stack = lambda *_: SimpleNamespace(timeline=Timeline(), load_client=SimpleNamespace(), cluster=cluster)
 """
 ON_A_STACK = ENDING.replace("test_a()", "test_a(rmq_stack)").replace("test_b()", "test_b(rmq_stack)")
 

@@ -38,6 +38,7 @@ def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(stage, budget, b
         seen = cut_power_under_load(stage, power_cut(stage.cluster, victim), targets)
 
     note(*(Note(TESTED, "its leader's host lost power", (str(target.queue),)) for target in led))
+    note(*(Note(NOT_TESTED, "a power cut on its leader's host alone", (str(target.queue),)) for target in others))
     judge_power_cut(stage, seen, budget, blamed)
 
 

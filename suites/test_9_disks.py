@@ -1,23 +1,29 @@
 """Chapter 9, disks: a broker's disk fills up, is full, or stalls."""
 
+from dataclasses import replace
+
 import pytest
 from limits import check, check_time
 from oracle import build_safety_checkers, require
 
 from pytest_rmqha import clock
 from pytest_rmqha.checkers.availability import measure_stall_after
+from pytest_rmqha.checkers.notes import KNOWN_RISK, Note
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.disk import MEGABYTE, disk_filled, disk_stalled
+from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.objectives import BROKER_KILL, REJOIN
+from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import await_match, poll_until, seconds, watch_for
 
 pytestmark = [pytest.mark.rmq_requires("disks", "majority", "quorum", "all_disc"), pytest.mark.rmq_profile("nightly")]
 HEADROOM, SIZE, MOST = 40 * MEGABYTE, 64 * 1024, 4000
 FULL_FOR, STALLED_FOR = 15, 30
+SELF_RECOVERY = seconds(25)
 
 
 @pytest.mark.rmq_scenario("L12")
@@ -29,7 +35,7 @@ def test_disk_alarm_blocks_publishers_before_the_disk_is_full(stage, blamed):
     workload.prepare()
     leave = read_own_state(leader)["disk_free_limit"] + HEADROOM
 
-    with stage.chaos.inject(disk_filled(stage.cluster, leader, leave=leave)):
+    with stage.chaos.inject(disk_filled(leader, leave=leave)):
         await_free_space_report(leader, leave)
         workload.publish(workload.queue, body=SIZE, limit=MOST, rate=100, window=20, reconnect=False)
         poll_until(
@@ -55,18 +61,26 @@ def test_disk_alarm_blocks_publishers_before_the_disk_is_full(stage, blamed):
 @pytest.mark.rmq_allows_log(
     r"the broker ended with \d+ by itself|[Cc]rash dump is being written", reason="a broker may crash on a full disk"
 )
-@experiment(seconds=45)
-def test_broker_recovers_when_its_full_disk_is_freed(stage, budget, blamed):
-    """Another program fills a leader's disk for 15 s under load, so that writes fail with ENOSPC. Then it is freed."""
+@experiment(seconds=65)
+def test_broker_recovers_when_its_full_disk_is_freed(stage, budget, blamed, note):
+    """Another program fills a leader's disk for 15 s under load, so that writes fail with ENOSPC. Then it is freed.
+    RabbitMQ gives up on a log that it cannot write, whatever its settings: the broker may then need one restart."""
     leader = stage.cluster.nodes[0]
     workload = stage.workload(stage.quorum("quorum.load", home=leader))
     stage.cluster.await_written(workload.queue)
     limit = budget.of(REJOIN, "recovery")
 
-    with workload.running(progress_within=limit), stage.chaos.inject(disk_filled(stage.cluster, leader)):
-        watch_for(FULL_FOR, "the full disk")
-        freed_at = clock.now()
+    with workload.running(progress_within=limit):
+        with stage.chaos.inject(disk_filled(leader)):
+            watch_for(FULL_FOR, "the full disk")
+            freed_at = clock.now()
+        what = f"{leader} to recover by itself"
+        if left := poll_until(stage.stack.steady.problems, lambda found: not found, what=what, within=SELF_RECOVERY):
+            with stage.chaos.inject(replace(killed(stage.cluster, leader), in_effect=lambda: has_exited(leader))):
+                pass
 
+    if left:
+        note(Note(KNOWN_RISK, f"after its disk was full, a broker needs a restart: {SELF_RECOVERY} later, {left[0]}"))
     history = workload.history
     took = measure_stall_after(history, freed_at)
     judge(check_time("clients_resume", took, limit, "clients", "resume once the disk was freed", history=history))
@@ -89,6 +103,10 @@ def test_stalled_disk_of_a_leader_loses_no_confirmed_message(stage, budget, blam
     took = measure_stall_after(history, resumed_at)
     judge(check_time("clients_resume", took, limit, "clients", "resume after the stall", history=history))
     verify(history, *build_safety_checkers(blamed))
+
+
+def has_exited(node: Node) -> bool:
+    return node.state() == ServiceState.STOPPED
 
 
 def read_own_state(node: Node) -> dict[str, int]:

@@ -58,6 +58,8 @@ def leaves_service(steps: Sequence[Step], repertoire: Repertoire) -> bool:
 
     A cut between two brokers counts against both, because ``pause_minority`` pauses both.
     """
+    if any(step.type.blocks_all for step in steps):
+        return False
     hit = {role for step in steps if step.type.is_disabling for role in step.targets}
     has_entry_point = not repertoire.balancers or not hit.issuperset(repertoire.balancers)
     return has_entry_point and 2 * len(set(repertoire.brokers) - hit) > len(repertoire.brokers)

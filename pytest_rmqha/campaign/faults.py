@@ -21,6 +21,7 @@ from pytest_rmqha.faults.network import epmd_answers
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.links import Link, apply_in_parallel
 from pytest_rmqha.outside import ServiceState
+from pytest_rmqha.waiting import await_match, seconds
 
 CLEAR, SLOW, SILENT, CLOSED = range(4)
 """The states of a link. Where faults share one, the most severe applies."""
@@ -32,6 +33,18 @@ LINK_FAULTS: Mapping[str, tuple[int, str]] = {
     "cut-silently": (SILENT, "link {}–{} silently cut"),
 }
 LATENCY, PROBE_TIMEOUT = 200, 0.3  # milliseconds each way, and seconds: a slowed link does not answer in time
+
+
+def _restart_afterwards(fault: Fault, node: Node) -> Fault:
+    """Heal as an operator must: after ENOSPC, a broker may keep running with its replicas stopped."""
+
+    def heal() -> None:
+        fault.heal()
+        node.kill()
+        await_match(node.state, lambda state: state == ServiceState.STOPPED, what=f"{node} to exit", within=seconds(20))
+        node.start()
+
+    return replace(fault, heal=heal)
 
 
 @dataclass
@@ -86,7 +99,7 @@ class StepFaults:
             ),
             "freeze": lambda: broker_faults.frozen(cluster, node),
             "power-cut": lambda: disk_faults.power_cut(cluster, node),
-            "fill-disk": lambda: disk_faults.disk_filled(cluster, node),
+            "fill-disk": lambda: _restart_afterwards(disk_faults.disk_filled(node), node),
             "stall-disk": lambda: disk_faults.disk_stalled(cluster, node, duration=step.seconds),
         }
         fault = faults[step.fault]()

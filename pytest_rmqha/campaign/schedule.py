@@ -30,12 +30,14 @@ CHECKS = (
 class FaultType:
     """``hits`` is a broker, all links of a broker, the links between a pair of brokers, or a balancer.
 
-    While the fault lasts, clients may wait as long as the most lenient of its ``situations`` allows.
+    While the fault lasts, clients may wait as long as the most lenient of its ``situations`` allows. One that
+    ``blocks_all``, as a disk alarm does by design, promises them nothing.
     """
 
     hits: str
     situations: tuple[str, ...]
     is_disabling: bool = True
+    blocks_all: bool = False
 
 
 FAULTS: Mapping[str, FaultType] = {
@@ -44,8 +46,8 @@ FAULTS: Mapping[str, FaultType] = {
     "stop": FaultType(BROKER, (BROKER_KILL,)),
     "freeze": FaultType(BROKER, (SILENT_PARTITION,)),
     "power-cut": FaultType(BROKER, (SILENT_PARTITION,)),
-    "fill-disk": FaultType(BROKER, (COLD_START,)),
-    "stall-disk": FaultType(BROKER, (COLD_START,)),
+    "fill-disk": FaultType(BROKER, (COLD_START,), blocks_all=True),
+    "stall-disk": FaultType(BROKER, (COLD_START,), blocks_all=True),
     "isolate": FaultType(LINKS, (CLEAN_PARTITION, ISOLATED_BROKER)),
     "isolate-silently": FaultType(LINKS, (SILENT_PARTITION, ISOLATED_BROKER)),
     "slow": FaultType(LINKS, (CLEAN_PARTITION,), is_disabling=False),

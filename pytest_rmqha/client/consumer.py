@@ -212,7 +212,7 @@ class Consumer(threading.Thread):
         if OFFSET in self.arguments and OFFSET in (properties.headers or {}):
             self.arguments[OFFSET] = int(properties.headers[OFFSET]) + 1
             self.ledger.offsets[self.target.vhost, self.queue] = self.arguments[OFFSET]
-        is_old = self.resume and message.parse(body).load != self.ledger.load
+        is_old = self.resume and message.parse(body).load not in ("", self.ledger.load)
         if is_old or (self.follow and self._record_foreign(body, properties.headers or {})):
             channel.basic_ack(method.delivery_tag)
             return

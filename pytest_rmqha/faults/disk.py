@@ -12,7 +12,6 @@ from pytest_rmqha.faults.cluster import killed_whole
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import all_nodes_joined, host_killed
 from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.waiting import seconds
 
 MEGABYTE = 1 << 20
 STALL_MARGIN = 60
@@ -59,10 +58,10 @@ def _cut(cluster: Cluster, crash: Fault, nodes: Sequence[Node], proxies: Sequenc
     return replace(crash, inject=inject, in_effect=in_effect, heal=heal, targets=targets)
 
 
-def disk_filled(cluster: Cluster, node: Node, *, leave: int = 0) -> Fault:
+def disk_filled(node: Node, *, leave: int = 0) -> Fault:
     """Fill the broker's disk with a foreign file until ``leave`` bytes are free. At 0, a write must fail with ENOSPC.
 
-    The heal deletes the file. A broker that has crashed meanwhile is left to its service manager.
+    The heal only deletes the file. After ENOSPC, a broker may need a restart as well (docs/known-behaviour.md).
     """
     disks, service = node.get_disks(), node.service
 
@@ -74,8 +73,7 @@ def disk_filled(cluster: Cluster, node: Node, *, leave: int = 0) -> Fault:
         inject=lambda: disks.fill(service, leave),
         heal=lambda: disks.fill(service, None),
         in_effect=lambda: disks.measure_free(service) <= (leave and leave + 10 * MEGABYTE),
-        is_gone=lambda: all_nodes_joined(cluster) and is_free(),
-        gone_within=seconds(120),
+        is_gone=is_free,
         targets=(service,),
         undone=is_free,
     )

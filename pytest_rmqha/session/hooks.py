@@ -19,7 +19,7 @@ from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.former_names import find_former_nodeid, to_present_nodeid
 from pytest_rmqha.runs.records import Run
 from pytest_rmqha.runs.settings import OF_IMAGE, Option, Settings, list_compose_images, resolve
-from pytest_rmqha.session import allure_view, config_base, ending, live, recorder, resumed_run
+from pytest_rmqha.session import allure_view, config_base, ending, inapplicable, live, recorder, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.session.parallel import controller
 from pytest_rmqha.session.recorder import (
@@ -211,7 +211,7 @@ def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object, object]:
     try:
         return (yield)
     except pytest.skip.Exception as skipped:
-        if not is_scenario(item):
+        if not is_scenario(item) or inapplicable.REASON in item.stash:
             raise
         raise to_no_verdict(skipped) from None
 

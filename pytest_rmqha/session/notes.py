@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.checkers.notes import KNOWN_RISK, Note, merge_notes
+from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, Note, merge_notes
 from pytest_rmqha.config.deployment.manual_setup import NOT_APPLIED
 from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -29,8 +29,8 @@ def add_notes(item: pytest.Item, *notes: Note) -> None:
     item.stash.setdefault(_NOTES, []).extend(notes)
 
 
-def add_run_notes(config: pytest.Config, *notes: Note) -> None:
-    config.stash.setdefault(_OF_STACK, []).extend(notes)
+def note_untested_power_cuts(config: pytest.Config, obstacle: str) -> None:
+    config.stash[_OF_STACK] = [Note(NOT_TESTED, f"power cuts, because {obstacle}")]
 
 
 def add_runbook(item: pytest.Item, *steps: RunbookStep) -> None:

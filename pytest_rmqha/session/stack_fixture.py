@@ -9,7 +9,6 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.adapters import allure
-from pytest_rmqha.checkers.notes import NOT_TESTED, Note
 from pytest_rmqha.config.lint.consistency import check_stack
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding
 from pytest_rmqha.errors import (
@@ -28,7 +27,7 @@ from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session import failure_evidence, live, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
-from pytest_rmqha.session.notes import add_notes, add_run_notes
+from pytest_rmqha.session.notes import add_notes, note_untested_power_cuts
 from pytest_rmqha.session.stash import CONFIGURATION, RUN
 from pytest_rmqha.session.status import LoadRates
 from pytest_rmqha.stack import versions
@@ -74,7 +73,7 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         allure.write_environment(allure_folder, programs)
         request.config.stash[STACK], request.config.stash[CPU] = stack, CpuMonitor(files.queue_count)
         if obstacle := stack.cluster.nodes[0].without_disk:
-            add_run_notes(request.config, Note(NOT_TESTED, f"power cuts, because {obstacle}"))
+            note_untested_power_cuts(request.config, obstacle)
         yield stack
     except UserInputError as error:
         lines = [f"{one.position}: error: {one.text}" for one in error.locations]

@@ -29,7 +29,7 @@ from pytest_rmqha.session.config_base import read_deployed
 from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.session.markers import MARKS, Marks
 from pytest_rmqha.session.mirroring import may_mirror
-from pytest_rmqha.session.notes import CAMPAIGN
+from pytest_rmqha.session.notes import CAMPAIGN, note_untested_power_cuts
 from pytest_rmqha.session.recorder import PHASES, Phases, add_verdicts, classify, save_failures
 from pytest_rmqha.session.sampling import reduce_queues
 from pytest_rmqha.session.stack_fixture import CPU, STACK
@@ -64,6 +64,7 @@ def rmq_stage(request: pytest.FixtureRequest, rmq_stack: Stack) -> Stage:
 def _require_disks(item: pytest.Item, stack: Stack) -> None:
     """Whether the engine allows disks is known only once the stack runs."""
     if "disks" in item.stash[MARKS].requires and (obstacle := stack.cluster.nodes[0].without_disk):
+        note_untested_power_cuts(item.config, obstacle)
         deselect(item, f"requires disks: {obstacle}")
 
 

@@ -41,6 +41,7 @@ RAM_NODE_WAITS = AllowedLog(
     re.compile(r"the broker ended with 1 by itself|Crash dump is being written"),
     "a RAM node cannot boot without a peer; the service manager restarts it",
 )
+FULL_DISK = AllowedLog(RAM_NODE_WAITS.pattern, "a broker may crash on a full disk")
 
 
 def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
@@ -48,6 +49,8 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
     budgets = Budgets(objectives=stage.objectives)
     if any(broker.node_type == "ram" for broker in stage.stack.topology.brokers):
         stage.allowed_logs += (RAM_NODE_WAITS,)
+    if any(step.fault == "fill-disk" for step in episode.schedule.steps):
+        stage.allowed_logs += (FULL_DISK,)
     application = stage.start_application() if stage.application_file else None
     with _load(stage, episode) as (load, leader):
         faults = StepFaults.resolve(stage, repertoire, leader)

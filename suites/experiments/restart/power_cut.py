@@ -5,8 +5,11 @@ Nobody consumes before the cut, because a message that was delivered at once wou
 
 from __future__ import annotations
 
+import contextlib
 import math
+import threading
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
 from limits import check
@@ -24,9 +27,10 @@ from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.queues.plan import MAX_BACKLOG, Target
 from pytest_rmqha.queues.queue import RecoveryPoint, find_recovery_point
-from pytest_rmqha.waiting import Budget, await_match, matches_in_time, poll_until, seconds
+from pytest_rmqha.waiting import Budget, matches_in_time, poll_until, seconds, watch_for
 from pytest_rmqha.workload.history import History, Stream
 
+Counters = Mapping[str, Mapping[str, int]]
 LEAD = 2.0
 WRITEBACK = 40.0
 """Seconds within which Linux writes cached data by default: ``dirty_expire_centisecs``, one more interval, and a margin."""
@@ -45,8 +49,9 @@ class PowerCut:
     history: History
     targets: Mapping[str, Target]  # by the name of the stream of messages
     attempts: Sequence[tuple[float, Mapping[str, int]]]  # seconds before the cut, and each stream's messages by then
-    attempted: Mapping[str, int]  # each stream's messages when the cut had been confirmed
-    problems: Sequence[str]  # why the stack did not become healthy
+    attempted: Mapping[str, int]  # each stream's messages at the cut
+    idle: Sequence[str] = ()  # the queues that confirmed nothing just before it
+    problems: Sequence[str] = ()  # why the stack did not become healthy
     healthy_after: float
     is_served: bool
 
@@ -82,22 +87,14 @@ def cut_power_under_load(
     with load_access(stage, {queue for target in targets for queue in target.affected_queues}):
         _write_declarations(stage, targets)
         load = QueueLoad(stage, targets)
-        samples: list[tuple[float, Mapping[str, int]]] = [(clock.now(), {})]
-
-        def sample() -> float:
-            at = clock.now()
-            samples.append((at, {name: one["attempted"] for name, one in load.workload.status()["streams"].items()}))
-            return at
-
-        streams = load.publish_steadily(MOST)
-        if not _is_served(load):
-            raise NoVerdict("the power was not cut, because not every publisher was served beforehand")
-        due = sample() + lead
-        with stage.timeline.waiting("the load before the power cut"):
-            await_match(sample, lambda at: at >= due, what="the power cut", within=seconds(lead + 10), every=0.1)
-        with stage.chaos.inject(fault):
+        began, streams = clock.now(), load.publish_steadily(MOST)
+        with contextlib.ExitStack() as outage:
+            with _sampling(load) as samples:
+                if not _is_served(load):
+                    raise NoVerdict("the power was not cut, because not every publisher was served beforehand")
+                watch_for(lead, "the load before the power cut")
+                outage.enter_context(stage.chaos.inject(fault))
             cut_at = max(event.at for event in stage.events if event.kind == "fault.injected")
-            sample()
             if any(node.service not in fault.targets for node in stage.cluster.nodes):
                 _is_served(load)  # so that new leaders confirm messages that the returning broker must catch up with
         what = "a healthy stack after its boot"
@@ -107,15 +104,45 @@ def cut_power_under_load(
         # A queue that has not come back must not hide what the others have lost.
         load.readable = [queue for queue in load.readable if not any(f"{queue} " in text for text in problems)]
         history, _ = load.collect()
+    before = [(at, one) for at, one in samples if at <= cut_at]
+    after = next(one for at, one in samples if at > cut_at)
+    earlier = next((_count(one, "confirmed") for at, one in reversed(before) if at <= cut_at - LEAD), {})
     return PowerCut(
         history=history,
         targets=streams,
-        attempts=[(cut_at - at, counts) for at, counts in samples[:-1]],
-        attempted=samples[-1][1],
+        attempts=[(cut_at - began, {}), *((cut_at - at, _count(one, "attempted")) for at, one in before)],
+        attempted=_count(after, "attempted"),
+        idle=[str(streams[name].queue) for name in streams if after[name]["confirmed"] == earlier.get(name, 0)],
         problems=problems,
         healthy_after=healthy_after,
         is_served=is_served,
     )
+
+
+@contextlib.contextmanager
+def _sampling(load: QueueLoad) -> Iterator[list[tuple[float, Counters]]]:
+    """Record every stream's counters ten times a second, also while the fault is being injected, and once at the end."""
+    samples: list[tuple[float, Counters]] = []
+    is_over = threading.Event()
+
+    def record() -> None:
+        while True:
+            is_last = is_over.wait(0.1)
+            samples.append((clock.now(), load.workload.status()["streams"]))
+            if is_last:
+                return
+
+    with ThreadPoolExecutor(max_workers=1) as pool:
+        recording = pool.submit(record)
+        try:
+            yield samples
+        finally:
+            is_over.set()
+        recording.result()
+
+
+def _count(counters: Counters, kind: str) -> dict[str, int]:
+    return {name: one[kind] for name, one in counters.items()}
 
 
 def _write_declarations(stage: Stage, targets: Sequence[Target]) -> None:
@@ -168,6 +195,10 @@ def check_loss(stage: Stage, seen: PowerCut) -> Iterator[Verdict]:
     elif unsure := [str(seen.targets[one.name].queue) for one in seen.history.streams if one.unseen.count()]:
         yield Verdict(
             Outcome.UNDECIDED, LOSS, f"{format_list(unsure)} could not be read to the end after the power cut"
+        )
+    elif seen.idle:
+        yield Verdict(
+            Outcome.UNDECIDED, LOSS, f"{format_list(seen.idle)} confirmed nothing in the {LEAD:g} s before the cut"
         )
     elif rest.streams:
         yield QueueLoss(stage.stack).check(rest, [], "in the power cut")

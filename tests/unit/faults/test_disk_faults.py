@@ -69,7 +69,7 @@ def test_kill_without_a_cut_of_every_disk_is_not_confirmed(world, case):
 def test_full_disk_is_confirmed_by_its_free_space(world, leave, free, is_confirmed):
     world.disks.measure_free.return_value = free * MEGABYTE
 
-    assert disk_filled(world.cluster, world.cluster.nodes[0], leave=leave * MEGABYTE).in_effect() == is_confirmed
+    assert disk_filled(world.cluster.nodes[0], leave=leave * MEGABYTE).in_effect() == is_confirmed
 
 
 def test_stall_that_blocks_no_write_is_not_confirmed_and_is_ended(world):
@@ -82,7 +82,7 @@ def test_stall_that_blocks_no_write_is_not_confirmed_and_is_ended(world):
     world.disks.resume.assert_called_once_with("rmq1")
 
 
-@pytest.mark.parametrize("build", [power_cut, disk_filled, disk_stalled])
+@pytest.mark.parametrize("build", [power_cut, lambda _, node: disk_filled(node), disk_stalled])
 def test_broker_without_a_disk_is_refused(world, build):
     world.disks.obstacle = "no loop devices"
 

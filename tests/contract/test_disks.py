@@ -1,0 +1,124 @@
+"""Real disks without a broker: a container that only mounts one stands in for it."""
+
+import os
+import secrets
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import docker.types
+import pytest
+
+from pytest_rmqha.adapters import leftovers
+from pytest_rmqha.adapters.disks import LoopDisks
+from pytest_rmqha.adapters.engine import SERVICE, Engine
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.images.spec import image_specs
+from pytest_rmqha.images.store import require_present
+from pytest_rmqha.waiting import await_match, seconds
+
+MEGABYTE = 1 << 20
+
+
+def start_disk(run):
+    image, engine = require_present(image_specs("3.10", {}))["client"], Engine(run)
+    engine.helper_labels = leftovers.build_owner_labels(run)
+    disks = LoopDisks(engine, image, {"writer": "/data"})
+    disks.create(100 * MEGABYTE)
+    mounts, labels = [docker.types.Mount("/data", disks.name("writer"))], {**engine.helper_labels, SERVICE: "writer"}
+    engine.client.containers.run(
+        image, entrypoint=["sleep", "300"], mounts=mounts, labels=labels, network_mode="none", detach=True
+    )
+    disks.sync(500 * MEGABYTE)
+    return engine, disks
+
+
+def list_devices(run):
+    files = Path("/sys/block").glob("loop*/loop/backing_file")
+    return [file for file in files if file.exists() and run in file.read_text()]
+
+
+@pytest.fixture
+def run():
+    name = f"contract-{secrets.token_hex(3)}"
+    yield name
+    leftovers.take_down(name)
+    await_match(
+        lambda: list_devices(name), lambda left: not left, what="the devices to be released", within=seconds(10)
+    )
+
+
+@pytest.fixture
+def disk(run):
+    try:
+        return start_disk(run)
+    except ToolFailed as error:
+        if "does not allow loop devices" not in str(error):
+            raise
+        pytest.skip(str(error))
+
+
+def test_cut_keeps_only_what_was_synced_and_a_kill_keeps_everything(disk):
+    engine, disks = disk
+    script = "echo kept >/data/synced; sync /data/synced; echo cached >/data/{}"
+
+    engine.must("writer", "sh", "-c", script.format("killed"))
+    engine.stop("writer", grace=0)
+    assert not disks.has_lost_unsynced("writer")
+    engine.start("writer")
+    engine.must("writer", "sh", "-c", script.format("cut"))
+    disks.cut(["writer"], lambda: engine.pause("writer"))
+    engine.kill("writer")
+    engine.container("writer").wait()
+
+    assert disks.has_lost_unsynced("writer")
+    engine.start("writer")
+    assert engine.exec("writer", "cat", "/data/synced", "/data/killed", "/data/cut").out == "kept\ncached\n"
+
+
+def test_full_disk_refuses_writes_until_it_is_freed(disk):
+    engine, disks = disk
+    write = ("dd", "if=/dev/zero", "of=/data/file", "bs=1M", "count=2", "conv=fsync")
+
+    disks.fill("writer", 0)
+    assert "No space left" in engine.exec("writer", *write).err
+    assert disks.measure_free("writer") == 0
+    disks.fill("writer", None)
+    assert engine.exec("writer", *write).code == 0
+
+
+def test_stall_blocks_a_write_and_ends_by_itself(disk):
+    engine, disks = disk
+
+    disks.stall("writer", 4)
+    assert disks.is_stalled("writer")
+    engine.must("writer", "touch", "/data/file", within=20)
+
+    await_match(lambda: disks.is_stalled("writer"), lambda on: not on, what="the stall to end", within=seconds(2))
+
+
+def test_helper_leaves_an_ordinary_volume_alone(disk):
+    engine, disks = disk
+    engine.client.volumes.create(disks.name("other"), labels=dict(engine.helper_labels))
+
+    with pytest.raises(ToolFailed, match="not on this run's loop device"):
+        disks.measure_free("other")
+
+
+@pytest.mark.usefixtures("disk")
+def test_clean_releases_the_stalled_disk_of_a_killed_run():
+    run = f"contract-{secrets.token_hex(3)}"
+    program = (
+        f"from tests.contract.test_disks import *; engine, disks = start_disk({run!r}); disks.stall('writer', 120);"
+        "disks.is_stalled('writer'); engine.container('writer').exec_run(['touch', '/data/file'], detach=True);"
+        "os.kill(os.getpid(), signal.SIGKILL)"
+    )
+    environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])}
+    assert subprocess.run([sys.executable, "-c", program], env=environment).returncode == -signal.SIGKILL
+    assert list_devices(run) or not Path("/sys/block/loop0").exists()  # a remote engine's devices are not visible
+
+    subprocess.run([sys.executable, "-m", "pytest_rmqha.cli", "clean", "--run", run], check=True)
+
+    assert not leftovers.find_runs(run)
+    await_match(lambda: list_devices(run), lambda left: not left, what="the device to be released", within=seconds(10))

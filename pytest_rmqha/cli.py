@@ -12,9 +12,24 @@ from pytest_rmqha.commands.words import expand_short_options
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.masking.known import learn_environment
 
-COMMANDS = ("verify", "shrink", "init", "doctor", "images", "config", "run", "up", "report", "clean")
+COMMANDS = (
+    "verify",
+    "collect",
+    "accept",
+    "shrink",
+    "init",
+    "doctor",
+    "images",
+    "config",
+    "run",
+    "up",
+    "report",
+    "clean",
+)
 SUMMARIES = {
     "verify": "test a deployment, or the reference stack",
+    "collect": "read servers over SSH into a deployment folder, or check one for drift",
+    "accept": "test the delivered servers themselves",
     "shrink": "reduce a failing schedule to the steps that matter",
     "init": "draft the rmqha.yaml of a deployment",
     "doctor": "check that this machine meets the requirements of a run",
@@ -24,7 +39,7 @@ SUMMARIES = {
     "up": "start a stack, print how to connect to it, and leave it running",
     "down": "remove a stack that was left running",
     "report": "merge, render and compare finished runs",
-    "clean": "remove the containers, networks and volumes of dead runs",
+    "clean": "remove what dead runs have left, on the engine and on servers",
 }
 
 

@@ -26,7 +26,7 @@ from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.links import Detour, Links
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.objectives import Objectives
-from pytest_rmqha.outside import BrokerApi, ClientWire, Filter
+from pytest_rmqha.outside import BrokerApi, ClientWire, Filter, ServiceManager
 from pytest_rmqha.queues.queue import LossyQueues, RecoveryPoint
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Event, Timeline
@@ -44,6 +44,20 @@ MAX_PLACED = 20
 class DeclaredFiles(Protocol):
     @property
     def definitions(self) -> Sequence[ConfigFile]: ...
+
+
+class Guard(Protocol):
+    """Protects a stack that is not disposable. Either method raises a HarnessError to object."""
+
+    @property
+    def manager(self) -> ServiceManager: ...
+    def before_fault(self, fault: Fault, active: Sequence[Fault]) -> None: ...
+    def after_scenario(self) -> None: ...
+
+
+def get_guard(stack: object) -> Guard | None:
+    """Return the guard, which only a stack of servers has."""
+    return getattr(stack, "guard", None)
 
 
 class LeasedStack(Protocol):
@@ -180,6 +194,16 @@ class Stage:
         if self.stack.vip is None:
             raise HarnessError("this topology has no VIP; mark the scenario with rmq_requires('vip')")
         return self.stack.vip
+
+    @property
+    def is_on_servers(self) -> bool:
+        return get_guard(self.stack) is not None
+
+    @property
+    def manager(self) -> ServiceManager:
+        if (guard := get_guard(self.stack)) is None:
+            raise HarnessError("a copy has no service manager; mark the scenario with rmq_requires('servers')")
+        return guard.manager
 
     @property
     def links(self) -> Links:

@@ -80,6 +80,8 @@ class Link(ProxiedPath):
     target: Node
     proxies: tuple[str, ...]
     server: LinkProxies = field(repr=False, compare=False)
+    probe: Callable[[float], bool] | None = field(default=None, repr=False, compare=False)
+    """On servers, this tells whether the source can connect to the target within some seconds."""
 
     def __str__(self) -> str:
         return f"{self.source}→{self.target}"

@@ -116,7 +116,7 @@ class Node(Member):
     @property
     def without_disk(self) -> str:
         """Why the broker has no disk that a fault can strike, or ""."""
-        return "this back end has no disks" if self.disks is None else self.disks.obstacle
+        return "a run may not strike the disks of servers" if self.disks is None else self.disks.obstacle
 
     def get_disks(self) -> Disks:
         if self.disks is None or self.without_disk:

@@ -24,6 +24,8 @@ REJOIN = "broker_rejoins"
 MEMORY_ALARM = "memory_alarm"
 FAULT_ELSEWHERE = "fault_elsewhere"
 SILENT_CLIENT = "silent_client"
+SERVICE_RESTART = "service_restarts"
+HOST_REBOOT = "host_reboots"
 
 SITUATIONS: Mapping[str, str] = {
     BROKER_KILL: "a broker is killed, stopped or removed",
@@ -38,6 +40,8 @@ SITUATIONS: Mapping[str, str] = {
     MEMORY_ALARM: "a broker's memory alarm clears",
     FAULT_ELSEWHERE: "a fault occurs in another virtual host",
     SILENT_CLIENT: "a client stops responding",
+    SERVICE_RESTART: "on a server, systemd starts a program after its crash or a reboot",
+    HOST_REBOOT: "a server is rebooted",
 }
 
 # All times are in seconds.
@@ -89,6 +93,8 @@ TABLE: tuple[Objective, ...] = (
     _row(MEMORY_ALARM, "recovery", 10),
     _row(FAULT_ELSEWHERE, "publishing", 3),
     _row(SILENT_CLIENT, "noticed", 3 * HEARTBEAT + 5, 80),
+    _row(SERVICE_RESTART, "recovery", 90),
+    _row(HOST_REBOOT, "boot", 600),
 )
 ROWS: Mapping[tuple[str, str], Objective] = {(row.situation, row.measure): row for row in TABLE}
 FOLLOWING = ("delivery", "connecting")

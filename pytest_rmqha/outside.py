@@ -8,6 +8,7 @@ from enum import StrEnum
 from typing import Any, Protocol
 
 from pytest_rmqha.clock import RemoteClock
+from pytest_rmqha.waiting import Budget
 
 
 class ServiceState(StrEnum):
@@ -38,6 +39,7 @@ class Containers(Protocol):
 
     clock: RemoteClock
 
+    def services(self) -> tuple[str, ...]: ...
     def state(self, service: str) -> str: ...
     def kill(self, service: str, signal: str = "SIGKILL") -> None: ...
     def stop(self, service: str, grace: float = 30) -> None: ...
@@ -55,7 +57,7 @@ class Containers(Protocol):
     def on_host_of(self, service: str, *command: str) -> str:
         """Run a command on a stopped service's data and return its output. Raise ToolFailed if it cannot."""
 
-    def logs(self, service: str, tail: int = 5000, since: datetime | None = None) -> str:
+    def logs(self, service: str, tail: int = 5000, since: datetime | None = None, until: datetime | None = None) -> str:
         """Return the last ``tail`` lines, or all lines after ``since``."""
 
     def exit_code(self, service: str) -> int: ...
@@ -75,6 +77,26 @@ class Hosts(Protocol):
 
     def answer(self, address: str, port: int) -> str:
         """Probe the address from another member and return "open", "refused" or "silent"."""
+
+
+class ServiceManager(Protocol):
+    """The service manager of real hosts. A service has one or more programs, each with a unit."""
+
+    def list_beside(self, service: str) -> tuple[str, ...]:
+        """Return all services on this service's host."""
+
+    def list_programs(self, service: str) -> tuple[str, ...]: ...
+    def describe_unit(self, service: str, program: str) -> tuple[str, str, int]:
+        """Return the unit's name, its sub-state and its main process."""
+
+    def crash(self, service: str, program: str, limit: Budget) -> None:
+        """Send SIGKILL, and do nothing else for at least ``limit``."""
+
+    def start_program(self, service: str, program: str) -> None: ...
+    def start_stopped_units(self) -> None: ...
+    def reboot(self, service: str) -> None: ...
+    def read_boot(self, service: str) -> tuple[str, bool]:
+        """Return the host's boot id, and whether that boot has finished."""
 
 
 class Disks(Protocol):

@@ -93,6 +93,7 @@ def resources(request: pytest.FixtureRequest, rmq_stack: LeasedStack, note: Call
 
 
 @pytest.mark.rmq_scenario("G10")
+@pytest.mark.rmq_on_servers
 @experiment(seconds=1)
 def test_everything_that_the_files_declare_is_on_every_node(resources, idle_clients, blamed):
     """Before any fault, each node must see all its peers and have every permanent object in the definitions files."""
@@ -100,6 +101,7 @@ def test_everything_that_the_files_declare_is_on_every_node(resources, idle_clie
 
 
 @pytest.mark.rmq_scenario("G3")
+@pytest.mark.rmq_on_servers
 def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(observe, queues, note):
     """With no fault, a user's classic queue needs 2 replicas in sync; a quorum queue or stream, 3 (2 on two nodes)."""
     seen = observe(inspect_healthy_stack)
@@ -111,6 +113,7 @@ def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(observe, queues
 
 @pytest.mark.rmq_scenario("G6")
 @pytest.mark.rmq_requires("proxy_amqp")
+@pytest.mark.rmq_on_servers
 def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(observe, blamed):
     """With no fault, 12 connections must all open. Every active broker must get some and, if not alone, at most 67 %.
     A broker that is an HAProxy ``backup`` server must be UP and get none."""
@@ -134,6 +137,7 @@ def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(obse
 
 
 @pytest.mark.rmq_scenario("G9")
+@pytest.mark.rmq_on_servers
 def test_no_default_login_and_no_open_page_through_the_vip(observe, blamed):
     """AMQP and the management API must refuse guest:guest; the API and HAProxy's statistics must require a login."""
     seen = observe(inspect_healthy_stack)
@@ -163,6 +167,7 @@ def test_every_route_works_through_every_broker(stage, note):
 
 
 @pytest.mark.rmq_scenario("G17")
+@pytest.mark.rmq_on_servers
 def test_certificates_are_within_their_validity_period(observe, note):
     """The certificate and intermediates on each TLS port of the proxies and brokers must be valid now."""
     ports, now = observe(inspect_healthy_stack).tls_ports, datetime.now(UTC)
@@ -253,6 +258,7 @@ def test_every_amqp_port_serves_clients_while_each_broker_is_down(stage, note):
 
 
 @pytest.mark.rmq_scenario("G4")
+@pytest.mark.rmq_on_servers
 def test_each_durable_queue_outlives_its_home_node(observe, budget, blamed, queues, note):
     """The node that leads one of each kind of the user's queues gets SIGKILL under load, and is started again.
     Each queue must get a new leader, resynchronise its replicas and lose no confirmed message."""
@@ -270,6 +276,7 @@ def test_each_durable_queue_outlives_its_home_node(observe, budget, blamed, queu
 
 
 @pytest.mark.rmq_scenario("G12")
+@pytest.mark.rmq_on_servers
 def test_backlog_is_kept_while_consumers_fail_over(observe, budget, queues, note):
     """The node that leads the user's queues gets SIGKILL, and their consumers then stay away from a backlog for 20 s.
     No TTL, expiry or length limit may drop it, and no timer may do so within the longest outage that is allowed."""
@@ -281,6 +288,7 @@ def test_backlog_is_kept_while_consumers_fail_over(observe, budget, queues, note
 
 
 @pytest.mark.rmq_scenario("G5")
+@pytest.mark.rmq_on_servers
 def test_remaining_brokers_serve_all_clients(observe, budget, blamed, queues):
     """After SIGKILL of the node that leads the user's queues, publishers must get confirms and 24 new clients connect."""
     seen = observe(kill_leaders_of_user_queues)
@@ -422,6 +430,7 @@ def _check_service(proxy: Balancer, within: Budget, *, is_served: bool, is_alone
 
 
 @pytest.mark.rmq_scenario("G1")
+@pytest.mark.rmq_on_servers
 @experiment(seconds=1, symptoms=[Symptom.IDLE_CLIENT])
 def test_an_idle_client_survives_ninety_seconds(idle_clients, blamed):
     """Clients that send only heartbeats through the entry point must stay connected for 90 s without a fault."""
@@ -429,6 +438,7 @@ def test_an_idle_client_survives_ninety_seconds(idle_clients, blamed):
 
 
 @pytest.mark.rmq_scenario("G2")
+@pytest.mark.rmq_on_servers
 @experiment(seconds=4, symptoms=[Symptom.SILENT_CLIENT])
 def test_a_client_that_falls_silent_is_noticed(idle_clients, budget, blamed):
     """A client that keeps its socket open but sends nothing, not even heartbeats, must be disconnected in time."""
@@ -437,6 +447,7 @@ def test_a_client_that_falls_silent_is_noticed(idle_clients, budget, blamed):
 
 
 @pytest.mark.rmq_scenario("G11")
+@pytest.mark.rmq_on_servers
 @experiment(seconds=1)
 def test_everything_that_the_files_declare_is_still_on_every_node_at_the_end(resources, rmq_stack, blamed):
     """After the faults, each node must see all its peers and have every permanent object in the definitions files."""

@@ -19,6 +19,7 @@ NO_MAJORITY = (
 
 
 @pytest.mark.rmq_scenario("G14")
+@pytest.mark.rmq_on_servers
 @experiment(seconds=1)
 def test_enough_brokers_remain_when_one_is_lost(pytestconfig: pytest.Config, note: Callable[..., None]) -> None:
     """Only the files are read. Losing any one host must leave brokers that do not pause and have any needed majority."""

@@ -38,6 +38,7 @@ EARLIEST = 0.75  # a silent peer is detected after 0.75 to 1.25 times the tick t
 
 @pytest.mark.rmq_scenario("N1")
 @pytest.mark.rmq_requires("quorum")
+@pytest.mark.rmq_on_servers
 def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(observe, budget, blamed, line):
     """One node leads a quorum queue and a mirrored one (``ha-mode: all``, automatic sync, ``when-synced`` promotion).
     It gets SIGKILL under load. On a stack without mirroring, both are quorum queues."""
@@ -49,6 +50,7 @@ def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(
 
 @pytest.mark.rmq_scenario("N2")
 @pytest.mark.rmq_requires("quorum")
+@pytest.mark.rmq_on_servers
 @experiment(seconds=18, under_load=True)
 def test_stopping_the_leader_hands_its_queues_over_without_loss(stage, budget, blamed):
     """The leaders' node gets SIGTERM under load. A synchronised mirror and another quorum queue member must take over."""
@@ -85,6 +87,7 @@ def test_a_leader_whose_host_is_gone_is_replaced_although_nobody_refuses_at_its_
 
 @pytest.mark.rmq_scenario("N5")
 @pytest.mark.rmq_requires("quorum")
+@pytest.mark.rmq_on_servers
 def test_clients_of_a_killed_node_reconnect_and_a_queue_led_elsewhere_is_untouched(observe, budget, blamed):
     """A node gets SIGKILL while its clients publish to a replicated queue on another node, whose leader must stay."""
     seen = observe(the_leaders_node_is_killed)

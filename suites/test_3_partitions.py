@@ -73,6 +73,7 @@ def judge_minority_pause(paused_after: float, others_answered: bool, limit: Budg
 
 @pytest.mark.rmq_requires("mnesia")
 @pytest.mark.rmq_scenario("P2")
+@pytest.mark.rmq_on_servers
 @experiment(seconds=14, under_load=True)
 def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(stage, budget, blamed):
     """The queue leaders' node has its connections to all peers closed, and new ones refused, so it notices at once."""
@@ -91,6 +92,7 @@ def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(stage,
 
 @pytest.mark.rmq_requires("mnesia")
 @pytest.mark.rmq_scenario("P2")
+@pytest.mark.rmq_on_servers
 def test_a_silently_isolated_broker_pauses_and_its_clients_go_on_elsewhere(observe, budget, blamed):
     """All traffic between one node and its peers is dropped with no TCP reset, so only ``net_ticktime`` reveals it."""
     seen = observe(isolate_broker_silently)
@@ -121,6 +123,7 @@ def check_minority_confirms(seen: Isolation | IsolatedBackend, blamed: Blamed) -
 
 @pytest.mark.rmq_requires("mnesia")
 @pytest.mark.rmq_scenario("P3")
+@pytest.mark.rmq_on_servers
 def test_what_a_minority_confirms_while_it_is_cut_off_survives(observe, budget, blamed):
     """All traffic between a replicated queue's leader and its peers is dropped with no TCP reset, until it pauses.
     A publisher stays on that node with a channel opened before the cut, and must lose no confirmed message."""
@@ -229,6 +232,7 @@ def run_partial_partition(stage: Stage, workload: Workload, budget: Budgets, bla
 
 
 @pytest.mark.rmq_scenario("P7")
+@pytest.mark.rmq_on_servers(several_members=True)
 @experiment(seconds=15, symptoms=[Symptom.PARTITION], under_load=True)
 def test_after_a_partial_partition_everybody_is_served_again(stage, budget, blamed):
     """The link between two followers is closed. Under ``pause_minority`` both must pause; on Khepri, neither may.
@@ -348,6 +352,7 @@ def judge_isolated_broker(seen: IsolatedBackend, budget: Budgets, blamed: Blamed
 
 @pytest.mark.rmq_requires("khepri")
 @pytest.mark.rmq_scenario("P3")
+@pytest.mark.rmq_on_servers
 def test_what_is_confirmed_by_a_broker_without_a_majority_survives(observe, blamed):
     """All traffic between the Khepri leader's node and its peers is dropped with no TCP reset, and then restored.
     A publisher stays on that node and sends to a quorum queue that it led. No confirmed message may be lost."""
@@ -358,6 +363,7 @@ def test_what_is_confirmed_by_a_broker_without_a_majority_survives(observe, blam
 
 @pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_scenario("P16")
+@pytest.mark.rmq_on_servers
 def test_clients_are_served_while_the_metadata_leader_is_silently_cut_off(observe, budget, blamed):
     """All traffic between the Khepri leader's node and its peers is dropped with no TCP reset. It keeps listening,
     so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
@@ -366,6 +372,7 @@ def test_clients_are_served_while_the_metadata_leader_is_silently_cut_off(observ
 
 @pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_scenario("P16")
+@pytest.mark.rmq_on_servers
 @experiment(seconds=13, under_load=True)
 def test_clients_are_served_while_a_metadata_follower_is_cleanly_cut_off(stage, budget, blamed):
     """A Khepri follower's node has its connections to all peers closed, and new ones refused. It keeps listening,
@@ -376,6 +383,7 @@ def test_clients_are_served_while_a_metadata_follower_is_cleanly_cut_off(stage, 
 @pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("P16")
+@pytest.mark.rmq_on_servers
 @experiment(seconds=13, under_load=True)
 def test_clients_are_served_while_the_metadata_leader_is_cleanly_cut_off(stage, budget, blamed):
     """The Khepri leader's node has its connections to all peers closed, and new ones refused. It keeps listening,
@@ -386,6 +394,7 @@ def test_clients_are_served_while_the_metadata_leader_is_cleanly_cut_off(stage, 
 @pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("P16")
+@pytest.mark.rmq_on_servers
 @experiment(seconds=13, under_load=True)
 def test_clients_are_served_while_a_metadata_follower_is_silently_cut_off(stage, budget, blamed):
     """All traffic between a Khepri follower's node and its peers is dropped with no TCP reset. It keeps listening,

@@ -29,6 +29,7 @@ pytestmark = [pytest.mark.rmq_requires("majority", "quorum", "all_disc"), ALLOW_
 
 
 @pytest.mark.rmq_scenario("B1")
+@pytest.mark.rmq_on_servers(several_members=True)
 def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(observe, budget, blamed):
     """All nodes get SIGTERM in turn under load, and start in reverse order. On Mnesia, the last must boot alone.
     A replicated and an unreplicated durable queue must each keep their 100 persistent messages."""
@@ -43,6 +44,7 @@ def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(obser
 
 
 @pytest.mark.rmq_scenario("B3")
+@pytest.mark.rmq_on_servers(several_members=True)
 @experiment(seconds=44, symptoms=[Symptom.FORMED])
 def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(stage, budget, blamed):
     """The brokers stop in turn. The first has stale metadata, so it must serve no client until the others start."""
@@ -72,6 +74,7 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(stage, budge
 
 
 @pytest.mark.rmq_scenario("B7")
+@pytest.mark.rmq_on_servers(several_members=True)
 @experiment(seconds=21, symptoms=[Symptom.FORMED])
 def test_killing_every_broker_at_once_keeps_what_was_confirmed_and_persistent(stage, budget, blamed):
     """Every broker is killed under load and started again. Only quorum queues may keep transient messages."""

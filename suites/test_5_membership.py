@@ -47,6 +47,7 @@ PARKED, DOOMED, CONSUMER = "other-vhost.parked", "other-vhost.doomed", "c.other-
 
 
 @pytest.mark.rmq_scenario("C9")
+@pytest.mark.rmq_on_servers
 def test_definitions_declared_while_a_node_is_down_reach_every_node(observe, budget, blamed, rmq_topology):
     """A queue, an exchange, a binding, a policy and a user are declared between a node's SIGKILL and its restart."""
     seen = observe(the_leaders_node_is_killed)

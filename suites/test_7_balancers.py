@@ -58,6 +58,7 @@ STABLE_FOR = 6.0  # seconds; preemption was measured at 3.4 s after BACKUP (3 ×
 
 @pytest.mark.rmq_scenario("V1")
 @REQUIRES_KEEPALIVED
+@pytest.mark.rmq_on_servers
 @experiment(seconds=14, under_load=True)
 def test_stopping_keepalived_moves_the_vip_within_a_second(stage, budget, blamed):
     """keepalived gets SIGTERM on the VIP's holder, so it advertises priority 0. The VIP must move once, in time."""
@@ -82,6 +83,7 @@ def test_killing_the_holders_host_moves_the_vip_once(stage, budget, blamed):
 
 @pytest.mark.rmq_scenario("V4")
 @REQUIRES_KEEPALIVED
+@pytest.mark.rmq_on_servers
 @experiment(seconds=6, under_load=True)
 def test_killing_haproxy_on_the_holder_moves_the_vip(stage, budget, blamed):
     """Only HAProxy gets SIGKILL, so keepalived's check must notice. The VIP must move once, and clients must resume."""
@@ -132,6 +134,7 @@ def test_both_balancers_hold_the_vip_while_vrrp_is_dropped(observe, budget, blam
 @pytest.mark.rmq_scenario("V6", kind="promise")
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
+@pytest.mark.rmq_on_servers
 def test_vip_returns_to_one_holder_after_vrrp_is_restored(observe, budget, blamed):
     """A packet filter on the holder drops VRRP both ways until both balancers hold the VIP, and is then removed.
     The client's ARP cache must point to the one remaining holder, and publishers must resume in time."""
@@ -146,12 +149,13 @@ def judge_split_brain_recovery(seen: TwoHolders, budget: Budgets, blamed: Blamed
     cache = f"the client's ARP cache {'points' if seen.neighbour_is_holder else 'does not point'} to the VIP's holder ({holders})"
     diagnosis = blamed(Symptom.ONE_HOLDER)
     stale = blamed(Symptom.ONE_HOLDER, host=None if seen.neighbour_is_holder else seen.after)
+    is_neighbour = seen.neighbour_is_holder is not None
     took, limit = seen.served_again_after, budget.of(BALANCER_FAILOVER, "recovery")
     left, action = f"VIP holders: {holders}; expected exactly 1", "resume after the split"
     judge(
         blame(one, diagnosis),
         check("one_holder_is_left", len(seen.after) == 1, left, diagnosis, timed=True),
-        check("clients_know_the_holder", seen.neighbour_is_holder, cache, stale, timed=True),
+        *[check("clients_know_the_holder", seen.neighbour_is_holder, cache, stale, timed=True)] * is_neighbour,
         check_time("clients_are_served_again", took, limit, "publishers", action, diagnosis, history=seen.history),
     )
     served = new_connections_are_served_within(budget.of(BROKER_KILL, "connecting"))
@@ -160,6 +164,7 @@ def judge_split_brain_recovery(seen: TwoHolders, budget: Budgets, blamed: Blamed
 
 @pytest.mark.rmq_scenario("V11")
 @pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
+@pytest.mark.rmq_on_servers
 def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(observe, budget, blamed):
     """One node gets SIGKILL under load. Every HAProxy must mark it DOWN in time in every backend, and no other node."""
     seen = observe(the_leaders_node_is_killed)
@@ -182,6 +187,7 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(observe,
 
 @pytest.mark.rmq_scenario("V12")
 @pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
+@pytest.mark.rmq_on_servers
 @experiment(seconds=10, symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS])
 def test_a_frozen_broker_is_marked_down_and_its_clients_move(stage, budget, blamed):
     """A frozen broker closes no connection, so HAProxy must notice the freeze and disconnect the broker's clients."""
@@ -326,6 +332,7 @@ def test_vip_returns_to_one_holder_after_keepalived_restarts(observe, budget, bl
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V5", kind="promise")
 @REQUIRES_KEEPALIVED
+@pytest.mark.rmq_on_servers
 @experiment(seconds=18)
 def test_freezing_haproxy_on_the_holder_moves_the_vip(stage, budget, blamed):
     """After SIGSTOP the process still exists, so keepalived's check notices only if it asks HAProxy for an answer."""

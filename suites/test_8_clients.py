@@ -38,6 +38,7 @@ pytestmark = pytest.mark.rmq_requires("majority", "quorum")
 
 
 @pytest.mark.rmq_scenario("K1")
+@pytest.mark.rmq_on_servers
 def test_unconfirmed_messages_arrive_when_republished_after_broker_kill(observe, budget, blamed):
     """A publisher has up to 500 unconfirmed messages for a replicated queue led elsewhere when its node gets SIGKILL.
     They are republished through the entry point. All must be confirmed and delivered; duplicates are allowed."""

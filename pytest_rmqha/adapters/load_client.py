@@ -14,9 +14,8 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from concurrent.futures import TimeoutError as FutureTimeout
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Protocol
 
-from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.clock import RemoteClock, now
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.timeline import Timeline
@@ -29,6 +28,14 @@ SERVICE = "rmqha-client"
 READINGS = 5  # of the client's clocks in a row; the quickest exchange decides the accuracy
 
 
+class ClientPlace(Protocol):
+    """Where the client runs. ``attach`` returns the socket of its standard streams, with Docker's frame headers."""
+
+    clock: RemoteClock
+
+    def attach(self, service: str) -> Any: ...
+
+
 @dataclass
 class LoadClient:
     """The load client of a run. ``wire`` is None while it is detached.
@@ -36,7 +43,7 @@ class LoadClient:
     ``on_load`` is called in the reader thread with the monotonic time and the confirmed and delivered totals.
     """
 
-    engine: Engine
+    engine: ClientPlace
     timeline: Timeline
     on_load: Callable[[float, int, int], None] = lambda _at, _confirmed, _delivered: None
     wire: Wire | None = field(default=None, init=False)

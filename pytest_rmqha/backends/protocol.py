@@ -1,4 +1,4 @@
-"""What a back end implements. ``stack/from_settings`` does so for containers.
+"""What a back end implements. ``stack/from_settings`` does so for containers, and ``servers/backend`` for servers.
 
 ``Backend`` creates a stack, and ``ManagedStack`` is its life cycle. Scenarios see it as a ``LeasedStack``, whose members reach
 their services, logs, hosts and packet filters through the protocols in ``outside``.
@@ -13,11 +13,13 @@ from typing import Protocol, TypeVar
 
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.lease import LeasedStack
+from pytest_rmqha.runs.records import Facts
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.topology import Topology
 
 OPTIONAL_CAPABILITIES = {
-    "disposable": "a stack that may be rebuilt, reconfigured or left without its data",
+    "disposable": "a disposable stack or Toxiproxy",
+    "servers": "the delivered servers (rmqha accept)",
     "links": "links between brokers that can be cut and slowed",
     "disks": "disks that can lose power, fill up and stall",
 }
@@ -63,4 +65,5 @@ class Backend(Protocol[_Stack]):
     ) -> _Stack: ...
     def run_preflight(self, stack: _Stack, settings: Settings) -> list[str]: ...
     def start_stack(self, stack: _Stack, settings: Settings) -> None: ...
+    def describe_stack(self, stack: _Stack, app: Path | None = None) -> Facts: ...
     def keep_stack(self, stack: _Stack) -> list[str]: ...

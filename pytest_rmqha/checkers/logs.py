@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pytest_rmqha.checkers.notes import format_list
 
 SHOWN, LONGEST = 3, 240
-ENDED = re.compile(r"start-broker: the broker ended with \d+ by itself")
+ENDED = re.compile(r"(?:start-broker|systemd): the broker ended with \d+ by itself")
 DUMPED = re.compile(r"[Cc]rash dump is being written")
 _WHY = re.compile(r"(?:Error during startup: |\s(?:exit|error|throw):)([{a-z].*)")
 JUST_AFTER = 5

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import argparse
+import shutil
 import sys
+from pathlib import Path
 
 from pytest_rmqha.adapters import endpoint, engine_check, leftovers
+from pytest_rmqha.backends.servers import cleaning
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.errors import UserInputError
 
@@ -14,11 +17,16 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     parser = subparsers.add_parser("clean")
     parser.add_argument("--run", dest="name", help="remove this run, even if it is still running or was kept")
     parser.add_argument("--all", action="store_true", help="remove all rmqha runs, including running and kept ones")
+    parser.add_argument("--servers", type=Path, metavar="DIR", help="clean only the servers of this collected folder")
     parser.set_defaults(run=run)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Return 1 if anything could not be removed."""
+    folders = [arguments.servers.resolve()] if arguments.servers else [*cleaning.list_marked(alive=False)]
+    succeeded = all([cleaning.clean(folder, print) for folder in folders if arguments.name is None])  # noqa: C419
+    if arguments.servers or (folders and not shutil.which("docker")):  # an operator's machine needs no engine
+        return 0 if succeeded else 1
     engine_check.client(engine_check.CHECK_TIMEOUT)
     print(endpoint.describe(), file=sys.stderr)
     runs = leftovers.find_runs()
@@ -29,7 +37,7 @@ def run(arguments: argparse.Namespace) -> int:
             ", ".join(left.name for left in runs) or "a run on this engine, but there is none",
             "name an existing run, or omit --run to remove all dead runs",
         )
-    removed, succeeded = 0, True
+    removed = 0
     for left in runs:
         is_dead = not left.alive and not left.kept
         if arguments.all or left.name == arguments.name or (arguments.name is None and is_dead):

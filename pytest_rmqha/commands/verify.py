@@ -82,9 +82,10 @@ def run(arguments: argparse.Namespace) -> int:
         settings = parse_settings(words)
         is_run = not (settings.plan or INFO & set(words))
         if is_run:
+            refuse_unwritable(settings.reports)
+        if is_run and settings.servers is None:
             from pytest_rmqha.stack import machine
 
-            refuse_unwritable(settings.reports)
             prefix = os.environ.get("RMQ_REGISTRY", "").strip()
             registry = parsers.parse_value(parsers.registry, "environment RMQ_REGISTRY", prefix)
             if INSTALL in arguments.words:

@@ -22,15 +22,19 @@ IMAGES = ("image", "balancer_image", "client_image", "toxiproxy_image")
 STACK_OPTIONS = ("deployment", "topology", "version", "store", *IMAGES, "config", "disks", "reports")
 
 
-def get_backend(_settings: Settings) -> Backend[Any]:
-    """Return the back end that the settings select. There is only one so far."""
-    backend: Backend[Stack] = from_settings
-    return backend
+def get_backend(settings: Settings) -> Backend[Any]:
+    if settings.servers is None:
+        containers: Backend[Stack] = from_settings
+        return containers
+    from pytest_rmqha.backends.servers import backend, stack
+
+    servers: Backend[stack.ServerStack] = backend
+    return servers
 
 
 def read_settings(**options: object) -> Settings:
     """Return the settings of a stack, such as ``version="4.3"``. Those not given are read from the environment."""
-    known = (*STACK_OPTIONS, "keep", "reuse", "dump", "app")
+    known = (*STACK_OPTIONS, "keep", "reuse", "dump", "app", "servers", "confirm", "allow_clients", "client_host")
     if unknown := sorted(options.keys() - known):
         raise UserInputError("option", ", ".join(unknown), ", ".join(known), "correct or omit it")
     given = {name: str(value) for name, value in options.items() if value is not None}

@@ -31,7 +31,7 @@ class Chaos:
 
     ``on_step(act, title)`` wraps each ``inject`` or ``heal`` and its wait in a report step. ``unhealed`` lists the faults
     whose heal failed; the stack cannot be reused while there are any. ``stayed_down`` is set if a fault was undone and the
-    stack did not recover.
+    stack did not recover. ``permit`` sees each fault beforehand, with the active ones, and raises a HarnessError to refuse it.
     """
 
     def __init__(
@@ -42,7 +42,9 @@ class Chaos:
         clock: Callable[[], float] = now,
         sleep: Callable[[float], None] = time.sleep,
         queue_count: int = 0,
+        permit: Callable[[Fault, tuple[Fault, ...]], None] = lambda _fault, _active: None,
     ) -> None:
+        self._permit = permit
         self.unhealed: list[Fault] = []
         self.stayed_down = False
         self._timeline = timeline
@@ -79,10 +81,12 @@ class Chaos:
         takes precedence over a HarnessError.
         """
         try:
+            self._permit(fault, self.active)
             fault.refuse_what_is_there()
-        except FaultNotInjected:
+        except HarnessError as error:
             self._refused.append(fault)
-            self._note("note", fault, text="not injected: already in effect")
+            why = "already in effect" if isinstance(error, FaultNotInjected) else "not permitted"
+            self._note("note", fault, text=f"not injected: {why}")
             raise
         self._active.append(fault)
         try:

@@ -28,6 +28,8 @@ def epmd_answers(link: Link, timeout: float = 1.0) -> bool:
 
     Reading stops when the peer closes the connection, after ``timeout`` seconds, or after 64 KiB.
     """
+    if link.probe is not None:
+        return link.probe(timeout)
     until = now() + timeout
     named = f"name {link.target.name.partition('@')[0]} at port ".encode()
     host, port = str(link.server.read(link.proxies[0])["listen"]).rsplit(":", 1)

@@ -93,11 +93,10 @@ def _folder(role: str) -> dict[str, bytes]:
     return {p.name: p.read_bytes() for p in sorted(folder.iterdir()) if p.is_file()}
 
 
-def _client_context() -> dict[str, bytes]:
+def read_client_files() -> dict[str, bytes]:
     """Return the client program and the locally installed pika, so that nothing is downloaded."""
-    context = _folder("client")
     source = Path(__file__).parent.parent / "client"
-    context.update({f"client/{p.name}": p.read_bytes() for p in sorted(source.glob("*.py"))})
+    context = {f"client/{p.name}": p.read_bytes() for p in sorted(source.glob("*.py"))}
     library = {
         f"site/{file.as_posix()}": Path(str(file.locate())).read_bytes()
         for file in files("pika") or []
@@ -126,7 +125,7 @@ def image_specs(series: str, overrides: Mapping[str, str]) -> tuple[ImageSpec, .
         elif role == "broker" and series not in PACKAGED:
             specs.append(ImageSpec(role, official_image(series), suite, {}, None, versions[role], line))
         else:
-            context = _client_context() if role == "client" else _folder(role)
+            context = _folder(role) | (read_client_files() if role == "client" else {})
             digest = _digest(context, role, TOXIPROXY if role == "toxiproxy" else suite)
             tag = f"rmqha/{role}:{names[role]}-{digest}"
             specs.append(ImageSpec(role, tag, suite, context, None, versions.get(role), line))

@@ -387,6 +387,34 @@ class Agreement:
     load: Load | None = None
 
 
+@dataclass(frozen=True)
+class ServerHost:
+    name: str
+    address: str
+    system: str
+    versions: dict[str, str]
+
+
+@dataclass(frozen=True)
+class ServerChange:
+    """A command that changed something on a server. ``at`` is in UTC."""
+
+    at: str
+    host: str
+    command: str
+
+
+@dataclass(frozen=True)
+class ServersReport:
+    """The servers that were tested. ``traces`` is what the final audit found of the run, or None if there was no audit."""
+
+    cluster: str
+    hosts: tuple[ServerHost, ...]
+    client_host: str = ""
+    changes: tuple[ServerChange, ...] = ()
+    traces: tuple[str, ...] | None = None
+
+
 class StackIdentity(BaseModel):
     """What a stack was made of. All fields are empty if it never started."""
 
@@ -429,6 +457,7 @@ class Manifest(StackIdentity):
     judges_every_loss: bool = Field(False, description="An undeclared loss failed its test, however the test ended")
 
     deployment: Description | None = Field(None, description="What was understood of --rmq-deployment")
+    servers: ServersReport | None = Field(None, description="Set if the servers themselves were tested, not a copy")
     config_digest: str = Field("", description="SHA-256 of the Compose file, configuration, variants and agreement")
     config_sha256: dict[str, dict[str, str]] = Field({}, description="Member -> file -> SHA-256")
     imported_sha256: dict[str, str] = {}

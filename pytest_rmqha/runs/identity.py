@@ -31,7 +31,7 @@ DISTRIBUTION = "pytest-rmqha"
 INSTALLED = frozenset({"site-packages", "dist-packages"})
 SAME_SETTINGS = (
     *("topology", "version", "store", "image", "upgrade_to", "balancer_image", "client_image", "toxiproxy_image"),
-    *("profile", "budget_scale", "seed", "campaign", "shrink", "disks", "campaign_disks"),
+    *("profile", "budget_scale", "seed", "campaign", "shrink", "disks", "campaign_disks", "servers"),
 )
 STACK_FIELDS = tuple(StackIdentity.model_fields)
 PROGRAMS = ("rabbitmq", "erlang", "haproxy", "keepalived", "toxiproxy")
@@ -49,7 +49,8 @@ def our_version() -> str:
 
 def requested_images(settings: Settings, topology: Topology) -> dict[str, str]:
     """Return role -> image tag for these settings. It needs no Docker engine."""
-    return {spec.role: spec.tag for spec in image_specs(settings.version, image_overrides(settings, topology))}
+    specs = () if settings.servers else image_specs(settings.version, image_overrides(settings, topology))
+    return {spec.role: spec.tag for spec in specs}
 
 
 def inherited_stack(manifest: Manifest) -> StackIdentity:

@@ -62,8 +62,8 @@ def _parser(name: str, *choices: str) -> Callable[[str, Path], object]:
     return read
 
 
-def _read_ids(text: str, _base: Path) -> str | None:
-    """Return the text unchanged. The ids are checked after collection, when those of users' own scenarios are known."""
+def _read_text(text: str, _base: Path) -> str | None:
+    """Return the text unchanged. It is checked later: scenario ids, for example, once all tests are collected."""
     return text or None
 
 
@@ -98,9 +98,14 @@ OPTIONS: tuple[Option, ...] = (
     Option("replay", "", _parser("schedule"), "FILE", "instead of the profile, run the schedule of faults in this YAML file"),
     Option("shrink", "", _parser("minutes"), "MINUTES",
          "reduce the --rmq-replay schedule for this many minutes while it still fails, as rmqha shrink does"),
+    Option("servers", "", _parser("deployment"), "DIR",
+         "test the servers that rmqha collect wrote this folder from, not a copy, as rmqha accept does"),
+    Option("confirm", "", _read_text, "CLUSTER", "consent to faults on these servers, by the name of their cluster; only on the command line"),
+    Option("allow_clients", "0", _parser("flag"), "", "go on although the servers have other clients, with faults of one member at a time"),
+    Option("client_host", "", _read_text, "HOST", "with --rmq-servers, run the load client on this host, over SSH (default: this machine)"),
     Option("agreement", "", _parser("agreement"), "FILE", "YAML file with your service levels and accepted deviations"),
     Option("profile", "gate", _parser("one_of", *PROFILES), "PROFILE", "set of scenarios to run: gate, nightly or weekly"),
-    Option("scenario", "", _read_ids, "IDS",
+    Option("scenario", "", _read_text, "IDS",
          "run only the scenarios with these ids, such as G4,V1, even if they are not in the profile"),
     Option("seed", "", _parser("integer"), "NUMBER",
          "seed for Python's random module and the rmq_random fixture, reset for each test (default: random, printed)"),
@@ -136,6 +141,7 @@ TASKS = {
     "choose the scenarios": ("plan", "profile", "scenario", "shard", "resume"),
     "test a change": ("config_base", "rollout", "upgrade_to"),
     "search for failures": ("campaign", "campaign_disks", "replay", "shrink", "seed"),
+    "test the servers themselves": ("servers", "confirm", "allow_clients", "client_host"),
     "set the limits": ("agreement", "budget_scale", "deadline"),
     "get reports and evidence": ("reports", "lang", "dump", "keep", "reuse"),
 }

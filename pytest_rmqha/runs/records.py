@@ -27,6 +27,7 @@ class Facts(TypedDict, total=False):
     uncollected: list[str]
     shard: model.Shard
     deployment: Description
+    servers: model.ServersReport
     config_digest: str
     config_sha256: dict[str, dict[str, str]]
     imported_sha256: dict[str, str]

@@ -29,9 +29,14 @@ DEFAULT = "default"
 WITHOUT_MIRRORS = "4.0"
 NEVER_EMPTY = (
     *("deployment", "config", "app", "agreement", "image", "balancer_image", "store", "upgrade_to", "campaign"),
-    *("replay", "scenario"),
+    *("replay", "scenario", "servers", "confirm", "client_host"),
 )
 """Without a value, as from an unset shell variable, these options would test something other than what was meant."""
+CONSENT = ("confirm", "allow_clients")
+WITH_SERVERS = (
+    *("servers", *CONSENT, "client_host", "version", "store", "agreement", "profile", "scenario", "seed", "deadline"),
+    *("reports", "budget_scale", "dump", "lang", "plan", "disks"),
+)
 OF_IMAGE = "detected from "
 """The prefix of the source of a release series that was detected from an image or a deployment."""
 
@@ -78,6 +83,10 @@ class Settings:
     scenario: str | None = None
     disks: str = "auto"
     campaign_disks: bool = False
+    servers: Path | None = None
+    confirm: str | None = None
+    allow_clients: bool = False
+    client_host: str | None = None
 
     @property
     def line(self) -> Line:
@@ -209,6 +218,7 @@ def resolve(
             raise UserInputError(label, text, "a path that this user can read", remedy) from None
     more = {"sources", "upgrade_line"}
     assert set(found) | more == {field.name for field in fields(Settings)}, "table and dataclass differ"
+    _check_server_options(found, sources)
     if found["deployment"] is not None:
         _refuse_beside_deployment(found, sources)
     if found["rollout"] and found["config_base"] is None:
@@ -226,6 +236,22 @@ def refuse_empty(option: str, text: str | None) -> None:
     if text is not None and not text.strip():
         remedy = "give a value, or omit the option; if you passed a shell variable, check that it is set"
         raise UserInputError(option, "an empty value", "a value", remedy)
+
+
+def _check_server_options(values: dict[str, Any], sources: dict[str, str]) -> None:
+    """Refuse what does not go with servers, or without them. Their folder is the deployment."""
+    stated = [one for one in OPTIONS if sources[one.name] != DEFAULT and values[one.name]]
+    for option in stated:
+        if option.name in CONSENT and sources[option.name] != "option":
+            raise UserInputError(
+                option.option, f"it from {sources[option.name]}", "consent on the command line", "type it there"
+            )
+        if option.name in (*CONSENT, "client_host") and not values["servers"]:
+            raise UserInputError(option.option, "no --rmq-servers", "a test of servers", "use rmqha accept, or omit it")
+        if values["servers"] and option.name not in WITH_SERVERS and str(values[option.name]) != option.default:
+            raise UserInputError("--rmq-servers", f"{option.option} as well", "no option that needs a copy", "omit it")
+    if values["servers"]:
+        values["deployment"], sources["deployment"] = values["servers"], sources["servers"]
 
 
 def _check_schedule_options(values: Mapping[str, Any]) -> None:

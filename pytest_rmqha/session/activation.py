@@ -22,6 +22,7 @@ MASKING, VERIFICATION = "pytest_rmqha.session.masked_reports", "pytest_rmqha.ses
 MARKERS = (
     *("rmq_scenario", "rmq_fresh_cluster", "rmq_requires", "rmq_slo", "rmq_allows_log", "rmq_variant", "rmq_profile"),
     "rmq_safety_checks",
+    "rmq_on_servers",
 )
 IS_AUTO: pytest.StashKey[bool] = pytest.StashKey()
 """Set by ``-n auto``."""

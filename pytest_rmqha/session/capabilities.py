@@ -1,7 +1,7 @@
 """The capabilities for ``rmq_requires``. Each is a function that returns why the stack lacks it, or "".
 
 ``reference``, ``mirroring_policy``, ``proxy_amqp``, ``vip_amqp``, ``vip_management`` and ``upgrade`` also depend on
-options or configuration files, which ``selection`` checks. ``disposable``, ``links`` and ``disks`` depend on the back end.
+options or configuration files, which ``selection`` checks. ``disposable``, ``links``, ``disks`` and ``servers`` depend on the back end.
 A balancer is a proxy that runs HAProxy.
 """
 
@@ -132,6 +132,7 @@ CAPABILITIES: Mapping[str, Lack] = {
     "upgrade": lambda _topology, _series: "",
     "disposable": lambda _topology, _series: "",
     "disks": lambda _topology, _series: "",
+    "servers": lambda _topology, _series: "",
     "rollout": lambda _topology, _series: "",
     "campaign": lambda _topology, _series: "",
     "replay": lambda _topology, _series: "",

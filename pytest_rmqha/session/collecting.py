@@ -15,6 +15,7 @@ from pytest_rmqha.catalogue import CATALOGUE, Scenario
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import HarnessError, UserInputError
+from pytest_rmqha.execution.lifecycle import get_backend
 from pytest_rmqha.results.model import Shard
 from pytest_rmqha.runs import paths, shards
 from pytest_rmqha.runs import records as runs_records
@@ -142,8 +143,10 @@ def _validate_schedule(file: Path, topology: Topology, items: Sequence[pytest.It
 
 def _check_machine(config: pytest.Config, items: Sequence[pytest.Item]) -> None:
     if not is_dry_run(config) and _uses_stack(items):
-        config.stash[ENGINE] = endpoint.describe()
-        from_settings.validate_machine(config.stash[SETTINGS], config.stash[TOPOLOGY])
+        settings = config.stash[SETTINGS]
+        if settings.servers is None:
+            config.stash[ENGINE] = endpoint.describe()
+        get_backend(settings).validate_machine(settings, config.stash[TOPOLOGY])
 
 
 def note_not_chosen(items: list[pytest.Item]) -> None:

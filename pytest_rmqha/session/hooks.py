@@ -17,8 +17,8 @@ from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.former_names import find_former_nodeid, to_present_nodeid
-from pytest_rmqha.runs.records import Run
-from pytest_rmqha.runs.settings import OF_IMAGE, Option, Settings, list_compose_images, resolve
+from pytest_rmqha.runs.records import Run, ScenarioRecord
+from pytest_rmqha.runs.settings import CONSENT, OF_IMAGE, OPTIONS, Option, Settings, list_compose_images, resolve
 from pytest_rmqha.session import allure_view, config_base, ending, inapplicable, live, recorder, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.session.parallel import controller
@@ -76,6 +76,7 @@ def begin(config: pytest.Config, *, is_late: bool) -> None:
     """Read the settings and prepare the run. Raise UsageError, before anything is changed, for an invalid setting."""
     try:
         settings = resumed_run.begin(config, read_settings(config))
+        _check_consent(config, settings)
     except UserInputError as error:
         raise pytest.UsageError(str(error)) from None
     started = time.time()
@@ -104,6 +105,18 @@ def begin(config: pytest.Config, *, is_late: bool) -> None:
         capture = config.pluginmanager.get_plugin("capturemanager") if is_late else None
         with capture.global_and_fixture_disabled() if capture else contextlib.nullcontext():
             live.prepare(config)
+
+
+def _check_consent(config: pytest.Config, settings: Settings) -> None:
+    """pytest also takes options from ``addopts``, ``PYTEST_ADDOPTS`` and ``@FILE``, none of which may supply consent."""
+    typed = {str(word).partition("=")[0] for word in config.invocation_params.args}
+    for option in (one for one in OPTIONS if one.name in CONSENT and getattr(settings, one.name)):
+        if option.option not in typed:
+            raise UserInputError(
+                option.option, "it from a file or a variable", "consent on the command line", "type it there"
+            )
+    if settings.servers and any(config.getoption(name, None) for name in ("numprocesses", "tx")):
+        raise UserInputError("--rmq-servers", "parallel workers", "one session, as there is one cluster", "omit -n")
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:
@@ -236,7 +249,16 @@ def pytest_runtest_makereport(
     if record is not None:
         allure_view.finish(item, record)
         item.config.hook.pytest_rmqha_scenario_ended(config=item.config, record=record)
+        if item.config.stash[SETTINGS].servers and _must_spare_servers(item, record):
+            item.session.shouldfail = f"the servers get no further fault after {' '.join(record.ids)}"
     return report
+
+
+def _must_spare_servers(item: pytest.Item, record: ScenarioRecord) -> bool:
+    """Return whether a message was lost, or the stack has not recovered by itself."""
+    from pytest_rmqha.session.stack_fixture import STACK  # pytest must import it first, as a plugin
+
+    return bool(record.safety_failures) or STACK not in item.config.stash or item.config.stash[STACK].worn
 
 
 @pytest.hookimpl(trylast=True)

@@ -24,6 +24,8 @@ from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.runs.settings import PROFILES
 from pytest_rmqha.session.capabilities import CAPABILITIES
 
+SEVERAL = "several"
+
 
 def rmq_scenario(*ids: str, kind: str | None = None) -> tuple[tuple[str, ...], str | None]:
     """rmq_scenario("N1", "V11", kind=None): the scenario ids that this test checks; each is reported separately."""
@@ -100,6 +102,11 @@ def rmq_safety_checks() -> bool:
     return True
 
 
+def rmq_on_servers(*, several_members: bool = False) -> str:
+    """rmq_on_servers(several_members=False): this test may run on servers; say whether it strikes several members at once."""
+    return SEVERAL if several_members else "one"
+
+
 MARKERS: Mapping[str, Callable[..., Any]] = {
     function.__name__: function
     for function in (
@@ -111,6 +118,7 @@ MARKERS: Mapping[str, Callable[..., Any]] = {
         rmq_variant,
         rmq_profile,
         rmq_safety_checks,
+        rmq_on_servers,
     )
 }
 
@@ -128,6 +136,7 @@ class Marks:
     variant: str | None = None
     profile: str = PROFILES[0]
     safety_checks: bool = False
+    on_servers: str = ""
 
     @property
     def ids(self) -> tuple[str, ...]:
@@ -137,7 +146,7 @@ class Marks:
     def capabilities(self) -> frozenset[str]:
         """The required capabilities, with those that other markers imply."""
         replaces_stack = self.fresh_cluster or self.variant or {"upgrade", "rollout"} & {*self.requires}
-        return frozenset({*self.requires, "disposable"} if replaces_stack else self.requires)
+        return frozenset({*self.requires, "disposable"} if replaces_stack or not self.on_servers else self.requires)
 
 
 MARKS: pytest.StashKey[Marks] = pytest.StashKey()
@@ -200,6 +209,7 @@ def _combine(values: Mapping[str, list[Any]], more: Mapping[str, Scenario], capa
         variant=next(iter(values["rmq_variant"]), None),
         profile=next(iter(values["rmq_profile"]), PROFILES[0]),
         safety_checks=bool(values["rmq_safety_checks"]),
+        on_servers=next(iter(values["rmq_on_servers"]), ""),
     )
 
 

@@ -34,7 +34,13 @@ def reduce_queues(item: pytest.Item, stack: Stack) -> None:
     """
     cores = machine.count_cores()
     limit, settings = MANY_QUEUES * cores, item.config.stash[SETTINGS]
-    if stack.steady.queue_count <= limit or stack.leases or settings.reuse or settings.keep != "never":
+    if (
+        stack.steady.queue_count <= limit
+        or stack.leases
+        or settings.reuse
+        or settings.servers
+        or settings.keep != "never"
+    ):
         return
     api = stack.cluster.any_answering().api
     try:

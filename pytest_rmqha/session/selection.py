@@ -27,7 +27,7 @@ from pytest_rmqha.runs.settings import PROFILES, Settings
 from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, explain_missing, explain_unsupported
 from pytest_rmqha.session.config_base import explain_untested_rollout, has_nothing_to_roll_out
 from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
-from pytest_rmqha.session.markers import MARKS, Marks, read
+from pytest_rmqha.session.markers import MARKS, SEVERAL, Marks, read
 from pytest_rmqha.session.redundancy import NOT_HIGHLY_AVAILABLE, REDUNDANCY
 
 NOT_NAMED = Reason("not chosen on the command line (--rmq-scenario)", NOT_CHOSEN.code)
@@ -112,7 +112,11 @@ def _explain_inapplicable(
         return "requires disks, which --rmq-disks=off turns off"
     if "app" in marks.requires and settings.app is None:
         return "requires --rmq-app"
-    if PROFILES.index(marks.profile) > PROFILES.index(settings.profile):
+    if settings.allow_clients and marks.on_servers == SEVERAL:
+        return Reason("strikes several members at once, which --allow-clients rules out", NOT_CHOSEN.code)
+    if settings.servers and not marks.on_servers:
+        return explain_unsupported(marks.capabilities, get_backend(settings).CAPABILITIES)
+    if PROFILES.index(marks.profile) > PROFILES.index(settings.profile) and not settings.servers:
         return requires_profile(marks.profile)
     if marks.kind == catalogue.DEMONSTRATION and not settings.is_reference:
         return Reason("demonstrations run only on the reference stack", "demonstration")

@@ -30,8 +30,7 @@ from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.notes import add_notes, note_untested_power_cuts
 from pytest_rmqha.session.stash import CONFIGURATION, RUN
 from pytest_rmqha.session.status import LoadRates
-from pytest_rmqha.stack import versions
-from pytest_rmqha.stack.from_settings import configuration, describe_files, describe_stack
+from pytest_rmqha.stack.from_settings import configuration, describe_files
 from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.timeline import Journal
 from pytest_rmqha.topology import Topology
@@ -68,9 +67,9 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         run.facts |= describe_files(stack)
         lifecycle.start(stack, rmq_settings, lambda warnings: run.facts.update({"preflight": warnings}))
         run.facts["bring_up_seconds"] = round(time.monotonic() - began, 1)
-        run.facts |= {**describe_stack(stack, rmq_settings.app), "stack": (programs := versions.read_versions(stack))}
+        run.facts |= backend.describe_stack(stack, rmq_settings.app)
         resumed_run.refuse_another_stack(request.config)
-        allure.write_environment(allure_folder, programs)
+        allure.write_environment(allure_folder, run.facts["stack"])
         request.config.stash[STACK], request.config.stash[CPU] = stack, CpuMonitor(files.queue_count)
         if obstacle := stack.cluster.nodes[0].without_disk:
             note_untested_power_cuts(request.config, obstacle)
@@ -106,6 +105,8 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         is_up, failed = STACK in request.config.stash, request.session.testsfailed > 0
         if instructions := lifecycle.leave_or_keep(stack, rmq_settings, is_up=is_up, failed=failed):
             run.facts["kept"] = instructions
+        if rmq_settings.servers:  # now with every change, and the final audit
+            run.facts |= backend.describe_stack(stack)
         if interrupts is not None:
             interrupts.defers = False
             interrupts.check()  # raises an interrupt that was deferred during teardown

@@ -9,6 +9,7 @@ import contextlib
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
 
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.logs import find_failed_boots
@@ -20,8 +21,10 @@ from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.location import Diagnosis, Location
-from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.waiting import truncate
+
+if TYPE_CHECKING:
+    from pytest_rmqha.stack.running import RunningStack
 
 MAX_QUOTE = 220
 _ADDRESS = re.compile(r"\b(?!127\.|0\.)\d+(?:\.\d+){3}\b")
@@ -56,7 +59,7 @@ _DOCKER_DNS = "127.0.0.11:"
 
 
 def diagnose(
-    stack: Parts, symptoms: Iterable[str], hosts: Iterable[str], mask: Callable[[str], str], since: float = 0.0
+    stack: RunningStack, symptoms: Iterable[str], hosts: Iterable[str], mask: Callable[[str], str], since: float = 0.0
 ) -> Diagnosis:
     """Diagnose the ``symptoms``. ``hosts`` are the services that were seen to misbehave, if any are known.
 
@@ -81,7 +84,7 @@ def _format_quote(label: str, line: str) -> str:
 class _Case:
     """The hosts of one failure. A host counts as healthy only if another host with its role is suspected."""
 
-    def __init__(self, stack: Parts, symptoms: Sequence[str], named: set[str], since: float) -> None:
+    def __init__(self, stack: RunningStack, symptoms: Sequence[str], named: set[str], since: float) -> None:
         self.stack, self.symptoms, self.since = stack, symptoms, since
         self.programs = {_program_of(rule.file) for symptom in symptoms for rule in RULES[symptom]}
         self.brokers = [node.service for node in stack.nodes]

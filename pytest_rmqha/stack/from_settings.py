@@ -30,7 +30,7 @@ from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.config.source.findings import refuse
 from pytest_rmqha.errors import HarnessError, UserInputError
-from pytest_rmqha.expectations.line import SERIES, find_series
+from pytest_rmqha.expectations.line import SERIES, Line, find_series
 from pytest_rmqha.images import store as image_store
 from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.masking.known import learn
@@ -44,8 +44,9 @@ from pytest_rmqha.stack.building import build_images
 from pytest_rmqha.stack.definitions import refuse_too_many_queues
 from pytest_rmqha.stack.disks import measure_room
 from pytest_rmqha.stack.preflight import preflight
+from pytest_rmqha.stack.running import RunningStack
 from pytest_rmqha.stack.stack import Stack
-from pytest_rmqha.stack.versions import check_running_version, image_tags
+from pytest_rmqha.stack.versions import check_running_version, image_tags, read_versions
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import Topology
 
@@ -97,6 +98,8 @@ def resolve_series(settings: Settings, topology: Topology) -> Settings:
     if series is not None:
         sources = settings.sources if is_stated else {**settings.sources, "version": f"{OF_IMAGE}{source}"}
         settings = replace(settings, version=series, sources=sources)
+    if settings.deployment is not None and not settings.store and len(Line(settings.version).stores) > 1:
+        settings = replace(settings, store=read_deployment(settings.deployment).store or None)
     settings.refuse_other_store()
     bring_up.refuse_ram_nodes(topology, settings.line)
     return next_version.resolve_upgrade(settings, version or settings.version)
@@ -184,7 +187,7 @@ def run_preflight(stack: Stack, settings: Settings) -> list[str]:
     return [str(finding) for finding in found]
 
 
-def describe_files(stack: Stack) -> Facts:
+def describe_files(stack: RunningStack) -> Facts:
     """Return the manifest entries that need no running stack: file digests and the commit of the user's folder."""
     files = stack.config_files
     facts: Facts = {"config_sha256": {member: compute_digests(files[member]) for member in files}}
@@ -197,7 +200,7 @@ def describe_files(stack: Stack) -> Facts:
 
 
 def describe_stack(stack: Stack, app: Path | None = None) -> Facts:
-    """Return the manifest entries of a running stack: bring-up times, and its images with those of the application."""
+    """Return the manifest entries of a running stack: bring-up times, versions, and its images with those of the application."""
     services = read_application(app).services if app else {}
     tags = {application.PREFIX + name: one.image for name, one in services.items() if one.build is None}
     return {
@@ -205,6 +208,7 @@ def describe_stack(stack: Stack, app: Path | None = None) -> Facts:
         "images": {**stack.engine.image_digests(), **{name: stack.engine.image_id(tag) for name, tag in tags.items()}},
         "image_tags": {**image_tags(stack.engine), **tags},
         "made_of": {"compose": stack.compose_digest},
+        "stack": read_versions(stack),
     }
 
 

@@ -34,17 +34,17 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.links import Detour, Link, Links
-from pytest_rmqha.outside import ClientWire
 from pytest_rmqha.stack import disks, project
 from pytest_rmqha.stack.accounts import ADMIN, Secrets
 from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS, LinkAddress
 from pytest_rmqha.stack.composition import Composition
 from pytest_rmqha.stack.member_logs import MemberLogs
 from pytest_rmqha.stack.next_version import NextVersion
+from pytest_rmqha.stack.running import RunningStack
 from pytest_rmqha.stack.watchers import Watchers
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, Services, Topology
+from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, Topology
 from pytest_rmqha.vip import Vip
 
 DIGEST = "rmqha.digest"
@@ -52,7 +52,7 @@ FIRST_DETOUR_PORT = 21000
 
 
 @dataclass
-class Parts:
+class Parts(RunningStack):
     """The components of one stack. Creating it starts nothing.
 
     ``worn`` means that a scenario left it unhealthy, so it needs a rebuild. ``took`` has the seconds per bring-up step.
@@ -85,6 +85,7 @@ class Parts:
     expect_proxy: set[tuple[str, int]] = field(default_factory=set)
     certificates: Certificates | None = field(default=None, repr=False)
     disk_room: int = 0
+    engine: Engine = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
         self.engine = Engine(self.run)
@@ -130,10 +131,6 @@ class Parts:
     @property
     def folders(self) -> tuple[Path, ...]:
         return self.configuration.folders
-
-    @property
-    def services(self) -> Services:
-        return self.configuration.services
 
     def files_of_members(self) -> Mapping[str, list[ConfigFile]]:
         """Return each service's configuration files, with the current variant applied."""
@@ -182,36 +179,6 @@ class Parts:
     def _make_link(self, link: LinkAddress, proxies: Proxies) -> Link:
         names = tuple(link.proxy(port) for port in DISTRIBUTION_PORTS)
         return Link(self.cluster.node(link.source), self.cluster.node(link.target), names, proxies)
-
-    @property
-    def wire(self) -> ClientWire | None:
-        return self.load_client.wire
-
-    @property
-    def front(self) -> str:
-        """Return where clients connect, separated by commas: the entry point, or all brokers if that lacks AMQP."""
-        if self.services.amqp_at_vip is not None:
-            return ",".join(self.topology.entry_addresses)
-        return ",".join(broker.address for broker in self.topology.brokers)
-
-    @property
-    def load_password(self) -> str:
-        return self.secrets.load
-
-    def api_at(self, address: str) -> Management:
-        """Return a management API client for a broker's address or for the entry point."""
-        services = self.services
-        if all(address != broker.address for broker in self.topology.brokers):
-            endpoint, amqp = services.management_at_vip or services.management, services.front
-        else:
-            endpoint, amqp = services.management, services.amqp
-        return Management(address, ADMIN, self.secrets.admin, way=endpoint, amqp=amqp)
-
-    def entry_api(self) -> Management:
-        """Return a management API client for the entry point's first address, which a broker may share."""
-        address, services = self.topology.entry_addresses[0], self.services
-        endpoint = services.management_at_vip or services.management
-        return Management(address, ADMIN, self.secrets.admin, way=endpoint, amqp=services.front)
 
     def filter_on(self, service: str) -> PacketFilter:
         return PacketFilter(self.engine, service)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -13,21 +13,13 @@ from pytest_rmqha.adapters import leftovers
 from pytest_rmqha.adapters.engine import ENGINE_ERRORS
 from pytest_rmqha.adapters.hosts import SWITCH
 from pytest_rmqha.backends import machine
-from pytest_rmqha.backends.member import ClientHost
 from pytest_rmqha.backends.protocol import Release
-from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.clock import RemoteClock
-from pytest_rmqha.config.diagnosis.suspects import find_suspects
-from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.errors import HarnessError, StackNotUp, ToolFailed
 from pytest_rmqha.expectations.line import Line
-from pytest_rmqha.location import Diagnosis, Location
-from pytest_rmqha.masking.known import clean
-from pytest_rmqha.rollout.state import State, read_state
-from pytest_rmqha.runs import saved_config
-from pytest_rmqha.stack import adaptation, bring_up, control, evidence, listening, project, variants
+from pytest_rmqha.rollout.state import State
+from pytest_rmqha.stack import adaptation, bring_up, control, listening, project, variants
 from pytest_rmqha.stack.application import RunningContainers
-from pytest_rmqha.stack.diagnosis import diagnose
 from pytest_rmqha.stack.exits import ExitMonitor
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.waiting import seconds
@@ -48,10 +40,6 @@ class Stack(Parts):
 
     engine_clock = clock
 
-    @property
-    def client(self) -> ClientHost:
-        return ClientHost(project.CLIENT, self.engine)
-
     def read_proc(self, name: str) -> str:
         """Read through the switch: with Docker Desktop or a remote engine, the machine is not that of this process."""
         with suppress(ToolFailed, *ENGINE_ERRORS):
@@ -60,47 +48,6 @@ class Stack(Parts):
 
     def enter_variant(self, name: str | None) -> None:
         variants.enter(self, name)
-
-    def dump(self, name: str, error: str = "", *, logs_only: bool = False) -> None:
-        """Save the stack's logs and state in the run's folder, with secrets masked, as ``--rmq-dump`` allows."""
-        if self.dump_policy == "never" or (self.dump_policy == "on-failure" and not error):
-            return
-        folder = self.reports / "evidence" / name
-        earlier = self.logs.earlier
-        evidence.collect(
-            self.engine, self.topology, self.cluster, folder, _mask(self), error, logs_only=logs_only, earlier=earlier
-        )
-
-    def keep_files(self) -> None:
-        """Save the configuration under test in the run's folder, for comparison with later runs."""
-        if self.dump_policy != "never":
-            imported = {saved_config.IMPORTED: [self.imported]} if self.imported is not None else {}
-            saved_config.keep(self.reports, {**self.config_files, **imported}, _mask(self))
-
-    def replace_stalled_watchers(self) -> tuple[str, ...]:
-        return self.watchers.replace_stalled()
-
-    def suspects(self, measures: Iterable[str]) -> list[Location]:
-        """Return the configuration lines that can cause these symptoms."""
-        members = [*self.config_files.values(), *([[self.imported]] if self.imported is not None else [])]
-        return find_suspects(measures, members, line=self.line)
-
-    def diagnose(self, measures: Iterable[str], hosts: Iterable[str] = (), since: float = 0.0) -> Diagnosis:
-        """Collect the evidence and the suspect lines for broken measures. ``hosts``: the services that misbehaved."""
-        measures = tuple(measures)
-        try:
-            return diagnose(self, measures, hosts, _mask(self), since)
-        except Exception as error:  # a failed diagnosis must not change the verdict
-            return Diagnosis(tuple(self.suspects(measures)), (f"the diagnosis failed ({type(error).__name__})",))
-
-    def unexpected_logs(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]:
-        return self.logs.unexplained(since, allowed)
-
-    def diagnoses(self, since: float, until: float | None = None) -> tuple[str, ...]:
-        return self.logs.diagnosed(since, until)
-
-    def note_changes(self, since: float, vhost: str) -> None:
-        self.logs.record_changes(since, vhost)
 
     def prepare_application(self, file: Path, vhost: str) -> RunningContainers:
         self.use_default_queue_type(vhost)
@@ -135,9 +82,6 @@ class Stack(Parts):
     def disconnect(self) -> None:
         machine.use(None)
         super().disconnect()
-
-    def read_state(self) -> State:
-        return read_state(self.cluster, self.balancers)
 
     def rebuild(self, variant: str | None = None, release: Release | None = None) -> None:
         """Replace the stack with a new one of ``release``, by default the tested one."""
@@ -208,9 +152,3 @@ class Stack(Parts):
                 yield
         finally:
             self.took[label] = time.monotonic() - began
-
-
-def _mask(stack: Stack) -> Callable[[str], str]:
-    """Return a function that masks the run's secrets, the files' passwords and all other known secrets."""
-    stated = extract_secrets(file for files in stack.config_files.values() for file in files)
-    return lambda text: clean(stack.secrets.mask(text, stated))

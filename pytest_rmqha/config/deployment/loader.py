@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.config.deployment import collected
 from pytest_rmqha.config.deployment.compose_project import import_compose
 from pytest_rmqha.config.deployment.compose_search import add_related_files, find_compose_files, format_command
 from pytest_rmqha.config.deployment.listing import search_folder
@@ -36,6 +38,8 @@ def load_deployment(folder: Path) -> Deployment:
         return import_compose(folder, _complete(folder / path.name, overrides, notes), overrides, notes)
     files = find_compose_files(folder, overrides, notes)
     found = import_compose(folder, files, overrides, notes) if files else import_servers(folder, overrides)
+    if record := collected.read_collected(folder):
+        found = _add_collected(found, record)
     if (
         len(found.topology.brokers) == 1
         and not overrides.compose
@@ -43,6 +47,15 @@ def load_deployment(folder: Path) -> Deployment:
     ):
         _reject_overlooked_cluster(found, files)
     return found
+
+
+def _add_collected(found: Deployment, record: collected.Collected) -> Deployment:
+    disabled = [flag for flag, is_enabled in record.feature_flags.items() if not is_enabled and flag != "khepri_db"]
+    flags = [f"The copy enables feature flags that the servers have not: {', '.join(disabled)}."] * bool(disabled)
+    ignored = tuple(name for name in found.ignored if name != collected.FILE_NAME)
+    return replace(
+        found, store=record.store, ignored=ignored, substitutions=(*found.substitutions, *record.substitutes, *flags)
+    )
 
 
 def _complete(file: Path, overrides: Overrides, notes: Notes) -> tuple[Path, ...]:

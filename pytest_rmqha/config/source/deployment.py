@@ -68,3 +68,5 @@ class Deployment:
     ignored: tuple[str, ...] = ()
     skipped_setup: tuple[str, ...] = ()
     image_notes: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    store: str = ""
+    """The metadata store of the servers that the folder was collected from."""

@@ -36,7 +36,7 @@ class TwoHolders:
     during: frozenset[str]
     after: frozenset[str]
     served_again_after: float  # longest publisher stall after the heal, in seconds
-    neighbour_is_holder: bool  # whether the load client's ARP cache points to the holder
+    neighbour_is_holder: bool | None  # whether the load client's ARP cache points to the holder
     events: tuple[Event, ...]
     recovery: tuple[float, float]  # from the end of the heal to the end of the experiment
 
@@ -61,7 +61,8 @@ def _run_split_brain(stage: Stage, make_fault: Callable[[Balancer, Vip], Fault])
             _await_progress(workload, seconds(15))
         after = _await_holders(stage, 1, ONE_AGAIN_WITHIN)
         _await_progress(workload, SERVED_AGAIN_WITHIN)
-        neighbour = len(after) == 1 and _arp_cache_points_to(stage, after[0])
+        # On servers, the load client may be behind a router.
+        neighbour = None if stage.is_on_servers else len(after) == 1 and _arp_cache_points_to(stage, after[0])
 
     heal = max((e for e in stage.events if e.kind == "fault.healed"), key=lambda e: e.at)
     return TwoHolders(

@@ -110,7 +110,7 @@ def inspect_healthy_stack(stage: Stage) -> HealthyStack:
     workload.stop(role="*", within=30)
     unread = _read_listeners(stage).unparsed
     waiting = backup_brokers(stage)
-    with user_queues(stage) as found:
+    with user_queues(stage, only_to_read=True) as found:
         queues = tuple(queue for queue in found.queues if is_judged(stage, queue))
     open_endpoints, endpoints_answered, guest_by_amqp = _probe_endpoints(stage)
     return HealthyStack(

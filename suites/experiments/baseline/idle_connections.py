@@ -27,6 +27,7 @@ REQUEST_FILE, RESULT_FILE = "/run/rmqha/patience.json", "/run/rmqha/patience.jso
 IDLE, SILENT = 3, 1  # one idle client per broker; few, because autoheal counts connections
 GRACE = 20.0  # seconds that a silent client waits beyond its limit
 PROGRAM = f"python3 -m rmqha_client.patience {REQUEST_FILE}"
+PROCESS = f"^[^ ]* -m rmqha_client.patience {REQUEST_FILE}"  # the host may be the operator's, with other runs on it
 SHORT_HEARTBEAT, SHORT_WAIT, SHORT_RESULT_FILE = 1, 6, "/run/rmqha/patience-short.jsonl"
 Check = Callable[[Sequence[Wait], Sequence[FaultInterval], float, Budget], Verdict]
 
@@ -62,12 +63,12 @@ class IdleClients:
 
     def end(self) -> None:
         """Stop the clients and delete their vhost."""
-        self._stack.client.try_run("pkill", "-f", "rmqha_client.patience")
+        self._stack.client.try_run("pkill", "-f", PROCESS)
         self._stack.cluster.any_answering().api.delete_vhost(VHOST)
 
     def waits(self) -> tuple[Wait, ...]:
         """Return every connection so far. If a rebuild of the stack ended the clients, restart them and raise."""
-        if self._stack.client.try_run("pgrep", "-f", "rmqha_client.patience").code != 0:
+        if self._stack.client.try_run("pgrep", "-f", PROCESS).code != 0:
             self.begin()
             raise HarnessError("the idle clients were no longer running and have been restarted")
         return self._read(RESULT_FILE)

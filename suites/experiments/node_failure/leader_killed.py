@@ -7,6 +7,7 @@ C9, K1 and K12 share this experiment.
 from __future__ import annotations
 
 import math
+import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -15,7 +16,6 @@ from experiments.clients.default_publisher import DefaultPublisherResult
 from experiments.node_failure.failover import Failover, await_failover, await_replicas
 from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues
-from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.expectations.problems import Symptom
@@ -92,7 +92,7 @@ def the_leaders_node_is_killed(stage: Stage) -> LeaderKilled:
             elsewhere_after = cluster.leader_of(elsewhere).name
             during = _await_new_mirror(cluster, two, keeper, victim) if two else None
             down = await_marked_down(stage, servers)
-            declared = declare_everything(cluster, keeper, f"during.{stage.started:.0f}")
+            declared = declare_everything(cluster, keeper, f"rmqha-during.{stage.started:.0f}")
         served_at_last = ordinary.is_served(workload)
         ordinary.end(workload)
         unknown = _count_unanswered(workload, "flood")
@@ -219,7 +219,7 @@ def declare_everything(cluster: Cluster, via: Node, user: str) -> dict[str, froz
     api.put_exchange(vhost, "during.exchange")
     api.put_binding(vhost, "during.exchange", "during.queue", "during.key")
     api.put_policy(vhost, "during.policy", "^nothing-is-called-this$", {"max-length": 10})
-    api.put_user(user, clock.utc(clock.now()).isoformat())
+    api.put_user(user, secrets.token_urlsafe())
     return {
         "queues": frozenset({"during.queue"}),
         "exchanges": frozenset({"during.exchange"}),

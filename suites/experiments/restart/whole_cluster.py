@@ -9,7 +9,7 @@ import base64
 import re
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 
 from formatting import format_remaining
@@ -142,11 +142,11 @@ def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
     with ThreadPoolExecutor(max_workers=len(cluster.nodes)) as pool:
         configured = frozenset(filter(None, pool.map(configured_name, cluster.nodes)))
     name = f"renamed-{stage.started:.0f}"
-    with _cluster_renamed(cluster, name):
+    with nullcontext() if stage.is_on_servers else _cluster_renamed(cluster, name):
         restart = restart_under_load(stage, fault)
 
         reported = [str(node.api.get("cluster-name")["name"]) for node in cluster.nodes]
-        is_behind = stage.services.management_at_vip is not None
+        is_behind = stage.services.management_at_vip is not None and not stage.is_on_servers
         names = (*reported, *(sorted(probe_login(stage, clock.now()).names or {""}) if is_behind else ()))
     found = ClusterName(
         set_to=name, configured=configured, reported=names, brokers=len(cluster.nodes), management_at_the_vip=is_behind

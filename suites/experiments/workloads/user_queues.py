@@ -11,6 +11,7 @@ from typing import Any
 from urllib.parse import quote
 
 from experiments.baseline.declared_resources import self_deleting_queues
+from experiments.workloads.look_alikes import declare_look_alikes
 from pytest_rmqha.checkers.notes import ASSUMPTION, Note
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
@@ -47,14 +48,25 @@ class UserQueues:
 
 
 @contextlib.contextmanager
-def user_queues(stage: Stage) -> Iterator[UserQueues]:
-    """Yield the user's queues. A vhost without a testable queue gets assumed ones for the duration of the block."""
-    temporary = restore_deleted(stage)
-    entries = with_policies(stage.cluster, _is_users)
+def user_queues(stage: Stage, *, only_to_read: bool = False) -> Iterator[UserQueues]:
+    """Yield the user's queues. A vhost without a testable queue gets assumed ones for the duration of the block.
+
+    On servers it yields look-alikes, unless the caller wants the queues ``only_to_read``.
+    """
+    notes: tuple[Note, ...] = ()
+    if stage.is_on_servers:
+        real = tuple(sorted(map(Queue.from_api, with_policies(stage.cluster, _is_users)), key=str))
+        if only_to_read and any(is_judged(stage, queue) for queue in real):
+            yield UserQueues(real, (), ())
+            return
+        exchanges, bindings, policies = (_list(stage, one, _is_users) for one in ("exchanges", "bindings", "policies"))
+        notes = tuple(declare_look_alikes(stage, Inventory(real, exchanges, bindings, policies)))
+    temporary, is_wanted = restore_deleted(stage), _select(stage)
+    entries = with_policies(stage.cluster, is_wanted)
     assumed: Mapping[str, Sequence[Entry]] = {}
     try:
         if assumed := _declare_assumed(stage, [*map(Queue.from_api, entries)]):
-            entries = with_policies(stage.cluster, _is_users)
+            entries = with_policies(stage.cluster, is_wanted)
         read = {(entry["vhost"], entry["name"]) for entry in entries if EFFECTIVE_POLICY in entry}
         expected = temporary | {(entry["vhost"], entry["name"]) for entry in entries if entry.get("durable")}
         unread = (key for key in sorted(expected - read) if not any(one.matches(*key) for one in stage.lossy_queues))
@@ -62,7 +74,7 @@ def user_queues(stage: Stage) -> Iterator[UserQueues]:
         yield UserQueues(
             tuple(sorted(map(Queue.from_api, entries), key=str)),
             tuple(describe("queue", *key) for key in unread),
-            (Note(ASSUMPTION, EXPLANATION, names),) if assumed else (),
+            (*notes, Note(ASSUMPTION, EXPLANATION, names)) if assumed else notes,
         )
     finally:
         for section in ("queues", "exchanges"):
@@ -104,7 +116,7 @@ def restore_deleted(stage: Stage) -> set[tuple[str, str]]:
     """Redeclare durable auto-delete and expiring queues, as their applications would. Return their vhosts and names."""
     files = stage.stack.configuration.definitions
     temporary = self_deleting_queues(files)
-    if not temporary:
+    if not temporary or stage.is_on_servers:
         return set()
     bodies = [read_definitions(file) for file in files]
     queues, exchanges, bindings = (
@@ -146,7 +158,7 @@ def delete(stage: Stage, *path: str) -> None:
 def _declare_assumed(stage: Stage, queues: Sequence[Queue]) -> Mapping[str, Sequence[Entry]]:
     api = stage.cluster.any_answering().api
     covered = {queue.vhost for queue in queues if is_judged(stage, queue) and queue.type != "stream"}
-    vhosts = [one["name"] for one in api.get("vhosts", TIMEOUT) if not one["name"].startswith(VHOST_PREFIX)]
+    vhosts = [one["name"] for one in api.get("vhosts", TIMEOUT) if _select(stage)({"vhost": one["name"]})]
     applied = {(queue.vhost, queue.policy) for queue in queues} if covered else set()
     policies = [
         p for p in _list(stage, "policies") if p["vhost"] not in covered and (p["vhost"], p["name"]) not in applied
@@ -161,12 +173,19 @@ def _declare_assumed(stage: Stage, queues: Sequence[Queue]) -> Mapping[str, Sequ
         return {}
     if not vhosts:
         api.put_vhost("/")
-    api.ask("POST", "definitions", definitions, timeout=TIMEOUT)
+    for name in {entry["vhost"] for entry in definitions["queues"]}:
+        own = {section: [one for one in entries if one["vhost"] == name] for section, entries in definitions.items()}
+        api.ask("POST", f"definitions/{quote(name, safe='')}" if stage.is_on_servers else "definitions", own, TIMEOUT)
     return definitions
 
 
-def _list(stage: Stage, section: str) -> list[Entry]:
-    return [*filter(_is_users, stage.cluster.any_answering().api.get(section, TIMEOUT))]
+def _list(stage: Stage, section: str, wanted: Callable[[Entry], bool] | None = None) -> list[Entry]:
+    return [*filter(wanted or _select(stage), stage.cluster.any_answering().api.get(section, TIMEOUT))]
+
+
+def _select(stage: Stage) -> Callable[[Entry], bool]:
+    """Return the test for the objects that a scenario may load: the user's, or on servers their look-alikes."""
+    return (lambda entry: entry["vhost"].startswith(f"{stage.cluster.vhost}.")) if stage.is_on_servers else _is_users
 
 
 def _is_users(entry: Entry) -> bool:

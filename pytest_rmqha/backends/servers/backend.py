@@ -1,0 +1,132 @@
+"""Builds a ``ServerStack`` from the settings. This is the ``Backend`` for servers."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from pytest_rmqha.adapters.ssh import Connection
+from pytest_rmqha.backends.servers import collect, survey
+from pytest_rmqha.backends.servers.consent import require_consent
+from pytest_rmqha.backends.servers.inventory import list_hosts
+from pytest_rmqha.backends.servers.load_host import LoadHost
+from pytest_rmqha.backends.servers.server import Server
+from pytest_rmqha.backends.servers.stack import ServerStack
+from pytest_rmqha.config.deployment.collected import require_collected
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.expectations.line import find_series
+from pytest_rmqha.masking.known import learn
+from pytest_rmqha.results.model import ServerChange
+from pytest_rmqha.runs.folder import refuse_unwritable
+from pytest_rmqha.runs.records import Facts
+from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.stack import from_settings
+from pytest_rmqha.topology import HAPROXY, Topology
+
+CAPABILITIES = frozenset({"links", "servers"})
+TOOLS = ("systemd-run", "journalctl", "nft", "ss", "bash", "awk")
+declared_topology, resolve_series = from_settings.declared_topology, from_settings.resolve_series
+
+
+def validate_machine(settings: Settings, topology: Topology) -> None:
+    """Raise UserInputError unless the run has consent and the servers are fit for it. Nothing is changed."""
+    refuse_unwritable(settings.reports)
+    files = from_settings.configuration(settings, topology)
+    if files.site.trust_files or any(one.program != HAPROXY for one in topology.balancers):
+        got = "a listener that requires client certificates" if files.site.trust_files else "a proxy other than HAProxy"
+        raise UserInputError("servers", got, "HAProxy, and logins with a password", "test a copy with rmqha verify")
+    with contextlib.ExitStack() as closing:
+        _connect(settings, topology, closing)
+
+
+def _connect(
+    settings: Settings, topology: Topology, closing: contextlib.ExitStack
+) -> tuple[dict[str, Server], LoadHost]:
+    assert settings.servers is not None
+    record = require_collected(settings.servers)
+    connections = closing.enter_context(survey.connect(record.hosts.values(), record.ssh_config))
+    named = list_hosts([settings.client_host], None)[0] if settings.client_host else None
+    load_host = LoadHost(closing.enter_context(contextlib.closing(Connection(named, record.ssh_config, as_root=False))))
+
+    def look(ssh: Connection) -> survey.Survey | None:
+        return load_host.require_python() if ssh is load_host.ssh else survey.survey_host(ssh, TOOLS)  # type: ignore[func-returns-value]
+
+    hosts = [*filter(None, survey.on_each([*connections, load_host.ssh], look))]
+    survey.require_one_cluster(hosts)
+    own_name = load_host.ssh.run("uname", "-n").out.strip().partition(".")[0].lower()
+    if own_name in (host.name for host in hosts):
+        remedy = "run this from another machine, and name none of the servers as --client-host"
+        raise UserInputError("host of the load client", own_name, "a host that the run does not reboot", remedy)
+    servers = _match(hosts, topology, settings)
+    require_consent(servers, topology, settings)
+    return servers, load_host
+
+
+def _match(hosts: Sequence[survey.Survey], topology: Topology, settings: Settings) -> dict[str, Server]:
+    """Return the server of each member. Raise UserInputError if the folder describes other hosts or programs."""
+    changes: list[ServerChange] = []
+    by_address = {
+        address: server for server in (Server(host, changes) for host in hosts) for address in server.survey.addresses
+    }
+
+    def check(service: str) -> Server:
+        member = topology.member(service)
+        needed = (
+            [survey.RABBITMQ]
+            if member in topology.brokers
+            else [survey.HAPROXY, *[survey.KEEPALIVED] * bool(topology.vip)]
+        )
+        if (server := by_address.get(member.address)) is None:
+            raise ToolFailed(f"{service}: none of the hosts has its address, {member.address}")
+        if missing := [program for program in needed if program not in server.survey.programs]:
+            raise ToolFailed(f"{service}: {' and '.join(missing)} is not running")
+        if server.survey.broker and find_series(version := server.survey.versions[survey.RABBITMQ]) != settings.version:
+            raise ToolFailed(f"{service}: it runs RabbitMQ {version}, not {settings.version}")
+        return server
+
+    services = [member.service for member in topology.members]
+    return dict(zip(services, survey.on_each(services, check, "start it, or collect the servers again"), strict=True))
+
+
+def make_stack(
+    settings: Settings, files: Configuration, run: str, reports: Path, say: Callable[[str], None] = print
+) -> ServerStack:
+    """Connect and ask for consent once more, because time has passed since the tests were collected."""
+    with contextlib.ExitStack() as closing:
+        stack = ServerStack(run, reports, settings, files, *_connect(settings, files.topology, closing))
+        closing.pop_all()
+    learn(stack.secrets.own)
+    say(f"testing the servers of the cluster {settings.confirm}")
+    return stack
+
+
+def run_preflight(stack: ServerStack, settings: Settings) -> list[str]:
+    """Return the files that a program may not have loaded. Raise UserInputError if the folder has drifted.
+
+    The folder decides what is expected of the servers, and which lines a failure blames.
+    """
+    assert settings.servers is not None
+    reading = collect.read_servers([server.survey for server in stack.hosts], "")
+    if drift := "".join(f"\n  - {line}" for line in collect.list_drift(reading, settings.servers)):
+        remedy = "collect the servers into a new folder, or deploy this one. Nothing was changed"
+        raise UserInputError("servers", f"differences from the folder:{drift}\n", "none", remedy)
+    return reading.warnings
+
+
+def start_stack(stack: ServerStack, _settings: Settings) -> None:
+    stack.keep_files()
+    stack.up()
+
+
+def describe_stack(stack: ServerStack, _app: Path | None = None) -> Facts:
+    versions = {
+        program: version for server in reversed(stack.hosts) for program, version in server.survey.versions.items()
+    }
+    names = {"topology": stack.topology.name, "run": stack.run, "vip": stack.topology.vip or "none"}
+    return {"stack": names | versions, "servers": stack.describe()}
+
+
+def keep_stack(_stack: ServerStack) -> list[str]:
+    raise UserInputError("--rmq-keep", "servers", "a copy", "omit it")

@@ -1,0 +1,94 @@
+"""Removes what a run has created on the servers, at its end or after its death."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import shlex
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+
+from pytest_rmqha.adapters import leftovers
+from pytest_rmqha.backends.servers import survey
+from pytest_rmqha.backends.servers.consent import list_traces
+from pytest_rmqha.backends.servers.own_objects import is_own_user
+from pytest_rmqha.backends.servers.server import Server
+from pytest_rmqha.config.deployment.collected import require_collected
+from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
+from pytest_rmqha.results.model import ServerChange
+from pytest_rmqha.steady import VHOST_PREFIX
+from pytest_rmqha.waiting import await_match, poll_until, seconds
+
+
+def remove_own_objects(brokers: Sequence[Server]) -> None:
+    """Delete the run's virtual hosts and users through the first broker that answers, as it may have just restarted."""
+
+    def remove() -> bool:
+        for server in brokers:
+            try:
+                facts = survey.read_broker_facts(server.ssh)
+            except ToolFailed:
+                continue
+            for vhost in (one for one in facts["vhosts"] if one.startswith(VHOST_PREFIX)):
+                server.change(shlex.join(["rabbitmqctl", "delete_vhost", vhost]), within=60)
+            for user in filter(is_own_user, facts["users"]):
+                server.change(shlex.join(["rabbitmqctl", "delete_user", user]), within=60)
+            return True
+        return False
+
+    what = "a broker to delete the run's users and virtual hosts"
+    await_match(remove, bool, what=what, within=seconds(120), every=2, error=ToolFailed, ignore=(ToolFailed,))
+
+
+def audit(servers: Sequence[Server]) -> list[str]:
+    """Return the traces of a run that do not disappear soon, or why that is unknown. A broker may still be booting."""
+
+    def look() -> list[str]:
+        try:
+            return list_traces(servers)
+        except UserInputError as error:
+            return [f"the audit could not be completed: {' '.join(str(error.got).split())}"]
+
+    return poll_until(look, lambda found: not found, what="the audit of the servers", within=seconds(60), every=2)
+
+
+def get_marker(folder: Path) -> Path:
+    """Return the file by which ``rmqha clean`` finds a run on this folder's servers that has not cleaned up."""
+    state = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state") / "rmqha"
+    return state / f"servers-{hashlib.sha256(bytes(folder)).hexdigest()[:16]}.json"
+
+
+def mark(folder: Path, run: str) -> None:
+    get_marker(folder).parent.mkdir(parents=True, exist_ok=True)
+    get_marker(folder).write_text(json.dumps({**leftovers.build_owner_labels(run), "folder": str(folder)}))
+
+
+def list_marked(*, alive: bool) -> Iterator[Path]:
+    for marker in sorted(get_marker(Path()).parent.glob("servers-*.json")):
+        labels = json.loads(marker.read_text())
+        if leftovers.owner_is_alive(labels) == alive:
+            yield Path(labels["folder"])
+
+
+def clean(folder: Path, say: Callable[[str], None]) -> bool:
+    """Undo the faults of a dead run and delete its objects. Return whether the audit then finds nothing."""
+    if folder in list_marked(alive=True):
+        raise UserInputError("--servers", f"{folder}, which a run is testing", "no running test", "stop that run first")
+    record, changes = require_collected(folder), list[ServerChange]()
+    with survey.connect(record.hosts.values(), record.ssh_config) as connections:
+        known = zip(connections, record.hosts.items(), strict=True)
+        hosts = {Server(survey.Survey(ssh, name), changes): host for ssh, (name, host) in known}
+        try:
+            survey.on_each([*hosts], Server.undo_all)
+            remove_own_objects([server for server, host in hosts.items() if survey.RABBITMQ in host.versions])
+            traces = audit([Server(one, changes) for one in survey.on_each(connections, survey.survey_host)])
+        except HarnessError as error:
+            traces = [str(error)]
+        finally:
+            for change in changes:
+                say(f"on {change.host}: {change.command}")
+    say(f"the servers of {folder}: " + ("; ".join(traces) or "nothing of a run is left"))
+    if not traces:
+        get_marker(folder).unlink(missing_ok=True)
+    return not traces

@@ -1,0 +1,135 @@
+"""One delivered server. Every change to it is recorded, and is preceded by a timer on the host that undoes it."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import threading
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+
+from pytest_rmqha import clock
+from pytest_rmqha.adapters.ssh import Connection
+from pytest_rmqha.backends.servers.survey import RABBITMQ, Survey
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.results.model import ServerChange
+from pytest_rmqha.waiting import Budget, seconds, truncate, with_grace
+
+UNDO_AFTER = seconds(180)
+TIMER = "rmqha-undo"
+CRASH = "systemctl kill --signal=KILL {unit}"
+KILL = f"{CRASH}; systemctl stop {{unit}}"  # the stop cancels the restart that systemd has scheduled
+STOP = "systemctl stop {unit}"
+FREEZE = "systemctl kill --signal=STOP {unit}"
+THAW = "systemctl kill --signal=CONT {unit}"
+START = "systemctl reset-failed {unit} 2>/dev/null; systemctl start --no-block {unit}"
+RESTART = f"{KILL}; {START}"
+"""This undoes a long freeze of a broker, which would resume as a partition of its own."""
+REBOOT = "systemctl reboot --no-block"
+ARM = "systemd-run --quiet --collect --unit={timer} --on-active={seconds} --timer-property=AccuracySec=1s sh -c {undo}"
+DISARM = "systemctl stop {timer}.timer"
+LIST_TIMERS = f"systemctl list-units --plain --no-legend --state=active '{TIMER}-*.timer' | cut -d' ' -f1"
+LOG_SCRIPT = r"""
+unit=$1 since=$2 lines=$3; shift 3
+date +%s.%N
+journalctl --unit="$unit" --since="@$(($(date +%s) - since))" --lines="$lines" --output=short-unix --no-hostname --quiet
+for file; do [ ! -f "$file" ] || tail -n "$lines" "$file"; done
+"""
+JOURNAL_LINE = re.compile(r"(\d{9,}\.\d+) \S+: (.*)")
+FILE_LINE = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d+(?:[+-]\d\d:\d\d)?")
+FAILED = re.compile(r"Main process exited, code=exited, status=([1-9]\d*)")
+
+
+@dataclass(eq=False)
+class Server:
+    """``changes`` is shared by all servers of a run. ``armed`` has the keys of the faults that are in effect."""
+
+    survey: Survey
+    changes: list[ServerChange]
+    armed: set[str] = field(default_factory=set)
+    is_rebooting: bool = False
+    lock: threading.RLock = field(default_factory=threading.RLock)
+
+    def __str__(self) -> str:
+        return self.survey.name
+
+    @property
+    def ssh(self) -> Connection:
+        return self.survey.ssh
+
+    def format(self, template: str, program: str) -> str:
+        return template.format(unit=self.survey.programs[program].unit)
+
+    def change(self, script: str, *, within: float = 30, shown: str = "") -> None:
+        """Run a script that changes something. It is recorded first, as ``shown`` if it has a secret, since it may fail midway."""
+        self.changes.append(ServerChange(f"{clock.utc(clock.now()):%Y-%m-%dT%H:%M:%SZ}", str(self), shown or script))
+        self.ssh.run("sh", within=within, stdin=script.encode()).require(f"{truncate(shown or script, 150)} on {self}")
+
+    def inject(self, key: str, script: str, undo: str, *, within: float = 30, longer: Budget = seconds(0)) -> float:
+        """Arm the fault's timer, read it back, and only then run the script. Return when it was sent."""
+        with self.lock:
+            if key not in self.armed:
+                timer, after = f"{TIMER}-{key}", round(with_grace(UNDO_AFTER).seconds + longer.seconds)
+                self.armed.add(key)
+                self.change(ARM.format(timer=timer, seconds=after, undo=shlex.quote(undo)))
+            if not self._is_armed(key):
+                raise ToolFailed(f"the undo timer on {self} is not running, so the fault was not injected")
+            sent = clock.now()
+            self.change(script, within=within)
+            return sent
+
+    def heal(self, key: str, script: str) -> None:
+        """Undo a fault and stop its timer. Raise ToolFailed if the timer came first: the fault then ended too early."""
+        with self.lock:
+            has_fired = key in self.armed and not self._is_armed(key)
+            self.change(script)
+            if key in self.armed and not has_fired:
+                self.change(DISARM.format(timer=f"{TIMER}-{key}"))
+            self.armed.discard(key)
+            if has_fired:
+                raise ToolFailed(f"the undo timer on {self} had ended the fault before the scenario did")
+
+    def _is_armed(self, key: str) -> bool:
+        return f"{TIMER}-{key}.timer" in self.ssh.must(LIST_TIMERS).split()
+
+    def undo_all(self) -> None:
+        """Do now what the timers would do, also those of a run that has died."""
+        for timer in self.ssh.must(LIST_TIMERS).split():
+            if re.fullmatch(rf"{TIMER}-\w+\.timer", timer):
+                self.change(f"systemctl start {timer.replace('.timer', '.service')}; systemctl stop {timer}")
+        self.armed.clear()
+
+    def read_unit(self, program: str) -> tuple[str, int, bool]:
+        """Return the unit's sub-state, its main process, and whether that is frozen. A queued start counts as "start"."""
+        script = 'eval "$(systemctl show -p SubState,MainPID,Job "$1")"; echo "$SubState $MainPID ${Job:-0}" $(ps -o state= -p $MainPID 2>/dev/null)'
+        state, process, job, *flags = self.ssh.must(script, self.survey.programs[program].unit, within=10).split()
+        return "start" if job != "0" and state in ("dead", "failed") else state, int(process), flags == ["T"]
+
+    def read_boot_id(self) -> str:
+        return self.ssh.must("cat /proc/sys/kernel/random/boot_id", within=5).strip()
+
+    def dial(self, address: str, port: int, timeout: float = 1.0) -> str:
+        """Connect from this host, and return "open", "refused" or "silent"."""
+        attempt = ("bash", "-c", ': <"/dev/tcp/$1/$2"', "bash", address, str(port))
+        result = self.ssh.run("timeout", f"{timeout:g}", *attempt, within=timeout + 5)
+        return "open" if result.code == 0 else "refused" if "refused" in result.err else "silent"
+
+    def read_log(self, program: str, since: float, lines: int) -> Iterator[tuple[datetime, str]]:
+        """Yield the lines of the journal, and of a broker's log files, at their times by the clock of this process."""
+        files: Sequence[str] = self.survey.broker["logs"] if program == RABBITMQ else ()
+        unit, sent = self.survey.programs[program].unit, clock.now()
+        age = min(round(sent - since) + 2, 30 * 86400)
+        first, *rest = self.ssh.must(LOG_SCRIPT, unit, str(age), str(lines), *files[:1]).splitlines()
+        # Reading the log takes longer than reaching the host, so the host's time is closest to that of the request.
+        ahead, at = float(first) - clock.utc(sent).timestamp(), 0.0
+        for line in rest:
+            text = line
+            if entry := JOURNAL_LINE.fullmatch(line):
+                at, text = float(entry[1]), entry[2]
+                if program == RABBITMQ and (failed := FAILED.search(text)):
+                    text = f"systemd: the broker ended with {failed[1]} by itself"
+            elif stamp := FILE_LINE.match(line):
+                at = datetime.fromisoformat(stamp[0]).timestamp()
+            if at:  # a line without a time continues the one before
+                yield datetime.fromtimestamp(at - ahead, UTC), text

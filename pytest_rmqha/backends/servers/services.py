@@ -1,0 +1,226 @@
+"""The services on the servers, as the core addresses them: each is one or two systemd units."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import NoReturn
+
+from pytest_rmqha.adapters import haproxy
+from pytest_rmqha.adapters.bounded import TOOLS, ExecResult
+from pytest_rmqha.adapters.ssh import Unreachable
+from pytest_rmqha.backends.servers import server as actions
+from pytest_rmqha.backends.servers.load_host import LoadHost
+from pytest_rmqha.backends.servers.server import Server
+from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
+from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.clock import RemoteClock, now
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.node import KILLED
+from pytest_rmqha.outside import ServiceState
+from pytest_rmqha.stack.project import CLIENT
+from pytest_rmqha.waiting import Budget
+
+MAX_LOG_LINES = 20_000
+DOWN = ("dead", "failed", "auto-restart")
+STATISTICS_SCRIPT = r"""
+for socket in $(ss -Hxlp | awk '/"haproxy"/ && $5 ~ /^\// {sub(/\.[0-9]+\.tmp$/, "", $5); print $5}'); do
+  case $socket in *master*) request='@1 show stat; quit' ;; *) request='show stat' ;; esac
+  if command -v socat >/dev/null; then echo "$request" | socat -t 5 - "UNIX-CONNECT:$socket"
+  else perl -MIO::Socket::UNIX -e '$s = IO::Socket::UNIX->new(shift) or exit; print $s shift, "\n"; shutdown $s, 1; print <$s>' "$socket" "$request"
+  fi | grep . | grep -A 100000 '^# pxname' && exit
+done
+echo "no statistics or master socket answers; add 'stats socket' to haproxy.cfg, and install socat or perl" >&2; exit 1
+"""
+
+
+@dataclass
+class Services:
+    """Implements ``Containers``, ``Hosts`` and ``ServiceManager``. ``programs`` has those of each service.
+
+    Logs carry the times of this process, so ``clock`` converts nothing.
+    """
+
+    servers: Mapping[str, Server]
+    programs: Mapping[str, tuple[str, ...]]
+    addresses: Mapping[str, str]
+    load_host: LoadHost
+    clock: RemoteClock = field(default_factory=RemoteClock)
+    _exit_codes: dict[str, int] = field(default_factory=dict)
+
+    def services(self) -> tuple[str, ...]:
+        return tuple(self.servers)
+
+    def state(self, service: str) -> str:
+        server = self.servers[service]
+        try:
+            state, _, is_frozen = server.read_unit(self.programs[service][0])
+        except Unreachable:
+            if server.is_rebooting:
+                return ServiceState.STOPPED
+            raise
+        if self.programs[service] != (RABBITMQ,):  # a balancer is its host, whose programs are asked one by one
+            return ServiceState.RUNNING
+        return ServiceState.FROZEN if is_frozen else ServiceState.STOPPED if state in DOWN else ServiceState.RUNNING
+
+    def kill(self, service: str, signal: str = "SIGKILL") -> None:
+        if signal != "SIGKILL":
+            _refuse(f"the signal {signal}")
+        self.signal(service, RABBITMQ, "KILL")
+        self._exit_codes[service] = KILLED
+
+    def stop(self, service: str, grace: float = 30) -> None:
+        try:
+            self.signal(service, RABBITMQ, "TERM", within=grace)
+            self._exit_codes[service] = 0
+        except ToolFailed:
+            self.kill(service)
+
+    def start(self, service: str) -> None:
+        for program in self.programs[service]:
+            self.start_program(service, program)
+
+    def pause(self, service: str) -> float:
+        return self.signal(service, RABBITMQ, "STOP")
+
+    def unpause(self, service: str) -> None:
+        if RABBITMQ in self.servers[service].armed:
+            self.signal(service, RABBITMQ, "CONT")
+
+    def exit_code(self, service: str) -> int:
+        return self._exit_codes.get(service, 0)
+
+    def signal(self, service: str, program: str, signal: str, within: float = 30) -> float:
+        """Kill, stop or freeze a program, so that it stays that way until it is healed or its timer fires."""
+        server, thaw = self.servers[service], actions.RESTART if program == RABBITMQ else actions.THAW
+        if program not in self.programs[service]:
+            _refuse(f"a fault of the whole host of {service}")
+        if signal == "CONT":
+            server.heal(program, server.format(actions.THAW, program))
+            return now()
+        script = {"KILL": actions.KILL, "TERM": actions.STOP, "STOP": actions.FREEZE}[signal]
+        undo = server.format(thaw if signal == "STOP" else self._start_all(service, program), program)
+        return server.inject(program, server.format(script, program), undo, within=within)
+
+    def start_program(self, service: str, program: str) -> None:
+        server = self.servers[service]
+        server.heal(program, server.format(self._start_all(service, program), program))
+
+    def start_stopped_units(self) -> None:
+        for service, program in ((service, one) for service, programs in self.programs.items() for one in programs):
+            if self.describe_unit(service, program)[1] in DOWN:
+                self.start_program(service, program)
+
+    def _start_all(self, service: str, program: str) -> str:
+        """keepalived may be bound to HAProxy's unit, and then stops with it."""
+        follows = program == HAPROXY and KEEPALIVED in self.programs[service]
+        return actions.START + (f"; {self.servers[service].format(actions.START, KEEPALIVED)}" if follows else "")
+
+    def exec(self, service: str, *command: str, user: str = "", within: float | None = None) -> ExecResult:
+        if service == CLIENT:
+            return self.load_host.run(*command, within=within)
+        if user or (command[0] in TOOLS and command[1:2] != ("eval",)):  # no timer could undo these
+            _refuse(" ".join(command[:2]))
+        return self.servers[service].ssh.run(*command, within=within)
+
+    def exec_often(self, service: str, *command: str) -> ExecResult:
+        return self.exec(service, *command, within=5)
+
+    def must(self, service: str, *command: str, user: str = "", within: float | None = None) -> str:
+        return self.exec(service, *command, user=user, within=within).require(f"{command[0]} on {service}")
+
+    def write_file(self, service: str, path: str, content: bytes, mode: int) -> None:
+        if service != CLIENT:
+            _refuse(f"writing {path} with mode {mode:o}")
+        self.load_host.write_file(path, content)
+
+    def on_host_of(self, service: str, *command: str) -> str:
+        _refuse(f"{command[0]} on the data of {service}")
+
+    def logs(self, service: str, tail: int = 5000, since: datetime | None = None, until: datetime | None = None) -> str:
+        begin, most = (self.clock.from_utc(since), MAX_LOG_LINES) if since else (now() - 3600, tail)
+        server, programs = self.servers[service], self.programs[service]
+        lines = sorted(
+            (line for one in programs for line in server.read_log(one, begin, most)), key=lambda line: line[0]
+        )
+        wanted = (line for line in lines[-most:] if (since or line[0]) <= line[0] <= (until or line[0]))
+        return "".join(f"{at:%Y-%m-%dT%H:%M:%S.%f}Z {text}\n" for at, text in wanted)
+
+    def power_off(self, service: str) -> None:
+        _refuse(f"switching off the host of {service}")
+
+    def power_on(self, service: str) -> None:
+        """Do nothing, because no host is ever off."""
+
+    def is_shared(self, service: str) -> bool:
+        return len(self.list_beside(service)) > 1
+
+    def answer(self, address: str, port: int) -> str:
+        """Ask from another host, a broker if there is one: a firewall may let only those through."""
+        others = (self.servers[service] for service, at in self.addresses.items() if at != address)
+        return next((server.dial(address, port) for server in others), "unknown")
+
+    def list_beside(self, service: str) -> tuple[str, ...]:
+        return tuple(other for other, server in self.servers.items() if server is self.servers[service])
+
+    def list_programs(self, service: str) -> tuple[str, ...]:
+        return self.programs[service]
+
+    def describe_unit(self, service: str, program: str) -> tuple[str, str, int]:
+        server = self.servers[service]
+        return server.survey.programs[program].unit, *server.read_unit(program)[:2]
+
+    def crash(self, service: str, program: str, limit: Budget) -> None:
+        server = self.servers[service]
+        script, undo = (server.format(one, program) for one in (actions.CRASH, actions.START))
+        server.inject(program, script, undo, longer=limit)
+
+    def reboot(self, service: str) -> None:
+        server = self.servers[service]
+        server.is_rebooting = True
+        try:
+            server.change(actions.REBOOT)
+        except Unreachable:  # the host may go down before it answers; its boot id shows whether it did
+            return
+
+    def read_boot(self, service: str) -> tuple[str, bool]:
+        server = self.servers[service]
+        state = server.ssh.run("systemctl", "is-system-running", within=5).out.strip()
+        return server.read_boot_id(), state in ("running", "degraded")
+
+
+def _refuse(what: str) -> NoReturn:
+    raise ToolFailed(f"{what} is not allowed on servers")
+
+
+class ServerBalancer(Balancer):
+    """A balancer whose programs systemd starts and stops."""
+
+    containers: Services
+
+    def signal(self, program: str, signal: str) -> float | None:
+        return self.containers.signal(self.service, program, signal)
+
+    def boot(self, program: str) -> None:
+        self.containers.start_program(self.service, program)
+
+
+@dataclass(frozen=True)
+class StatisticsSocket:
+    """HAProxy's view of its servers, from a socket that it has open anyway."""
+
+    server: Server
+
+    def states(self) -> Mapping[str, str]:
+        return self._read_column("status")
+
+    def checks(self) -> Mapping[str, str]:
+        return self._read_column("check_status")
+
+    def addresses(self) -> Mapping[str, str]:
+        return self._read_column("addr")
+
+    def _read_column(self, column: str) -> Mapping[str, str]:
+        result = self.server.ssh.run("sh", "-c", STATISTICS_SCRIPT, within=1.5)
+        return haproxy.parse(result.require(f"reading HAProxy's state on {self.server}"), column)

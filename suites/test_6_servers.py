@@ -1,0 +1,156 @@
+"""Promises that only the delivered servers can keep (``rmqha accept``): their units, their boot and their firewalls."""
+
+import math
+from collections.abc import Iterator
+from dataclasses import replace
+
+import pytest
+from limits import check, check_time
+from oracle import ALLOW_FAILED_BOOT, build_checkers, build_safety_checkers
+
+from pytest_rmqha import clock
+from pytest_rmqha.checkers.verdict import Outcome, Verdict, is_accepted, judge, verify
+from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.network import epmd_answers
+from pytest_rmqha.faults.service import crashed, rebooted
+from pytest_rmqha.faults.vip import keepalived_stopped
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.objectives import BALANCER_FAILOVER, BALANCER_HANDOVER, HOST_REBOOT, SERVICE_RESTART
+from pytest_rmqha.waiting import Budget, matches_in_time, poll_until, seconds
+from pytest_rmqha.workload.workload import Workload
+
+pytestmark = [pytest.mark.rmq_requires("servers"), pytest.mark.rmq_on_servers, ALLOW_FAILED_BOOT]
+GIVEN_UP = ("dead", "failed")
+VRRP_WATCH = seconds(8)
+"""A balancer that hears no advertisements claims the VIP after three of their intervals, plus its check's rise time."""
+
+
+@pytest.mark.rmq_scenario("H1")
+@pytest.mark.rmq_requires("majority")
+@experiment(seconds=100)
+def test_service_manager_restarts_each_killed_program(stage, budget, blamed):
+    """Each broker, HAProxy and keepalived gets SIGKILL in turn, under load. Its unit must start it again."""
+    manager, limit = stage.manager, budget.of(SERVICE_RESTART, "recovery")
+
+    for member in (*stage.balancers, *stage.cluster.nodes):
+        workload = load_through_the_entry_point(stage)
+        with workload.running():
+            for program in manager.list_programs(member.service):
+                fault = crashed(manager, member.service, program, limit)
+                # A killed keepalived leaves the VIP on its interface.
+                with stage.chaos.inject(stage.expect_two_holders(fault) if program == "keepalived" else fault):
+                    verdicts = [*check_serves_again(stage, (member.service,), limit, "its crash", "Restart=on-failure")]
+                judge_recovery(stage, verdicts)
+        verify(workload.history, *build_safety_checkers(blamed))
+
+
+@pytest.mark.rmq_scenario("H2")
+@pytest.mark.rmq_requires("majority")
+@experiment(seconds=170)
+def test_each_host_serves_again_after_a_reboot(stage, budget, blamed):
+    """Each host is rebooted in turn, under load. Its units must start, and its firewall must let its peers through."""
+    manager, limit = stage.manager, budget.of(SERVICE_RESTART, "recovery")
+
+    for services in dict.fromkeys(manager.list_beside(one.service) for one in (*stage.balancers, *stage.cluster.nodes)):
+        workload = load_through_the_entry_point(stage)
+        with workload.running():
+            with stage.chaos.inject(rebooted(manager, services, budget.of(HOST_REBOOT, "boot"))):
+                pass
+            verdicts = [*check_serves_again(stage, services, limit, "its reboot", "enable it, after what it needs")]
+            verdicts += check_firewall(stage, services)
+            judge_recovery(stage, verdicts)
+        verify(workload.history, *build_safety_checkers(blamed))
+
+
+@pytest.mark.rmq_scenario("H3")
+@pytest.mark.rmq_requires("vip", "two_balancers")
+@experiment(seconds=35)
+def test_vip_moves_to_each_balancer_through_its_firewall(stage, budget, blamed):
+    """keepalived is stopped on each balancer in turn. Another must take the VIP and serve the clients, and keep it alone."""
+    workload, limit = load_through_the_entry_point(stage), budget.of(BALANCER_HANDOVER, "failover")
+    first, verdicts = stage.vip.holder(), []
+
+    with workload.running():
+        for balancer in sorted(stage.balancers, key=lambda one: one != first):
+            with stage.chaos.inject(keepalived_stopped(balancer, stage.vip)):
+                began, successor = clock.now(), stage.vip.other(balancer)
+                stage.vip.await_holders(1, within=limit)
+                verdicts.append(check_time("the_vip_moves", clock.now() - began, limit, "the VIP", f"leave {balancer}"))
+                verdicts.append(check_clients_are_served(workload, str(successor)))
+            verdicts += check_firewall(stage, (balancer.service,))
+
+    judge(*verdicts)
+    verify(workload.history, *build_checkers(budget, BALANCER_FAILOVER, blamed))
+
+
+def load_through_the_entry_point(stage: Stage) -> Workload:
+    queue = stage.quorum(f"quorum.load.{len(stage.workloads)}", home=stage.cluster.nodes[0])
+    stage.cluster.await_written(queue)
+    return stage.workload(queue).shorten_heartbeats()
+
+
+def check_serves_again(
+    stage: Stage, services: tuple[str, ...], limit: Budget, event: str, remedy: str
+) -> Iterator[Verdict]:
+    """Wait until the stack is healthy without any help, or until systemd has given up on one of the host's units."""
+    began, manager, host = clock.now(), stage.manager, services[0]
+    units = [(service, program) for service in services for program in manager.list_programs(service)]
+
+    def find_problems() -> tuple[list[str], list[str]]:
+        states = (manager.describe_unit(*unit) for unit in units)
+        down = [
+            f"{name} is {'not started' if state == 'dead' else state}" for name, state, _ in states if state in GIVEN_UP
+        ]
+        return down, [] if down else [*stage.stack.steady.problems()]
+
+    def is_decided(found: tuple[list[str], list[str]]) -> bool:
+        return bool(found[0]) or not found[1]
+
+    what = f"{host} to serve again by itself"
+    with stage.timeline.waiting(what):
+        down, problems = poll_until(
+            find_problems, is_decided, what=what, within=limit, every=0.5, ignore=(HarnessError,)
+        )
+    if down:
+        verdict = check("units_start_by_themselves", False, f"on {host}, {' and '.join(down)} after {event}")
+        yield replace(verdict, fix=f"Correct the unit on {host}: {remedy}.")
+    else:
+        took, detail = math.inf if problems else clock.now() - began, "; ".join(problems[:3])
+        yield check_time("serves_again", took, limit, host, f"serve again after {event}", detail=detail)
+
+
+def check_firewall(stage: Stage, services: tuple[str, ...]) -> Iterator[Verdict]:
+    """A broker behind a closed port still joins by dialling out, and a deaf balancer needs some seconds to claim the VIP."""
+    links = [link for link in (stage.stack.links.all if stage.stack.links else ()) if link.target.service in services]
+    if links:
+        closed = [str(link.source) for link in links if not epmd_answers(link, timeout=5)]
+        found = f"{' and '.join(closed)} cannot" if closed else "every peer can"
+        verdict = check("peers_can_connect", not closed, f"{found} connect to port 25672 of {services[0]}")
+        yield replace(
+            verdict, fix=f"Open ports 4369 and 25672 in the firewall that {services[0]} loads at boot." * bool(closed)
+        )
+    if stage.stack.vip and any(balancer.service in services for balancer in stage.balancers):
+        what = "a second holder of the VIP"
+        is_split = matches_in_time(stage.vip.holders, lambda holders: len(holders) > 1, what=what, within=VRRP_WATCH)
+        found = "claimed the VIP beside its holder" if is_split else f"left the VIP to one holder for {VRRP_WATCH}"
+        verdict = check("vrrp_passes", not is_split, f"{services[0]} {found} after keepalived had started there")
+        yield replace(
+            verdict, fix=f"Allow IP protocol 112 in the firewall that {services[0]} loads at boot." * is_split
+        )
+
+
+def check_clients_are_served(workload: Workload, holder: str) -> Verdict:
+    try:
+        workload.await_progress(within=seconds(15), deliveries=False)
+    except InvariantNotUpheld as error:
+        return check("its_clients_are_served", False, f"{holder} holds the VIP, but {error.args[0]}", timed=True)
+    return check("its_clients_are_served", True, f"clients were served through {holder}")
+
+
+def judge_recovery(stage: Stage, verdicts: list[Verdict]) -> None:
+    """After a failure, no further fault is injected. The units are started, so that the servers are left serving."""
+    if any(verdict.outcome is Outcome.BROKEN and not is_accepted(verdict) for verdict in verdicts):
+        stage.chaos.stayed_down = True
+        stage.clean_up.callback(stage.manager.start_stopped_units)
+    judge(*verdicts)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter
 
 from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, NOT_TESTED, merge_notes
@@ -19,8 +20,21 @@ def count_caveats(manifest: Manifest) -> dict[str, int]:
     for note in merge_notes(note for record in manifest.scenarios for note in record.notes):
         counts[note.kind] += max(len(note.names), 1) if note.kind in (LOSS_BY_DESIGN, NOT_TESTED) else 1
     if deployment := manifest.deployment:
-        counts.update({ASSUMPTION: len(deployment.assumptions), SUBSTITUTION: len(deployment.substitutions)})
+        counts.update({ASSUMPTION: len(deployment.assumptions), SUBSTITUTION: len(list_substitutions(manifest))})
     return {kind: counts[kind] for kind in COUNTED if counts[kind]}
+
+
+def list_substitutions(manifest: Manifest) -> list[str]:
+    """Return what a copy has in place of the real thing. Servers have no substitutes."""
+    return list(manifest.deployment.substitutions) if manifest.deployment and not manifest.cluster else []
+
+
+def describe_audit(words: Words, manifest: Manifest) -> str:
+    """Return the result of the final audit of servers, with the command that removes what may be left."""
+    command = f"rmqha clean --servers {shlex.quote(str(manifest.setting('servers')))}"
+    if manifest.servers and (traces := manifest.servers.traces):
+        return words("audit_traces", traces="; ".join(traces), command=command)
+    return words("audit_missing" if manifest.needs_cleaning else "audit_clean", command=command)
 
 
 def describe_caveats(words: Words, manifest: Manifest) -> list[str]:

@@ -11,7 +11,7 @@ from pytest_rmqha import catalogue
 from pytest_rmqha.checkers.notes import Note, merge_notes
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.results.causes import Change, list_changes
-from pytest_rmqha.results.caveats import describe_caveats
+from pytest_rmqha.results.caveats import describe_audit, describe_caveats
 from pytest_rmqha.results.experiments import Impact
 from pytest_rmqha.results.former_names import EXPERIMENT, read_table
 from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, UNDECIDED, Manifest, ScenarioRecord
@@ -131,6 +131,9 @@ class Document:
 
     def describe_caveats(self) -> list[str]:
         return describe_caveats(self.words, self.manifest)
+
+    def describe_audit(self) -> str:
+        return describe_audit(self.words, self.manifest)
 
     def describe_counts(self) -> str:
         return describe_counts(self.words, [replace(one, outcome=self.result(one)) for one in self.manifest.scenarios])

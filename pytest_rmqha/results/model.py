@@ -490,6 +490,18 @@ class Manifest(StackIdentity):
         return str(self.setting("deployment") or self.setting("topology"))
 
     @property
+    def cluster(self) -> str:
+        """The name of the cluster whose servers the run was for, even if it never reached them. It is "" for a copy."""
+        if self.servers:
+            return self.servers.cluster or "?"
+        return str(self.setting("confirm") or "?") if self.setting("servers") else ""
+
+    @property
+    def needs_cleaning(self) -> bool:
+        """Whether the run was on servers, and no final audit has shown that it left nothing there."""
+        return self.servers.traces != () if self.servers else bool(self.cluster)
+
+    @property
     def own_folder(self) -> str:
         """The folder of the user's deployment or configuration, or "" for the reference."""
         return self.deployment.folder if self.deployment else str(self.setting("config") or "")

@@ -19,8 +19,8 @@ OPEN = (
     *("nothing", "undecided", "blind", "not_chosen", "shard", "elsewhere", "campaign", "not_reached", "not_collected"),
     *("uncollected", "narrowed", "lacking", "ended", "unsafe_demonstration"),
 )
-"""The reasons why a promise can be without a verdict. Each has a sentence in the locales."""
-UNDECIDING = frozenset({"undecided", "blind", "unsafe_demonstration"})
+"""The reasons why a promise can be without a verdict. Each has a sentence in the locales; "audit" has several."""
+UNDECIDING = frozenset({"undecided", "blind", "unsafe_demonstration", "audit"})
 OPEN_BY_REASON = {"not_selected": "not_chosen", "shard": "shard", "passed_earlier": "elsewhere", "campaign": "campaign"}
 """The deselection reasons that leave a promise open. With any other, the test does not apply."""
 
@@ -67,6 +67,8 @@ def overall_result(manifest: Manifest, accepted: Collection[str] = ()) -> Overal
 
 
 def _find_open(manifest: Manifest, promises: list[ScenarioRecord]) -> Iterator[OpenItem]:
+    if manifest.needs_cleaning:
+        yield OpenItem("audit")
     if not promises:
         yield OpenItem("nothing")
     if undecided := [record for record in promises if record.outcome not in (FAILED, *SUCCESSFUL)]:

@@ -66,12 +66,18 @@ def compare_runs(first: Manifest, other: Manifest) -> list[Row]:
     """Return everything that must be equal for two runs to be merged."""
     subject = " and the application" if first.setting("app") or other.setting("app") else ""
     return [
+        compare_subjects(first, other),
         *((name, first.setting(name), other.setting(name)) for name in SAME_SETTINGS),
         (f"the digest of the configuration{subject}", first.config_digest or None, other.config_digest or None),
         ("the digest of the code", RECORDED[first.code_sha256 is not None], RECORDED[other.code_sha256 is not None]),
         (DISTRIBUTION, first.versions.get(DISTRIBUTION), other.versions.get(DISTRIBUTION)),
         *compare_stacks(first, other),
     ]
+
+
+def compare_subjects(first: Manifest, other: Manifest) -> Row:
+    a, b = (f"the servers of the cluster {one.cluster}" if one.cluster else "a copy" for one in (first, other))
+    return "what was tested", a, b
 
 
 def compare_stacks(first: StackIdentity, other: StackIdentity) -> list[Row]:

@@ -31,6 +31,7 @@ from pytest_rmqha.results.model import (
     Gap,
     Manifest,
     ScenarioRecord,
+    ServersReport,
 )
 from pytest_rmqha.runs import identity, shards
 from pytest_rmqha.runs.folder import MANIFEST
@@ -68,6 +69,7 @@ def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
     exits = (Gap(text) for manifest in manifests if (text := describe_unexplained_exit(manifest)))
     gaps = list(dict.fromkeys([*absent, *not_reached, *not_run, *inherited, *exits]))
     passed = bool(records) and not gaps and all(record.outcome in SUCCESSFUL for record in records)
+    passed = passed and not any(manifest.needs_cleaning for manifest in manifests)
     data = [manifest.as_dict() for manifest in manifests]
     return Manifest.model_validate(
         {
@@ -88,6 +90,7 @@ def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
             "lacking": [gap.text for gap in gaps],
             "narrowed": _merge_narrowed(manifests),
             "outages": _merge_outages(manifests),
+            **_merge_servers(manifests),
         }
     )
 
@@ -151,7 +154,7 @@ def describe_unexplained_exit(manifest: Manifest) -> str:
     if status not in NORMAL_EXITS:
         return f"{name} ended with exit status {status}"
     explained = (
-        bool(manifest.gaps or (manifest.ended_by and manifest.not_reached))
+        bool(manifest.gaps or manifest.needs_cleaning or (manifest.ended_by and manifest.not_reached))
         or any(record.outcome not in SUCCESSFUL for record in manifest.scenarios)
         or any(one.has_failed for one in manifest.left_out)
     )
@@ -197,6 +200,15 @@ def _merge_narrowed(manifests: Sequence[Manifest]) -> list[str]:
 def _merge_outages(manifests: Sequence[Manifest]) -> dict[str, list[FaultOutage]]:
     found = _group(entry for manifest in manifests for entry in manifest.outages.items())
     return {experiment: [fault for faults in lists for fault in faults] for experiment, lists in found.items()}
+
+
+def _merge_servers(manifests: Sequence[Manifest]) -> dict[str, ServersReport]:
+    """Return the field with the changes and traces of all runs. One run's clean audit does not stand for another's."""
+    reports = [manifest.servers for manifest in manifests if manifest.servers]
+    changes = tuple(sorted((change for one in reports for change in one.changes), key=lambda change: change.at))
+    traces = tuple(dict.fromkeys(trace for one in reports for trace in one.traces or ()))
+    is_unknown = not traces and any(manifest.needs_cleaning for manifest in manifests)
+    return {"servers": replace(reports[0], changes=changes, traces=None if is_unknown else traces)} if reports else {}
 
 
 def _check_compatible(manifests: Sequence[Manifest]) -> None:

@@ -10,11 +10,14 @@ import pytest
 
 from pytest_rmqha.adapters import allure
 from pytest_rmqha.catalogue import CATALOGUE, CHAPTERS
+from pytest_rmqha.masking.words import sanitise
 from pytest_rmqha.report.html import content, manual
 from pytest_rmqha.report.html.rendering import render
 from pytest_rmqha.report.locales.translator import LANGUAGES
+from pytest_rmqha.results.caveats import describe_audit
 from pytest_rmqha.results.model import FaultOutage, ScenarioRecord
 from pytest_rmqha.runs.shards import ON_EVERY_STACK
+from pytest_rmqha.session import recorder
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import RUN, SETTINGS
 
@@ -41,6 +44,20 @@ def finish(item: pytest.Item, record: ScenarioRecord) -> None:
     with contextlib.suppress(OSError):
         svg = (run.folder / "scenarios" / f"{experiment}.svg").read_text(encoding="utf-8") if experiment else ""
     allure.set_description(render_scenario(record, titles, faults, svg))
+
+
+def describe_stack(config: pytest.Config, *, is_final: bool = False) -> None:
+    """Write the environment. The changes to servers are attached once they are final, to the stack's teardown."""
+    facts = dict(config.stash[RUN].facts["stack"])
+    if servers := config.stash[RUN].facts.get("servers"):
+        audit = describe_audit(LANGUAGES["en"], recorder.build_manifest(config, (), None))
+        facts |= {"tested": f"the servers of the cluster {servers.cluster}, not a copy", "final audit": audit}
+        facts |= {f"host {one.name}": f"{one.system}; {content.describe_versions(one)}" for one in servers.hosts}
+        facts = {sanitise(name): sanitise(str(fact)) for name, fact in facts.items()}
+        if is_final:
+            lines = [*(f"{one.at} {one.host}: {one.command}" for one in servers.changes), audit]
+            allure.attach_text("\n".join(map(sanitise, lines)), LANGUAGES["en"]("server_changes"))
+    allure.write_environment(config.getoption("allure_report_dir", None), facts)
 
 
 def render_scenario(record: ScenarioRecord, titles: Mapping[str, str], faults: Sequence[FaultOutage], svg: str) -> str:

@@ -32,7 +32,7 @@ def estimates(config: pytest.Config) -> Estimates:
 
 
 def finish(session: pytest.Session) -> None:
-    """Set the exit status and write the manifest. A scenario without a verdict fails the session."""
+    """Set the exit status and write the manifest. A scenario without a verdict fails the session, as do unclean servers."""
     config = session.config
     if CLEAN_STOP in config.stash:
         config.stash[CLEAN_STOP].forget_deadline()
@@ -52,6 +52,9 @@ def finish(session: pytest.Session) -> None:
     config.stash[MANIFEST] = recorder.build_manifest(config, chosen, int(session.exitstatus))
     if not chosen:
         return
+    if session.exitstatus == pytest.ExitCode.OK and config.stash[MANIFEST].needs_cleaning:
+        session.exitstatus = pytest.ExitCode.TESTS_FAILED
+        config.stash[MANIFEST] = recorder.build_manifest(config, chosen, int(session.exitstatus))
     data = config.stash[MANIFEST].as_dict()
     config.hook.pytest_rmqha_manifest(config=config, manifest=data)
     try:

@@ -25,7 +25,7 @@ from pytest_rmqha.execution.leasing import add_diagnosis
 from pytest_rmqha.execution.overload import CpuMonitor, explain_overload
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.session import failure_evidence, live, resumed_run
+from pytest_rmqha.session import allure_view, failure_evidence, live, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.notes import add_notes, note_untested_power_cuts
 from pytest_rmqha.session.stash import CONFIGURATION, RUN
@@ -57,8 +57,7 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
     if interrupts is not None:
         interrupts.defers = True
     began, cpu = time.monotonic(), CpuMonitor(files.queue_count)
-    allure_folder = request.config.getoption("allure_report_dir", None)
-    allure.write_categories(allure_folder)
+    allure.write_categories(request.config.getoption("allure_report_dir", None))
     journal = Journal(stack.timeline, run.folder)
     try:
         rates = LoadRates()
@@ -69,7 +68,7 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         run.facts["bring_up_seconds"] = round(time.monotonic() - began, 1)
         run.facts |= backend.describe_stack(stack, rmq_settings.app)
         resumed_run.refuse_another_stack(request.config)
-        allure.write_environment(allure_folder, run.facts["stack"])
+        allure_view.describe_stack(request.config)
         request.config.stash[STACK], request.config.stash[CPU] = stack, CpuMonitor(files.queue_count)
         if obstacle := stack.cluster.nodes[0].without_disk:
             note_untested_power_cuts(request.config, obstacle)
@@ -107,6 +106,7 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
             run.facts["kept"] = instructions
         if rmq_settings.servers:  # now with every change, and the final audit
             run.facts |= backend.describe_stack(stack)
+            allure_view.describe_stack(request.config, is_final=True)
         if interrupts is not None:
             interrupts.defers = False
             interrupts.check()  # raises an interrupt that was deferred during teardown

@@ -17,7 +17,10 @@ from pytest_rmqha.session.uncollected import list_collection_errors
 def pytest_configure(config: pytest.Config) -> None:
     words = [str(argument) for argument in config.invocation_params.args]
     own = words[words.index(__name__) + 1 :] if __name__ in words else words
-    config.stash[RUN].rerun = config.stash[SETTINGS].rerun_command(own, "rmqha verify")
+    program = "rmqha verify"
+    if own and own[0].startswith("--rmq-servers="):  # this is how rmqha accept passes its folder
+        program, own[0] = "rmqha accept", own[0].partition("=")[2]
+    config.stash[RUN].rerun = config.stash[SETTINGS].rerun_command(own, program)
     # pytest shows paths relative to the current directory, from which an installed suite is ../../site-packages/...
     config.cwd_relative_nodeid = lambda nodeid: nodeid  # type: ignore[method-assign]
     if reporter := config.pluginmanager.get_plugin("terminalreporter"):

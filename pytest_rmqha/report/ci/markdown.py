@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from pytest_rmqha.checkers.notes import summarise_notes
 from pytest_rmqha.masking.words import sanitise
 from pytest_rmqha.report.terminal.final_line import format_final_lines
+from pytest_rmqha.results.caveats import list_substitutions
 from pytest_rmqha.results.document import Document
 from pytest_rmqha.results.model import FAILED, PASSED, ScenarioRecord
 
@@ -21,7 +22,7 @@ def format_markdown(doc: Document) -> str:
     notes = summarise_notes(note for record in doc.manifest.scenarios for note in record.notes)
     if deployment:
         notes += [f"assumption: {text}" for text in deployment.assumptions]
-        notes += [f"substitution: {text}" for text in deployment.substitutions]
+        notes += [f"substitution: {text}" for text in list_substitutions(doc.manifest)]
     lines = [
         f"## {doc.sign} RabbitMQ: {words(f'verdict_{doc.verdict}')}",
         *(_escape(line) for line in format_final_lines(doc.manifest, doc.overall)),

@@ -21,6 +21,7 @@ from pytest_rmqha.results.model import (
     FaultOutage,
     Manifest,
     ScenarioRecord,
+    ServerHost,
 )
 from pytest_rmqha.runs.identity import PROGRAMS
 
@@ -93,6 +94,10 @@ def describe_configuration(doc: Document) -> str:
     return (
         f"{text}; {words('commit_changed' if commit.changed else 'commit', commit=commit.commit)}" if commit else text
     )
+
+
+def describe_versions(host: ServerHost) -> str:
+    return ", ".join(f"{PROGRAM_NAMES.get(name, name)} {version}" for name, version in host.versions.items())
 
 
 def group_images(manifest: Manifest) -> Mapping[tuple[str, str], list[str]]:

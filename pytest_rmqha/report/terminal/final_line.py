@@ -12,7 +12,7 @@ from pytest_rmqha.checkers.notes import format_count, format_list
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.results.causes import Severity, rank_causes
-from pytest_rmqha.results.caveats import describe_caveats
+from pytest_rmqha.results.caveats import describe_audit, describe_caveats
 from pytest_rmqha.results.exit_code import WRONG_USE
 from pytest_rmqha.results.experiments import Impact, list_ids
 from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, Manifest, ScenarioRecord
@@ -42,7 +42,10 @@ def format_final_lines(manifest: Manifest, result: OverallResult | None = None) 
 
 
 def _describe_subject(manifest: Manifest) -> list[str]:
-    """Return the sentence that names what was tested, if the run recorded it."""
+    """Return the sentence that names what was tested, if the run recorded it. On servers, their audit comes first."""
+    if manifest.cluster:
+        words = LANGUAGES["en"]
+        return [describe_audit(words, manifest), words("servers_tested", cluster=manifest.cluster)]
     topology, config = manifest.setting("topology"), manifest.setting("config")
     if deployment := manifest.setting("deployment") or (manifest.deployment and manifest.deployment.folder):
         return [f"Tested: the deployment {deployment}."]
@@ -82,6 +85,8 @@ def _format_result(manifest: Manifest, result: OverallResult) -> list[str]:
         )
     elif undecided := open_ids.get("undecided"):
         text = f"no promise failed, but {_count_promises(undecided, 'undecided')}.{resume}"
+    elif "blind" not in open_ids:
+        text = "no promise failed, but the servers are not known to be clean."
     else:
         shown = _list_ids(open_ids["blind"])
         text = f"no promise failed, but a demonstration did not show its effect ({shown}), so a loss could go unseen."
@@ -94,7 +99,7 @@ def _can_resume_help(manifest: Manifest) -> bool:
     has_failed = any(one.has_failed for one in manifest.left_out) or any(
         record.kind == DEMONSTRATION and record.outcome == FAILED for record in manifest.scenarios
     )
-    return not (manifest.merged or needs_edit or has_failed)
+    return not (manifest.merged or manifest.cluster or needs_edit or has_failed)
 
 
 def _describe_gap(item: OpenItem) -> str:

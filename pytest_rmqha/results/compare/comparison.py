@@ -91,6 +91,7 @@ def compare_setups(first: Manifest, other: Manifest) -> list[Row]:
     """Return the settings, images, programs and tools that differ. A stack that never started has only settings and tools."""
     docker = [name for name in ("engine", "compose") if name in first.stack and name in other.stack]
     rows = [
+        identity.compare_subjects(first, other),
         *((f"the setting {n}", first.setting(n) or "not set", other.setting(n) or "not set") for n in SETTINGS),
         *compare_stacks(first, other),
         *((f"docker {name}", first.stack[name], other.stack[name]) for name in docker),

@@ -1,0 +1,47 @@
+"""The final audit of servers decides pytest's exit status, and reaches Allure."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.plugin.conftest import ALL_THERE_IS
+
+BODY = """
+from pytest_rmqha.results.model import ServerChange, ServerHost, ServersReport
+from pytest_rmqha.session import allure_view
+from pytest_rmqha.session.stash import RUN
+
+
+@pytest.fixture(scope="session")
+def servers(request):
+    yield
+    hosts = (ServerHost("mq1", "198.18.0.1", "Debian\\nforged=1", {{"erlang": "25"}}),)
+    changes = (ServerChange("12:00", "mq1", "systemctl stop haproxy"),)
+    request.config.stash[RUN].facts |= {{"stack": {{}}, "servers": ServersReport("orders", hosts, "", changes, {traces})}}
+    allure_view.describe_stack(request.config, is_final=True)
+
+
+@pytest.mark.rmq_scenario("G3")
+def test_one(servers):
+    holds()
+"""
+
+
+@pytest.mark.parametrize(
+    ("traces", "status", "word", "audit"), [((), 0, "SAFE", "no trace"), (("a timer",), 1, "UNDECIDED", "a timer")]
+)
+def test_audit_decides_the_status_and_is_in_allure(session, traces, status, word, audit):
+    result = session(f"{ALL_THERE_IS}\n{BODY.format(traces=traces)}", "--alluredir=allure")
+
+    [stored] = Path("reports").glob("*/manifest.json")
+    assert result.ret == json.loads(stored.read_text())["exit_status"] == status
+    result.stdout.fnmatch_lines([f"{word}: *{audit}*the servers of the cluster orders*"])
+    environment = dict(line.split("=", 1) for line in Path("allure/environment.properties").read_text().splitlines())
+    assert environment.keys() == {"tested", "final_audit", "host_mq1"}
+    assert audit in environment["final_audit"]
+    containers = [json.loads(path.read_text()) for path in Path("allure").glob("*-container.json")]
+    [attached] = [
+        one for each in containers for after in each.get("afters", ()) for one in after.get("attachments", ())
+    ]
+    assert Path("allure", attached["source"]).read_text().startswith("12:00 mq1: systemctl stop haproxy\n")

@@ -11,7 +11,7 @@ RESULTS := reports/allure-results
 PY := .venv/bin/python
 PYTEST := .venv/bin/pytest
 
-.PHONY: help verify nightly matrix test unit live sabotage audit lines gate bench soak options scenarios claims report images apps engine environment sshd clean
+.PHONY: help verify nightly matrix test unit live sabotage audit servers lines gate bench soak options scenarios claims report images apps engine environment sshd clean
 
 help:  ## list the targets
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
@@ -45,13 +45,14 @@ nightly:  ## run `make verify` with the nightly profile
 matrix: engine environment  ## verify several release series in turn and compare them (LINES="3.10 4.0:khepri" PROFILE=gate)
 	@$(PY) -m scripts.matrix $(if $(findstring .,$(LINES))$(findstring command,$(origin LINES)),$(LINES)) --profile=$(PROFILE) --rmq-topology=$(TOPOLOGY) --rmq-deadline=$(DEADLINE)
 
-test: images sshd  ## run ruff, mypy and the unit, plugin, contract and sabotage tests, and a sample of the audit
+test: images sshd  ## run ruff, mypy and the unit, plugin, contract, server and sabotage tests, and a sample of the audit
 	.venv/bin/ruff check .
 	.venv/bin/ruff format --check .
 	.venv/bin/mypy
 	.venv/bin/mypy suites/conftest.py
 	$(PYTEST) tests/unit tests/plugin -q -n auto --dist loadgroup
 	$(PYTEST) tests/contract -q
+	$(PYTEST) tests/servers/test_servers.py -q
 	$(PYTEST) tests/sabotage -q
 	$(PY) -m scripts.audit quick --folder reports/audit-quick
 
@@ -68,6 +69,9 @@ audit: images  ## prove that every promise notices a lost message and a skipped 
 
 live: images sshd  ## measure each fault at the affected peer (not part of `make test`)
 	$(PYTEST) tests/live -v
+
+servers: images  ## prove `rmqha accept` on containers that imitate servers (about an hour; not part of `make test`)
+	$(PYTEST) tests/servers -v
 
 lines: engine environment  ## for each release series, form a cluster, send load through the VIP and kill the leader
 	@.venv/bin/rmqha images build --all-lines

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from datetime import datetime
 from enum import StrEnum
 from typing import Any, Protocol
@@ -96,7 +97,13 @@ class ServiceManager(Protocol):
     def start_stopped_units(self) -> None: ...
     def reboot(self, service: str) -> None: ...
     def read_boot(self, service: str) -> tuple[str, bool]:
-        """Return the host's boot id, and whether that boot has finished."""
+        """Return the host's boot id, and whether systemd has finished with the start of its programs."""
+
+    def dial(self, source: str, address: str, port: int) -> str:
+        """Connect from the host of ``source``, and return "open", "refused" or "silent"."""
+
+    def count_vrrp(self, service: str) -> AbstractContextManager[Callable[[], int]]:
+        """Count the VRRP packets that the host's firewall lets in during the block."""
 
 
 class Disks(Protocol):

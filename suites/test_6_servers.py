@@ -9,15 +9,17 @@ from limits import check, check_time
 from oracle import ALLOW_FAILED_BOOT, build_checkers, build_safety_checkers
 
 from pytest_rmqha import clock
+from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.checkers.notes import NOT_TESTED, Note
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, is_accepted, judge, verify
+from pytest_rmqha.checkers.vip import TRANSITION, one_holder_outside_transitions
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.network import epmd_answers
 from pytest_rmqha.faults.service import crashed, rebooted
 from pytest_rmqha.faults.vip import keepalived_stopped
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BALANCER_HANDOVER, HOST_REBOOT, SERVICE_RESTART
-from pytest_rmqha.waiting import Budget, matches_in_time, poll_until, seconds
+from pytest_rmqha.waiting import Budget, matches_in_time, poll_until, seconds, watch_for, with_grace
 from pytest_rmqha.workload.workload import Workload
 
 pytestmark = [pytest.mark.rmq_requires("servers"), pytest.mark.rmq_on_servers, ALLOW_FAILED_BOOT]
@@ -66,21 +68,31 @@ def test_each_host_serves_again_after_a_reboot(stage, budget, blamed):
 @pytest.mark.rmq_scenario("H3")
 @pytest.mark.rmq_requires("vip", "two_balancers")
 @experiment(seconds=35)
-def test_vip_moves_to_each_balancer_through_its_firewall(stage, budget, blamed):
-    """keepalived is stopped on each balancer in turn. Another must take the VIP and serve the clients, and keep it alone."""
+def test_vip_moves_to_each_balancer_through_its_firewall(stage, budget, blamed, note):
+    """keepalived is stopped on each balancer in turn, the holder first. Another must have the VIP and serve the clients.
+    When keepalived starts again, that holder's advertisements must get through the firewall."""
     workload, limit = load_through_the_entry_point(stage), budget.of(BALANCER_HANDOVER, "failover")
-    first, verdicts = stage.vip.holder(), []
+    holders = {first := stage.vip.holder()}
 
     with workload.running():
         for balancer in sorted(stage.balancers, key=lambda one: one != first):
-            with stage.chaos.inject(keepalived_stopped(balancer, stage.vip)):
-                began, successor = clock.now(), stage.vip.other(balancer)
-                stage.vip.await_holders(1, within=limit)
-                verdicts.append(check_time("the_vip_moves", clock.now() - began, limit, "the VIP", f"leave {balancer}"))
-                verdicts.append(check_clients_are_served(workload, str(successor)))
-            verdicts += check_firewall(stage, (balancer.service,))
+            with stage.chaos.inject(stop := keepalived_stopped(balancer, stage.vip)):
+                successor, took = await_successor(stage, balancer, limit)
+                moved = check_time("the_vip_moves", took, limit, "the VIP", f"leave {balancer}")
+                judge_recovery(
+                    stage, [moved, *([check_clients_are_served(workload, str(successor))] if successor else [])]
+                )
+                holders.add(successor)
+                with stage.manager.count_vrrp(balancer.service) as count:
+                    stop.heal()
+                    is_heard = matches_in_time(count, bool, what=f"an advertisement on {balancer}", within=VRRP_WATCH)
+                found = (
+                    f"{'an' if is_heard else 'no'} advertisement of {successor} got through the firewall of {balancer}"
+                )
+                judge_recovery(stage, [add_fix(check("vrrp_passes", is_heard, found), allow_vrrp(balancer.service))])
 
-    judge(*verdicts)
+    if idle := tuple(str(one) for one in stage.balancers if one not in holders):
+        note(Note(NOT_TESTED, "never held the VIP", idle))
     verify(workload.history, *build_checkers(budget, BALANCER_FAILOVER, blamed))
 
 
@@ -122,22 +134,44 @@ def check_serves_again(
 
 def check_firewall(stage: Stage, services: tuple[str, ...]) -> Iterator[Verdict]:
     """A broker behind a closed port still joins by dialling out, and a deaf balancer needs some seconds to claim the VIP."""
-    links = [link for link in (stage.stack.links.all if stage.stack.links else ()) if link.target.service in services]
-    if links:
-        closed = [str(link.source) for link in links if not epmd_answers(link, timeout=5)]
-        found = f"{' and '.join(closed)} cannot" if closed else "every peer can"
-        verdict = check("peers_can_connect", not closed, f"{found} connect to port 25672 of {services[0]}")
-        yield replace(
-            verdict, fix=f"Open ports 4369 and 25672 in the firewall that {services[0]} loads at boot." * bool(closed)
+    for node in (node for node in stage.cluster.nodes if node.service in services):
+        attempts = [(peer, port) for peer in stage.cluster.others(node) for port in (4369, 25672)]
+        closed = [
+            f"{peer} to port {port}"
+            for peer, port in attempts
+            if stage.manager.dial(peer.service, node.address, port) != "open"
+        ]
+        found = f"after the reboot of {node}, " + (
+            f"no connection from {', '.join(closed)}" if closed else "its peers can connect"
         )
+        fix = f"Open ports 4369 and 25672 in the firewall that {node} loads at boot."
+        yield add_fix(check("peers_can_connect", not closed, found), fix)
     if stage.stack.vip and any(balancer.service in services for balancer in stage.balancers):
-        what = "a second holder of the VIP"
-        is_split = matches_in_time(stage.vip.holders, lambda holders: len(holders) > 1, what=what, within=VRRP_WATCH)
-        found = "claimed the VIP beside its holder" if is_split else f"left the VIP to one holder for {VRRP_WATCH}"
-        verdict = check("vrrp_passes", not is_split, f"{services[0]} {found} after keepalived had started there")
-        yield replace(
-            verdict, fix=f"Allow IP protocol 112 in the firewall that {services[0]} loads at boot." * is_split
+        began = clock.now()
+        watch_for(VRRP_WATCH.seconds, "a second holder of the VIP")
+        verdict = one_holder_outside_transitions(stage.timeline.events, TRANSITION, window=(began, clock.now()))
+        yield add_fix(
+            replace(verdict, reason=f"after the reboot of {services[0]}, {verdict.reason}"), allow_vrrp(services[0])
         )
+
+
+def allow_vrrp(host: str) -> str:
+    return f"Allow IP protocol 112 in the firewall that {host} loads at boot."
+
+
+def add_fix(verdict: Verdict, fix: str) -> Verdict:
+    return replace(verdict, fix=fix) if verdict.outcome is Outcome.BROKEN else verdict
+
+
+def await_successor(stage: Stage, balancer: Balancer, limit: Budget) -> tuple[Balancer | None, float]:
+    """Return the only holder of the VIP once that is another balancer, and the seconds until then."""
+
+    def has_moved(holders: tuple[Balancer, ...]) -> bool:
+        return len(holders) == 1 and balancer not in holders
+
+    began = clock.now()
+    holders = poll_until(stage.vip.holders, has_moved, what=f"the VIP to leave {balancer}", within=with_grace(limit))
+    return (holders[0], clock.now() - began) if has_moved(holders) else (None, math.inf)
 
 
 def check_clients_are_served(workload: Workload, holder: str) -> Verdict:

@@ -25,7 +25,7 @@ def crashed(manager: ServiceManager, service: str, program: str, limit: Budget) 
 
 
 def rebooted(manager: ServiceManager, services: Sequence[str], limit: Budget) -> Fault:
-    """Reboot the host of these services. Nothing can heal that: the fault is gone when a new boot has finished."""
+    """Reboot the host of these services. Nothing can heal that: the fault is gone when a new boot has started its units."""
     before, _ = manager.read_boot(services[0])
 
     def has_left() -> bool:

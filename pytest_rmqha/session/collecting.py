@@ -65,6 +65,14 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Reduce the scenarios in ``items`` to the selected ones, in running order. Other tests stay in place."""
     capabilities = get_user_capabilities(config)
     scenarios = selection.read_marks(items, get_user_scenarios(config), capabilities)
+    if config.stash[SETTINGS].servers and (
+        plain := [one for one in items if _uses_stack([one]) and one not in scenarios]
+    ):
+        expected, remedy = (
+            "scenarios only, which the safety rules cover",
+            "mark it with rmq_scenario and rmq_on_servers",
+        )
+        raise pytest.UsageError(str(UserInputError("--rmq-servers", f"the test {plain[0].nodeid}", expected, remedy)))
     is_worker = hasattr(config, "workerinput")
     collected = [*(item.stash[MARKS] for item in scenarios), *config.stash[NOT_CHOSEN].values()]
     with _as_usage_error():

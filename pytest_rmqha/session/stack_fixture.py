@@ -28,7 +28,7 @@ from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session import allure_view, failure_evidence, live, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.notes import add_notes, note_untested_power_cuts
-from pytest_rmqha.session.stash import CONFIGURATION, RUN
+from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
 from pytest_rmqha.session.status import LoadRates
 from pytest_rmqha.stack.from_settings import configuration, describe_files
 from pytest_rmqha.stack.stack import Stack
@@ -102,11 +102,13 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
             interrupts.forget_deadline()
         journal.finalise(run.folder / "timeline.jsonl")
         is_up, failed = STACK in request.config.stash, request.session.testsfailed > 0
-        if instructions := lifecycle.leave_or_keep(stack, rmq_settings, is_up=is_up, failed=failed):
-            run.facts["kept"] = instructions
-        if rmq_settings.servers:  # now with every change, and the final audit
-            run.facts |= backend.describe_stack(stack)
-            allure_view.describe_stack(request.config, is_final=True)
+        try:
+            if instructions := lifecycle.leave_or_keep(stack, rmq_settings, is_up=is_up, failed=failed):
+                run.facts["kept"] = instructions
+        finally:
+            if rmq_settings.servers:  # now with every change, and the final audit
+                run.facts |= backend.describe_stack(stack)
+                allure_view.describe_stack(request.config, is_final=True)
         if interrupts is not None:
             interrupts.defers = False
             interrupts.check()  # raises an interrupt that was deferred during teardown
@@ -115,7 +117,7 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """List the adaptations in every record, so that no selection, shard or merge drops them."""
-    if CONFIGURATION in item.config.stash:
+    if CONFIGURATION in item.config.stash and not item.config.stash[SETTINGS].servers:
         add_notes(item, *item.config.stash[CONFIGURATION].site.notes)
 
 

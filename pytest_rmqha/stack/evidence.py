@@ -15,7 +15,7 @@ BALANCER_COMMANDS = {
     "haproxy-stat.txt": "echo 'show stat' | socat - UNIX-CONNECT:/run/haproxy/admin.sock",
     "haproxy-servers.txt": "echo 'show servers state' | socat - UNIX-CONNECT:/run/haproxy/admin.sock",
     "addresses.txt": "ip addr; ip neigh; nft list ruleset",
-    "processes.txt": "ps -eo pid,ppid,stat,etime,args",
+    "processes.txt": "ps -C haproxy,keepalived,nginx -o pid,ppid,stat,etime,args",
     "notify.log": "cat /var/log/keepalived/notify.log",
 }
 API_PATHS = ("nodes", "overview", "queues", "connections", "policies")

@@ -31,7 +31,7 @@ from pytest_rmqha.stack.project import CLIENT
 from pytest_rmqha.stack.watchers import Watchers
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.topology import Services, Topology
+from pytest_rmqha.topology import ServiceEndpoint, Services, Topology
 from pytest_rmqha.vip import Vip
 
 
@@ -62,7 +62,6 @@ class RunningStack:
     logs: MemberLogs
     deleted_queues: set[tuple[str, str]]
     guard: Guard | None = None
-    api_class: type[Management] = Management
 
     @property
     def services(self) -> Services:
@@ -90,13 +89,13 @@ class RunningStack:
             endpoint, amqp = services.management_at_vip or services.management, services.front
         else:
             endpoint, amqp = services.management, services.amqp
-        return self.api_class(address, ADMIN, self.secrets.admin, way=endpoint, amqp=amqp)
+        return self._make_api(address, endpoint, amqp)
 
     def entry_api(self) -> Management:
         """Return a management API client for the entry point's first address, which a broker may share."""
         address, services = self.topology.entry_addresses[0], self.services
         endpoint = services.management_at_vip or services.management
-        return self.api_class(address, ADMIN, self.secrets.admin, way=endpoint, amqp=services.front)
+        return self._make_api(address, endpoint, services.front)
 
     @property
     def client(self) -> ClientHost:
@@ -156,6 +155,9 @@ class RunningStack:
     @property
     def upgrade_line(self) -> Line | None:
         return None
+
+    def _make_api(self, address: str, way: ServiceEndpoint, amqp: ServiceEndpoint) -> Management:
+        return Management(address, ADMIN, self.secrets.admin, way=way, amqp=amqp)
 
     def _build_mask(self) -> Callable[[str], str]:
         """Return a function that masks the run's secrets, the files' passwords and all other known secrets."""

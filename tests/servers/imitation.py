@@ -23,7 +23,6 @@ from pytest_rmqha.adapters.engine import SERVICE, Engine
 from pytest_rmqha.images import building
 from pytest_rmqha.images.spec import ImageSpec, image_specs
 from pytest_rmqha.images.store import find_missing, require_present
-from pytest_rmqha.waiting import await_match, seconds
 from tests.contract.small_run import free_subnet
 
 BROKERS, BALANCERS, JUMP = ("mq1", "mq2", "mq3"), ("edge1", "edge2"), "jump"
@@ -206,11 +205,8 @@ class Servers:
             host, [FileToPut(path, text.encode(), modes.get(path[-3:], 0o644)) for path, text in files.items()]
         )
         container.start()
-        await_match(
-            lambda: self.engine.exec(host, "systemctl", "is-system-running").out.strip(),
-            lambda state: state in ("running", "degraded"),
-            what=f"{host} to boot",
-            within=seconds(60),
+        self.run(
+            host, "until systemctl is-system-running | grep -qE 'running|degraded'; do sleep 0.2; done 2>/dev/null"
         )
         if host in BROKERS:
             cookie = "/var/lib/rabbitmq/.erlang.cookie"

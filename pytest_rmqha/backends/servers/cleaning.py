@@ -21,7 +21,7 @@ from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.waiting import await_match, poll_until, seconds
 
 
-def remove_own_objects(brokers: Sequence[Server]) -> None:
+def remove_own_objects(brokers: Sequence[Server], cluster: str) -> None:
     """Delete the run's virtual hosts and users through the first broker that answers, as it may have just restarted."""
 
     def remove() -> bool:
@@ -30,6 +30,10 @@ def remove_own_objects(brokers: Sequence[Server]) -> None:
                 facts = survey.read_broker_facts(server.ssh)
             except ToolFailed:
                 continue
+            if facts["identity"][1] != cluster:
+                raise HarnessError(
+                    f"{server} belongs to the cluster {facts['identity'][1]}, not {cluster}, so nothing was deleted"
+                )
             for vhost in (one for one in facts["vhosts"] if one.startswith(VHOST_PREFIX)):
                 server.change(shlex.join(["rabbitmqctl", "delete_vhost", vhost]), within=60)
             for user in filter(is_own_user, facts["users"]):
@@ -75,14 +79,30 @@ def clean(folder: Path, say: Callable[[str], None]) -> bool:
     """Undo the faults of a dead run and delete its objects. Return whether the audit then finds nothing."""
     if folder in list_marked(alive=True):
         raise UserInputError("--servers", f"{folder}, which a run is testing", "no running test", "stop that run first")
+    if not folder.is_dir():
+        get_marker(folder).unlink(missing_ok=True)
+        say(f"{folder} no longer exists: collect its servers again, and run rmqha clean --servers DIR")
+        return False
     record, changes = require_collected(folder), list[ServerChange]()
     with survey.connect(record.hosts.values(), record.ssh_config) as connections:
         known = zip(connections, record.hosts.items(), strict=True)
         hosts = {Server(survey.Survey(ssh, name), changes): host for ssh, (name, host) in known}
+
+        def look_again() -> list[Server]:
+            """A survey finds only what is running, so compare it with what was collected."""
+            surveys = survey.on_each(connections, survey.survey_host)
+            for found, host in zip(surveys, hosts.values(), strict=True):
+                if stopped := host.versions.keys() - found.versions.keys() - {"erlang"}:
+                    raise ToolFailed(f"{' and '.join(sorted(stopped))} is not running on {found.name}")
+            return [Server(found, changes) for found in surveys]
+
         try:
             survey.on_each([*hosts], Server.undo_all)
-            remove_own_objects([server for server, host in hosts.items() if survey.RABBITMQ in host.versions])
-            traces = audit([Server(one, changes) for one in survey.on_each(connections, survey.survey_host)])
+            remove_own_objects(
+                [server for server, host in hosts.items() if survey.RABBITMQ in host.versions], record.cluster
+            )
+            what, errors = "every program to run", (ToolFailed, UserInputError)
+            traces = audit(await_match(look_again, bool, what=what, within=seconds(120), every=2, ignore=errors))
         except HarnessError as error:
             traces = [str(error)]
         finally:

@@ -34,17 +34,17 @@ OF_THE_HOST = ("/etc/hosts", "/etc/default/haproxy", "/etc/sysconfig/haproxy", "
 MAIN_FILES = {HAPROXY: "/etc/haproxy/haproxy.cfg", KEEPALIVED: "/etc/keepalived/keepalived.conf"}
 MAX_FILES, MAX_DEPTH = 500, 3
 READ_SCRIPT = r"""
-first=$1 second=$2 third=$3; shift 3
-find -L "$@" -maxdepth 3 -type f -size -2048k ! -name '*cookie' -exec sh -c '
-  first=$1 second=$2 third=$3; shift 3
+export REDACT="$1" COOKIE="$(cat ~rabbitmq/.erlang.cookie 2>/dev/null)"; shift
+find -L "$@" -maxdepth 3 -type f -size -2048k -exec sh -c '
   for file; do
-    case $(readlink -f "$file") in *.erlang.cookie) continue ;; esac
-    [ ! -s "$file" ] || grep -Iq "" "$file" && text=+$(sed -e "$first" -e "$second" -e "$third" "$file" | base64 -w0) || text=-
+    case $file$(readlink -f "$file") in *erlang?cookie*) continue ;; esac
+    [ ! -s "$file" ] || grep -Iq "" "$file" && text=$(sh -ec "$REDACT" sh "$file" | base64 -w0) && text=+$text || text=-
     echo "$(printf %s "$file" | base64 -w0) $(stat -Lc "%a %Y" "$file") $text"
-  done' sh "$first" "$second" "$third" {} + 2>/dev/null; true
+  done' sh {} + 2>/dev/null; true
 """
 """Prints each file's path, mode, time and redacted text. A binary file may be a key store, so it stays on its server."""
 REFERENCE = re.compile(r"(?<![\w:/.$}])(?:/[\w.@+-]+){2,}")
+IN_BASE = {"crt-base": "crt|crt-list", "ca-base": "ca-file|crl-file|ca-verify-file"}
 NOT_FOLLOWED = re.compile(
     r"/(?:proc|sys|dev|run|tmp|root|s?bin|lib\w*|usr/(?:s?bin|lib\w*)|var/(?:log|run|lib/rabbitmq|lib/haproxy))(?:/.*)?"
     r"|/etc/(?:g?shadow|ssh|sudoers).*|/etc/(?:ssl|pki)(?:/(?:tls/)?(?:certs|private))?"
@@ -139,6 +139,9 @@ def _read_files(host: Survey) -> dict[str, RemoteFile]:
         )
         named = (path for line in lines if line.lstrip()[:1] not in "#%!" for path in REFERENCE.findall(line))
         wanted = [path for path in map(os.path.normpath, named) if not NOT_FOLLOWED.fullmatch(path)]
+        wanted += [
+            *_list_certificates(b"\n".join(file.content or b"" for file in files.values()).decode(errors="replace"))
+        ]
     for program, paths in started_with.items():  # the copy starts each program with its standard file
         parts = [
             file
@@ -157,8 +160,18 @@ def _read_files(host: Survey) -> dict[str, RemoteFile]:
     return files
 
 
+def _list_certificates(text: str) -> Iterator[str]:
+    """Yield the files and folders that HAProxy's settings name, which may be relative to a base folder."""
+    for base, keywords in IN_BASE.items():
+        folder = next(iter(re.findall(rf"(?m)^\s*{base}\s+(\S+)", text)), "")
+        yield from (
+            os.path.normpath(PurePosixPath(folder, name))
+            for name in re.findall(rf"(?m)^[^#\n]*\s(?:{keywords})\s+(\S+)", text)
+        )
+
+
 def _fetch(host: Survey, paths: Sequence[str]) -> Iterator[tuple[str, RemoteFile]]:
-    for line in host.ssh.must(READ_SCRIPT, *substitutes.REDACT, *paths, within=120).splitlines():
+    for line in host.ssh.must(READ_SCRIPT, substitutes.REDACT, *paths, within=120).splitlines():
         try:
             name, mode, changed, text = line.split()
             path = base64.b64decode(name, validate=True).decode()
@@ -172,20 +185,25 @@ def _fetch(host: Survey, paths: Sequence[str]) -> Iterator[tuple[str, RemoteFile
 
 
 def _export_definitions(host: Survey) -> bytes:
-    """Return the definitions in a stable order, without what a run of ours has left."""
+    """Return the definitions in a stable order, without what a run of ours or a connected client has declared."""
     output = host.ssh.run("rabbitmqctl", "--silent", "export_definitions", "-").require(f"{host.ssh}: rabbitmqctl")
     try:
         export: dict[str, Any] = json.loads(output[output.index("{") :])
     except ValueError:
         raise ToolFailed(f"{host.ssh}: rabbitmqctl export_definitions did not print JSON") from None
 
-    def is_ours(section: str, entry: Mapping[str, Any]) -> bool:
+    brief = {
+        (one["vhost"], one["name"]) for one in export.get("queues", ()) if one["auto_delete"] or not one["durable"]
+    }
+
+    def is_passing(section: str, entry: Mapping[str, Any]) -> bool:
         vhost, user = (str(entry.get("name" if section == f"{key}s" else key, "")) for key in ("vhost", "user"))
-        return vhost.startswith(VHOST_PREFIX) or is_own_user(user)
+        queue = entry.get({"queues": "name", "bindings": "destination"}.get(section, ""))
+        return vhost.startswith(VHOST_PREFIX) or is_own_user(user) or (vhost, queue) in brief
 
     for section, entries in export.items():
         if isinstance(entries, list):
-            kept = (entry for entry in entries if not is_ours(section, entry))
+            kept = (entry for entry in entries if not is_passing(section, entry))
             export[section] = sorted(kept, key=lambda entry: json.dumps(entry, sort_keys=True))
     return json.dumps(export, indent=2, sort_keys=True, ensure_ascii=False).encode() + b"\n"
 

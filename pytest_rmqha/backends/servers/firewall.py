@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Any
@@ -12,7 +13,7 @@ from typing import Any
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.errors import ToolFailed
 
-FILTER, LINKS = "rmqha_fault", "rmqha_links"
+FILTER, LINKS, COUNTER = "rmqha_fault", "rmqha_links", "rmqha_counter"
 PORTS = "{ 4369, 25672 }"
 DELETE = "nft 'add table inet {table}; delete table inet {table}'"
 CLOSE = "ss -K dst {address} dport = 25672 >/dev/null"
@@ -21,10 +22,15 @@ Rules = Sequence[tuple[str, str]]
 
 def render_table(table: str, rules: Rules, ssh_port: int) -> str:
     """Return a command that replaces the table in one transaction. A rule is a hook and a statement."""
-    chains = []
+    chains, priority = (
+        [],
+        1000 if table == COUNTER else -10,
+    )  # a counter must see only what the firewall has let through
     for hook, end in (("input", "dport"), ("output", "sport")):
         body = "".join(f"{rule}; " for where, rule in rules if where == hook)
-        chains.append(f"chain {hook} {{ type filter hook {hook} priority -10; tcp {end} {ssh_port} accept; {body}}}; ")
+        chains.append(
+            f"chain {hook} {{ type filter hook {hook} priority {priority}; tcp {end} {ssh_port} accept; {body}}}; "
+        )
     return "nft " + shlex.quote(
         f"add table inet {table}; delete table inet {table}; table inet {table} {{ {''.join(chains)}}}"
     )
@@ -46,6 +52,20 @@ def _list_table(server: Server, table: str) -> str | None:
     return output if table in output else None
 
 
+def _count_packets(server: Server, table: str) -> int | None:
+    listed = _list_table(server, table)
+    return None if listed is None else sum(map(int, re.findall(r"packets (\d+)", listed)))
+
+
+@contextlib.contextmanager
+def counting_vrrp(server: Server) -> Iterator[Callable[[], int]]:
+    _install(server, COUNTER, [("input", 'meta l4proto 112 meta iifname != "lo" counter accept')])
+    try:
+        yield lambda: _count_packets(server, COUNTER) or 0
+    finally:
+        _remove(server, COUNTER)
+
+
 @dataclass(frozen=True)
 class ServerFilter:
     server: Server
@@ -59,8 +79,7 @@ class ServerFilter:
         _remove(self.server, FILTER)
 
     def dropped(self) -> int | None:
-        listed = _list_table(self.server, FILTER)
-        return None if listed is None else sum(map(int, re.findall(r"packets (\d+)", listed)))
+        return _count_packets(self.server, FILTER)
 
 
 @dataclass

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 from pytest_rmqha.adapters.management import JSON, Management
@@ -22,10 +22,15 @@ def is_own_user(name: str) -> bool:
 class RestrictedManagement(Management):
     """An API client that only reads outside the run's own objects. Its user has no permissions in other vhosts either."""
 
+    record: Callable[[str], None]
+    """Receives each request that creates or deletes a user or a virtual host."""
+
     def ask(self, method: str, path: str, body: JSON = None, timeout: float | None = None) -> JSON:
         __tracebackhide__ = True
         if method != "GET" and not OWN_PATH.fullmatch(path):
             raise ToolFailed(f"{method} {path} was not sent: on servers, a run changes only its own objects")
+        if method != "GET" and path.startswith(("users/", "vhosts/")):
+            self.record(f"{method} {self.base}/{path}")
         return super().ask(method, path, body, timeout)
 
     def counts(self, vhost: str, queue: str) -> tuple[int, int]:
@@ -38,10 +43,13 @@ class RestrictedManagement(Management):
         return int(found.get("messages_ready", 0)), int(found.get("consumers", 0))
 
 
-def explain_danger(queue: Mapping[str, Any], nodes: Collection[str]) -> str:
-    """Return why a fault that disconnects clients and stops these nodes could destroy the queue's messages, or ""."""
+def explain_danger(queue: Mapping[str, Any], nodes: Collection[str], *, is_in_use: bool = False) -> str:
+    """Return why a fault that disconnects clients and stops these nodes could destroy the queue's messages, or "".
+
+    A queue that ``is_in_use`` may get messages at any moment, so it does not help that it was empty.
+    """
     replicas = Replicas.of(queue)
-    if queue.get("type", "classic") != "classic" or replicas.messages == 0:
+    if queue.get("type", "classic") != "classic" or (replicas.messages == 0 and not is_in_use):
         return ""
     if queue.get("exclusive") or queue.get("auto_delete"):
         return "is deleted when its clients disconnect"
@@ -52,6 +60,4 @@ def explain_danger(queue: Mapping[str, Any], nodes: Collection[str]) -> str:
         return "" if len(nodes) == 1 and replicas.in_sync == replicas.members else "depends on its mirrors"
     if not queue.get("durable"):
         return "is transient"
-    return (
-        "" if replicas.messages and queue.get("messages_persistent") == replicas.messages else "has transient messages"
-    )
+    return "" if queue.get("messages_persistent", -1) == replicas.messages else "has transient messages"

@@ -19,7 +19,7 @@ from pytest_rmqha.waiting import Budget, seconds, truncate, with_grace
 UNDO_AFTER = seconds(180)
 TIMER = "rmqha-undo"
 CRASH = "systemctl kill --signal=KILL {unit}"
-KILL = f"{CRASH}; systemctl stop {{unit}}"  # the stop cancels the restart that systemd has scheduled
+KILL = f"{CRASH} && systemctl stop {{unit}}"  # the stop cancels the restart that systemd has scheduled
 STOP = "systemctl stop {unit}"
 FREEZE = "systemctl kill --signal=STOP {unit}"
 THAW = "systemctl kill --signal=CONT {unit}"
@@ -32,12 +32,12 @@ DISARM = "systemctl stop {timer}.timer"
 LIST_TIMERS = f"systemctl list-units --plain --no-legend --state=active '{TIMER}-*.timer' | cut -d' ' -f1"
 LOG_SCRIPT = r"""
 unit=$1 since=$2 lines=$3; shift 3
-date +%s.%N
+date '+%s.%N %z'
 journalctl --unit="$unit" --since="@$(($(date +%s) - since))" --lines="$lines" --output=short-unix --no-hostname --quiet
 for file; do [ ! -f "$file" ] || tail -n "$lines" "$file"; done
 """
 JOURNAL_LINE = re.compile(r"(\d{9,}\.\d+) \S+: (.*)")
-FILE_LINE = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d+(?:[+-]\d\d:\d\d)?")
+FILE_LINE = re.compile(r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d+)([+-]\d\d:\d\d)?")
 FAILED = re.compile(r"Main process exited, code=exited, status=([1-9]\d*)")
 
 
@@ -48,7 +48,8 @@ class Server:
     survey: Survey
     changes: list[ServerChange]
     armed: set[str] = field(default_factory=set)
-    is_rebooting: bool = False
+    left_boot: str = ""
+    """While the host reboots, this is the id of the boot that it is leaving."""
     lock: threading.RLock = field(default_factory=threading.RLock)
 
     def __str__(self) -> str:
@@ -61,9 +62,12 @@ class Server:
     def format(self, template: str, program: str) -> str:
         return template.format(unit=self.survey.programs[program].unit)
 
+    def record(self, command: str) -> None:
+        self.changes.append(ServerChange(f"{clock.utc(clock.now()):%Y-%m-%dT%H:%M:%SZ}", str(self), command))
+
     def change(self, script: str, *, within: float = 30, shown: str = "") -> None:
         """Run a script that changes something. It is recorded first, as ``shown`` if it has a secret, since it may fail midway."""
-        self.changes.append(ServerChange(f"{clock.utc(clock.now()):%Y-%m-%dT%H:%M:%SZ}", str(self), shown or script))
+        self.record(shown or script)
         self.ssh.run("sh", within=within, stdin=script.encode()).require(f"{truncate(shown or script, 150)} on {self}")
 
     def inject(self, key: str, script: str, undo: str, *, within: float = 30, longer: Budget = seconds(0)) -> float:
@@ -122,7 +126,7 @@ class Server:
         age = min(round(sent - since) + 2, 30 * 86400)
         first, *rest = self.ssh.must(LOG_SCRIPT, unit, str(age), str(lines), *files[:1]).splitlines()
         # Reading the log takes longer than reaching the host, so the host's time is closest to that of the request.
-        ahead, at = float(first) - clock.utc(sent).timestamp(), 0.0
+        ahead, at = float(first.split()[0]) - clock.utc(sent).timestamp(), 0.0
         for line in rest:
             text = line
             if entry := JOURNAL_LINE.fullmatch(line):
@@ -130,6 +134,6 @@ class Server:
                 if program == RABBITMQ and (failed := FAILED.search(text)):
                     text = f"systemd: the broker ended with {failed[1]} by itself"
             elif stamp := FILE_LINE.match(line):
-                at = datetime.fromisoformat(stamp[0]).timestamp()
+                at = datetime.fromisoformat(stamp[1] + (stamp[2] or first.split()[1])).timestamp()  # 3.8 omits the zone
             if at:  # a line without a time continues the one before
                 yield datetime.fromtimestamp(at - ahead, UTC), text

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NoReturn
@@ -11,6 +12,7 @@ from pytest_rmqha.adapters import haproxy
 from pytest_rmqha.adapters.bounded import TOOLS, ExecResult
 from pytest_rmqha.adapters.ssh import Unreachable
 from pytest_rmqha.backends.servers import server as actions
+from pytest_rmqha.backends.servers.firewall import counting_vrrp
 from pytest_rmqha.backends.servers.load_host import LoadHost
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
@@ -57,7 +59,7 @@ class Services:
         try:
             state, _, is_frozen = server.read_unit(self.programs[service][0])
         except Unreachable:
-            if server.is_rebooting:
+            if server.left_boot:
                 return ServiceState.STOPPED
             raise
         if self.programs[service] != (RABBITMQ,):  # a balancer is its host, whose programs are asked one by one
@@ -173,12 +175,12 @@ class Services:
 
     def crash(self, service: str, program: str, limit: Budget) -> None:
         server = self.servers[service]
-        script, undo = (server.format(one, program) for one in (actions.CRASH, actions.START))
+        script, undo = (server.format(one, program) for one in (actions.CRASH, self._start_all(service, program)))
         server.inject(program, script, undo, longer=limit)
 
     def reboot(self, service: str) -> None:
         server = self.servers[service]
-        server.is_rebooting = True
+        server.left_boot = server.read_boot_id()
         try:
             server.change(actions.REBOOT)
         except Unreachable:  # the host may go down before it answers; its boot id shows whether it did
@@ -186,8 +188,16 @@ class Services:
 
     def read_boot(self, service: str) -> tuple[str, bool]:
         server = self.servers[service]
-        state = server.ssh.run("systemctl", "is-system-running", within=5).out.strip()
-        return server.read_boot_id(), state in ("running", "degraded")
+        boot = server.read_boot_id()
+        is_finished = all(server.read_unit(program)[0] != "start" for program in server.survey.programs)
+        server.left_boot = server.left_boot if boot == server.left_boot else ""
+        return boot, is_finished
+
+    def dial(self, source: str, address: str, port: int) -> str:
+        return self.servers[source].dial(address, port, 5)
+
+    def count_vrrp(self, service: str) -> AbstractContextManager[Callable[[], int]]:
+        return counting_vrrp(self.servers[service])
 
 
 def _refuse(what: str) -> NoReturn:
@@ -204,6 +214,12 @@ class ServerBalancer(Balancer):
 
     def boot(self, program: str) -> None:
         self.containers.start_program(self.service, program)
+
+    def _has_process(self, program: str, states: str) -> bool:
+        """Ask ps, because older systems' pgrep cannot select by state."""
+        return not set(states).isdisjoint(
+            self.containers.exec_often(self.service, "ps", "-C", program, "-o", "state=").out.split()
+        )
 
 
 @dataclass(frozen=True)

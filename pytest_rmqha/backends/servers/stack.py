@@ -6,12 +6,14 @@ import contextlib
 import json
 import shlex
 from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
 
 from pytest_rmqha import dialling
 from pytest_rmqha.adapters import tunnel
+from pytest_rmqha.adapters.deferred_signals import defer_signals
 from pytest_rmqha.adapters.load_client import LoadClient
 from pytest_rmqha.adapters.management import hash_password
 from pytest_rmqha.backends import machine
@@ -28,10 +30,11 @@ from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import HarnessError, NoVerdict, ToolFailed, UnsupportedSetting, UserInputError
+from pytest_rmqha.expectations.problems import Measure
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.links import Link, Links
-from pytest_rmqha.node import DISTRIBUTION
+from pytest_rmqha.node import DISTRIBUTION, read_partition_strategy
 from pytest_rmqha.queues.queue import describe
 from pytest_rmqha.results.model import ServerHost, ServersReport
 from pytest_rmqha.runs.settings import Settings
@@ -41,6 +44,7 @@ from pytest_rmqha.stack.running import RunningStack
 from pytest_rmqha.stack.watchers import Watchers
 from pytest_rmqha.steady import VHOST_PREFIX, SteadyState
 from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.topology import ServiceEndpoint
 from pytest_rmqha.vip import Vip
 from pytest_rmqha.waiting import poll_until, seconds
 
@@ -54,7 +58,6 @@ class ServerStack(RunningStack):
     """``servers`` are keyed by service. ``traces`` is what the final audit found, or None before it."""
 
     engine: Services
-    api_class = RestrictedManagement
 
     def __init__(
         self,
@@ -144,6 +147,14 @@ class ServerStack(RunningStack):
     def filter_on(self, service: str) -> ServerFilter:
         return ServerFilter(self.engine.servers[service])
 
+    def _make_api(self, address: str, way: ServiceEndpoint, amqp: ServiceEndpoint) -> RestrictedManagement:
+        api = RestrictedManagement(address, ADMIN, self.secrets.admin, way=way, amqp=amqp)
+        service = next(
+            (name for name, at in self.engine.addresses.items() if at == address), self.topology.brokers[0].service
+        )
+        api.record = self.engine.servers[service].record
+        return api
+
     def up(self) -> None:
         """Start the load client and add the run's users. Raise UserInputError if the stack is not healthy."""
         load_host, first = self.engine.load_host, self.engine.servers[self.nodes[0].service]
@@ -157,7 +168,10 @@ class ServerStack(RunningStack):
         cleaning.mark(self.settings.servers, self.run)
         self._leaving.callback(self._clean_up, self.settings.servers)
         command = shlex.join(["rabbitmqctl", "eval", ADD_ADMIN])
-        first.change(command.replace("HASH", hash_password(self.secrets.admin)), shown=command)
+        first.change(
+            command.replace("HASH", hash_password(self.secrets.admin)),
+            shown=f"rabbitmqctl eval (adds the administrator {ADMIN})",
+        )
         try:
             self.steady.wait(within=seconds(30), error=ToolFailed, what="a healthy stack", when="before any fault")
         except ToolFailed as error:
@@ -184,7 +198,11 @@ class ServerStack(RunningStack):
             with contextlib.suppress(HarnessError):  # the audit reports what is left
                 server.undo_all()
         with contextlib.suppress(HarnessError):
-            cleaning.remove_own_objects([server for server in self.hosts if server.survey.broker])
+            self.engine.start_stopped_units()
+        with contextlib.suppress(HarnessError):
+            cleaning.remove_own_objects(
+                [server for server in self.hosts if server.survey.broker], str(self.settings.confirm)
+            )
         self.traces = cleaning.audit(self.hosts)
         if not self.traces:
             cleaning.get_marker(folder).unlink(missing_ok=True)
@@ -195,6 +213,11 @@ class ServerStack(RunningStack):
         self.load_client.end()
 
     def down(self) -> None:
+        """Clean up in a thread that no interrupt reaches, because an administrator must not stay behind."""
+        with defer_signals(), ThreadPoolExecutor(max_workers=1) as pool:
+            pool.submit(self._leave).result()
+
+    def _leave(self) -> None:
         with contextlib.ExitStack() as ending:
             for server in self.hosts:
                 ending.callback(server.ssh.close)
@@ -222,11 +245,26 @@ class ServerStack(RunningStack):
             raise NoVerdict(f"“{fault}” was not injected: with --allow-clients, only one member fails at a time")
         if not active:  # during a fault, the API may hang or be wrong
             self._look_at_others()
-        nodes = {node.name for node in self.nodes if node.service in targets}
-        dangers = ((queue, explain_danger(queue, nodes)) for queue in self._foreign_queues)
+        is_partition = Measure.HEALED in fault.measures
+        if is_partition and self.line.has_partition_strategies:
+            self._require_strategy(fault)
+        # In a partition, the brokers decide which of them pause or restart.
+        nodes = {node.name for node in self.nodes if is_partition or node.service in targets}
+        dangers = (
+            (one, explain_danger(one, nodes, is_in_use=self.settings.allow_clients)) for one in self._foreign_queues
+        )
         if found := [f"{describe('queue', queue['vhost'], queue['name'])} {why}" for queue, why in dangers if why]:
             reason = f"“{fault}” was not injected, because it could destroy messages: {format_list(found, 10, '; ')}"
-            raise UnsupportedSetting(f"{reason}. Empty these queues, and repeat the run")
+            raise UnsupportedSetting(f"{reason}. Empty these queues, stop their clients, and repeat the run")
+
+    def _require_strategy(self, fault: Fault) -> None:
+        strategy = read_partition_strategy(self.cluster.any_answering().evaluate)
+        if strategy == "ignore" or (strategy == "autoheal" and self.settings.allow_clients):
+            harm = (
+                "would stay split, which no timer can undo" if strategy == "ignore" else "may restart the other brokers"
+            )
+            reason = f"with cluster_partition_handling = {strategy}, the cluster {harm}"
+            raise UnsupportedSetting(f"“{fault}” was not injected: {reason}. Test it on a copy, with rmqha verify")
 
     def _look_at_others(self) -> None:
         api = self.cluster.any_answering().api
@@ -246,8 +284,6 @@ class ServerStack(RunningStack):
 
     def after_scenario(self) -> None:
         """Raise ToolFailed if a fault has ended without a heal: its timer or somebody else has cut it short."""
-        for server in self.hosts:
-            server.is_rebooting = False
         if early := [f"{key} on {server}" for server in self.hosts for key in server.armed]:
             raise ToolFailed(f"the fault of {', '.join(early)} ended before the scenario healed it")
 

@@ -15,13 +15,19 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 KEY_REMOVED = b"@rmqha: private key@"
-COOKIE = "rmqha-substitute"
-REDACT = (
-    f"/-----BEGIN .*PRIVATE KEY/{{ :key /-----END .*PRIVATE KEY/!{{ $!{{ N; b key }} }}; s/.*/{KEY_REMOVED.decode()}/ }}",
-    f"s/\\(ERLANG_COOKIE=\\).*/\\1{COOKIE}/",
-    f"s/\\(-setcookie[[:space:]]*\\)\\(\\\\\\?[\"']\\)\\?[^[:space:]\"'\\\\]*/\\1\\2{COOKIE}/g",
-)
-"""The sed commands that remove the keys and the Erlang cookie from a file before it leaves its server."""
+REDACT = rf"""
+if grep -q -e '-----BEGIN .*PRIVATE KEY' "$1"; then
+  sed -n '/^-----BEGIN CERTIFICATE-----[[:space:]]*$/,/^-----END /p' "$1"; echo '{KEY_REMOVED.decode()}'
+else
+  [ ${{#COOKIE}} -ge 10 ] && literal=$(printf %s "$COOKIE" | sed 's/[^[:alnum:]]/[&]/g; s/\[^]/\\^/g') || literal='$^x'
+  sed -E -e "s/$literal/rmqha-substitute/g" \
+    -e 's/((ERLANG_COOKIE *[=:]|-setcookie|--erlang-cookie)[ =]*\\?["'\'']?)[^ "'\''\\]+/\1rmqha-substitute/g' "$1"
+fi
+"""
+"""Prints a file without its secrets, before it leaves its server. Of a file with a key, only the certificates are kept.
+
+``COOKIE`` is the Erlang cookie. A short one is replaced only where it is assigned, because it may be an ordinary word.
+"""
 CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[\w\s+/=]*-----END CERTIFICATE-----")
 KEY = re.compile(rb"-----BEGIN PRIVATE KEY-----[\w\s+/=]*-----END PRIVATE KEY-----")
 KEPT_EXTENSIONS = (x509.BasicConstraints, x509.ExtendedKeyUsage, x509.SubjectAlternativeName)

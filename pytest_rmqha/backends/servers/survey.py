@@ -35,8 +35,9 @@ show rabbitmq -f '^[^ ]*beam.smp .*-s rabbit boot'; show haproxy -x haproxy; sho
 BROKER_FACTS = """
 Text = fun(L) -> [unicode:characters_to_binary(if is_atom(X) -> atom_to_list(X); true -> X end) || X <- L] end,
 Try = fun(M, F, A) -> try apply(M, F, A) of L when is_list(L) -> L; _ -> [] catch _:_ -> [] end end,
-Amqp = [[U, " from ", inet:ntoa(H)] || P <- rabbit_networking:local_connections(),
-  [{user, U}, {peer_host, H}] <- [Try(rabbit_networking, connection_info, [P, [user, peer_host]])], is_binary(U), is_tuple(H)],
+Amqp = [case Try(rabbit_networking, connection_info, [P, [user, peer_host]]) of
+  [{user, U}, {peer_host, H}] when is_binary(U) -> [U, " from ", if is_tuple(H) -> inet:ntoa(H); true -> io_lib:format("~s", [H]) end];
+  _ -> "a connection that is being opened" end || P <- rabbit_networking:local_connections()],
 Other = Try(rabbit_direct, list_local, []) ++ Try(rabbit_networking, local_non_amqp_connections, [])
   ++ Try(pg_local, get_members, [rabbit_stream_connections]),
 Flags = fun(State) -> Text(maps:keys(rabbit_feature_flags:list(State, stable))) end,
@@ -52,7 +53,7 @@ base64:encode(iolist_to_binary(rabbit_json:encode(#{
   vhosts => rabbit_vhost:list_names(), users => [proplists:get_value(user, U) || U <- rabbit_auth_backend_internal:list_users()]
 }))).
 """
-TOOLS = ("systemctl", "ip", "pgrep", "ps", "base64", "find", "sed", "getent")
+TOOLS = ("systemctl", "ip", "pgrep", "ps", "base64", "find", "sed", "grep", "getent")
 NAME = re.compile(r"[A-Za-z0-9][\w.-]{0,200}", re.ASCII)
 UNIT = re.compile(r"(?!docker|containerd)\w[\w@.:-]*\.service", re.ASCII)
 REMEDY = (

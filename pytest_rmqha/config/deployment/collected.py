@@ -41,7 +41,7 @@ class Collected(_Record):
     """``substitutes`` has a sentence for each thing that stayed on the servers."""
 
     cluster: str
-    ssh_config: str = ""
+    ssh_config: str = Field("", pattern=r"^(/.*)?$")
     hosts: dict[str, CollectedHost] = Field(min_length=1)
     store: Literal["", "mnesia", "khepri"] = ""
     feature_flags: dict[str, bool] = {}
@@ -75,4 +75,7 @@ def require_collected(folder: Path) -> Collected:
     if (found := read_collected(folder)) is None:
         got = f"no {FILE_NAME} that begins with the comment of rmqha collect"
         raise UserInputError(str(folder), got, "a collected folder", "write one with: rmqha collect HOST... --into DIR")
+    if found.ssh_config and (folder / found.ssh_config).resolve().is_relative_to(folder.resolve()):
+        expected = "a file outside the folder, because it can name commands and the folder may come from someone else"
+        raise UserInputError(f"ssh_config in {folder / FILE_NAME}", found.ssh_config, expected, "read it, and move it")
     return found

@@ -1,0 +1,134 @@
+"""The proofs of ``rmqha accept``, on containers that imitate servers. ``make servers`` runs them."""
+
+import contextlib
+import signal
+import time
+
+import pytest
+
+from pytest_rmqha.waiting import await_match, seconds
+from tests.servers.dying_controller import FAULTS
+from tests.servers.imitation import BALANCERS, BROKERS, CLUSTER, DEFECTS, HOSTS, PASSWORD
+
+ADMIN = f"rabbitmqadmin -u orders-app -p {PASSWORD} -V orders"
+CLIENT = """\
+{ok, _} = amqp_connection:start({amqp_params_direct, <<"orders-app">>, none, <<"orders">>, node(), none, []}), ok."""
+
+
+def read_state(servers):
+    """Return a digest of each host's /etc, and the foreign queues with their messages."""
+    files = [servers.run(host, "find /etc -type f -exec sha256sum {} + | sort | sha256sum") for host in HOSTS]
+    queues = servers.run("mq1", "rabbitmqctl -s list_queues -p orders name messages | sort")
+    return files, queues, servers.run("mq1", f"{ADMIN} -f tsv list queues name message_stats.deliver_get")
+
+
+def count_commands(servers):
+    """Count the timers that were ever armed, and the users that were ever added."""
+    journals = (servers.run(host, "journalctl -q | grep -c rmqha-undo || true") for host in HOSTS)
+    return *journals, servers.run("mq1", 'cat /var/log/rabbitmq/*.log | grep -c "user \'rmqha" || true')
+
+
+def is_healthy(servers):
+    holders = sum(f" {servers.vip}/" in servers.run(host, "ip -4 addr") for host in BALANCERS)
+    script = "nft list tables | grep rmqha || true; systemctl list-timers --all | grep rmqha || true"
+    script += "; curl -sfm 1 http://127.0.0.1:8405/alive && systemctl is-active keepalived || true"
+    if holders != 1 or [servers.run(host, script).strip() for host in HOSTS] != [""] * 3 + ["active"] * 2:
+        return False
+    views = (
+        servers.engine.exec(
+            host,
+            "rabbitmqctl",
+            "eval",
+            "{length(rabbit_nodes:all_running()), rabbit:is_running(), rabbit_node_monitor:partitions()}.",
+        )
+        for host in BROKERS
+    )
+    return all(view.out.strip() == "{3,true,[]}" for view in views)
+
+
+@pytest.mark.parametrize("number", [1, 2, 3])
+def test_sound_servers_are_safe_and_unchanged(servers, accept, number):
+    servers.run(
+        "mq1", f"{ADMIN} publish routing_key=work.a payload=foreign-{number} properties='{{\"delivery_mode\": 2}}'"
+    )
+    time.sleep(6)  # for the statistics
+    before, began = read_state(servers), time.monotonic()
+
+    run = accept()
+
+    assert run.returncode == 0
+    assert "\nSAFE" in run.stdout
+    assert time.monotonic() - began < 15 * 60
+    assert read_state(servers) == before
+
+
+def test_wrong_name_unknown_key_and_foreign_client_each_stop_the_run_before_any_change(servers, folder, rmqha, accept):
+    before, known = count_commands(servers), servers.folder / "known_hosts"
+    keys = known.read_text()
+
+    wrong_name = rmqha("accept", folder, "--client-host", "jump", "--confirm", "staging")
+    known.write_text(keys.replace(servers.addresses["mq2"], "198.18.0.1"))
+    unknown_key = accept()
+    known.write_text(keys)
+    servers.engine.must("mq3", "rabbitmqctl", "eval", f"spawn(fun() -> {CLIENT[:-1]}, timer:sleep(infinity) end).")
+    foreign_client = accept()
+    servers.run("mq3", "systemctl restart rabbitmq-server")
+
+    assert [run.returncode for run in (wrong_name, unknown_key, foreign_client)] == [4, 4, 4]
+    assert CLUSTER in wrong_name.stdout
+    assert "Host key verification failed" in unknown_key.stdout
+    assert "other clients" in foreign_client.stdout
+    assert count_commands(servers) == before
+
+
+def test_fault_that_could_destroy_a_foreign_message_is_refused(servers, accept):
+    servers.run(
+        "mq1", f"{ADMIN} declare queue name=replies durable=false; {ADMIN} publish routing_key=replies payload=x"
+    )
+
+    run = accept("--scenario=B7")
+
+    assert "queue replies in vhost orders is transient" in run.stdout
+    assert run.returncode == 3
+    assert "replies\t1" in servers.run("mq1", f"rabbitmqctl list_queues -p orders; {ADMIN} delete queue name=replies")
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_stack_is_healthy_again_without_the_controller(servers, folder, python, rmqha, fault):
+    undo_after = 40 if fault == "stop-cluster" else 15
+    assert python("-m", "tests.servers.dying_controller", folder, fault, undo_after).returncode == -signal.SIGKILL
+
+    assert not is_healthy(servers)
+    await_match(lambda: is_healthy(servers), bool, what="a healthy stack", within=seconds(undo_after + 90), every=3)
+    assert rmqha("clean").returncode == 0
+    assert "rmqha" not in servers.run("mq1", "rabbitmqctl list_users; rabbitmqctl list_vhosts")
+
+
+@contextlib.contextmanager
+def planted(servers, defect):
+    host = DEFECTS[defect][0]
+    servers.run(host, "tar -C /etc -cf /var/tmp/etc.tar systemd haproxy nftables.conf")
+    try:
+        yield servers.plant(defect)
+    finally:
+        servers.run(host, "cd /etc; rm -r systemd haproxy; tar xf /var/tmp/etc.tar; systemctl daemon-reload")
+        units = "rabbitmq-server" if host in BROKERS else "haproxy keepalived"
+        servers.run(host, f"nft flush ruleset; systemctl reset-failed; systemctl restart {units}")
+        await_match(lambda: is_healthy(servers), bool, what="a healthy stack", within=seconds(90), every=3)
+
+
+def test_copy_of_the_sound_servers_is_safe(folder, rmqha):
+    assert rmqha("verify", folder).returncode == 0
+
+
+@pytest.mark.parametrize("defect", DEFECTS)
+def test_defect_passes_on_the_copy_and_fails_on_the_servers(servers, folder, collect, rmqha, accept, defect):
+    with planted(servers, defect) as host:
+        # Most defects leave the collected folder as it was, and so have the verdict of the sound copy.
+        if rmqha("collect", "--check", folder).returncode:
+            folder = collect(defect)
+            assert rmqha("verify", folder).returncode == 0
+        run = accept("--scenario", "H1" if defect == "no-restart" else "H2", at=folder)
+
+    assert run.returncode == 1
+    assert host in run.stdout.rpartition("\nNOT SAFE")[2].partition("Tested")[0]

@@ -22,7 +22,7 @@ VARIABLES = {
     "port": ("ansible_port", "ansible_ssh_port"),
     "identity": ("ansible_private_key_file", "ansible_ssh_private_key_file"),
 }
-JUMP = re.compile(r"""(?:ProxyJump[= ]|-J ?)["']?([^\s"']+)""")
+JUMP = re.compile(r"""(?:(?i:ProxyJump)[= ]+|-J ?)["']?([^\s"']+)""")
 
 
 def list_hosts(names: Sequence[str], inventory: str | None) -> list[Access]:
@@ -70,7 +70,8 @@ def _to_access(name: str, variables: Mapping[str, Any]) -> Access:
     stated = {key: variables[one] for key, names in VARIABLES.items() for one in names if one in variables}
     arguments = " ".join(str(variables.get(f"ansible_ssh_{kind}_args", "")) for kind in ("common", "extra"))
     remedy = "write plain values, or describe the host in ssh_config and name it without an inventory"
-    if "ProxyCommand" in arguments or variables.get("ansible_connection", "ssh") not in ("ssh", "smart", "paramiko"):
+    is_ssh = variables.get("ansible_connection", "ssh") in ("ssh", "smart", "paramiko")
+    if "proxycommand" in arguments.lower() or not is_ssh:
         raise UserInputError(f"host {name}", "a ProxyCommand or another kind of connection", "SSH or ProxyJump", remedy)
     try:
         return Access.model_validate({"ssh": name, "jump": next(iter(JUMP.findall(arguments)), ""), **stated})

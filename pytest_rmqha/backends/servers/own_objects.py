@@ -27,7 +27,7 @@ class RestrictedManagement(Management):
 
     def ask(self, method: str, path: str, body: JSON = None, timeout: float | None = None) -> JSON:
         __tracebackhide__ = True
-        if method != "GET" and not OWN_PATH.fullmatch(path):
+        if method != "GET" and (not OWN_PATH.fullmatch(path) or ".." in path.split("/")):  # the client resolves ".."
             raise ToolFailed(f"{method} {path} was not sent: on servers, a run changes only its own objects")
         if method != "GET" and path.startswith(("users/", "vhosts/")):
             self.record(f"{method} {self.base}/{path}")

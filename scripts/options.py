@@ -9,7 +9,7 @@ from pathlib import Path
 from pytest_rmqha.agreement import form
 from pytest_rmqha.budgets import BUDGETS
 from pytest_rmqha.objectives import ANOTHER_BOOT, SITUATIONS, Objectives, list_metrics
-from pytest_rmqha.runs.settings import OPTIONS, Option
+from pytest_rmqha.runs.settings import CONSENT, OPTIONS, Option
 from pytest_rmqha.session.capabilities import CAPABILITIES
 from pytest_rmqha.session.markers import MARKERS
 
@@ -61,7 +61,8 @@ must be one leader and one VIP holder.
 def row(option: Option) -> str:
     usage = option.option if option.is_flag else f"{option.option}={option.metavar}"
     default = f"`{option.default}`" if option.default else "not set"
-    cells = (f"`{usage}`", f"`{option.environment}`", f"`{option.ini}`", default, option.help)
+    elsewhere = ("refused", "refused") if option.name in CONSENT else (f"`{option.environment}`", f"`{option.ini}`")
+    cells = (f"`{usage}`", *elsewhere, default, option.help)
     return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
 
 

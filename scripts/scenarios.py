@@ -20,7 +20,7 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.expectations.line import SERIES, format_series
 from pytest_rmqha.expectations.upgrades import PATHS
 from pytest_rmqha.runs.settings import PROFILES, Settings, resolve
-from pytest_rmqha.session.markers import MARKS
+from pytest_rmqha.session.markers import MARKS, SEVERAL, Marks
 from pytest_rmqha.session.selection import explain_deselection
 from pytest_rmqha.stack.from_settings import configuration, declared_topology
 
@@ -41,6 +41,8 @@ Each row is one test. Where a scenario has several tests, the row also gives the
   [`--app`](applications.md); and L8 and L11 only with [`--campaign` and `--replay`](campaigns.md), instead of the profile.
 - **topology**, **RabbitMQ**: the shipped topologies and release series on which the test runs, each series with its default
   metadata store. G13 runs only with a proxy that has no VIP partner.
+- **servers**: whether [`rmqha accept`](servers.md) runs the test on the delivered servers, whatever its profile. *unused* means that it
+  strikes several members at once, which `--allow-clients` rules out; *only* means that it does not run on a copy.
 
 Time limits are listed in [Options](options.md#objectives). `--scenario=G4,V1` runs scenarios by id. To see which tests a run would
 select, and why the others are deselected, add `--plan -v` to its command line."""
@@ -89,7 +91,13 @@ def format_rows(scenario: catalogue.Scenario, tests: Sequence[pytest.Item], stac
         kind = f"{marks.kind}, reference" if "reference" in marks.requires else marks.kind
         anchor = f'<a id="{scenario.id}"></a>' if test is tests[0] else ""
         title = scenario.title + (f"<br>`{test.name}`" if len(tests) > 1 else "")
-        yield f"| {anchor}{scenario.id} | {title} | {kind} | {marks.profile} | {topologies} | {series} |"
+        yield f"| {anchor}{scenario.id} | {title} | {kind} | {marks.profile} | {topologies} | {series} | {format_servers(marks)} |"
+
+
+def format_servers(marks: Marks) -> str:
+    if not marks.on_servers or marks.kind == catalogue.DEMONSTRATION or "reference" in marks.requires:
+        return "no"
+    return "only" if "servers" in marks.requires else "unused" if marks.on_servers == SEVERAL else "yes"
 
 
 def format_page(tests: Sequence[pytest.Item], stacks: Stacks) -> str:
@@ -97,8 +105,8 @@ def format_page(tests: Sequence[pytest.Item], stacks: Stacks) -> str:
     for chapter, title in catalogue.CHAPTERS.items():
         lines += [
             f"\n## {title}\n",
-            "| id | title | kind | profile | topology | RabbitMQ |",
-            "|---|---|---|---|---|---|",
+            "| id | title | kind | profile | topology | RabbitMQ | servers |",
+            "|---|---|---|---|---|---|---|",
         ]
         for scenario in sorted(catalogue.SHIPPED, key=lambda one: catalogue.order(one.id)):
             if scenario.chapter == chapter:

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.runs import parsers as values
-from pytest_rmqha.runs.settings import OPTIONS, Option
+from pytest_rmqha.runs.settings import CONSENT, OPTIONS, Option
 from scripts import options
 
 KNOB = Option("how_much", "1", values.factor, "A|B", "how much it is")
@@ -18,11 +18,16 @@ def test_the_page_is_up_to_date() -> None:
     assert now == options.page(), "docs/options.md is not what the table says: run python -m scripts.options"
 
 
-@pytest.mark.parametrize("knob", OPTIONS, ids=lambda knob: knob.name)
+@pytest.mark.parametrize("knob", [one for one in OPTIONS if one.name not in CONSENT], ids=lambda knob: knob.name)
 def test_every_setting_is_there_under_its_three_names(knob: Option) -> None:
     line = next(line for line in options.page().splitlines() if f"`{knob.ini}`" in line)
     assert f"`{knob.environment}`" in line
     assert knob.option in line
+
+
+def test_consent_has_no_variable_and_no_ini_key() -> None:
+    assert "| `--rmq-confirm=CLUSTER` | refused | refused |" in options.page()
+    assert "| `--rmq-allow-clients` | refused | refused |" in options.page()
 
 
 def test_a_row_of_the_table() -> None:

@@ -38,7 +38,7 @@ def test_every_record_of_the_catalogue_has_a_test(made: str) -> None:
 
 
 def test_a_scenario_has_its_kind_profile_topology_and_lines(made: str) -> None:
-    known = '| <a id="G4"></a>G4 | each durable queue survives the loss of its home node | promise | gate | 2disc1ram, 3node, 3node-ram | 3.8 to 4.3 |'
+    known = '| <a id="G4"></a>G4 | each durable queue survives the loss of its home node | promise | gate | 2disc1ram, 3node, 3node-ram | 3.8 to 4.3 | yes |'
     assert known in made.splitlines()
 
 
@@ -50,3 +50,10 @@ def test_a_scenario_of_a_single_broker_names_the_topology_that_has_one(made: str
     }
     assert ends["B13"][0] == "1node"
     assert ends["B1"][0] == "3node"
+
+
+def test_a_scenario_says_whether_it_runs_on_servers(made: str) -> None:
+    rows = [line.partition("</a>")[2].strip(" |").split(" | ") for line in made.splitlines() if "</a>" in line]
+    servers = {row[0]: row[-1] for row in rows}
+    assert {name for name, word in servers.items() if word == "only"} == {"H1", "H2", "H3"}
+    assert set(servers.values()) == {"yes", "no", "unused", "only"}

@@ -1,0 +1,143 @@
+"""Reads three fake brokers into a folder, and compares them with it."""
+
+import json
+
+import pytest
+
+from pytest_rmqha.backends.servers import collect
+from pytest_rmqha.config.deployment.collected import read_collected, require_collected
+from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.errors import UserInputError
+from tests.support.fake_servers import BROKERS, RECORD, encode, make_broker
+
+CONF = "/etc/rabbitmq/rabbitmq.conf"
+FILES = {
+    CONF: "".join(f"cluster_formation.classic_config.nodes.{n} = rabbit@mq{n}\n" for n in (1, 2, 3)),
+    "/etc/rabbitmq/enabled_plugins": "[rabbitmq_management].\n",
+    "/etc/hosts": "".join(f"{address} {name}\n" for name, address in BROKERS.items()),
+}
+
+
+def read(more=None, export=None, changed=900, **facts):
+    """Only mq1 has ``more`` files. One without a text is binary."""
+    hosts = [make_broker(name, **facts).survey for name in BROKERS]
+    for host in hosts:
+        files = FILES | ((more or {}) if host.name == "mq1" else {})
+        host.ssh.answers["find -L"] = "".join(
+            f"{encode(path)} 644 {changed} {'-' if text is None else '+' + encode(text)}\n"
+            for path, text in files.items()
+        )
+        host.ssh.answers["export_definitions"] = json.dumps({"vhosts": [{"name": "/"}], **(export or {})})
+    reading = collect.read_servers(hosts, "")
+    assert not any(host.ssh.changes for host in hosts)
+    return reading
+
+
+@pytest.fixture
+def folder(tmp_path):
+    collect.write_folder(read(), tmp_path / "stack")
+    return tmp_path / "stack"
+
+
+def test_folder_loads_without_an_edit_and_is_private(folder):
+    assert {one.service: one.address for one in load_deployment(folder).topology.brokers} == BROKERS
+    assert (folder / f"mq2{CONF}").read_text() == FILES[CONF]
+    assert {path.stat().st_mode & 0o777 for path in folder.rglob("*") if path.is_file()} == {0o600}
+    with pytest.raises(UserInputError, match="not empty"):
+        collect.require_empty(folder)
+
+
+@pytest.mark.parametrize("path", ["/etc/../../x", "../x", "x", "/etc/a\nb"])
+def test_path_that_could_leave_the_folder_is_refused(path):
+    with pytest.raises(UserInputError, match=r"mq1: .* is not a plain absolute path"):
+        read({path: "text"})
+
+
+def test_doubled_slash_stays_in_the_hosts_folder():
+    assert (
+        read({"//etc/hosts": "# other\n" + FILES["/etc/hosts"]}).files["mq1/etc/hosts"].content.startswith(b"# other")
+    )
+
+
+def test_binary_and_unused_files_are_left_out():
+    reading = read({"/etc/rabbitmq/keys.p12": None, "/srv/unused.txt": "text"})
+    assert reading.files.keys() == read().files.keys()
+    assert reading.record.substitutes == ["mq1/etc/rabbitmq/keys.p12 is a binary file, and stayed on its server."]
+
+
+def test_file_edited_after_the_start_gets_a_warning():
+    assert read().warnings == []
+    assert f"mq1{CONF} was changed after rabbitmq had started" in str(read(changed=1100).warnings)
+
+
+def test_each_kind_of_drift_is_listed_without_content(folder):
+    assert [*collect.list_drift(read(), folder)] == []
+    (folder / "mq2/old.conf").touch()
+    (folder / f"mq3{CONF}").unlink()
+    reading = read({CONF: FILES[CONF] + "default_pass = hunter2\n"}, enabled=["quorum_queue"])
+
+    assert [*collect.list_drift(reading, folder)] == [
+        "servers.yaml: feature_flags differs",
+        "mq2/old.conf: only in the folder",
+        f"mq1{CONF}: differs, first at line 4",
+        f"mq3{CONF}: only on the servers",
+    ]
+
+
+def test_export_omits_what_a_run_or_a_connected_client_declared():
+    def queue(name, vhost="/", **more):
+        return {"name": name, "vhost": vhost, "durable": True, "auto_delete": False, **more}
+
+    export = {
+        "vhosts": [{"name": "rmqha.g4"}, {"name": "/"}],
+        "users": [{"name": "rmqha-admin"}, {"name": "rmqha-fan"}],
+        "permissions": [{"user": "rmqha-load", "vhost": "/"}],
+        "queues": [
+            queue("z"),
+            queue("a"),
+            queue("q", "rmqha.g4"),
+            queue("t", durable=False),
+            queue("d", auto_delete=True),
+        ],
+        "bindings": [{"vhost": "/", "source": "amq.topic", "destination": name} for name in "at"],
+    }
+    found = json.loads(read(export=export).files["definitions.json"].content)
+
+    assert {key: [one.get("name") or one["destination"] for one in found[key]] for key in export} == {
+        "vhosts": ["/"],
+        "users": ["rmqha-fan"],
+        "permissions": [],
+        "queues": ["a", "z"],
+        "bindings": ["a"],
+    }
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_record_reads_as_editors_save_it(tmp_path, encoding):
+    (tmp_path / "servers.yaml").write_text(f"\n{RECORD}\n", encoding=encoding, newline="\r\n")
+    assert require_collected(tmp_path).hosts["mq1"].address == "198.18.70.11"
+
+
+def test_users_own_file_of_that_name_is_not_a_record(tmp_path):
+    (tmp_path / "servers.yaml").write_text("all: {hosts: {mq1: }}\n")
+    assert read_collected(tmp_path) is None
+    with pytest.raises(UserInputError, match="write one with: rmqha collect"):
+        require_collected(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        (RECORD.replace("ssh: mq1", "ssh: -oProxyCommand=x"), r"hosts\.mq1\.ssh"),
+        (RECORD + "    jump: a`x`\n", r"hosts\.mq1\.jump"),
+        (RECORD + "confirm: orders\n", "confirm: Extra inputs"),
+        (RECORD + "ssh_config: config\n", "ssh_config"),
+        (RECORD + "ssh_config: FOLDER/config\n", "a file outside the folder"),
+        (RECORD + "substitutes: [&a x, *a]\n", "an alias"),
+        (RECORD + "\tstore: [", "plain YAML"),
+    ],
+)
+def test_bad_record_is_refused(tmp_path, text, message):
+    (tmp_path / "servers.yaml").write_text(text.replace("FOLDER", str(tmp_path)))
+    with pytest.raises(UserInputError, match=message):
+        require_collected(tmp_path)

@@ -1,0 +1,131 @@
+"""Undo timers, packet rules and logs of a server whose connection only records."""
+
+import re
+from datetime import UTC, timedelta
+
+import pytest
+
+from pytest_rmqha import clock
+from pytest_rmqha.backends.servers import firewall
+from pytest_rmqha.backends.servers.server import LIST_TIMERS
+from pytest_rmqha.backends.servers.services import Services
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.waiting import seconds
+from tests.support.fake_servers import make_broker
+
+
+@pytest.fixture
+def server():
+    return make_broker(logs=["/var/log/rabbit.log"])
+
+
+def test_timer_is_armed_and_read_back_before_the_fault(server):
+    server.inject("key", "the fault", "the undo; $x", longer=seconds(1000))
+
+    arm, read_back, fault = server.ssh.commands
+    assert arm.startswith("systemd-run ") and arm.endswith(" sh -c 'the undo; $x'")
+    assert int(re.search(r"--on-active=(\d+)", arm)[1]) > 1000
+    assert LIST_TIMERS in read_back and fault == "the fault"
+    assert [(one.host, one.command) for one in server.changes] == [("mq1", arm), ("mq1", fault)]
+
+
+def test_no_fault_without_its_timer(server):
+    server.ssh.can_arm, server.ssh.timers = False, {"rmqha-undo-other.timer"}
+    with pytest.raises(ToolFailed, match="the fault was not injected"):
+        server.inject("key", "the fault", "the undo")
+    assert "the fault" not in server.ssh.changes
+
+
+def test_timer_is_stopped_only_after_the_heal(server):
+    server.inject("key", "the fault", "the undo")
+    server.ssh.answers["bad heal"] = ToolFailed("lost")
+    with pytest.raises(ToolFailed, match="lost"):
+        server.heal("key", "bad heal")
+    assert server.ssh.timers
+
+    server.heal("key", "the heal")
+    assert server.ssh.changes[-2:] == ["the heal", "systemctl stop rmqha-undo-key.timer"]
+    assert not server.armed
+
+
+def test_timer_that_has_fired_is_reported(server):
+    server.inject("key", "the fault", "the undo")
+    server.ssh.timers.clear()
+    with pytest.raises(ToolFailed, match="had ended the fault before the scenario did"):
+        server.heal("key", "the heal")
+    assert server.ssh.changes[-1] == "the heal"
+
+
+def test_only_well_formed_timers_of_a_dead_run_are_fired(server):
+    server.ssh.timers = {"rmqha-undo-haproxy.timer", "rmqha-undo-a;b.timer"}
+    server.undo_all()
+    assert server.ssh.changes == ["systemctl start rmqha-undo-haproxy.service; systemctl stop rmqha-undo-haproxy.timer"]
+
+
+def test_secret_is_not_recorded(server):
+    server.change("add hunter2", shown="add a user")
+    assert [one.command for one in server.changes] == ["add a user"]
+
+
+@pytest.mark.parametrize(
+    "action",
+    [
+        lambda services: services.exec("mq1", "rabbitmqctl", "reset"),
+        lambda services: services.write_file("mq1", "/etc/x", b"", 0o600),
+        lambda services: services.on_host_of("mq1", "rm"),
+        lambda services: services.power_off("mq1"),
+    ],
+)
+def test_what_no_timer_can_undo_is_refused(server, action):
+    with pytest.raises(ToolFailed, match="not allowed on servers"):
+        action(Services({"mq1": server}, {"mq1": ("rabbitmq",)}, {}, None))
+    assert server.ssh.commands == []
+
+
+@pytest.mark.parametrize("ahead", [0, 3600, -90])
+def test_log_times_are_those_of_this_process(server, ahead):
+    here = clock.utc(clock.now())
+    there = (here + timedelta(seconds=ahead)).astimezone(UTC)
+    in_china = [f"{there + timedelta(hours=8, seconds=-age):%Y-%m-%d %H:%M:%S.%f}" for age in (30, 40)]
+    lines = [
+        f"{there.timestamp():.6f} +0800",
+        f"{there.timestamp() - 20:.6f} systemd[1]: Main process exited, code=exited, status=69/n/a",
+        f"{in_china[0]}+08:00 [error] with a zone",
+        f"{in_china[1]} [error] as 3.8 writes it",
+        "  continued",
+    ]
+    server.ssh.answers["journalctl"] = "\n".join(lines)
+
+    found = [*server.read_log("rabbitmq", clock.now() - 60, 100)]
+
+    assert [(here - at).total_seconds() for at, _ in found] == pytest.approx([20, 30, 40, 40], abs=4)
+    assert found[0][1] == "systemd: the broker ended with 69 by itself"
+
+
+def test_ssh_is_exempt_before_any_rule(server):
+    server.ssh.port, rules = 2222, [("input", "ip protocol tcp counter drop"), ("output", "counter drop")]
+    command = firewall.render_table(firewall.FILTER, rules, server.ssh.port)
+    assert "hook input priority -10; tcp dport 2222 accept; ip protocol tcp counter drop; }" in command
+    assert "hook output priority -10; tcp sport 2222 accept; counter drop; }" in command
+    assert set(re.findall(r"table inet (\w+)", command)) == {"rmqha_fault"}
+
+
+def test_rules_follow_their_timer_and_must_be_read_back(server):
+    server.ssh.port = 2222
+    with pytest.raises(ToolFailed, match="could not be read back"):
+        firewall.ServerFilter(server).drop([("input", "meta l4proto 112")])
+    arm, rules = server.ssh.changes
+    assert arm.startswith("systemd-run") and "delete table inet rmqha_fault" in arm
+    assert "tcp dport 2222 accept; meta l4proto 112 counter drop" in rules
+
+
+def test_link_is_cut_and_healed(server):
+    server.ssh.answers["nft list table"] = "table inet rmqha_links { counter drop counter drop }"
+    links = firewall.FirewallLinks({"a>b": (server, "198.18.70.12")})
+
+    links.add_toxic("a>b", "hole", "timeout", "upstream", {})
+    assert "ip daddr 198.18.70.12 tcp dport { 4369, 25672 } counter drop" in server.ssh.changes[-1]
+    links.remove_toxic("a>b", "hole")
+    assert server.ssh.changes[-2] == firewall.DELETE.format(table="rmqha_links") and not server.ssh.timers
+    with pytest.raises(ToolFailed, match="requires Toxiproxy"):
+        links.add_toxic("a>b", "slow", "latency", "upstream", {})

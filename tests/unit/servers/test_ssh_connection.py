@@ -1,0 +1,94 @@
+"""Commands through a fake ``ssh`` that runs them here, and on this machine directly."""
+
+import contextlib
+
+import pytest
+
+from pytest_rmqha.adapters.ssh import Connection, Unreachable
+from pytest_rmqha.config.deployment.collected import Access
+from pytest_rmqha.errors import ToolFailed
+from tests.support.fake_servers import install_program
+
+RUN_HERE = 'for last; do :; done; SSH_CONNECTION="a 1 b 2222" exec sh -c "exec $last"'
+
+
+@pytest.fixture
+def remote(monkeypatch, tmp_path):
+    install_program(monkeypatch, tmp_path, "ssh", RUN_HERE)
+    access = Access(ssh="198.18.0.1", user="ops", port=2200, identity="/keys/a b", jump="198.18.0.2")
+    with contextlib.closing(Connection(access, "/my/config", as_root=False)) as connection:
+        yield connection
+
+
+@pytest.fixture
+def local():
+    with contextlib.closing(Connection(None, as_root=False)) as connection:
+        yield connection
+
+
+def list_calls(folder):
+    return (folder / "calls").read_text().splitlines()
+
+
+def test_every_call_is_strict_and_only_the_master_connects(remote, tmp_path):
+    assert [remote.must("echo $1", word) for word in "ab"] == ["a\n", "b\n"]
+
+    master, shell = list_calls(tmp_path)
+    for option in ("BatchMode=yes", "StrictHostKeyChecking=yes", "UpdateHostKeys=no", "ForwardAgent=no"):
+        assert f" -o{option} " in master and f" -o{option} " in shell
+    assert master.startswith("-F /my/config ")
+    assert "-oControlMaster=yes -l ops -p 2200 -i /keys/a b -J 198.18.0.2 -- 198.18.0.1 " in master
+    assert "-oControlMaster=no -oProxyCommand=false -- 198.18.0.1 " in shell
+    assert remote.port == 2222
+
+
+@pytest.mark.parametrize("text", ["$(echo x)", "`echo x`", "a'; echo x; '", 'a" b\\', "two\nlines", "-n", "* 队列", ""])
+def test_text_stays_text(remote, text):
+    assert remote.must('printf %s "$1"', text) == text
+    assert remote.run("cat", stdin=text.encode()).out == text
+
+
+def test_secret_input_is_in_no_argument_of_ssh(remote, tmp_path):
+    assert remote.run("cat", stdin=b"hunter2").out == "hunter2"
+    assert "hunter2" not in str(list_calls(tmp_path))
+
+
+def test_exit_code_and_both_streams_are_returned(local):
+    result = local.run("sh", "-c", "cat; printf out; printf err >&2; exit 3")
+    assert (result.code, result.out, result.err) == (3, "out", "err")
+    with pytest.raises(ToolFailed, match="on this machine exited with code 1"):
+        local.must("false")
+
+
+def test_command_that_takes_too_long_is_killed(local):
+    with pytest.raises(ToolFailed, match=r"sleep 30 on this machine did not finish within 0\.2 s"):
+        local.run("sleep", "30", within=0.2)
+    assert local.must("echo next") == "next\n"
+
+
+def test_refusal_is_quoted(remote, monkeypatch, tmp_path):
+    install_program(monkeypatch, tmp_path, "ssh", "echo Host key verification failed. >&2; exit 255")
+    with pytest.raises(Unreachable, match=r"198\.18\.0\.1: Host key verification failed"):
+        remote.run("true")
+
+
+def test_connection_that_ends_in_a_command_is_no_result(remote):
+    remote.must("true")
+    with pytest.raises(Unreachable, match="the connection ended"):
+        remote.must('kill -9 "$1"', str(remote._idle[0].pid))
+
+
+def test_dead_master_is_replaced(remote, tmp_path):
+    remote.must("true")
+    for process in (remote._master, *remote._idle):
+        process.kill()
+        process.wait()
+
+    assert remote.must("echo back") == "back\n"
+    assert sum("ControlMaster=yes" in call for call in list_calls(tmp_path)) == 2
+
+
+def test_missing_client_is_named(remote, monkeypatch):
+    monkeypatch.setenv("PATH", "/nonexistent")
+    with pytest.raises(Unreachable, match="install the OpenSSH client"):
+        remote.run("true")

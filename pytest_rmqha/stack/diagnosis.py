@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.logs import find_failed_boots
@@ -18,18 +18,36 @@ from pytest_rmqha.config.diagnosis.fallback import locate_files
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.location import Diagnosis, Location
+from pytest_rmqha.node import Node
+from pytest_rmqha.outside import Containers
+from pytest_rmqha.topology import Services, Topology
 from pytest_rmqha.waiting import truncate
-
-if TYPE_CHECKING:
-    from pytest_rmqha.stack.running import RunningStack
 
 MAX_QUOTE = 220
 _ADDRESS = re.compile(r"\b(?!127\.|0\.)\d+(?:\.\d+){3}\b")
 Quote = tuple[str, str]
 """A description such as "keepalived logged", and the log line that follows it, if any."""
+
+
+class Diagnosed(Protocol):
+    """The part of a stack that a diagnosis reads."""
+
+    topology: Topology
+    config_files: Mapping[str, list[ConfigFile]]
+    imported: ConfigFile | None
+    line: Line
+    engine: Containers
+    nodes: tuple[Node, ...]
+    balancers: tuple[Balancer, ...]
+
+    @property
+    def services(self) -> Services: ...
+
 
 _DECORATION = re.compile(r"^\d{4}-\S+Z |\x1b\[[\d;]*m", re.MULTILINE)
 _KEEPALIVED = re.compile(r"^\w{3} \w{3} [ \d]\d [\d:.]+ \d{4}: (.+)", re.MULTILINE)
@@ -59,7 +77,7 @@ _DOCKER_DNS = "127.0.0.11:"
 
 
 def diagnose(
-    stack: RunningStack, symptoms: Iterable[str], hosts: Iterable[str], mask: Callable[[str], str], since: float = 0.0
+    stack: Diagnosed, symptoms: Iterable[str], hosts: Iterable[str], mask: Callable[[str], str], since: float = 0.0
 ) -> Diagnosis:
     """Diagnose the ``symptoms``. ``hosts`` are the services that were seen to misbehave, if any are known.
 
@@ -84,7 +102,7 @@ def _format_quote(label: str, line: str) -> str:
 class _Case:
     """The hosts of one failure. A host counts as healthy only if another host with its role is suspected."""
 
-    def __init__(self, stack: RunningStack, symptoms: Sequence[str], named: set[str], since: float) -> None:
+    def __init__(self, stack: Diagnosed, symptoms: Sequence[str], named: set[str], since: float) -> None:
         self.stack, self.symptoms, self.since = stack, symptoms, since
         self.programs = {_program_of(rule.file) for symptom in symptoms for rule in RULES[symptom]}
         self.brokers = [node.service for node in stack.nodes]

@@ -53,6 +53,13 @@ def no_settings_from_outside(monkeypatch: pytest.MonkeyPatch) -> None:
             monkeypatch.delenv(name)
 
 
+@pytest.fixture(autouse=True)
+def nothing_real_is_reached(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Hide this machine's engine, and the servers that ``rmqha clean`` would find."""
+    monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent/docker.sock")
+    monkeypatch.setenv("XDG_STATE_HOME", "/nonexistent/state")
+
+
 @pytest.fixture
 def session(pytester: pytest.Pytester, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Session:
     """``session(body, *arguments)``: runs pytest on a file with that body."""

@@ -19,6 +19,13 @@ def nothing_is_sealed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dialling, "_routing", dialling._Routing())
 
 
+@pytest.fixture(autouse=True)
+def nothing_real_is_reached(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Hide this machine's engine, and the servers that ``rmqha clean`` would find."""
+    monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent/docker.sock")
+    monkeypatch.setenv("XDG_STATE_HOME", "/nonexistent/state")
+
+
 @pytest.fixture
 def engine_grants_open_files(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pytest_rmqha.stack.member_setup.granted_limits", lambda *_: {"balancer": 524_288})

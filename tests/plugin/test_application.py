@@ -178,6 +178,7 @@ def test_checkouts_of_one_application_merge_and_resume_until_it_changes(session:
 
 def test_a_rebuilt_image_is_another_application(app: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(from_settings, "image_tags", lambda _: {})
+    monkeypatch.setattr(from_settings, "read_versions", lambda _: {})
 
     def identify(shop_id: str) -> StackIdentity:
         engine = SimpleNamespace(image_digests=dict, image_id={"shop:1": shop_id, "postgres:16": "sha256:0"}.get)

@@ -241,9 +241,10 @@ readiness.validate_machine = lambda settings, topology: None
 readiness.run_preflight = lambda stack, settings: []
 readiness.start_stack = lambda stack, settings: None
 session_stack.lifecycle.leave_or_keep = lambda *_, **__: None
-session_stack.versions = SimpleNamespace(read_versions=lambda stack: {"haproxy": os.environ["HAPROXY"]})
 session_stack.describe_files = lambda stack: {}
-session_stack.describe_stack = lambda *_: {"image_tags": {"lb1": "mine:latest"}, "images": {"lb1": os.environ["IMAGE_ID"]}}
+readiness.describe_stack = lambda *_: {
+    "image_tags": {"lb1": "mine:latest"}, "images": {"lb1": os.environ["IMAGE_ID"]}, "stack": {"haproxy": os.environ["HAPROXY"]}
+}
 cluster = SimpleNamespace(nodes=[SimpleNamespace(without_disk="")])
 readiness.make_stack = lambda *_: SimpleNamespace(timeline=Timeline(), load_client=SimpleNamespace(), cluster=cluster)
 """

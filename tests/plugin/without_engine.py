@@ -20,7 +20,6 @@ from pytest_rmqha.config.compose.env_files import load_variables
 from pytest_rmqha.config.compose.interpolation import interpolate_tree
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding
 from pytest_rmqha.errors import StackNotUp
-from pytest_rmqha.session import stack_fixture
 from pytest_rmqha.stack import from_settings
 from pytest_rmqha.stack.stack import Stack
 
@@ -121,8 +120,7 @@ def take_away_the_engine() -> None:
         detect_version=lambda _: "",
         require_series=nothing,
     )
-    stack_fixture.describe_stack = nothing
-    stack_fixture.versions = SimpleNamespace(read_versions=lambda _: {"rabbitmq": "3.10.8"})  # type: ignore[assignment]
+    from_settings.describe_stack = lambda *_: {"stack": {"rabbitmq": "3.10.8"}}
 
 
 def for_commands() -> None:

@@ -95,9 +95,9 @@ def test_pytest_is_not_imported():
     ],
 )
 def test_replacing_the_stack_requires_a_disposable_one(marks):
-    assert "may be rebuilt" in explain_unsupported(marks.capabilities, {"links"})
+    assert "a disposable stack" in explain_unsupported(marks.capabilities, {"links"})
     assert explain_unsupported(marks.capabilities, lifecycle.get_backend(read_settings()).CAPABILITIES) == ""
-    assert explain_unsupported(Marks(requires=("vip",)).capabilities, ()) == ""
+    assert explain_unsupported(Marks(requires=("vip",), on_servers="one").capabilities, ()) == ""
 
 
 def test_the_selection_asks_the_back_end(monkeypatch):

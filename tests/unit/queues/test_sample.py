@@ -87,7 +87,10 @@ def test_a_run_deletes_the_surplus_and_names_it(monkeypatch, cores, keep, reuse,
         deleted_queues=set(),
     )
     item = SimpleNamespace(stash=pytest.Stash(), config=SimpleNamespace(stash=pytest.Stash()))
-    item.config.stash[SETTINGS], item.config.stash[AGREEMENT] = SimpleNamespace(keep=keep, reuse=reuse), Agreement()
+    item.config.stash[SETTINGS], item.config.stash[AGREEMENT] = (
+        SimpleNamespace(keep=keep, servers=None, reuse=reuse),
+        Agreement(),
+    )
 
     reduce_queues(item, stack)
 

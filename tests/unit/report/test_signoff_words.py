@@ -65,7 +65,7 @@ def test_what_is_looked_up_by_a_made_up_key_is_there(words: Words) -> None:
 
 def test_reasons_of_ours_are_said_in_the_language_of_the_document() -> None:
     """As the code that leaves a test out words them."""
-    gate = SimpleNamespace(profile="gate", campaign=None, replay=None)
+    gate = SimpleNamespace(profile="gate", campaign=None, replay=None, servers=None, allow_clients=False)
     own = SimpleNamespace(**vars(gate), is_reference=False)
     nightly, shown = Marks(profile="nightly"), Marks(kind=catalogue.DEMONSTRATION)
     reasons = [

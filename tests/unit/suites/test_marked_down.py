@@ -32,7 +32,7 @@ def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
         patched = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
         monkeypatch.setattr(module, "await_match", patched, raising=False)
         monkeypatch.setattr(waiting, "await_match", patched)
-        monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now))
+        monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now), raising=False)
         return module
 
     return imported

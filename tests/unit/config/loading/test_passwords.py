@@ -176,6 +176,8 @@ def test_a_dump_masks_what_the_files_state(tmp_path: Path, monkeypatch: pytest.M
         logs=SimpleNamespace(earlier={}),
     )
 
+    stack._build_mask = lambda: Stack._build_mask(cast(Stack, stack))
+
     Stack.dump(cast(Stack, stack), "red", "it broke")
 
     assert kept == ["sh -c curl -u monitor:***; cookie ***; user guest"]

@@ -31,7 +31,7 @@ def count_commands(servers):
 def is_healthy(servers):
     holders = sum(f" {servers.vip}/" in servers.run(host, "ip -4 addr") for host in BALANCERS)
     script = "nft list tables | grep rmqha || true; systemctl list-timers --all | grep rmqha || true"
-    script += "; curl -sfm 1 http://127.0.0.1:8405/alive && systemctl is-active keepalived || true"
+    script += "; curl -sfm 1 -o /dev/null http://127.0.0.1:8405/alive && systemctl is-active keepalived || true"
     if holders != 1 or [servers.run(host, script).strip() for host in HOSTS] != [""] * 3 + ["active"] * 2:
         return False
     views = (

@@ -32,8 +32,8 @@ from pytest_rmqha.workload.history import History, Stream
 
 Counters = Mapping[str, Mapping[str, int]]
 LEAD = 2.0
-WRITEBACK = 40.0
-"""Seconds within which Linux writes cached data by default: ``dirty_expire_centisecs``, one more interval, and a margin."""
+WRITEBACK = 35.0
+"""Seconds within which Linux writes cached data by default: ``dirty_expire_centisecs`` and one more interval."""
 MOST = MAX_BACKLOG - 10
 SERVED_WITHIN = seconds(30)
 REMEDY = (
@@ -80,10 +80,10 @@ def cut_power_under_load(
 ) -> PowerCut:
     """Publish to the queues, cut the power, boot the hosts, and read the queues back.
 
-    The load begins longer before the cut than an agreed recovery point, or a loss could never exceed it.
+    The load begins longer before the cut than an agreed recovery point, or a loss could never exceed it. The engine's
+    kernel is not the servers', and may cache data for minutes, so the run imitates the default writeback at its latest.
     """
-    agreed = [point.seconds for target in targets if (point := _find_point(stage, target))]
-    lead = LEAD + min(max(agreed, default=0), WRITEBACK)
+    agreed = max((point.seconds for target in targets if (point := _find_point(stage, target))), default=0)
     with load_access(stage, {queue for target in targets for queue in target.affected_queues}):
         _write_declarations(stage, targets)
         load = QueueLoad(stage, targets)
@@ -92,7 +92,11 @@ def cut_power_under_load(
             with _sampling(load) as samples:
                 if not _is_served(load):
                     raise NoVerdict("the power was not cut, because not every publisher was served beforehand")
-                watch_for(lead, "the load before the power cut")
+                watch_for(LEAD, "the load before the power cut")
+                if agreed >= WRITEBACK:
+                    stage.cluster.nodes[0].get_disks().sync()
+                if agreed:
+                    watch_for(min(agreed, WRITEBACK), "the load within the agreed recovery point")
                 outage.enter_context(stage.chaos.inject(fault))
             cut_at = max(event.at for event in stage.events if event.kind == "fault.injected")
             if any(node.service not in fault.targets for node in stage.cluster.nodes):
@@ -178,7 +182,9 @@ def check_loss(stage: Stage, seen: PowerCut) -> Iterator[Verdict]:
         if point and age <= point.seconds:
             excused.append(name)
             stage.expect_loss(name, reason=f"the agreement accepts a recovery point of {point.seconds:g} s for {queue}")
-            verdict = replace(check(RECOVERY_POINT, False, seen.describe_loss(stream)), is_safety=True, unit="s")
+            assumed = f", assuming that Linux writes cached data within {WRITEBACK:g} s" * (point.seconds >= WRITEBACK)
+            failed = check(RECOVERY_POINT, False, seen.describe_loss(stream) + assumed)
+            verdict = replace(failed, is_safety=True, unit="s")
             yield replace(verdict, measured=age, budget=0, measure=RECOVERY_POINT, queue=(queue.vhost, queue.name))
         else:
             exceeded.append(seen.describe_loss(stream) + (f" (agreed: {point.seconds:g} s)" if point else ""))

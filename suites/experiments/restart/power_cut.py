@@ -78,12 +78,7 @@ class PowerCut:
 def cut_power_under_load(
     stage: Stage, fault: Fault, targets: Sequence[Target], healthy_within: Budget = seconds(60)
 ) -> PowerCut:
-    """Publish to the queues, cut the power, boot the hosts, and read the queues back.
-
-    The load begins longer before the cut than an agreed recovery point, or a loss could never exceed it. The engine's
-    kernel is not the servers', and may cache data for minutes, so the run imitates the default writeback at its latest.
-    """
-    agreed = max((point.seconds for target in targets if (point := _find_point(stage, target))), default=0)
+    """Publish to the queues, cut the power, boot the hosts, and read the queues back."""
     with load_access(stage, {queue for target in targets for queue in target.affected_queues}):
         _write_declarations(stage, targets)
         load = QueueLoad(stage, targets)
@@ -92,11 +87,7 @@ def cut_power_under_load(
             with _sampling(load) as samples:
                 if not _is_served(load):
                     raise NoVerdict("the power was not cut, because not every publisher was served beforehand")
-                watch_for(LEAD, "the load before the power cut")
-                if agreed >= WRITEBACK:
-                    stage.cluster.nodes[0].get_disks().sync()
-                if agreed:
-                    watch_for(min(agreed, WRITEBACK), "the load within the agreed recovery point")
+                await_exposure(stage, targets)
                 outage.enter_context(stage.chaos.inject(fault))
             cut_at = max(event.at for event in stage.events if event.kind == "fault.injected")
             if any(node.service not in fault.targets for node in stage.cluster.nodes):
@@ -121,6 +112,19 @@ def cut_power_under_load(
         healthy_after=healthy_after,
         is_served=is_served,
     )
+
+
+def await_exposure(stage: Stage, targets: Sequence[Target]) -> None:
+    """Let the load run for longer than an agreed recovery point, or a loss could never exceed it.
+
+    The engine's kernel is not the servers', and may cache data for minutes, so imitate the default writeback at its latest.
+    """
+    agreed = max((point.seconds for target in targets if (point := _find_point(stage, target))), default=0)
+    watch_for(LEAD, "the load before the power cut")
+    if agreed >= WRITEBACK:
+        stage.cluster.nodes[0].get_disks().sync()
+    if agreed:
+        watch_for(min(agreed, WRITEBACK), "the load within the agreed recovery point")
 
 
 @contextlib.contextmanager

@@ -120,3 +120,17 @@ def test_queue_that_was_not_read_to_its_end_is_undecided():
     verdicts, _ = decide(replace(seen, history=seen.history.with_more_in(["log"])), point(3))
 
     assert words(verdicts) == [("UNDECIDED", LOSS)]
+
+
+@pytest.mark.parametrize(
+    ("agreed", "expected"), [(None, [2]), (10, [2, 10]), (35, [2, "sync", 35]), (600, [2, "sync", 35])]
+)
+def test_only_a_recovery_point_beyond_the_default_writeback_syncs_the_load(monkeypatch, agreed, expected):
+    steps, node = [], Mock()
+    stage = Mock(recovery_points=[point(agreed)] if agreed else [], cluster=Mock(nodes=[node]))
+    node.get_disks().sync = lambda: steps.append("sync")
+    monkeypatch.setattr(module(), "watch_for", lambda duration, _: steps.append(duration))
+
+    module().await_exposure(stage, list(TARGETS.values()))
+
+    assert steps == expected

@@ -5,12 +5,18 @@ from collections.abc import Callable, Sequence
 import pytest
 from experiments.baseline.declared_resources import inspect_resources, judge_resources
 from experiments.baseline.queue_leader_killed import choose_victim, declare_test_queue
-from experiments.restart.power_cut import SERVED_WITHIN, PowerCut, check_loss, cut_power_under_load
+from experiments.restart.power_cut import (
+    SERVED_WITHIN,
+    PowerCut,
+    check_loss,
+    cut_power_under_load,
+    split_by_recovery_point,
+)
 from experiments.restart.whole_cluster import check_healthy
 from experiments.workloads.queue_load import to_target
 from experiments.workloads.user_queues import UserQueues, read_inventory, user_queues
 from limits import Blamed, check, mark_time_limit
-from oracle import ALLOW_FAILED_BOOT, UNIVERSAL, count_lost
+from oracle import ALLOW_FAILED_BOOT, UNIVERSAL, count_lost, require
 
 from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.checkers.notes import NOT_TESTED, TESTED, Note, format_list
@@ -20,6 +26,7 @@ from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.disk import power_cut, power_cut_everywhere
 from pytest_rmqha.lease import Stage
+from pytest_rmqha.objectives import COLD_START
 from pytest_rmqha.queues.plan import Target, limits_in_reach, make_plan
 
 pytestmark = [pytest.mark.rmq_requires("disks", "two_nodes", "all_disc"), ALLOW_FAILED_BOOT]
@@ -35,7 +42,7 @@ def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(stage, budget, b
         victim, led = choose_victim(stage, kinds, None)
         others = [kind[0] for kind in kinds if not any(target in kind for target in led)]
         targets = [*(led or [declare_test_queue(stage, victim)]), *others]
-        seen = cut_power_under_load(stage, power_cut(stage.cluster, victim), targets)
+        seen = cut_power_under_load(stage, power_cut(stage.cluster, victim), targets, budget.of(COLD_START, "boot"))
 
     note(*(Note(TESTED, "its leader's host lost power", (str(target.queue),)) for target in led))
     note(*(Note(NOT_TESTED, "a power cut on its leader's host alone", (str(target.queue),)) for target in others))
@@ -49,7 +56,8 @@ def test_power_cut_on_all_hosts_loses_no_confirmed_message(stage, budget, blamed
     with user_queues(stage) as found:
         own = [kind[0] for kind in choose_kinds(stage, found, note)]
         targets = own or [declare_test_queue(stage, stage.cluster.nodes[0])]
-        seen = cut_power_under_load(stage, power_cut_everywhere(stage.cluster, stage.entry_proxies), targets)
+        cut = power_cut_everywhere(stage.cluster, stage.entry_proxies)
+        seen = cut_power_under_load(stage, cut, targets, budget.of(COLD_START, "boot"))
 
     note(*(Note(TESTED, "all hosts lost power", (str(target.queue),)) for target in own))
     judge_power_cut(stage, seen, budget, blamed)
@@ -79,7 +87,7 @@ def choose_kinds(stage: Stage, found: UserQueues, note: Callable[..., None]) -> 
     if brief := tuple(str(one.queue) for one in plan.targets if limits_in_reach(one.queue, LONGEST_WAIT)):
         note(Note(NOT_TESTED, "a power cut, because its limits or timers would drop the backlog meanwhile", brief))
     note(*found.notes)
-    return [*filter(None, kinds)]
+    return [part for kind in kinds for part in split_by_recovery_point(stage, kind)]
 
 
 def judge_power_cut(stage: Stage, seen: PowerCut, budget: Budgets, blamed: Blamed) -> None:
@@ -93,6 +101,7 @@ def judge_power_cut(stage: Stage, seen: PowerCut, budget: Budgets, blamed: Blame
         check_healthy(seen.healthy_after, budget, blamed),
         mark_time_limit(check("publishers_are_served_again", seen.is_served, served), SERVED_WITHIN),
     )
+    require(not seen.has_spent_load, "a publisher had sent its last message, so its recovery was not observed")
     judge_resources(inspect_resources(stage.stack, stage.lossy_queues), blamed)
     if any(stream.delivered.count() for stream in seen.history.streams):
         verify(seen.history, *UNIVERSAL[1:])

@@ -8,7 +8,7 @@ import pytest
 from limits import check, check_time
 from oracle import ALLOW_FAILED_BOOT, build_checkers, build_safety_checkers
 
-from pytest_rmqha import clock
+from pytest_rmqha import clock, dialling
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, is_accepted, judge, verify
@@ -18,6 +18,7 @@ from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.service import crashed, rebooted
 from pytest_rmqha.faults.vip import keepalived_stopped
 from pytest_rmqha.lease import Stage
+from pytest_rmqha.node import Node
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BALANCER_HANDOVER, HOST_REBOOT, SERVICE_RESTART
 from pytest_rmqha.waiting import Budget, matches_in_time, poll_until, seconds, watch_for, with_grace
 from pytest_rmqha.workload.workload import Workload
@@ -60,7 +61,7 @@ def test_each_host_serves_again_after_a_reboot(stage, budget, blamed):
             with stage.chaos.inject(rebooted(manager, services, budget.of(HOST_REBOOT, "boot"))):
                 pass
             verdicts = [*check_serves_again(stage, services, limit, "its reboot", "enable it, after what it needs")]
-            verdicts += check_firewall(stage, services)
+            verdicts += [*check_firewall(stage, services), *check_entry_point(stage, services)]
             judge_recovery(stage, verdicts)
         verify(workload.history, *build_safety_checkers(blamed))
 
@@ -153,6 +154,19 @@ def check_firewall(stage: Stage, services: tuple[str, ...]) -> Iterator[Verdict]
         yield add_fix(
             replace(verdict, reason=f"after the reboot of {services[0]}, {verdict.reason}"), allow_vrrp(services[0])
         )
+
+
+def check_entry_point(stage: Stage, services: tuple[str, ...]) -> Iterator[Verdict]:
+    """Without a VIP, clients have several addresses, and silently leave one that a firewall has closed."""
+    addresses, port = stage.stack.front.split(","), stage.stack.services.front.port
+    members: tuple[Balancer | Node, ...] = (*stage.balancers, *stage.cluster.nodes)
+    for member in members:
+        if member.service in services and member.address in addresses:
+            answer = dialling.probe(member.address, port, 5)
+            verdict = check(
+                "clients_can_connect", answer == "open", f"after the reboot of {member}, its port {port} is {answer}"
+            )
+            yield add_fix(verdict, f"Open port {port} in the firewall that {member} loads at boot.")
 
 
 def allow_vrrp(host: str) -> str:

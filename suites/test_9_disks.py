@@ -45,6 +45,11 @@ def test_disk_alarm_blocks_publishers_before_the_disk_is_full(stage, blamed):
             within=seconds(90),
         )
         is_blocked, free = was_blocked(stage), leader.get_disks().measure_free(leader.service)
+        if is_blocked:  # a memory alarm blocks publishers too
+            what = f"the disk alarm of {leader}"
+            await_match(
+                lambda: read_own_state(leader)["disk_free_alarm"], bool, what=what, within=seconds(15), error=NoVerdict
+            )
         published = workload.count_messages("p.quorum.backlog")[1] * SIZE
     workload.stop(stream="*")
     workload.consume(workload.queue)

@@ -27,13 +27,16 @@ from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.queues.plan import MAX_BACKLOG, Target
 from pytest_rmqha.queues.queue import RecoveryPoint, find_recovery_point
-from pytest_rmqha.waiting import Budget, matches_in_time, poll_until, seconds, watch_for
+from pytest_rmqha.queues.size import extend_for_queues
+from pytest_rmqha.waiting import Budget, matches_in_time, poll_until, seconds, watch_for, with_grace
 from pytest_rmqha.workload.history import History, Stream
 
 Counters = Mapping[str, Mapping[str, int]]
 LEAD = 2.0
 WRITEBACK = 35.0
 """Seconds within which Linux writes cached data by default: ``dirty_expire_centisecs`` and one more interval."""
+FREEZE = 0.5
+"""Seconds between the request to freeze a broker and its last confirm."""
 MOST = MAX_BACKLOG - 10
 SERVED_WITHIN = seconds(30)
 REMEDY = (
@@ -51,6 +54,7 @@ class PowerCut:
     attempts: Sequence[tuple[float, Mapping[str, int]]]  # seconds before the cut, and each stream's messages by then
     attempted: Mapping[str, int]  # each stream's messages at the cut
     idle: Sequence[str] = ()  # the queues that confirmed nothing just before it
+    has_spent_load: bool = False  # a publisher had no message left with which to show that it is served
     problems: Sequence[str] = ()  # why the stack did not become healthy
     healthy_after: float
     is_served: bool
@@ -90,23 +94,27 @@ def cut_power_under_load(
                 await_exposure(stage, targets)
                 outage.enter_context(stage.chaos.inject(fault))
             cut_at = max(event.at for event in stage.events if event.kind == "fault.injected")
-            if any(node.service not in fault.targets for node in stage.cluster.nodes):
+            if has_survivors := any(node.service not in fault.targets for node in stage.cluster.nodes):
                 _is_served(load)  # so that new leaders confirm messages that the returning broker must catch up with
         what = "a healthy stack after its boot"
-        problems = poll_until(stage.stack.steady.problems, lambda found: not found, what=what, within=healthy_within)
+        within = extend_for_queues(with_grace(healthy_within), stage.stack.steady.queue_count)
+        problems = poll_until(stage.stack.steady.problems, lambda found: not found, what=what, within=within)
         healthy_after, is_served = seconds_since_heal(stage.events), not problems and _is_served(load)
+        has_spent_load = max(_count(load.workload.status()["streams"], "attempted").values()) >= MOST
         load.workload.stop(stream="*")
         # A queue that has not come back must not hide what the others have lost.
         load.readable = [queue for queue in load.readable if not any(f"{queue} " in text for text in problems)]
         history, _ = load.collect()
     before = [(at, one) for at, one in samples if at <= cut_at]
     after = next(one for at, one in samples if at > cut_at)
+    frozen = next((one for at, one in samples if has_survivors and at > cut_at + FREEZE), samples[-1][1])
     earlier = next((_count(one, "confirmed") for at, one in reversed(before) if at <= cut_at - LEAD), {})
     return PowerCut(
         history=history,
         targets=streams,
         attempts=[(cut_at - began, {}), *((cut_at - at, _count(one, "attempted")) for at, one in before)],
-        attempted=_count(after, "attempted"),
+        attempted=_count(frozen, "attempted"),
+        has_spent_load=has_spent_load,
         idle=[str(streams[name].queue) for name in streams if after[name]["confirmed"] == earlier.get(name, 0)],
         problems=problems,
         healthy_after=healthy_after,
@@ -174,6 +182,15 @@ def _is_served(load: QueueLoad) -> bool:
 
 def _find_point(stage: Stage, target: Target) -> RecoveryPoint | None:
     return find_recovery_point(stage.recovery_points, target.queue.vhost, target.queue.name)
+
+
+def split_by_recovery_point(stage: Stage, kind: Sequence[Target]) -> list[list[Target]]:
+    """Split a kind, so that a queue with an agreed recovery point never stands for one without it."""
+    parts: dict[float | None, list[Target]] = {}
+    for target in kind:
+        point = _find_point(stage, target)
+        parts.setdefault(point.seconds if point else None, []).append(target)
+    return [*parts.values()]
 
 
 def check_loss(stage: Stage, seen: PowerCut) -> Iterator[Verdict]:

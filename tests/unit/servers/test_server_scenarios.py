@@ -137,3 +137,11 @@ def test_look_alikes_are_one_of_each_kind_and_never_federated(stage):
     assert OWN_PATH.fullmatch(policy[1]) and OWN_PATH.fullmatch(definitions[1])
     assert sorted(one["arguments"]["x-queue-type"] for one in definitions[2]["queues"]) == ["classic", "quorum"]
     assert sum("represented by a look-alike" in str(note) for note in notes) == 2
+
+
+@pytest.mark.parametrize(("answer", "outcome"), [("open", Outcome.HELD), ("silent", Outcome.BROKEN)])
+def test_clients_must_reach_a_rebooted_balancer_without_a_vip(suite, stage, monkeypatch, answer, outcome):
+    stage.balancers[0].address, stage.cluster.nodes, stage.stack.front = "198.18.0.2", [], "198.18.0.2,198.18.0.3"
+    monkeypatch.setattr(suite.dialling, "probe", lambda *_: answer)
+
+    assert [verdict.outcome for verdict in suite.check_entry_point(stage, ("edge1",))] == [outcome]

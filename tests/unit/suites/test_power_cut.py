@@ -134,3 +134,11 @@ def test_only_a_recovery_point_beyond_the_default_writeback_syncs_the_load(monke
     module().await_exposure(stage, list(TARGETS.values()))
 
     assert steps == expected
+
+
+def test_queue_with_a_recovery_point_does_not_stand_for_one_without():
+    (kind,) = make_plan(inventory(queue("log", "stream"), queue("ledger", "stream"), queue("trail", "stream"))).kinds
+
+    parts = module().split_by_recovery_point(Mock(recovery_points=[point(60)]), kind)
+
+    assert sorted(sorted(one.queue.name for one in part) for part in parts) == [["ledger", "trail"], ["log"]]

@@ -118,6 +118,10 @@ class Node(Member):
         """Why the broker has no disk that a fault can strike, or ""."""
         return "a run may not strike the disks of servers" if self.disks is None else self.disks.obstacle
 
+    def read_sockets(self) -> str:
+        """Return the broker's TCP sockets, as the table of ``/proc/net/tcp``."""
+        return self.try_run("cat", "/proc/net/tcp", "/proc/net/tcp6").out
+
     def get_disks(self) -> Disks:
         if self.disks is None or self.without_disk:
             raise UnsupportedSetting(f"{self} has no disk of its own: {self.without_disk}")

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from pytest_rmqha import clock
-from pytest_rmqha.adapters.ssh import Connection
+from pytest_rmqha.adapters.ssh import Connection, Unreachable
 from pytest_rmqha.backends.servers.survey import RABBITMQ, Survey
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.results.model import ServerChange
@@ -107,7 +107,10 @@ class Server:
     def read_unit(self, program: str) -> tuple[str, int, bool]:
         """Return the unit's sub-state, its main process, and whether that is frozen. A queued start counts as "start"."""
         script = 'eval "$(systemctl show -p SubState,MainPID,Job "$1")"; echo "$SubState $MainPID ${Job:-0}" $(ps -o state= -p $MainPID 2>/dev/null)'
-        state, process, job, *flags = self.ssh.must(script, self.survey.programs[program].unit, within=10).split()
+        answer = self.ssh.must(script, self.survey.programs[program].unit, within=10).split()
+        if len(answer) < 3:  # early in a boot and late in a shutdown, sshd outlives systemd's bus
+            raise Unreachable(f"systemd on {self} does not answer")
+        state, process, job, *flags = answer
         return "start" if job != "0" and state in ("dead", "failed") else state, int(process), flags == ["T"]
 
     def read_boot_id(self) -> str:

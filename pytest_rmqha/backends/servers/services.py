@@ -19,7 +19,7 @@ from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.clock import RemoteClock, now
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.node import KILLED
+from pytest_rmqha.node import KILLED, Node
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.stack.project import CLIENT
 from pytest_rmqha.waiting import Budget
@@ -34,6 +34,9 @@ for socket in $(ss -Hxlp | awk '/"haproxy"/ && $5 ~ /^\// {sub(/\.[0-9]+\.tmp$/,
   fi | grep . | grep -A 100000 '^# pxname' && exit
 done
 echo "no statistics or master socket answers; add 'stats socket' to haproxy.cfg, and install socat or perl" >&2; exit 1
+"""
+BROKER_SOCKETS_SCRIPT = r"""
+cat /proc/net/tcp /proc/net/tcp6 | awk -v users=" $(echo $(ps -C beam.smp -o uid=)) " 'NR == 1 || index(users, " " $8 " ")'
 """
 
 
@@ -202,6 +205,13 @@ class Services:
 
 def _refuse(what: str) -> NoReturn:
     raise ToolFailed(f"{what} is not allowed on servers")
+
+
+class ServerNode(Node):
+    """A broker that shares its host with other programs, at least sshd. Its sockets are those of its user."""
+
+    def read_sockets(self) -> str:
+        return self.try_run("sh", "-c", BROKER_SOCKETS_SCRIPT).out
 
 
 class ServerBalancer(Balancer):

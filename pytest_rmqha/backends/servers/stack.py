@@ -22,7 +22,7 @@ from pytest_rmqha.backends.servers.firewall import FirewallLinks, ServerFilter
 from pytest_rmqha.backends.servers.load_host import LoadHost
 from pytest_rmqha.backends.servers.own_objects import RestrictedManagement, explain_danger, is_own_user
 from pytest_rmqha.backends.servers.server import Server
-from pytest_rmqha.backends.servers.services import ServerBalancer, Services, StatisticsSocket
+from pytest_rmqha.backends.servers.services import ServerBalancer, ServerNode, Services, StatisticsSocket
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.client.proxy_header import ENDPOINTS_FILE
@@ -90,7 +90,7 @@ class ServerStack(RunningStack):
     def _make_handles(self, servers: Mapping[str, Server]) -> None:
         files, engine = self.configuration, self.engine
         self.nodes = tuple(
-            Node(
+            ServerNode(
                 one.service,
                 one.hostname,
                 one.address,

@@ -159,7 +159,7 @@ def listening_ports(node: Node) -> frozenset[int]:
 
     Raise ToolFailed if the table's header is missing, because the output must then have been lost.
     """
-    table = node.try_run("cat", "/proc/net/tcp", "/proc/net/tcp6").out
+    table = node.read_sockets()
     if "local_address" not in table:
         raise ToolFailed(f"could not read the listening ports of {node}: {table.strip()[:100]!r}")
     return frozenset(int(port, 16) for address, port in LISTENING.findall(table) if not _is_loopback(address))

@@ -49,7 +49,7 @@ class Consumer(threading.Thread):
     ``hold``, it acknowledges nothing until ``release``. With ``follow``, its queue may also receive messages that were
     published to other queues. With ``timed``, its waits count as stalls. If it subscribes to a stream with an offset, it
     resubscribes at the offset after its last message. With ``resume``, it reads a stream from where this workload's last
-    consumer stopped, and skips what other workloads have left in it.
+    consumer stopped, and skips what others have left in it.
     """
 
     def __init__(
@@ -212,7 +212,7 @@ class Consumer(threading.Thread):
         if OFFSET in self.arguments and OFFSET in (properties.headers or {}):
             self.arguments[OFFSET] = int(properties.headers[OFFSET]) + 1
             self.ledger.offsets[self.target.vhost, self.queue] = self.arguments[OFFSET]
-        is_old = self.resume and message.parse(body).load not in ("", self.ledger.load)
+        is_old = self.resume and self.ledger.is_old((self.target.vhost, self.queue), message.parse(body).load)
         if is_old or (self.follow and self._record_foreign(body, properties.headers or {})):
             channel.basic_ack(method.delivery_tag)
             return

@@ -228,6 +228,7 @@ class Ledger:
         self.unexpected = SampledCount()
         self.left_over = 0
         self.offsets: dict[tuple[str, str], int] = {}  # the next offset to read, by vhost and stream
+        self._reached: set[tuple[str, str]] = set()
         self._held: dict[tuple[str, int], str] = {}
         self._only_kept: set[tuple[str, int]] = set()
 
@@ -235,6 +236,12 @@ class Ledger:
         if name not in self.streams:
             self.streams[name] = StreamLedger(name, queue, self.load)
         return self.streams[name]
+
+    def is_old(self, queue: tuple[str, str], load: str) -> bool:
+        """Return whether a stream's message is another workload's, or precedes this one's: a stream cannot be purged."""
+        if load == self.load:
+            self._reached.add(queue)
+        return load != self.load and (bool(load) or queue not in self._reached)
 
     def hold(self, stream: str, number: int, session: str, *, is_first: bool = True) -> None:
         """Record that this session holds the message unacknowledged, so that it is owed if the session dies.

@@ -8,7 +8,9 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from pytest_rmqha import clock
+from pytest_rmqha.adapters.ssh import Unreachable
 from pytest_rmqha.backends.servers.own_objects import OWN_PATH
+from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.service import crashed, rebooted
@@ -145,3 +147,12 @@ def test_clients_must_reach_a_rebooted_balancer_without_a_vip(suite, stage, monk
     monkeypatch.setattr(suite.dialling, "probe", lambda *_: answer)
 
     assert [verdict.outcome for verdict in suite.check_entry_point(stage, ("edge1",))] == [outcome]
+
+
+def test_systemd_that_does_not_answer_makes_the_host_unreachable():
+    survey = MagicMock()
+    survey.name = "edge1"
+    survey.ssh.must.return_value = "  0\n"
+
+    with pytest.raises(Unreachable, match="systemd"):
+        Server(survey, []).read_unit("haproxy")

@@ -88,3 +88,15 @@ def test_consumer_skips_earlier_workloads_and_the_next_resumes_after_it():
 
     assert ([*stream.delivered.ones()], ledger.left_over, ledger.unexpected.count) == ([1], 0, 0)
     assert (subscribe("shop").arguments, subscribe("other").arguments) == ({OFFSET: 42}, {OFFSET: "first"})
+
+
+def test_foreign_message_in_a_stream_is_unexpected_only_after_the_workloads_first():
+    ledger = Ledger("now")
+    ledger.stream("live", "log").attempt()
+    options = {"queue": "log", "resume": True}
+    consumer = Consumer("reader", ledger, threading.Lock(), SimpleNamespace(vhost="shop"), Meter(), options)
+
+    for body in (b"route probe", message.body(message.build_header("live"), 0, 1.0, 64, b"now"), b"damaged"):
+        consumer._on_message(Mock(), Mock(redelivered=False), SimpleNamespace(headers={}), body)
+
+    assert ledger.unexpected.count == 1

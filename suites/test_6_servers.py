@@ -71,7 +71,8 @@ def test_each_host_serves_again_after_a_reboot(stage, budget, blamed):
 @experiment(seconds=35)
 def test_vip_moves_to_each_balancer_through_its_firewall(stage, budget, blamed, note):
     """keepalived is stopped on each balancer in turn, the holder first. Another must have the VIP and serve the clients.
-    When keepalived starts again, that holder's advertisements must get through the firewall."""
+    When keepalived starts again, that holder's advertisements must get through the firewall.
+    It follows H2, which loads the firewalls of a boot, but cannot notice that the preferred holder is deaf."""
     workload, limit = load_through_the_entry_point(stage), budget.of(BALANCER_HANDOVER, "failover")
     holders = {first := stage.vip.holder()}
 

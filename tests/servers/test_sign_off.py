@@ -128,7 +128,7 @@ def test_defect_passes_on_the_copy_and_fails_on_the_servers(servers, folder, col
         if rmqha("collect", "--check", folder).returncode:
             folder = collect(defect)
             assert rmqha("verify", folder).returncode == 0
-        run = accept("--scenario", "H1" if defect == "no-restart" else "H2", at=folder)
+        run = accept("--scenario", {"no-restart": "H1", "firewall-drops-vrrp": "H2,H3"}.get(defect, "H2"), at=folder)
 
     assert run.returncode == 1
     assert host in run.stdout.rpartition("\nNOT SAFE")[2].partition("Tested")[0]

@@ -11,7 +11,7 @@ TEXTS: Mapping[str, str] = {
     "verdict_not_safe": "NOT SAFE",
     "verdict_undecided": "UNDECIDED",
     "verdict_incomplete": "INCOMPLETE",
-    "summary_safe": "Every promise of the profile “{profile}” was tested and has passed.",
+    "summary_safe": "Every applicable promise of the profile “{profile}” was tested and has passed.",
     "summary_conditions": "Every promise of the profile “{profile}” was tested. Some failures are accepted: see the conditions.",
     "summary_not_safe": "Failed: {ids}. Do not rely on this stack until the failures are fixed.",
     "summary_undecided": "No promise has failed, but the evidence is not sufficient for a verdict. Do not release yet.",

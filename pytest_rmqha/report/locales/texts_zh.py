@@ -11,7 +11,7 @@ TEXTS: Mapping[str, str] = {
     "verdict_not_safe": "不安全（NOT SAFE）",
     "verdict_undecided": "无法判定（UNDECIDED）",
     "verdict_incomplete": "未完成（INCOMPLETE）",
-    "summary_safe": "配置档“{profile}”的每一项承诺都已检验并通过。",
+    "summary_safe": "配置档“{profile}”的每一项适用承诺都已检验并通过。",
     "summary_conditions": "配置档“{profile}”的每一项承诺都已检验。部分未通过项已被接受，详见“条件”。",
     "summary_not_safe": "未通过：{ids}。修复之前请勿依赖该系统。",
     "summary_undecided": "没有承诺未通过，但证据不足以得出结论。目前不能放行。",

@@ -84,7 +84,7 @@ def test_the_document_says_what_holds_for_what(tmp_path: Path) -> None:
     text = made(tmp_path, found).text
 
     wanted = (
-        "SAFE Every promise of the profile “gate” was tested and has passed. 12 tests: 12 promise tests; 12 passed",
+        "SAFE Every applicable promise of the profile “gate” was tested and has passed. 12 tests: 12 promise tests; 12 passed",
         "tests passed 12 of 12",
         "confirmed messages lost 0 longest outage (N1) 6.3 s",
         "2025-01-01 00:00 to 2025-01-01 01:00 UTC",

@@ -35,9 +35,11 @@ show rabbitmq -f '^[^ ]*beam.smp .*-s rabbit boot'; show haproxy -x haproxy; sho
 BROKER_FACTS = """
 Text = fun(L) -> [unicode:characters_to_binary(if is_atom(X) -> atom_to_list(X); true -> X end) || X <- L] end,
 Try = fun(M, F, A) -> try apply(M, F, A) of L when is_list(L) -> L; _ -> [] catch _:_ -> [] end end,
-Amqp = [case Try(rabbit_networking, connection_info, [P, [user, peer_host]]) of
+Seen = [case Try(rabbit_networking, connection_info, [P, [user, peer_host]]) of
   [{user, U}, {peer_host, H}] when is_binary(U) -> [U, " from ", if is_tuple(H) -> inet:ntoa(H); true -> io_lib:format("~s", [H]) end];
-  _ -> "a connection that is being opened" end || P <- rabbit_networking:local_connections()],
+  _ -> P end || P <- rabbit_networking:local_connections()],
+timer:sleep(case lists:any(fun erlang:is_pid/1, Seen) of true -> 2000; false -> 0 end), % a health check is gone by then
+Amqp = [if is_pid(X) -> "a connection that is being opened"; true -> X end || X <- Seen, not is_pid(X) orelse is_process_alive(X)],
 Other = Try(rabbit_direct, list_local, []) ++ Try(rabbit_networking, local_non_amqp_connections, [])
   ++ Try(pg_local, get_members, [rabbit_stream_connections]),
 Flags = fun(State) -> Text(maps:keys(rabbit_feature_flags:list(State, stable))) end,

@@ -8,7 +8,7 @@ from itertools import pairwise
 from pytest_rmqha.expectations.line import SERIES
 from scripts import claims, scenarios
 
-ROW = re.compile(r"^\| (?:<a id=\"\w+\"></a>)?(\w+) \|.*\| ([^|]+) \|$", re.MULTILINE)
+ROW = re.compile(r"^\| (?:<a id=\"\w+\"></a>)?(\w+) \|.*\| ([^|]+) \| \w+ \|$", re.MULTILINE)
 
 
 def lines_by_scenario() -> dict[str, set[str]]:

@@ -59,7 +59,7 @@ def require_consent(servers: Mapping[str, Server], topology: Topology, settings:
     ) and not settings.allow_clients:
         got = f"other clients: {format_list([f'{name} ({count})' for name, count in clients.items()], 5)}"
         remedy = "stop them, or add --allow-clients for the faults of one member at a time. Nothing was changed"
-        raise UserInputError("servers", got, "a cluster that nobody uses", remedy)
+        raise UserInputError("servers", got, "a cluster without other clients", remedy)
     if settings.confirm is None:
         plan = "\n".join(line for server in hosts for line in _list_commands(server, topology))
         remedy = f"""read what the run would do. So far it has only read.

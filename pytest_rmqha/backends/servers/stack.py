@@ -283,7 +283,7 @@ class ServerStack(RunningStack):
         )
 
     def after_scenario(self) -> None:
-        """Raise ToolFailed if a fault has ended without a heal: its timer or somebody else has cut it short."""
+        """Raise ToolFailed if a fault has ended without a heal: its timer or an operator ended it early."""
         if early := [f"{key} on {server}" for server in self.hosts for key in server.armed]:
             raise ToolFailed(f"the fault of {', '.join(early)} ended before the scenario healed it")
 

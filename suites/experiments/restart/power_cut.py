@@ -1,6 +1,6 @@
 """A power cut under load, and the check of what it cost: the lost messages, and how long before the cut they were published.
 
-Nobody consumes before the cut, because a message that was delivered at once would hide that it never reached a disk.
+No consumer runs before the cut, because a message that was delivered at once would hide that it never reached a disk.
 """
 
 from __future__ import annotations

@@ -54,11 +54,12 @@ def test_service_manager_restarts_each_killed_program(stage, budget, blamed):
 def test_each_host_serves_again_after_a_reboot(stage, budget, blamed):
     """Each host is rebooted in turn, under load. Its units must start, and its firewall must let its peers through."""
     manager, limit = stage.manager, budget.of(SERVICE_RESTART, "recovery")
+    hosts = dict.fromkeys(manager.list_beside(one.service) for one in (*stage.balancers, *stage.cluster.nodes))
 
-    for services in dict.fromkeys(manager.list_beside(one.service) for one in (*stage.balancers, *stage.cluster.nodes)):
-        workload = load_through_the_entry_point(stage)
+    for services in hosts:
+        workload, witnesses = load_through_the_entry_point(stage), [other[0] for other in hosts if other != services]
         with workload.running():
-            with stage.chaos.inject(rebooted(manager, services, budget.of(HOST_REBOOT, "boot"))):
+            with stage.chaos.inject(rebooted(manager, services, budget.of(HOST_REBOOT, "boot"), witnesses)):
                 pass
             verdicts = [*check_serves_again(stage, services, limit, "its reboot", "enable it, after what it needs")]
             verdicts += [*check_firewall(stage, services), *check_entry_point(stage, services)]

@@ -24,8 +24,11 @@ def crashed(manager: ServiceManager, service: str, program: str, limit: Budget) 
     )
 
 
-def rebooted(manager: ServiceManager, services: Sequence[str], limit: Budget) -> Fault:
-    """Reboot the host of these services. Nothing can heal that: the fault is gone when a new boot has started its units."""
+def rebooted(manager: ServiceManager, services: Sequence[str], limit: Budget, witnesses: Sequence[str] = ()) -> Fault:
+    """Reboot the host of these services. Nothing can heal that: the fault is gone when a new boot has started its units.
+
+    A host that stays silent has failed only if the ``witnesses`` answer. Otherwise the run has lost its own connection.
+    """
     before, _ = manager.read_boot(services[0])
 
     def has_left() -> bool:
@@ -47,5 +50,5 @@ def rebooted(manager: ServiceManager, services: Sequence[str], limit: Budget) ->
         within=seconds(120),
         gone_within=limit,
         targets=tuple(services),
-        undone=has_left,
+        undone=lambda: has_left() and all(manager.read_boot(service)[0] for service in witnesses),
     )

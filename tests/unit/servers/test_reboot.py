@@ -1,0 +1,25 @@
+"""A host that stays silent after its reboot has failed, unless the run can reach no other host either."""
+
+from unittest.mock import Mock
+
+import pytest
+
+from pytest_rmqha.adapters.ssh import Unreachable
+from pytest_rmqha.errors import InvariantNotUpheld, NotHealed
+from pytest_rmqha.faults.chaos import Chaos
+from pytest_rmqha.faults.service import rebooted
+from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.waiting import seconds
+
+
+@pytest.mark.parametrize(("silent", "error"), [({"mq1"}, InvariantNotUpheld), ({"mq1", "mq2"}, NotHealed)])
+def test_silent_host_is_blamed_only_while_the_others_answer(silent, error):
+    def read_boot(service):
+        if manager.reboot.called and service in silent:
+            raise Unreachable(f"{service}: no route to host")
+        return "first", True
+
+    manager = Mock(read_boot=read_boot)
+
+    with pytest.raises(error), Chaos(Timeline()).inject(rebooted(manager, ["mq1"], seconds(0.05), ["mq2"])):
+        pass

@@ -28,7 +28,7 @@ def test_collected_folder_describes_the_servers_without_their_keys(servers, fold
 def test_check_names_only_the_file_that_has_drifted(servers, folder, rmqha):
     servers.run("edge2", "cp -p /etc/haproxy/haproxy.cfg /run/saved; echo '# edited' >>/etc/haproxy/haproxy.cfg")
     checked = rmqha("collect", "--check", folder)
-    servers.run("edge2", "cp -p /run/saved /etc/haproxy/haproxy.cfg")
+    servers.run("edge2", "cp -p /run/saved /etc/haproxy/haproxy.cfg; systemctl reload haproxy")
 
     assert checked.returncode == 1
     assert "edge2/etc/haproxy/haproxy.cfg: differs" in checked.stdout

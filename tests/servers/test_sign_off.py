@@ -81,6 +81,27 @@ def test_wrong_name_unknown_key_and_foreign_client_each_stop_the_run_before_any_
     assert count_commands(servers) == before
 
 
+@pytest.mark.parametrize(
+    ("host", "path", "remedy"),
+    [
+        ("mq2", "/etc/rabbitmq/rabbitmq.conf", "restart rabbitmq-server"),
+        ("edge1", "/etc/haproxy/haproxy.cfg", "reload haproxy"),
+        ("edge2", "/etc/keepalived/keepalived.conf", "reload keepalived"),
+    ],
+)
+def test_file_that_was_not_loaded_stops_the_run_before_any_change(servers, folder, rmqha, accept, host, path, remedy):
+    before = count_commands(servers)
+    servers.run(host, f"sleep 4; cp -p {path} /var/tmp/copy; mv /var/tmp/copy {path}; systemctl daemon-reload")
+
+    run = accept()
+    servers.run(host, f"systemctl {remedy}")
+
+    assert run.returncode == 4
+    assert f"{host}{path} was changed after" in run.stdout
+    assert count_commands(servers) == before
+    assert "warning" not in rmqha("collect", "--check", folder).stdout
+
+
 def test_fault_that_could_destroy_a_foreign_message_is_refused(servers, accept):
     servers.run(
         "mq1", f"{ADMIN} declare queue name=replies durable=false; {ADMIN} publish routing_key=replies payload=x"

@@ -103,15 +103,19 @@ def make_stack(
 
 
 def run_preflight(stack: ServerStack, settings: Settings) -> list[str]:
-    """Return the files that a program may not have loaded. Raise UserInputError if the folder has drifted.
+    """Return the warnings about the servers' files. Raise UserInputError unless the programs run with the folder's files.
 
-    The folder decides what is expected of the servers, and which lines a failure blames.
+    The folder decides what is expected of the servers, and which lines a failure blames. A file that is not loaded would
+    take effect at the first restart, so the run would deploy it, and test two configurations in part.
     """
     assert settings.servers is not None
     reading = collect.read_servers([server.survey for server in stack.hosts], "")
     if drift := "".join(f"\n  - {line}" for line in collect.list_drift(reading, settings.servers)):
         remedy = "collect the servers into a new folder, or deploy this one. Nothing was changed"
         raise UserInputError("servers", f"differences from the folder:{drift}\n", "none", remedy)
+    if unloaded := "".join(f"\n  - {line}" for line in reading.unloaded):
+        remedy = "reload HAProxy or keepalived, or restart the broker, and repeat the run. Nothing was changed"
+        raise UserInputError("servers", f"files that may not be in effect:{unloaded}\n", "none", remedy)
     return reading.warnings
 
 

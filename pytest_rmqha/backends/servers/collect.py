@@ -39,10 +39,13 @@ find -L "$@" -maxdepth 3 -type f -size -2048k -exec sh -c '
   for file; do
     case $file$(readlink -f "$file") in *erlang?cookie*) continue ;; esac
     [ ! -s "$file" ] || grep -Iq "" "$file" && text=$(sh -ec "$REDACT" sh "$file" | base64 -w0) && text=+$text || text=-
-    echo "$(printf %s "$file" | base64 -w0) $(stat -Lc "%a %Y" "$file") $text"
+    echo "$(printf %s "$file" | base64 -w0) $(stat -Lc "%a %Z" "$file") $text"
   done' sh {} + 2>/dev/null; true
 """
-"""Prints each file's path, mode, time and redacted text. A binary file may be a key store, so it stays on its server."""
+"""Prints each file's path, mode, time and redacted text. A binary file may be a key store, so it stays on its server.
+
+The time is that of the inode, because a file that was moved or copied into place can keep an old modification time.
+"""
 REFERENCE = re.compile(r"(?<![\w:/.$}])(?:/[\w.@+-]+){2,}")
 IN_BASE = {"crt-base": "crt|crt-list", "ca-base": "ca-file|crl-file|ca-verify-file"}
 NOT_FOLLOWED = re.compile(
@@ -60,11 +63,15 @@ class RemoteFile:
 
 @dataclass
 class Reading:
-    """The servers as a folder: its files by relative path, its ``servers.yaml``, and what the user should know."""
+    """The servers as a folder: its files by relative path, its ``servers.yaml``, and what the user should know.
+
+    ``unloaded`` describes the files that are newer than the start or reload of their program.
+    """
 
     record: Collected
     files: dict[str, RemoteFile] = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
+    unloaded: list[str] = field(default_factory=list)
 
 
 def read_servers(hosts: Sequence[Survey], ssh_config: str) -> Reading:
@@ -102,6 +109,8 @@ def read_servers(hosts: Sequence[Survey], ssh_config: str) -> Reading:
     reading.files[overrides.FILE_NAME] = RemoteFile(yaml.safe_dump(stated, sort_keys=False).encode())
     reading.files[EXPORT] = RemoteFile(on_each([first], _export_definitions)[0])
     _keep_used_files(reading, hosts)
+    reading.unloaded = [line for host in hosts for line in _list_unloaded(host, reading.files)]
+    reading.warnings += reading.unloaded
     return reading
 
 
@@ -227,12 +236,18 @@ def _keep_used_files(reading: Reading, hosts: Sequence[Survey]) -> None:
         notes += [f"The private key in {name} is a generated one."] * (substitutes.KEY_REMOVED in content)
         if substitutes.CERTIFICATE.search(content):
             notes.append(f"The certificates in {name} are issued again for that key, with their own names and dates.")
-        for host in (host for host in hosts if name.startswith(f"{host.name}/")):
-            for program in (
-                one for one, found in host.programs.items() if f"/{one}/" in name and file.changed > found.started + 2
-            ):
-                reading.warnings.append(f"{name} was changed after {program} had started, which may not have loaded it")
     reading.record = reading.record.model_copy(update={"substitutes": notes})
+
+
+def _list_unloaded(host: Survey, files: Mapping[str, RemoteFile]) -> Iterator[str]:
+    for name, file in files.items():
+        # A script is read each time that it runs, and rabbitmq-plugins applies the list that it writes.
+        is_script = file.is_executable and (file.content or b"").startswith(b"#!")
+        if is_script or name.endswith("/enabled_plugins") or not name.startswith(f"{host.name}/"):
+            continue
+        for program, found in host.programs.items():
+            if f"/{program}/" in name and file.changed > found.started + 2:
+                yield f"{name} was changed after {program} had started, which may not have loaded it"
 
 
 def require_empty(folder: Path) -> None:

@@ -27,7 +27,12 @@ show() {
   program=$1; shift; pid=$(pgrep -o "$@") || return 0
   unit=$(sed -n 's,^\(0:\|.*name=systemd\):/system.slice/\(.*/\)*\([^/]*\.service\)$,\3,p' /proc/$pid/cgroup | head -n 1)
   [ $program = rabbitmq ] || arguments=$(base64 -w0 /proc/$pid/cmdline)
-  echo "program $program ${unit:--} $(($(date +%s) - $(ps -o etimes= -p $(pgrep -n "$@")))) ${arguments:-}"
+  [ $program != haproxy ] || pid=$(pgrep -n "$@") # a reload that succeeds starts a worker
+  loaded=$(($(date +%s) - $(ps -o etimes= -p $pid)))
+  if [ $program = keepalived ] && at=$(TZ=UTC systemctl show -p StateChangeTimestamp "$unit" | grep -o '[0-9].*'); then
+    loaded=$(date -d "$at" +%s) # it keeps its processes in a reload
+  fi
+  echo "program $program ${unit:--} $loaded ${arguments:-}"
   [ $program = rabbitmq ] || echo "version $program $($program -v 2>&1 | grep -o '[0-9][0-9.]*' | head -n 1)"
 }
 show rabbitmq -f '^[^ ]*beam.smp .*-s rabbit boot'; show haproxy -x haproxy; show keepalived -x keepalived
@@ -66,7 +71,7 @@ REMEDY = (
 
 @dataclass(frozen=True)
 class Program:
-    """A running program. ``started`` is the Unix time of its newest process, by the host's clock."""
+    """A running program. ``started`` is the Unix time of its start or its last reload, by the host's clock."""
 
     unit: str
     started: int

@@ -55,7 +55,7 @@ def test_power_cut_on_all_hosts_loses_no_confirmed_message(stage, budget, blamed
     """Every host loses power at once under load, the proxies' too. The stack must boot by itself, with its definitions."""
     with user_queues(stage) as found:
         own = [kind[0] for kind in choose_kinds(stage, found, note)]
-        targets = own or [declare_test_queue(stage, stage.cluster.nodes[0])]
+        targets = own or [declare_synced_queue(stage)]
         cut = power_cut_everywhere(stage.cluster, stage.entry_proxies)
         seen = cut_power_under_load(stage, cut, targets, budget.of(COLD_START, "boot"))
 
@@ -78,6 +78,12 @@ def test_classic_queue_loses_confirmed_messages_in_a_power_cut(stage):
     (stream,) = seen.history.streams
     found = seen.describe_loss(stream) if count_lost(stream) else "no confirmed message was lost"
     judge(observed("classic_queue_loses_messages", count_lost(stream) > 0, found))
+
+
+def declare_synced_queue(stage: Stage) -> Target:
+    """Declare a quorum queue, even on two brokers: a loss in a mirrored queue of ours would not be the stack's fault."""
+    home = stage.cluster.nodes[0]
+    return to_target(home.api.queue(stage.cluster.vhost, stage.quorum("quorum.load", home=home)))
 
 
 def choose_kinds(stage: Stage, found: UserQueues, note: Callable[..., None]) -> list[Sequence[Target]]:

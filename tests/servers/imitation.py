@@ -27,6 +27,7 @@ from tests.contract.small_run import free_subnet
 
 BROKERS, BALANCERS, JUMP = ("mq1", "mq2", "mq3"), ("edge1", "edge2"), "jump"
 HOSTS = (*BROKERS, *BALANCERS)
+ZONES = {"mq2": "Asia/Shanghai", "edge2": "America/Chicago"}  # both are abbreviated as CST
 CLUSTER, COOKIE, PASSWORD = "orders-production", "COOKIE-OF-THE-IMITATION", "example-only-91c4"
 RABBITMQ_CONF = f"""\
 cluster_name = {CLUSTER}
@@ -208,6 +209,7 @@ class Servers:
         self.run(
             host, "until systemctl is-system-running | grep -qE 'running|degraded'; do sleep 0.2; done 2>/dev/null"
         )
+        self.run(host, f"ln -sf /usr/share/zoneinfo/{ZONES.get(host, 'UTC')} /etc/localtime")
         if host in BROKERS:
             cookie = "/var/lib/rabbitmq/.erlang.cookie"
             self.run(host, f"printf {COOKIE} >{cookie}; chown rabbitmq: {cookie}; chmod 400 {cookie}")

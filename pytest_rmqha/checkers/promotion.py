@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.waiting import Budget
 
@@ -27,7 +28,7 @@ def promoted(before_leader: str | None, after_leader: str | None, was_synced: fr
         found = f"no leader replaced {before_leader}"
     else:
         found = f"unsynchronised mirror {after_leader} replaced {before_leader} as leader"
-    reason = f"{found} (synchronised mirrors: {_format_names(mirrors)})"
+    reason = f"{found} (synchronised mirrors: {format_names(mirrors)})"
     return Verdict(Outcome.BROKEN, PROMOTED, reason, depends_on_timing=after_leader is None)
 
 
@@ -45,7 +46,7 @@ def election(
     """
     if (undecided := _check_unchanged(ELECTION, before_leader, after_leader)) is not None:
         return undecided
-    voters = _format_names(members - {before_leader})
+    voters = format_names(members - {before_leader})
     if after_leader is None:
         reason = f"no leader replaced {before_leader} (other members: {voters})"
         return Verdict(Outcome.BROKEN, ELECTION, reason, depends_on_timing=True)
@@ -69,7 +70,3 @@ def _check_unchanged(name: str, before: str | None, after: str | None) -> Verdic
     if before == after:
         return Verdict(Outcome.UNDECIDED, name, f"the leader did not change: it is still {before}")
     return None
-
-
-def _format_names(names: frozenset[str]) -> str:
-    return ", ".join(sorted(names)) or "none"

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.node import all_nodes_joined
+from pytest_rmqha.faults.node import all_nodes_joined, start_if_stopped
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import Budget, await_match, seconds
 
@@ -25,8 +25,7 @@ def _all_dead(cluster: Cluster) -> bool:
 def start_in_order(order: Sequence[Node]) -> None:
     """Start each node's container without waiting for its broker, which may itself be waiting for its peers."""
     for node in order:
-        if node.state() != ServiceState.RUNNING:
-            node.start()
+        start_if_stopped(node)
 
 
 def stopped_whole(cluster: Cluster, *, stop: Sequence[Node], start: Sequence[Node]) -> Fault:
@@ -61,10 +60,9 @@ def killed_whole(cluster: Cluster) -> Fault:
     return Fault(
         title="every broker killed at once",
         inject=lambda: cluster.at_once(Node.kill),
-        heal=lambda: cluster.at_once(lambda n: n.start() if n.state() != ServiceState.RUNNING else None),
+        heal=lambda: cluster.at_once(start_if_stopped),
         in_effect=lambda: _all_dead(cluster),
         is_gone=lambda: all_nodes_joined(cluster),
-        within=seconds(10),
         gone_within=_back_within(cluster),
         targets=tuple(n.service for n in cluster.nodes),
         undone=lambda: all(n.state() == ServiceState.RUNNING for n in cluster.nodes),

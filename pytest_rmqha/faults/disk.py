@@ -10,7 +10,7 @@ from pytest_rmqha.clock import now
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.faults.cluster import killed_whole
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.node import all_nodes_joined, host_killed
+from pytest_rmqha.faults.node import all_nodes_joined, host_killed, start_if_stopped
 from pytest_rmqha.outside import ServiceState
 
 MEGABYTE = 1 << 20
@@ -51,8 +51,7 @@ def _cut(cluster: Cluster, crash: Fault, nodes: Sequence[Node], proxies: Sequenc
     def heal() -> None:
         crash.heal()
         for proxy in apart:
-            if proxy.state() != ServiceState.RUNNING:
-                proxy.start()
+            start_if_stopped(proxy)
 
     targets = tuple(member.service for member in (*nodes, *apart))
     return replace(crash, inject=inject, in_effect=in_effect, heal=heal, targets=targets)

@@ -9,15 +9,15 @@ from pytest_rmqha import dialling
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.node import all_nodes_joined
+from pytest_rmqha.faults.node import all_nodes_joined, start_if_stopped
 from pytest_rmqha.links import Links
+from pytest_rmqha.node import DISTRIBUTION
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.waiting import await_match, seconds, truncate
 
 COOKIE = "/var/lib/rabbitmq/.erlang.cookie"
 BACKUP = f"{COOKIE}.kept"
-DISTRIBUTION = 25672
 FAILED_ROW = re.compile(r"^error: |\terror: [^\t]*$")
 
 
@@ -68,7 +68,6 @@ def left_by_reset(cluster: Cluster, links: Links, node: Node, *, through: Node, 
             all(link.is_clear() for link in around) and all_nodes_joined(cluster) and _has_replicas(node, through)
         ),
         within=seconds(15),
-        gone_within=seconds(60),
         targets=(node.service,),
         undone=lambda: all(link.is_clear() for link in around) and not is_forgotten(),
     )
@@ -133,11 +132,11 @@ def another_cookie(cluster: Cluster, node: Node) -> Fault:
 
     def in_effect() -> bool:
         running = [n.running_peers() for n in cluster.others(node)]
-        return _listens(node, DISTRIBUTION) and is_exchanged() and not any(node.name in peers for peers in running)
+        listens = dialling.probe(node.address, DISTRIBUTION, 0.5) == "open"
+        return listens and is_exchanged() and not any(node.name in peers for peers in running)
 
     def heal() -> None:
-        if node.state() != ServiceState.RUNNING:
-            node.start()
+        start_if_stopped(node)
         if is_exchanged():
             node.containers.must(node.service, "sh", "-ec", f"cp -p {BACKUP} {COOKIE} && rm {BACKUP}", user="root")
             node.kill()
@@ -150,7 +149,6 @@ def another_cookie(cluster: Cluster, node: Node) -> Fault:
         in_effect=in_effect,
         is_gone=lambda: not is_exchanged() and all_nodes_joined(cluster),
         within=seconds(40),
-        gone_within=seconds(60),
         targets=(node.service,),
         undone=lambda: not is_exchanged() and node.state() == ServiceState.RUNNING,
     )
@@ -175,7 +173,3 @@ def _grow_once(node: Node, through: Node) -> bool:
 def _has_replicas(node: Node, through: Node) -> bool:
     """Return whether ``through`` reports a replica of every quorum queue on the node."""
     return all(node.name in Replicas.of(q).members for q in through.api.queues() if q.get("type") == "quorum")
-
-
-def _listens(node: Node, port: int) -> bool:
-    return dialling.probe(node.address, port, 0.5) == "open"

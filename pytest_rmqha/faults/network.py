@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
 from pytest_rmqha import dialling
 from pytest_rmqha.clock import now
@@ -62,22 +63,14 @@ def _is_healthy(cluster: Cluster, links: Sequence[Link]) -> bool:
 
 
 def _cut(
-    title: str,
-    cluster: Cluster,
-    links: tuple[Link, ...],
-    cut: Callable[[], None],
-    targets: tuple[str, ...],
-    restore: Callable[[], None] | None = None,
-    noticed: Callable[[], bool] = lambda: True,
+    title: str, cluster: Cluster, links: tuple[Link, ...], swallow: Callable[[Link], object], targets: tuple[str, ...]
 ) -> Fault:
     return Fault(
         title=title,
-        inject=cut,
-        heal=restore or (lambda: apply_in_parallel(links, Link.restore)),
-        in_effect=lambda: not any(epmd_answers(link) for link in links) and noticed(),
+        inject=lambda: apply_in_parallel(links, swallow),
+        heal=lambda: apply_in_parallel(links, Link.restore),
+        in_effect=lambda: not any(epmd_answers(link) for link in links),
         is_gone=lambda: _is_healthy(cluster, links),
-        within=seconds(10),
-        gone_within=seconds(60),
         targets=targets,
         undone=lambda: all(link.is_clear() and epmd_answers(link) for link in links),
         measures=(Measure.HEALED,),
@@ -87,16 +80,14 @@ def _cut(
 def _cut_both_ways(
     title: str, cluster: Cluster, links: Links, chosen: tuple[Link, ...], targets: tuple[str, ...], *, silently: bool
 ) -> Fault:
+    silent = _cut(title, cluster, chosen, Link.swallow, targets)
     if silently:
-        return _cut(title, cluster, chosen, lambda: apply_in_parallel(chosen, Link.swallow), targets)
-    return _cut(
-        title,
-        cluster,
-        chosen,
-        lambda: links.close_at_once(chosen),
-        targets,
-        lambda: links.open_again(chosen),
-        lambda: _all_noticed(chosen),
+        return silent
+    return replace(
+        silent,
+        inject=lambda: links.close_at_once(chosen),
+        heal=lambda: links.open_again(chosen),
+        in_effect=lambda: silent.in_effect() and _all_noticed(chosen),
     )
 
 
@@ -132,14 +123,8 @@ def pair_cut(cluster: Cluster, links: Links, a: Node, b: Node, *, silently: bool
 
 def one_way_cut(cluster: Cluster, links: Links, speaker: Node, listener: Node) -> Fault:
     """Drop the traffic from ``speaker`` to ``listener``. The other direction is unaffected."""
-    between = links.between(speaker, listener)
-    return _cut(
-        f"traffic from {speaker} to {listener} dropped",
-        cluster,
-        between,
-        lambda: apply_in_parallel(between, lambda link: link.swallow_from(speaker)),
-        (speaker.service, listener.service),
-    )
+    title, between = f"traffic from {speaker} to {listener} dropped", links.between(speaker, listener)
+    return _cut(title, cluster, between, lambda link: link.swallow_from(speaker), (speaker.service, listener.service))
 
 
 def _round_trip(link: Link) -> float | None:
@@ -160,7 +145,6 @@ def slowed(cluster: Cluster, links: tuple[Link, ...], *, milliseconds: int) -> F
         in_effect=in_effect,
         is_gone=lambda: _is_healthy(cluster, links),
         within=seconds(max(15, 2 * len(links))),  # the links are probed in sequence
-        gone_within=seconds(60),
         targets=tuple(str(link) for link in links),
         undone=lambda: all(link.is_clear() for link in links),
     )
@@ -174,8 +158,6 @@ def narrowed(cluster: Cluster, links: tuple[Link, ...], *, kilobytes_per_second:
         heal=lambda: apply_in_parallel(links, Link.restore),
         in_effect=lambda: all(len(link.server.toxics(p)) == 2 for link in links for p in link.proxies),
         is_gone=lambda: _is_healthy(cluster, links),
-        within=seconds(10),
-        gone_within=seconds(60),
         targets=tuple(str(link) for link in links),
         undone=lambda: all(link.is_clear() for link in links),
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
+from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, PortRefused
 from pytest_rmqha.faults.fault import Fault
@@ -68,9 +69,9 @@ def _is_paused(node: Node) -> bool:
     return False
 
 
-def _start(node: Node) -> None:
-    if node.state() != ServiceState.RUNNING:
-        node.start()
+def start_if_stopped(member: Node | Balancer) -> None:
+    if member.state() != ServiceState.RUNNING:
+        member.start()
 
 
 def _make_fault(
@@ -80,13 +81,12 @@ def _make_fault(
     return Fault(
         title=title,
         inject=inject,
-        heal=lambda: _start(node),
+        heal=lambda: start_if_stopped(node),
         in_effect=in_effect,
         is_gone=lambda: _is_back(cluster, node),
         within=seconds(within),
-        gone_within=seconds(
-            120 if node.has_start_script else 60
-        ),  # a script stops the broker to join it, and boots again
+        # A start script stops the broker to join it, and boots it again.
+        gone_within=seconds(120 if node.has_start_script else 60),
         targets=(node.service,),
         undone=lambda: node.state() == ServiceState.RUNNING,
     )

@@ -51,7 +51,6 @@ def type_changed(cluster: Cluster, node: Node, to: str, *, through: Node) -> Fau
         in_effect=lambda: is_healthy_as(to),
         is_gone=lambda: not original or is_healthy_as(original[0]),
         within=seconds(30),
-        gone_within=seconds(60),
         targets=(node.service,),
         undone=lambda: not original or reported_types() == {original[0]},
     )

@@ -8,6 +8,7 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import packets_dropped
+from pytest_rmqha.faults.node import start_if_stopped
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.vip import Vip
 from pytest_rmqha.waiting import seconds
@@ -15,18 +16,12 @@ from pytest_rmqha.waiting import seconds
 Action = Callable[[], object]
 
 
-def _serves(balancer: Balancer) -> bool:
-    """Return whether both programs run, and HAProxy has checked every enabled server and found it UP."""
+def _is_healthy(balancer: Balancer, vip: Vip) -> bool:
+    """Return whether both programs run, HAProxy has checked every enabled server and found it UP, and the VIP has one holder."""
     try:
         states, unchecked = balancer.in_service(), balancer.unchecked()
-    except HarnessError:
-        return False
-    return bool(states) and set(states.values()) == {"UP"} and not unchecked and balancer.runs("keepalived")
-
-
-def _is_healthy(balancer: Balancer, vip: Vip) -> bool:
-    try:
-        return _serves(balancer) and len(vip.holders()) == 1
+        is_up = set(states.values()) == {"UP"} and not unchecked
+        return is_up and balancer.runs("keepalived") and len(vip.holders()) == 1
     except HarnessError:
         return False
 
@@ -59,7 +54,6 @@ def _make_fault(
         heal=heal,
         in_effect=in_effect,
         is_gone=lambda: _is_healthy(balancer, vip),
-        within=seconds(10),
         gone_within=seconds(30),
         targets=(balancer.service,),
         undone=lambda: balancer.state() == ServiceState.RUNNING,
@@ -74,10 +68,6 @@ def _start_program(balancer: Balancer, program: str) -> None:
 def proxy_killed(balancer: Balancer, served: Callable[[], bool]) -> Fault:
     """Kill a proxy's host, so that it stops answering. The fault is gone when the proxy runs and ``served`` holds."""
 
-    def heal() -> None:
-        if balancer.state() != ServiceState.RUNNING:
-            balancer.start()
-
     def is_gone() -> bool:
         try:
             return balancer.state() == ServiceState.RUNNING and served()
@@ -87,10 +77,9 @@ def proxy_killed(balancer: Balancer, served: Callable[[], bool]) -> Fault:
     return Fault(
         title=f"{balancer} killed (whole host)",
         inject=balancer.kill,
-        heal=heal,
+        heal=lambda: start_if_stopped(balancer),
         in_effect=lambda: balancer.state() == ServiceState.STOPPED and _is_silent(balancer),
         is_gone=is_gone,
-        within=seconds(10),
         gone_within=seconds(90 if balancer.shares_host else 30),  # a broker on the host must boot too
         targets=(balancer.service,),
         undone=lambda: balancer.state() == ServiceState.RUNNING,

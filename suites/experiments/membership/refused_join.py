@@ -141,6 +141,5 @@ def _expose_cookie_file(cluster: Cluster, node: Node) -> Fault:
         in_effect=is_away,
         is_gone=is_back,
         within=seconds(20),
-        gone_within=seconds(60),
         targets=(node.service,),
     )

@@ -5,6 +5,7 @@ import math
 
 import pytest
 from experiments.partitions.cuts import detection_budget, recovery_budget
+from experiments.waits import time_match
 from limits import Count, check, check_time
 from oracle import ALLOW_FAILED_BOOT, build_checkers, build_safety_checkers, require, require_confirmed
 
@@ -20,7 +21,7 @@ from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import all_nodes_joined, frozen, killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.objectives import COLD_START, REJOIN, SILENT_PARTITION
-from pytest_rmqha.waiting import Budget, matches_in_time, seconds, with_grace
+from pytest_rmqha.waiting import Budget, seconds, with_grace
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum", "all_disc")
 BACKLOG, MESSAGES = "quorum.backlog", 500
@@ -133,14 +134,9 @@ def _time_rejoin(stage: Stage, since: float, within: Budget) -> float:
 
     A resumed node still believes in its peers, but they have given it up, so a single poll of all nodes cannot be stale.
     """
+
+    def is_whole() -> bool:
+        return all_nodes_joined(stage.cluster) and stage.cluster.is_without_partitions_and_alarms()
+
     what = "all brokers to see each other without a partition"
-    with stage.timeline.waiting(what):
-        is_whole = matches_in_time(
-            lambda: all_nodes_joined(stage.cluster) and stage.cluster.is_without_partitions_and_alarms(),
-            bool,
-            what=what,
-            within=within,
-            every=0.5,
-            ignore=(HarnessError,),
-        )
-    return clock.now() - since if is_whole else math.inf
+    return time_match(stage, is_whole, bool, what, within=within, every=0.5, ignore=(HarnessError,)) - since

@@ -14,6 +14,7 @@ from experiments.node_failure.unacknowledged_messages import (
 from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues as plain
 from experiments.probes.unreplicated_queues import UnreplicatedQueues, is_out_of_reach
+from experiments.waits import await_counter, read_counter
 from formatting import format_groups, format_remaining
 from limits import Count, add_cost, check, check_time
 from oracle import build_checkers, require
@@ -398,13 +399,10 @@ def test_automatic_acknowledgement_loses_what_was_on_its_way_when_the_leader_die
     workload.publish_some(queue, backlog, stream=queue, body=4_000, within=seconds(60))
     workload.consume(queue, role="acknowledges by itself", host=victim.address, ack=False, reconnect=False)
 
-    def count_delivered() -> int:
-        return int(workload.progress().get(queue, (0, 0))[1])
-
     what = f"{flowing} deliveries from {queue}"
-    await_match(count_delivered, lambda count: count >= flowing, what=what, within=seconds(15), every=0.02)
+    await_counter(workload, queue, "delivered", flowing, what=what, within=seconds(15), every=0.02)
     with stage.chaos.inject(frozen(cluster, victim)):
-        taken = count_delivered()
+        taken = read_counter(workload, queue, "delivered")
         with stage.chaos.inject(killed(cluster, victim)):
             cluster.await_leader(queue, other_than=victim, within=seconds(15))
             workload.consume(queue, role="takes the rest")

@@ -23,6 +23,7 @@ from experiments.partitions.isolated_backend import (
     isolate_backend,
     isolate_metadata_leader_silently,
 )
+from experiments.waits import await_counter
 from formatting import format_groups
 from limits import Blamed, Count, check, check_time
 from oracle import build_checkers, build_safety_checkers, count_lost, require
@@ -136,12 +137,7 @@ def test_what_a_minority_confirms_while_it_is_cut_off_survives(observe, budget, 
 def open_channel(workload: Workload, node: Node, queue: str, *, stream: str) -> None:
     """Start a publisher on ``node``, and wait for its first message. A confirm may never arrive."""
     workload.publish(queue, stream=stream, host=node.address, rate=50, window=5000, reconnect=False)
-    await_match(
-        lambda: workload.status()["streams"].get(stream, {}).get("attempted", 0),
-        lambda n: n > 0,
-        what=f"the first message of {stream}",
-        within=seconds(5),
-    )
+    await_counter(workload, stream, "attempted", what=f"the first message of {stream}", within=seconds(5))
 
 
 def check_no_loss(name: str, channel: str, stream: Stream) -> Verdict:

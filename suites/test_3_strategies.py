@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 
 import pytest
+from experiments.waits import await_counter
 from formatting import format_groups
 from oracle import require
 
@@ -42,12 +43,8 @@ def confirm_on_both_sides(stage: Stage, cut: Fault, *, loser: Node, winner: Node
         with stage.chaos.inject(cut):
             new_leader = await_leader_on_side(loser, queue, winner, stage.cluster)
             before = workload.count_messages()[1]
-            await_match(
-                lambda: workload.count_messages()[1],
-                lambda confirmed: confirmed >= before + MORE,
-                what=f"{MORE} confirms from the losing side",
-                within=seconds(15),
-            )
+            what = f"{MORE} confirms from the losing side"
+            await_counter(workload, "pinned", "confirmed", before + MORE, what=what, within=seconds(15))
             confirmed = workload.count_messages()[1] - before
         workload.stop(stream="pinned", within=22)
         workload.consume(queue, role="c.pinned")

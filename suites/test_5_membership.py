@@ -10,6 +10,7 @@ from experiments.membership.refused_join import REFUSED, misconfigure_cookie_and
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from experiments.restart.start_alone import await_clustered, watch_excluded
 from experiments.restart.whole_cluster import ClusterName, restart_cluster_in_reverse_order
+from experiments.waits import await_counter, read_counter
 from formatting import format_groups, format_remaining
 from limits import check, check_time
 from oracle import ALLOW_FAILED_BOOT, build_checkers, require, require_confirmed
@@ -274,11 +275,11 @@ def test_faults_in_one_vhost_do_not_affect_another(stage, budget, blamed):
         with using_vhost(workload, other):
             arrived = consume_parked(workload)
             workload.publish(QUEUE, stream=DOOMED, rate=100, confirms=False)
-            await_attempts(workload, DOOMED)
+            await_counter(workload, DOOMED, "attempted", what=f"the first publish of {DOOMED}", within=seconds(10))
         with stage.chaos.inject(delete_vhost(api, other)):
             cut_off = await_cut_off(stage, DOOMED)
             workload.await_progress(within=seconds(10))
-        attempted = count_attempts(workload, DOOMED)
+        attempted = read_counter(workload, DOOMED, "attempted")
         disturbed = find_disconnected(stage.events)
     workload.leave_out(lambda stream: stream == DOOMED)
     history = without_stalls_of(workload.history, DOOMED)
@@ -366,27 +367,10 @@ def declare_passively(workload: Workload) -> str:
 
 def consume_parked(workload: Workload) -> int:
     workload.consume(QUEUE, role=CONSUMER)
-    arrived = await_match(
-        lambda: workload.progress()[PARKED][1],
-        lambda n: n >= PARKED_MESSAGES,
-        what=f"the other vhost's consumer to receive its {PARKED_MESSAGES} messages",
-        within=seconds(15),
-    )
+    what = f"the other vhost's consumer to receive its {PARKED_MESSAGES} messages"
+    arrived = await_counter(workload, PARKED, "delivered", PARKED_MESSAGES, what=what, within=seconds(15))
     workload.stop(role=CONSUMER, within=30)
     return arrived
-
-
-def await_attempts(workload: Workload, stream: str) -> None:
-    await_match(
-        lambda: count_attempts(workload, stream),
-        lambda n: n > 0,
-        what=f"the first publish of {stream}",
-        within=seconds(10),
-    )
-
-
-def count_attempts(workload: Workload, stream: str) -> int:
-    return int(workload.status()["streams"].get(stream, {}).get("attempted", 0))
 
 
 def await_cut_off(stage: Stage, stream: str) -> bool:

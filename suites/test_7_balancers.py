@@ -10,7 +10,7 @@ from experiments.balancers.failover import await_takeover, run_failover, takeove
 from experiments.balancers.split_brain import TwoHolders, drop_vrrp_packets, kill_keepalived
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from experiments.partitions.isolated_backend import move_metadata_leader_from
-from experiments.probes.stability import await_stable
+from experiments.waits import await_stable
 from formatting import format_groups, format_seconds
 from limits import Blamed, Count, attach_diagnosis, blame, check, check_time
 from oracle import build_checkers, build_safety_checkers, require

@@ -6,6 +6,7 @@ from functools import partial
 
 import pytest
 from experiments.maintenance.rolling_upgrade import await_healthy
+from experiments.waits import time_match
 from limits import Count, check, check_time, check_vip_stays
 from oracle import ALLOW_FAILED_BOOT, build_checkers, build_safety_checkers, require
 
@@ -20,7 +21,7 @@ from pytest_rmqha.faults.combine import together
 from pytest_rmqha.faults.vip import haproxy_reloaded, proxy_killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.objectives import BALANCER_FAILOVER
-from pytest_rmqha.waiting import await_match, matches_in_time, seconds, watch_for, with_grace
+from pytest_rmqha.waiting import await_match, seconds, watch_for, with_grace
 from pytest_rmqha.workload.history import PROBER, Connect
 from pytest_rmqha.workload.workload import Workload
 
@@ -111,13 +112,8 @@ def start_and_time_confirm(stage: Stage, workload: Workload, proxy: Balancer) ->
             within=with_grace(seconds(30)),
             error=InvariantNotUpheld,
         )
-    opened_at, what = clock.now(), f"a confirm through {proxy}"
-    with stage.timeline.waiting(what):
-        is_served = matches_in_time(
-            lambda: workload.progress()[stream][0], lambda n: n > before, what=what, within=with_grace(seconds(20))
-        )
-    if not is_served:
-        return math.inf
-    served_after = clock.now() - opened_at
-    workload.await_progress(within=seconds(30))
-    return served_after
+    opened_at, what, within = clock.now(), f"a confirm through {proxy}", with_grace(seconds(20))
+    served_at = time_match(stage, lambda: workload.progress()[stream][0], lambda n: n > before, what, within=within)
+    if math.isfinite(served_at):
+        workload.await_progress(within=seconds(30))
+    return served_at - opened_at

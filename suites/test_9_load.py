@@ -7,6 +7,7 @@ import sys
 
 import pytest
 from experiments.balancers.failover import takeover_time
+from experiments.waits import time_match
 from limits import Count, check, check_time
 from oracle import ALLOW_FAILED_BOOT, build_safety_checkers, require
 
@@ -22,7 +23,7 @@ from pytest_rmqha.faults.node import killed
 from pytest_rmqha.faults.vip import host_killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.objectives import BALANCER_FAILOVER, COLD_START, REJOIN
-from pytest_rmqha.waiting import Budget, matches_in_time, poll_until, seconds, with_grace
+from pytest_rmqha.waiting import Budget, poll_until, seconds, with_grace
 from pytest_rmqha.workload.workload import Workload
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum")
@@ -93,25 +94,17 @@ def require_all_confirmed(workload: Workload, stream: str, sent: int) -> None:
 
 def await_replicas(stage: Stage, last: int) -> float:
     """Return the time at which every replica's log had reached the index ``last``, or infinity."""
+
+    def is_synced() -> bool:
+        return sum(index >= last for index in read_log_indexes(stage.cluster)) == len(stage.cluster.nodes)
+
     what = f"every replica of {QUEUE} to catch up"
-    with stage.timeline.waiting(what):
-        is_synced = matches_in_time(
-            lambda: sum(index >= last for index in read_log_indexes(stage.cluster)),
-            lambda replicas: replicas == len(stage.cluster.nodes),
-            what=what,
-            within=with_grace(seconds(60)),
-            ignore=(HarnessError,),
-        )
-    return clock.now() if is_synced else math.inf
+    return time_match(stage, is_synced, bool, what, within=with_grace(seconds(60)), ignore=(HarnessError,))
 
 
 def await_confirm(stage: Stage, workload: Workload, before: int) -> float:
-    what = f"a confirm from {QUEUE}"
-    with stage.timeline.waiting(what):
-        is_served = matches_in_time(
-            lambda: workload.progress()[LIVE][0], lambda n: n > before, what=what, within=with_grace(seconds(120))
-        )
-    return clock.now() if is_served else math.inf
+    what, within = f"a confirm from {QUEUE}", with_grace(seconds(120))
+    return time_match(stage, lambda: workload.progress()[LIVE][0], lambda n: n > before, what, within=within)
 
 
 @pytest.mark.rmq_profile("nightly")

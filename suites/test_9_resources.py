@@ -1,7 +1,7 @@
 """Chapter 9, resources: the effect of one broker's resource alarm on every client."""
 
 import pytest
-from experiments.probes.stability import await_stable, count_confirms
+from experiments.waits import await_counter, await_stable, count_confirms
 from limits import check, check_time
 from oracle import build_safety_checkers, require
 
@@ -125,13 +125,8 @@ def await_last_confirm(workload: Workload) -> int:
 
 def consume_backlog(workload: Workload) -> int:
     workload.consume(QUEUE)
-    return await_match(
-        lambda: workload.progress()["backlog"][1],
-        lambda n: n >= BACKLOG,
-        what=f"{BACKLOG} messages to be consumed while publishers are blocked",
-        within=seconds(15),
-        error=InvariantNotUpheld,
-    )
+    what, within = f"{BACKLOG} messages to be consumed while publishers are blocked", seconds(15)
+    return await_counter(workload, "backlog", "delivered", BACKLOG, what=what, within=within, error=InvariantNotUpheld)
 
 
 def find_unblocked(stage: Stage, workload: Workload, name: str) -> tuple[str, ...]:

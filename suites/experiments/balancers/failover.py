@@ -3,7 +3,7 @@
 import math
 from collections.abc import Callable
 
-from experiments.probes.stability import await_stable, count_confirms
+from experiments.waits import await_stable, count_confirms
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.expectations.problems import Symptom, blaming

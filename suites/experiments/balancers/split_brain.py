@@ -4,14 +4,14 @@ With slow VRRP (``advert_int 10``) the second holder appears after half a minute
 The recovery is only measured; the scenarios judge it.
 """
 
-import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from experiments.waits import makes_progress
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.availability import gaps_under_load
-from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.vip import keepalived_killed, vrrp_dropped
@@ -20,7 +20,6 @@ from pytest_rmqha.timeline import Event
 from pytest_rmqha.vip import Vip
 from pytest_rmqha.waiting import Budget, matches_in_time, seconds
 from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.workload import Workload
 
 SPLIT_WITHIN = seconds(40)
 ONE_AGAIN_WITHIN = seconds(15)
@@ -58,9 +57,9 @@ def _run_split_brain(stage: Stage, make_fault: Callable[[Balancer, Vip], Fault])
     with workload.running():
         with stage.chaos.inject(stage.expect_two_holders(make_fault(holder, stage.vip))):
             during = _await_holders(stage, 2, SPLIT_WITHIN)
-            _await_progress(workload, seconds(15))
+            makes_progress(workload, seconds(15))  # a timeout is no error, because the history records the outage
         after = _await_holders(stage, 1, ONE_AGAIN_WITHIN)
-        _await_progress(workload, SERVED_AGAIN_WITHIN)
+        makes_progress(workload, SERVED_AGAIN_WITHIN)
         # On servers, the load client may be behind a router.
         neighbour = None if stage.is_on_servers else len(after) == 1 and _arp_cache_points_to(stage, after[0])
 
@@ -89,12 +88,6 @@ def _await_holders(stage: Stage, count: int, within: Budget) -> tuple[Balancer, 
         return stage.vip.await_holders(count, within=within)
     except InvariantNotUpheld:
         return stage.vip.holders()
-
-
-def _await_progress(workload: Workload, within: Budget) -> None:
-    """Wait for progress. A timeout is not an error, because the history records the outage."""
-    with contextlib.suppress(InvariantNotUpheld, NoVerdict):
-        workload.await_progress(within=within)
 
 
 def _arp_cache_points_to(stage: Stage, holder: Balancer) -> bool:

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import cast
 
+from experiments.waits import makes_progress
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
@@ -131,11 +132,7 @@ def _is_served(stage: Stage, workload: Workload) -> bool:
         return matches_in_time(
             stage.name_through_the_vip, bool, what=label, within=seconds(10), ignore=(ToolFailed, KeyError)
         )
-    try:
-        workload.await_progress(within=seconds(10))
-    except (InvariantNotUpheld, NoVerdict):
-        return False
-    return True
+    return makes_progress(workload, seconds(10))
 
 
 def _await_pending_preemption(stage: Stage, within: float) -> None:

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from experiments.waits import await_counter
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, matches_in_time, seconds
+from pytest_rmqha.waiting import matches_in_time, seconds
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
@@ -28,12 +29,7 @@ class DefaultPublisherResult:
 
 def begin(workload: Workload, queue: str) -> None:
     workload.publish(queue, stream=NAME, rate=20, window=1, patience=CONFIRM_TIMEOUT)
-    await_match(
-        lambda: workload.progress().get(NAME, (0, 0))[0],
-        lambda n: n > 0,
-        what="the default publisher's first confirm",
-        within=seconds(10),
-    )
+    await_counter(workload, NAME, "confirmed", what="the default publisher's first confirm", within=seconds(10))
 
 
 def is_served(workload: Workload) -> bool:

@@ -14,13 +14,14 @@ import dataclasses
 import re
 from dataclasses import dataclass
 
+from experiments.waits import await_counter, read_counter
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import frozen, killed
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.workload import Workload
 
@@ -86,14 +87,15 @@ def kill_broker_of_unsafe_clients(stage: Stage) -> UnsafeClients:
     _await(workload, AUTO_ACKED, "delivered", 1)
 
     with stage.chaos.inject(frozen(stage.cluster, victim)):
-        taken = _count(workload, AUTO_ACKED, "delivered")
-        already = _count(workload, UNCONFIRMED, "attempted")
+        taken = read_counter(workload, AUTO_ACKED, "delivered")
+        already = read_counter(workload, UNCONFIRMED, "attempted")
         _await(workload, UNCONFIRMED, "attempted", already + SENT_WHILE_FROZEN)
         with stage.chaos.inject(killed(stage.cluster, victim)):
-            sent = _count(workload, UNCONFIRMED, "attempted") - already
+            sent = read_counter(workload, UNCONFIRMED, "attempted") - already
     for queue in (UNCONFIRMED, TRANSIENT):
         workload.consume(queue)
-    _await(workload, CAREFUL, "confirmed", _count(workload, CAREFUL, "confirmed") + 1)  # the safe client has resumed
+    # The safe client has resumed once it gets another confirm.
+    _await(workload, CAREFUL, "confirmed", read_counter(workload, CAREFUL, "confirmed") + 1)
     history = workload.collect()
     streams = {stream.name: stream for stream in history.streams}
     unconfirmed = streams[UNCONFIRMED]
@@ -135,15 +137,6 @@ def _start_clients(workload: Workload, victim: Node) -> None:
     _await(workload, UNCONFIRMED, "attempted", 100)
 
 
-def _count(workload: Workload, stream: str, what: str) -> int:
-    return int(workload.status()["streams"].get(stream, {}).get(what, 0))
-
-
-def _await(workload: Workload, stream: str, what: str, least: int) -> None:
-    await_match(
-        lambda: _count(workload, stream, what),
-        lambda n: n >= least,
-        what=f"stream {stream} to have {least} or more messages {what}",
-        within=seconds(15),
-        every=0.02,
-    )
+def _await(workload: Workload, stream: str, counter: str, least: int) -> None:
+    what = f"stream {stream} to have {least} or more messages {counter}"
+    await_counter(workload, stream, counter, least, what=what, within=seconds(15), every=0.02)

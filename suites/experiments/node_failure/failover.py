@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any
 
 from limits import check
 
@@ -17,7 +16,6 @@ from pytest_rmqha.expectations.queues import QueueOutcome
 from pytest_rmqha.expectations.scenarios import MIRRORED
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.waiting import await_match, seconds
-from pytest_rmqha.workload.workload import Workload
 
 ACTIONS = {QueueOutcome.ELECTED: "elected", QueueOutcome.PROMOTED: "promoted"}
 
@@ -68,13 +66,3 @@ def await_replicas(
         ignore=(ToolFailed, KeyError),
         error=InvariantNotUpheld,
     )
-
-
-def await_connected(workload: Workload, role: str) -> None:
-    what = f"{role} to connect"
-    await_match(lambda: workload.status()["roles"][role]["connected"], bool, what=what, within=seconds(10), every=0.05)
-
-
-def await_delivered(workload: Workload, stream: str, count: int, **options: Any) -> int:
-    """Wait until exactly ``count`` messages of the stream have been delivered. Options go to ``await_match``."""
-    return await_match(lambda: workload.progress()[stream][1], lambda delivered: delivered == count, **options)

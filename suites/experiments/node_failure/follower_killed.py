@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from experiments.node_failure.failover import await_connected, await_replicas
+from experiments.node_failure.failover import await_replicas
+from experiments.waits import await_connected
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld

@@ -16,6 +16,7 @@ from experiments.clients.default_publisher import DefaultPublisherResult
 from experiments.node_failure.failover import Failover, await_failover, await_replicas
 from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues
+from experiments.waits import await_counter
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.expectations.problems import Symptom
@@ -145,12 +146,7 @@ def _declare_with_mirror_on(victim: Node, home: Node, stage: Stage) -> str:
 def _flood(workload: Workload, queue: str, node: Node) -> None:
     """Start a publisher with many unconfirmed messages, which is pinned to ``node`` and does not reconnect."""
     workload.publish(queue, stream="flood", host=node.address, window=500, rate=0, limit=100_000, reconnect=False)
-    await_match(
-        lambda: workload.progress().get("flood", (0, 0))[0],
-        lambda n: n > 0,
-        what="the flooding publisher's first confirm",
-        within=seconds(10),
-    )
+    await_counter(workload, "flood", "confirmed", what="the flooding publisher's first confirm", within=seconds(10))
 
 
 def _count_unanswered(workload: Workload, stream: str) -> int:

@@ -11,8 +11,9 @@ import dataclasses
 from collections import Counter
 from dataclasses import dataclass
 
-from experiments.node_failure.failover import Failover, await_connected, await_delivered, await_failover
+from experiments.node_failure.failover import Failover, await_failover
 from experiments.probes.unreplicated_queues import MisnamedQueue, UnreplicatedQueues, publish_unconfirmed
+from experiments.waits import await_connected, await_delivered
 from pytest_rmqha import clock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed

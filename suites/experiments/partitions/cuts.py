@@ -6,6 +6,7 @@ import math
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from experiments.waits import time_match
 from pytest_rmqha import clock, dialling
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError
@@ -117,12 +118,12 @@ def confirm_timeout(tick_time: float) -> float:
 
 def await_pause(stage: Stage, node: Node, within: Budget = PAUSED_WITHIN) -> float:
     """Return the seconds from the cut until the node closed its listeners, or infinity if it kept serving."""
-    cut_at, what = find_injection_time(stage.events), f"{node} to pause"
-    with stage.timeline.waiting(what):
-        has_paused = matches_in_time(
-            lambda: _listens(node), lambda is_open: not is_open, what=what, within=with_grace(within), every=0.1
-        )
-    return clock.now() - cut_at if has_paused else math.inf
+    cut_at = find_injection_time(stage.events)
+
+    def has_paused() -> bool:
+        return dialling.probe(node.address, node.services.amqp.port) != "open"
+
+    return time_match(stage, has_paused, bool, f"{node} to pause", within=with_grace(within), every=0.1) - cut_at
 
 
 def await_any_pause(cluster: Cluster, cut_at: float, within: Budget) -> float:
@@ -140,7 +141,3 @@ def _await_drained(stage: Stage, node: Node) -> None:
         within=with_grace(seconds(15)),
         ignore=(HarnessError,),
     )
-
-
-def _listens(node: Node) -> bool:
-    return dialling.probe(node.address, node.services.amqp.port) == "open"

@@ -7,12 +7,13 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from experiments.waits import makes_progress
 from experiments.workloads.queue_loss import QueueLoss
 from experiments.workloads.user_queues import read_inventory
 from pytest_rmqha.checkers.notes import NOT_TESTED, TESTED, Note
 from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.cluster import Node
-from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
+from pytest_rmqha.errors import HarnessError, NoVerdict
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.node import count_unacknowledged
 from pytest_rmqha.queues.plan import MESSAGE_BYTES, Inventory, Target, make_plan
@@ -93,11 +94,7 @@ class QueueLoad:
 
     def is_served(self, targets: Collection[Target], within: Budget, *, deliveries: bool) -> bool:
         streams = [self._name(target, "live") for target in self._live if target in targets]
-        try:
-            self.workload.await_progress(within=within, deliveries=deliveries, streams=streams)
-        except (InvariantNotUpheld, NoVerdict):
-            return False
-        return True
+        return makes_progress(self.workload, within, deliveries=deliveries, streams=streams)
 
     def stop(self) -> None:
         """Stop every client. The broker must redeliver the messages that consumers were holding."""

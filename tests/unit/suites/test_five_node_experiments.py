@@ -206,7 +206,7 @@ def test_consumers_line_up_at_a_quorum_queue_with_its_usual_three_members(
 ) -> None:
     experiments, waited = suite("experiments.node_failure.unacknowledged_messages"), []
     monkeypatch.setattr(Cluster, "await_synced", lambda _self, queue, copies: waited.append((queue, copies)))
-    monkeypatch.setattr("experiments.node_failure.failover.await_match", lambda *_, **__: 20)
+    monkeypatch.setattr("experiments.waits.await_match", lambda *_, **__: 20)
     world = World(size=size)
 
     assert experiments.start_single_active_consumers(stage_of(world), MagicMock(), world.nodes[1], world.nodes[0]) == 20

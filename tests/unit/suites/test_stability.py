@@ -15,7 +15,7 @@ from tests.support.fakes import Hands
 def wait(monkeypatch):
     """Provide a wait for 3 s of stability, which passes the elapsed time to ``ask`` and returns it with the answer."""
     monkeypatch.syspath_prepend(str(SUITES))
-    module, hands = importlib.import_module("experiments.probes.stability"), Hands()
+    module, hands = importlib.import_module("experiments.waits"), Hands()
     monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now))
     began, options = (
         hands.at,

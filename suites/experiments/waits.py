@@ -1,0 +1,69 @@
+"""Waits that several scenarios share. Unless stated otherwise, further options go to ``await_match``."""
+
+import math
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from pytest_rmqha import clock
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.waiting import Budget, await_match, matches_in_time, seconds
+from pytest_rmqha.workload.workload import Workload
+
+T = TypeVar("T")
+
+
+def await_stable(
+    ask: Callable[[], T], duration: float, accepts: Callable[[T], bool] = lambda _: True, **options: Any
+) -> T:
+    """Return an accepted answer once it has not changed for ``duration`` seconds."""
+    changes: list[tuple[float, T]] = []
+
+    def measure() -> float:
+        value = ask()
+        if not changes or value != changes[-1][1]:
+            changes.append((clock.now(), value))
+        return clock.now() - changes[-1][0] if accepts(value) else 0.0
+
+    await_match(measure, lambda stable_for: stable_for >= duration, **options)
+    return changes[-1][1]
+
+
+def time_match(stage: Stage, ask: Callable[[], T], matches: Callable[[T], bool], what: str, **options: Any) -> float:
+    """Record a wait on the timeline. Return the time at which an answer matched, or infinity on a timeout."""
+    with stage.timeline.waiting(what):
+        has_matched = matches_in_time(ask, matches, what=what, **options)
+    return clock.now() if has_matched else math.inf
+
+
+def makes_progress(workload: Workload, within: Budget, **options: Any) -> bool:
+    """Wait like ``Workload.await_progress``, and return whether the clients were served in time."""
+    try:
+        workload.await_progress(within=within, **options)
+    except (InvariantNotUpheld, NoVerdict):
+        return False
+    return True
+
+
+def count_confirms(workload: Workload) -> int:
+    return sum(confirmed for confirmed, _ in workload.progress().values())
+
+
+def read_counter(workload: Workload, stream: str, counter: str) -> int:
+    """Return how many messages of the stream were ``attempted``, ``confirmed`` or ``delivered``."""
+    return int(workload.status()["streams"].get(stream, {}).get(counter, 0))
+
+
+def await_counter(workload: Workload, stream: str, counter: str, least: int = 1, **options: Any) -> int:
+    """Return a counter of the stream once it has reached ``least``."""
+    return await_match(lambda: read_counter(workload, stream, counter), lambda count: count >= least, **options)
+
+
+def await_delivered(workload: Workload, stream: str, count: int, **options: Any) -> int:
+    """Wait until exactly ``count`` messages of the stream have been delivered."""
+    return await_match(lambda: workload.progress()[stream][1], lambda delivered: delivered == count, **options)
+
+
+def await_connected(workload: Workload, role: str) -> None:
+    what = f"{role} to connect"
+    await_match(lambda: workload.status()["roles"][role]["connected"], bool, what=what, within=seconds(10), every=0.05)

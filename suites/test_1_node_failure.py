@@ -15,13 +15,12 @@ from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues as plain
 from experiments.probes.unreplicated_queues import UnreplicatedQueues, is_out_of_reach
 from experiments.waits import await_counter, read_counter
-from formatting import format_groups, format_remaining
 from limits import Count, add_cost, check, check_time
 from oracle import build_checkers, require
 
 from pytest_rmqha import clock
 from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.checkers.observed import format_names, loss_is_seen, observed
+from pytest_rmqha.checkers.observed import format_groups, format_names, format_remaining, loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.expectations import Line

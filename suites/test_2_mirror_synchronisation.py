@@ -9,12 +9,11 @@ from experiments.node_failure import unacknowledged_messages as unsettled
 from experiments.node_failure.failover import await_replicas
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from experiments.probes.unreplicated_queues import MISMATCHED_POLICY, MISNAMED, NAMED
-from formatting import format_groups
 from limits import check
 from oracle import build_checkers, require
 
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost
-from pytest_rmqha.checkers.observed import format_names, loss_is_seen, observed
+from pytest_rmqha.checkers.observed import format_groups, format_names, loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.experiment import experiment

@@ -24,7 +24,6 @@ from experiments.partitions.isolated_backend import (
     isolate_metadata_leader_silently,
 )
 from experiments.waits import await_counter
-from formatting import format_groups
 from limits import Blamed, Count, check, check_time
 from oracle import build_checkers, build_safety_checkers, count_lost, require
 
@@ -32,7 +31,7 @@ from pytest_rmqha import clock
 from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.checkers.availability import measure_stall_after, new_connections_are_served_within
 from pytest_rmqha.checkers.notes import format_count, format_list
-from pytest_rmqha.checkers.observed import format_names, loss_is_seen
+from pytest_rmqha.checkers.observed import format_groups, format_names, loss_is_seen
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError

@@ -6,10 +6,9 @@ import dataclasses
 
 import pytest
 from experiments.waits import await_counter
-from formatting import format_groups
 from oracle import require
 
-from pytest_rmqha.checkers.observed import format_names, loss_is_seen, observed
+from pytest_rmqha.checkers.observed import format_groups, format_names, loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import judge
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import ToolFailed

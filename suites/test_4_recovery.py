@@ -19,12 +19,11 @@ from experiments.restart.start_alone import (
     watch_waiting,
 )
 from experiments.restart.whole_cluster import check_healthy, check_messages_kept, restart_under_load, seconds_since_heal
-from formatting import format_groups, format_remaining
 from limits import check, check_time
 from oracle import ALLOW_FAILED_BOOT, build_checkers, build_safety_checkers, require, require_confirmed
 
 from pytest_rmqha import clock
-from pytest_rmqha.checkers.observed import format_names, observed
+from pytest_rmqha.checkers.observed import format_groups, format_names, format_remaining, observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import ToolFailed

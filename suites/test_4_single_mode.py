@@ -3,8 +3,15 @@
 from collections.abc import Callable
 
 import pytest
-from experiments.restart.durability import KEPT, Durability, Objects, kept_by, restart_with_both_kinds
-from experiments.restart.whole_cluster import PERSISTENT, TRANSIENT
+from experiments.restart.whole_cluster import (
+    KEPT,
+    PERSISTENT,
+    TRANSIENT,
+    Durability,
+    Objects,
+    kept_by,
+    restart_with_both_kinds,
+)
 from oracle import build_checkers, require
 
 from pytest_rmqha.checkers.observed import format_names, observed

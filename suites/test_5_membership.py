@@ -11,13 +11,12 @@ from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from experiments.restart.start_alone import await_clustered, watch_excluded
 from experiments.restart.whole_cluster import ClusterName, restart_cluster_in_reverse_order
 from experiments.waits import await_counter, read_counter
-from formatting import format_groups, format_remaining
 from limits import check, check_time
 from oracle import ALLOW_FAILED_BOOT, build_checkers, require, require_confirmed
 
 from pytest_rmqha import clock
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.checkers.observed import format_names, observed
+from pytest_rmqha.checkers.observed import format_groups, format_names, format_remaining, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed

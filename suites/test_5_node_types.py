@@ -9,11 +9,10 @@ from dataclasses import dataclass, replace
 import pytest
 from experiments.node_failure.leader_killed import declare_everything, exported_names
 from experiments.restart.start_alone import FailedBoot, start_stopped_nodes, start_timed, watch_failing_boot
-from formatting import format_groups, format_remaining
 from oracle import build_checkers, require, require_confirmed
 
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.checkers.observed import format_names, observed
+from pytest_rmqha.checkers.observed import format_groups, format_names, format_remaining, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import NoVerdict, ToolFailed

@@ -6,12 +6,18 @@ import re
 from collections.abc import Mapping, Sequence
 
 import pytest
-from experiments.balancers.failover import await_takeover, run_failover, takeover_time, watch_holders_during_outage
-from experiments.balancers.split_brain import TwoHolders, drop_vrrp_packets, kill_keepalived
+from experiments.balancers.failover import (
+    TwoHolders,
+    await_takeover,
+    drop_vrrp_packets,
+    kill_keepalived,
+    run_failover,
+    takeover_time,
+    watch_holders_during_outage,
+)
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from experiments.partitions.isolated_backend import move_metadata_leader_from
 from experiments.waits import await_stable
-from formatting import format_groups, format_seconds
 from limits import Blamed, Count, attach_diagnosis, blame, check, check_time
 from oracle import build_checkers, build_safety_checkers, require
 
@@ -20,7 +26,7 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.checkers.availability import new_connections_are_served_within
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.checkers.observed import format_names, observed
+from pytest_rmqha.checkers.observed import format_groups, format_names, format_seconds, observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.checkers.vip import (
     TRANSITION,

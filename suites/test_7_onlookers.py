@@ -17,13 +17,12 @@ from experiments.balancers.monitoring import (
     kill_broker_then_haproxy,
 )
 from experiments.probes.logins import IN_A_ROW, Login
-from formatting import format_groups, format_seconds
 from limits import Count, check, check_time
 from oracle import build_checkers, require
 
 from pytest_rmqha import clock
 from pytest_rmqha.checkers.notes import format_count, format_list
-from pytest_rmqha.checkers.observed import format_names
+from pytest_rmqha.checkers.observed import format_groups, format_names, format_seconds
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.location import Diagnosis

@@ -20,13 +20,12 @@ from experiments.clients.unsafe_clients import (
 )
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from experiments.partitions.cuts import find_injection_time
-from formatting import format_seconds
 from limits import check, check_time
 from oracle import build_checkers, build_safety_checkers, require
 
 from pytest_rmqha import clock
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.checkers.observed import loss_is_seen, observed
+from pytest_rmqha.checkers.observed import format_seconds, loss_is_seen, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment

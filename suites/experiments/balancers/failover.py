@@ -1,19 +1,34 @@
-"""Steps and probes for faults on the balancer that holds the VIP."""
+"""Faults on the balancer that holds the VIP: a failover, or a split brain after which clients must find the holder.
+
+With slow VRRP (``advert_int 10``) the second holder appears after half a minute, so the experiment waits for the split.
+The recovery is only measured; the scenarios judge it.
+"""
 
 import math
 from collections.abc import Callable
+from dataclasses import dataclass
 
-from experiments.waits import await_stable, count_confirms
+from experiments.waits import await_stable, count_confirms, makes_progress
+from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.expectations.problems import Symptom, blaming
+from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.vip import keepalived_killed, vrrp_dropped
 from pytest_rmqha.lease import Stage
+from pytest_rmqha.timeline import Event
 from pytest_rmqha.vip import Vip
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.waiting import Budget, matches_in_time, seconds
+from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
 TAKEN_WITHIN = seconds(15)
+
+SPLIT_WITHIN = seconds(40)
+ONE_AGAIN_WITHIN = seconds(15)
+SERVED_AGAIN_WITHIN = seconds(60)
 
 
 def run_failover(stage: Stage, workload: Workload, make_fault: Callable[[Balancer, Vip], Fault]) -> Balancer:
@@ -55,3 +70,80 @@ def watch_holders_during_outage(stage: Stage, workload: Workload, duration: floa
 
     await_stable(ask, duration, what=f"{duration:g} s without a confirm", within=seconds(3 * duration), every=0.5)
     return holders
+
+
+@dataclass(frozen=True)
+class TwoHolders:
+    """The VIP holders before, during and after a split brain."""
+
+    history: History
+    before: str
+    during: frozenset[str]
+    after: frozenset[str]
+    served_again_after: float  # longest publisher stall after the heal, in seconds
+    neighbour_is_holder: bool | None  # whether the load client's ARP cache points to the holder
+    events: tuple[Event, ...]
+    recovery: tuple[float, float]  # from the end of the heal to the end of the experiment
+
+
+@experiment(seconds=19)
+def drop_vrrp_packets(stage: Stage) -> TwoHolders:
+    return _run_split_brain(stage, vrrp_dropped)
+
+
+@experiment(seconds=15)
+def kill_keepalived(stage: Stage) -> TwoHolders:
+    return _run_split_brain(stage, keepalived_killed)
+
+
+def _run_split_brain(stage: Stage, make_fault: Callable[[Balancer, Vip], Fault]) -> TwoHolders:
+    workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
+    holder = stage.vip.holder()
+
+    with workload.running():
+        with stage.chaos.inject(stage.expect_two_holders(make_fault(holder, stage.vip))):
+            during = _await_holders(stage, 2, SPLIT_WITHIN)
+            makes_progress(workload, seconds(15))  # a timeout is no error, because the history records the outage
+        after = _await_holders(stage, 1, ONE_AGAIN_WITHIN)
+        makes_progress(workload, SERVED_AGAIN_WITHIN)
+        # On servers, the load client may be behind a router.
+        neighbour = None if stage.is_on_servers else len(after) == 1 and _arp_cache_points_to(stage, after[0])
+
+    heal = max((e for e in stage.events if e.kind == "fault.healed"), key=lambda e: e.at)
+    return TwoHolders(
+        history=workload.history,
+        before=str(holder),
+        during=frozenset(map(str, during)),
+        after=frozenset(map(str, after)),
+        served_again_after=longest_publish_stall(workload.history, heal.at),
+        neighbour_is_holder=neighbour,
+        events=tuple(stage.timeline.events),
+        recovery=(heal.at + float(str(heal.data.get("took", 0))), clock.now()),
+    )
+
+
+def longest_publish_stall(history: History, healed: float) -> float:
+    """Return the longest publisher stall after ``healed``. Consumers rely on heartbeats and have their own limit."""
+    gaps = gaps_under_load(history, "publish")
+    return max((gap.end - max(gap.start, healed) for gap in gaps if gap.end > healed), default=0.0)
+
+
+def _await_holders(stage: Stage, count: int, within: Budget) -> tuple[Balancer, ...]:
+    """Return the VIP holders as soon as there are ``count``, or the current ones on a timeout."""
+    try:
+        return stage.vip.await_holders(count, within=within)
+    except InvariantNotUpheld:
+        return stage.vip.holders()
+
+
+def _arp_cache_points_to(stage: Stage, holder: Balancer) -> bool:
+    """Return whether the load client's ARP cache maps the VIP to the holder's MAC address."""
+    interface = next(host.interface for host in stage.stack.topology.hosts if host.address == holder.address)
+    mac = holder.run("cat", f"/sys/class/net/{interface}/address").strip()
+    return matches_in_time(
+        lambda: stage.stack.client.try_run("ip", "neigh", "show", stage.vip.address).out,
+        lambda text: mac in text,
+        what=f"{stage.vip.address} at {mac} in the client's ARP cache",
+        within=seconds(15),
+        every=0.5,
+    )

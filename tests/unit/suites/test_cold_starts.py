@@ -21,7 +21,7 @@ def hands() -> Hands:
 @pytest.fixture
 def experiment(monkeypatch: pytest.MonkeyPatch, hands: Hands) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
-    experiment = importlib.import_module("experiments.restart.durability")
+    experiment = importlib.import_module("experiments.restart.whole_cluster")
     monkeypatch.setattr(
         experiment, "matches_in_time", functools.partial(matches_in_time, clock=hands.now, sleep=hands.sleep)
     )

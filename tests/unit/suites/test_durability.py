@@ -31,7 +31,7 @@ class Told:
 
 def test_every_exchange_is_bound_to_every_queue(suite: Any) -> None:
     world = World()
-    suite("experiments.restart.durability").declare_both_kinds(world.cluster)
+    suite("experiments.restart.whole_cluster").declare_both_kinds(world.cluster)
 
     wrote = [what for what in world.apis[0].wrote if what[0] == "binding"]
     assert [(source, queue) for _, _, source, queue, _ in wrote] == [
@@ -48,13 +48,13 @@ def test_every_exchange_is_bound_to_every_queue(suite: Any) -> None:
 
 def test_a_line_that_refuses_fleeting_queues_is_not_asked_for_one(suite: Any) -> None:
     world = World()
-    suite("experiments.restart.durability").declare_both_kinds(world.cluster, non_durable_queue=False)
+    suite("experiments.restart.whole_cluster").declare_both_kinds(world.cluster, non_durable_queue=False)
 
     assert [q["name"] for q in world.apis[0].queues("/")] == ["durable.queue"]
 
 
 def test_objects_are_named_and_bindings_by_their_ends(suite: Any) -> None:
-    kinds = suite("experiments.restart.durability")
+    kinds = suite("experiments.restart.whole_cluster")
     node = Told(
         {
             "queues/v": [{"name": "durable.queue"}, {"name": "loaded"}],
@@ -78,7 +78,7 @@ def test_fleeting_queues_are_refused_from_4_3_on(suite: Any, version: str, takes
 
 
 def seen_of(suite: Any, counts: Any = None, **changes: Any) -> Any:
-    kept = suite("experiments.restart.durability").KEPT
+    kept = suite("experiments.restart.whole_cluster").KEPT
     arrived = {
         "persistent.durable": (100, 100),
         "transient.durable": (40, 0),
@@ -91,7 +91,7 @@ def seen_of(suite: Any, counts: Any = None, **changes: Any) -> Any:
     before = kept | {f"fleeting.{n}" for n in range(5)}
     durable = frozenset({"durable.queue", "quorum.parked", "loaded"})
     states = dict.fromkeys(durable, "running")
-    seen = suite("experiments.restart.durability").Durability(
+    seen = suite("experiments.restart.whole_cluster").Durability(
         history=None,
         healthy_after=1.0,
         durable=durable,
@@ -117,7 +117,7 @@ def test_the_table_of_the_single_mode_holds(suite: Any) -> None:
 
 
 def test_without_fleeting_queues_the_rest_of_the_table_holds(suite: Any) -> None:
-    kept = suite("experiments.restart.durability").KEPT
+    kept = suite("experiments.restart.whole_cluster").KEPT
     before = {"rmq1": kept | {"nondurable.exchange", "nondurable.exchange→durable.queue"}}
     seen = seen_of(suite, {"persistent.nondurable": None}, objects_before=before, non_durable_queue=False)
 
@@ -125,7 +125,7 @@ def test_without_fleeting_queues_the_rest_of_the_table_holds(suite: Any) -> None
 
 
 def test_an_object_too_few_or_too_many_is_broken(suite: Any) -> None:
-    kept = suite("experiments.restart.durability").KEPT
+    kept = suite("experiments.restart.whole_cluster").KEPT
 
     assert outcomes(suite, seen_of(suite, objects_after={"rmq1": kept - {"durable.queue"}})) == [BROKEN, HELD, HELD]
     assert outcomes(suite, seen_of(suite, objects_after={"rmq1": kept | {"nondurable.queue"}})) == [BROKEN, HELD, HELD]

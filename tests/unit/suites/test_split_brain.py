@@ -26,7 +26,7 @@ HEALED = 130.0
 @pytest.fixture
 def experiments(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
-    module = importlib.import_module("experiments.balancers.split_brain")
+    module = importlib.import_module("experiments.balancers.failover")
     hands = Hands()
     waits = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
     monkeypatch.setattr(waiting, "await_match", waits)

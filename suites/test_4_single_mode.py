@@ -12,12 +12,13 @@ from experiments.restart.whole_cluster import (
     kept_by,
     restart_with_both_kinds,
 )
+from limits import Blamed
 from oracle import build_checkers, require
 
+from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.checkers.observed import format_names, observed
 from pytest_rmqha.checkers.verdict import Verdict, judge, verify
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.expectations.line import Line, find_series
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import app_stopped, killed, restarted, stopped
 from pytest_rmqha.lease import Stage
@@ -29,55 +30,41 @@ pytestmark = pytest.mark.rmq_requires("single", "quorum")
 @pytest.mark.rmq_scenario("B13")
 def test_a_stopped_single_broker_keeps_durable_objects_and_persistent_messages_only(stage, budget, blamed):
     """The node gets SIGTERM under load. A quorum queue must keep transient messages too, and Khepri every exchange."""
-    restart = restart_single_broker(stage, stopped)
-
-    judge(*check_durability(restart, kept_by(stage.line)))
-    verify(restart.history, *build_checkers(budget, COLD_START, blamed))
+    run_restart(stage, stopped, budget, blamed)
 
 
 @pytest.mark.rmq_scenario("B13")
 def test_a_killed_single_broker_keeps_durable_objects_and_persistent_messages_only(stage, budget, blamed):
     """The node gets SIGKILL under load. A quorum queue must keep transient messages too, and Khepri every exchange."""
-    restart = restart_single_broker(stage, killed, sudden=True)
-
-    judge(*check_durability(restart, kept_by(stage.line)))
-    verify(restart.history, *build_checkers(budget, COLD_START, blamed))
+    run_restart(stage, killed, budget, blamed, sudden=True)
 
 
 @pytest.mark.rmq_scenario("B13")
 def test_a_stop_app_of_the_single_broker_keeps_durable_objects_and_persistent_messages_only(stage, budget, blamed):
     """``start_app`` follows, under load. A quorum queue must keep transient messages too, and Khepri every exchange."""
-    restart = restart_single_broker(stage, app_stopped)
-
-    judge(*check_durability(restart, kept_by(stage.line)))
-    verify(restart.history, *build_checkers(budget, COLD_START, blamed))
+    run_restart(stage, app_stopped, budget, blamed)
 
 
 @pytest.mark.rmq_scenario("B13")
 def test_a_restarted_single_broker_keeps_durable_objects_and_persistent_messages_only(stage, budget, blamed):
     """A start follows SIGTERM at once. A quorum queue must keep transient messages too, and Khepri every exchange."""
-    restart = restart_single_broker(stage, restarted)
-
-    judge(*check_durability(restart, kept_by(stage.line)))
-    verify(restart.history, *build_checkers(budget, COLD_START, blamed))
+    run_restart(stage, restarted, budget, blamed)
 
 
-def restart_single_broker(
-    stage: Stage, make_fault: Callable[[Cluster, Node], Fault], *, sudden: bool = False
-) -> Durability:
+def run_restart(
+    stage: Stage, make_fault: Callable[[Cluster, Node], Fault], budget: Budgets, blamed: Blamed, *, sudden: bool = False
+) -> None:
     """Inject and heal the fault under load, while durable and non-durable queues hold persistent and transient messages."""
     only = stage.cluster.nodes[0]
-    allowed = allows_non_durable_queues(only)
+    allowed = only.line.allows_transient_queues  # 4.3.0 denies transient_nonexcl_queues by default (release notes)
     workload = stage.workload(stage.cluster.declare("loaded"))
-    return restart_with_both_kinds(
+
+    restart = restart_with_both_kinds(
         stage, workload, lambda cluster: make_fault(cluster, only), non_durable_queue=allowed, sudden=sudden
     )
 
-
-def allows_non_durable_queues(node: Node) -> bool:
-    """Return False from 4.3.0 on, which denies ``transient_nonexcl_queues`` by default (see its release notes)."""
-    version = str(node.api.get("overview")["rabbitmq_version"])
-    return Line(find_series(version) or version).allows_transient_queues
+    judge(*check_durability(restart, kept_by(stage.line)))
+    verify(restart.history, *build_checkers(budget, COLD_START, blamed))
 
 
 def check_durability(seen: Durability, durable: Objects = KEPT) -> tuple[Verdict, ...]:

@@ -443,11 +443,6 @@ def find_master(balancers: Sequence[Balancer]) -> Balancer:
     return max(found, key=lambda balancer: found[balancer])
 
 
-def read_preemption_settings(balancer: Balancer) -> set[str]:
-    lines = (line.strip() for line in balancer.run("cat", CONFIGURATION).splitlines())
-    return {line for line in lines if line.startswith(("nopreempt", "preempt_delay"))}
-
-
 def move_vip_to(stage: Stage, master: Balancer) -> None:
     """Move the VIP to ``master`` by restarting the other keepalived. Under ``nopreempt`` either may hold it."""
     holder = stage.vip.holder()
@@ -488,7 +483,8 @@ def measure_preemption(stage: Stage, master: Balancer) -> float:
 
 
 def require_preemption_settings(master: Balancer, expected: set[str]) -> None:
-    settings = read_preemption_settings(master)
+    lines = (line.strip() for line in master.run("cat", CONFIGURATION).splitlines())
+    settings = {line for line in lines if line.startswith(("nopreempt", "preempt_delay"))}
     require(settings == expected, f"the master's preemption settings: {format_names(settings)}")
 
 

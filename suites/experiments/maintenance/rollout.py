@@ -180,9 +180,8 @@ def choose_filled(kinds: Sequence[Sequence[Target]]) -> list[Target]:
             and not may_drop(queue, SHORTEST, FILLING)
         )
 
-    return [one for one in sorted((min(kind, key=rank) for kind in kinds), key=rank) if can_keep(one.queue)][
-        :MAX_FILLED
-    ]
+    best = sorted((min(kind, key=rank) for kind in kinds), key=rank)
+    return [one for one in best if can_keep(one.queue)][:MAX_FILLED]
 
 
 def assess_backlogs(
@@ -201,9 +200,8 @@ def assess_backlogs(
         if queue in expired or any(may_drop(one, duration, offered) for one in versions):
             exempt.append(target)
             continue
-        if any(
-            offered > one.capacity(MESSAGE_BYTES) for one in versions
-        ):  # a full queue rightly rejects its publishers
+        # A full queue rightly rejects its publishers.
+        if any(offered > one.capacity(MESSAGE_BYTES) for one in versions):
             history = history.without_waits_of(*names)
         # The slow publisher competes for the room in a short queue, so its messages count there.
         required = int(min(FILLING, max(1, queue.capacity(MESSAGE_BYTES) / 2)))
@@ -253,9 +251,8 @@ def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[Step], release: Rel
 
 
 def _get_member(stage: Stage, step: Step) -> Balancer | Node:
-    return next((one for one in stage.entry_proxies if one.service == step.member), None) or stage.cluster.node(
-        step.member
-    )
+    proxy = next((one for one in stage.entry_proxies if one.service == step.member), None)
+    return proxy or stage.cluster.node(step.member)
 
 
 def _apply(stage: Stage, step: Step, release: Release) -> None:

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 
 from pytest_rmqha import clock, dialling
 from pytest_rmqha.client.tls import create_unverified_context
-from pytest_rmqha.errors import BudgetSpent, HarnessError
+from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.topology import ServiceEndpoint
-from pytest_rmqha.waiting import await_match, matches_in_time, seconds
+from pytest_rmqha.waiting import matches_in_time, seconds
 
 IN_A_ROW = 4  # the first login, and one more per broker
 LOGIN_WITHIN = seconds(20)  # longer than any limit on the first login
@@ -49,19 +49,10 @@ def probe_login(stage: Stage, since: float) -> Login:
             failed[:] = [f"{type(error).__name__}: {error}"]
         return len(streak)
 
-    try:
-        await_match(
-            ask,
-            lambda length: length >= IN_A_ROW,
-            what=f"{IN_A_ROW} logins in a row at the management API through the entry point",
-            within=LOGIN_WITHIN,
-            every=0.1,
-        )
-    except BudgetSpent:
-        return Login(
-            math.inf,
-            why=failed[0] if failed else f"only {len(streak)} of {IN_A_ROW} logins completed in {LOGIN_WITHIN}",
-        )
+    what = f"{IN_A_ROW} logins in a row at the management API through the entry point"
+    if not matches_in_time(ask, lambda length: length >= IN_A_ROW, what=what, within=LOGIN_WITHIN, every=0.1):
+        why = failed[0] if failed else f"only {len(streak)} of {IN_A_ROW} logins completed in {LOGIN_WITHIN}"
+        return Login(math.inf, why=why)
     return Login(streak[0][0], frozenset(name for _, name in streak), _await_page(stage))
 
 

@@ -147,11 +147,9 @@ def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
     def start_the_last_then_the_others() -> None:
         started = clock.now()
         start_in_order(backwards[:together])
-        if stage.line.metadata_needs_majority:
-            start_in_order(backwards[together:])
-            return
         try:
-            alone.append(watch_solo_start(backwards[0], started))
+            if not stage.line.metadata_needs_majority:
+                alone.append(watch_solo_start(backwards[0], started))
         finally:
             start_in_order(backwards[together:])
 

@@ -71,10 +71,9 @@ def test_objects_are_named_and_bindings_by_their_ends(suite: Any) -> None:
 
 @pytest.mark.parametrize(("version", "takes"), [("3.8.9", True), ("3.10.8", True), ("4.0.5", True), ("4.3.6", False)])
 def test_fleeting_queues_are_refused_from_4_3_on(suite: Any, version: str, takes: bool) -> None:
-    assert (
-        suite("test_4_single_mode").allows_non_durable_queues(Told({"overview": {"rabbitmq_version": version}}))
-        is takes
-    )
+    node = replace(World().nodes[0], api=Told({"overview": {"rabbitmq_version": version}}).api)
+
+    assert node.line.allows_transient_queues is takes
 
 
 def seen_of(suite: Any, counts: Any = None, **changes: Any) -> Any:

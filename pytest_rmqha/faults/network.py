@@ -63,7 +63,7 @@ def _is_healthy(cluster: Cluster, links: Sequence[Link]) -> bool:
 
 
 def _cut(
-    title: str, cluster: Cluster, links: tuple[Link, ...], swallow: Callable[[Link], object], targets: tuple[str, ...]
+    title: str, cluster: Cluster, links: tuple[Link, ...], swallow: Callable[[Link], None], targets: tuple[str, ...]
 ) -> Fault:
     return Fault(
         title=title,

@@ -60,6 +60,7 @@ def _connect(
         remedy = "run this from another machine, and name none of the servers as --client-host"
         raise UserInputError("host of the load client", own_name, "a host that the run does not reboot", remedy)
     servers = _match(hosts, topology, settings)
+    _require_same_files(hosts, settings.servers)
     require_consent(servers, topology, settings)
     return servers, load_host
 
@@ -102,21 +103,24 @@ def make_stack(
     return stack
 
 
-def run_preflight(stack: ServerStack, settings: Settings) -> list[str]:
-    """Return the warnings about the servers' files. Raise UserInputError unless the programs run with the folder's files.
+def _require_same_files(hosts: Sequence[survey.Survey], folder: Path) -> None:
+    """Raise UserInputError unless the programs run with the folder's files.
 
     The folder decides what is expected of the servers, and which lines a failure blames. A file that is not loaded would
     take effect at the first restart, so the run would deploy it, and test two configurations in part.
     """
-    assert settings.servers is not None
-    reading = collect.read_servers([server.survey for server in stack.hosts], "")
-    if drift := "".join(f"\n  - {line}" for line in collect.list_drift(reading, settings.servers)):
+    reading = collect.read_servers(hosts, "")
+    if drift := "".join(f"\n  - {line}" for line in collect.list_drift(reading, folder)):
         remedy = "collect the servers into a new folder, or deploy this one. Nothing was changed"
         raise UserInputError("servers", f"differences from the folder:{drift}\n", "none", remedy)
     if unloaded := "".join(f"\n  - {line}" for line in reading.unloaded):
         remedy = "reload HAProxy or keepalived, or restart the broker, and repeat the run. Nothing was changed"
         raise UserInputError("servers", f"files that may not be in effect:{unloaded}\n", "none", remedy)
-    return reading.warnings
+
+
+def run_preflight(_stack: ServerStack, _settings: Settings) -> list[str]:
+    """Return no warnings: the programs have accepted their files, as connecting has shown."""
+    return []
 
 
 def start_stack(stack: ServerStack, _settings: Settings) -> None:

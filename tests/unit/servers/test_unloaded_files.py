@@ -1,7 +1,5 @@
 """A run does not begin while a program may be running with other files than those on its disk."""
 
-from types import SimpleNamespace
-
 import pytest
 
 from pytest_rmqha.backends.servers import backend, collect
@@ -10,19 +8,18 @@ from tests.support.fake_servers import make_broker
 from tests.unit.servers.test_collect import CONF, read
 
 
-def run_preflight(monkeypatch, folder, reading):
+def require_same_files(monkeypatch, folder, reading):
     collect.write_folder(reading, folder)
     monkeypatch.setattr(collect, "read_servers", lambda *_: reading)
-    return backend.run_preflight(SimpleNamespace(hosts=[]), SimpleNamespace(servers=folder))
+    backend._require_same_files([], folder)
 
 
-def test_files_older_than_their_program_pass(monkeypatch, tmp_path):
-    assert run_preflight(monkeypatch, tmp_path, read(changed=900)) == []
+def test_only_files_newer_than_their_program_are_refused(monkeypatch, tmp_path):
+    older, newer = read(changed=900), read(changed=1100)
+    require_same_files(monkeypatch, tmp_path / "older", older)
 
-
-def test_newer_files_are_refused_and_named(monkeypatch, tmp_path):
     with pytest.raises(UserInputError, match=rf"(?s)mq1{CONF} was changed.*mq3{CONF}.*restart the broker"):
-        run_preflight(monkeypatch, tmp_path, read(changed=1100))
+        require_same_files(monkeypatch, tmp_path / "newer", newer)
 
 
 @pytest.mark.parametrize(

@@ -4,11 +4,17 @@ from __future__ import annotations
 
 import re
 
+from pytest_rmqha.config.lint.peers import BACKEND, CLASSIC
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.errors import UserInputError
 
 HOST_NAME = re.compile(r"[A-Za-z0-9][\w.-]*", re.ASCII)
+
+
+def uses_node_list(files: MemberFiles) -> bool:
+    backend = read_settings(files).values.get(BACKEND)
+    return backend is None or backend.value.removeprefix("rabbit_peer_discovery_") in CLASSIC
 
 
 def find_peers(files: MemberFiles) -> list[str]:
@@ -18,10 +24,9 @@ def find_peers(files: MemberFiles) -> list[str]:
 
 def locate_peers(files: MemberFiles) -> list[tuple[str, str]]:
     """Return each host that peer discovery lists, with its file and line."""
-    values = read_settings(files).values
-    backend = values.get("cluster_formation.peer_discovery_backend")
-    if backend is not None and not backend.value.endswith("classic_config"):
+    if not uses_node_list(files):
         return []
+    values = read_settings(files).values
     nodes = (one for key, one in values.items() if key.startswith("cluster_formation.classic_config.nodes."))
     hosts = ((one.value.strip("\"'").partition("@")[2], one.file.where(one.line)) for one in nodes)
     return [(host, place) for host, place in hosts if HOST_NAME.fullmatch(host)]

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 
-from pytest_rmqha.config.deployment.discovery import HOST_NAME, find_peers
+from pytest_rmqha.config.deployment.discovery import HOST_NAME, find_peers, uses_node_list
 from pytest_rmqha.config.deployment.network import is_host_address, list_sources, read_instances
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
@@ -20,7 +20,7 @@ from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, DEFAULT_MANAGE
 from pytest_rmqha.config.haproxy.parser import Section, find_amqp_sections, find_unused_backends, read_sections
 from pytest_rmqha.config.keepalived.parser import Statement
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
-from pytest_rmqha.config.lint.peers import BACKEND, NODES
+from pytest_rmqha.config.lint.peers import NODES
 from pytest_rmqha.config.rabbitmq.broker_environment import YES, get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, PLUGIN_PORTS, amqp_ports, management_ports, plugin_ports
@@ -228,10 +228,9 @@ class Members:
 
     def _check_peers(self, samples: Sequence[MemberFiles]) -> None:
         """Report the nodes of peer discovery that got no broker of their own."""
-        for values in (read_settings(files).values for files in samples):
+        for values in (read_settings(files).values for files in samples if uses_node_list(files)):
             nodes: dict[Member | None, str] = {}
-            is_used = BACKEND not in values or values[BACKEND].value.endswith("classic_config")
-            for setting in (one for key, one in values.items() if is_used and key.startswith(NODES)):
+            for setting in (one for key, one in values.items() if key.startswith(NODES)):
                 node, what = setting.value.strip("\"'"), f"peer in {setting.file.where(setting.line)}"
                 name, _, host = node.partition("@")
                 if not HOST_NAME.fullmatch(host):

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.config.deployment.discovery import find_peers
 from pytest_rmqha.config.lint.peers import check_peers, check_preferred_nodes
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
 
@@ -102,3 +103,12 @@ def test_names_that_no_broker_has_do_not_count_for_a_pause(names: list[str], fou
 
     assert said(text, line="3.10") == [(n, f"{text} rabbit@mq1, rabbit@mq2, rabbit@mq3") for n, text in found]
     assert said(text, line="4.3") == [], "4.3 has no such strategy"
+
+
+@pytest.mark.parametrize(
+    "backend", ["classic_config", "classic", "config", "rabbit_peer_discovery_classic_config", "dns"]
+)
+def test_listed_peers_count_under_each_name_of_the_classic_backend(backend):
+    peers = find_peers(broker(1, f"{BACKEND}{backend}\n{listing('rabbit@mq1', 'rabbit@mq2')}"))
+
+    assert peers == ([] if backend == "dns" else ["mq1", "mq2"])

@@ -18,7 +18,7 @@ from experiments.probes.amqp_ports import list_binds, list_listeners
 from pytest_rmqha import dialling
 from pytest_rmqha.checkers.certificates import Certificate, format_date, read_chain
 from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, Note, format_count, format_list
-from pytest_rmqha.checkers.verdict import Verdict
+from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.client.tls import create_unverified_context
 from pytest_rmqha.config.loading.haproxy_paths import find_haproxy_paths, read_crt_list
 from pytest_rmqha.config.loading.nginx_streams import find_forwarded
@@ -121,7 +121,11 @@ def check_certificates(ports: Sequence[TlsPort], now: datetime) -> Verdict:
                 found.append(f"{_name_certificate(port, file)} {problem}")
                 fix = "Replace the certificate."
                 locations += [Location(str(file.origin), None, f"a certificate {problem}", fix=fix)] if file else []
-    reason = format_list(found, 3, "; ") or f"none is out of date on {format_count(len(ports), 'TLS port')}"
+    read = [port for port in ports if port.certificates]
+    if ports and not read:
+        reason = f"no certificate could be read, neither from a file nor on {format_list([*map(str, ports)])}"
+        return Verdict(Outcome.UNDECIDED, "certificates_are_valid", reason)
+    reason = format_list(found, 3, "; ") or f"none is out of date on {format_count(len(read), 'TLS port')}"
     diagnosis = Diagnosis(tuple(dict.fromkeys(locations)))
     return check("certificates_are_valid", not found, reason, diagnosis, Count(len(found), "certificates"))
 

@@ -245,6 +245,13 @@ def test_unreadable_certificate_is_listed(checks, serve):
     assert [(note.kind, *note.names) for note in notes] == [("not_tested", f"port 5671 of lb{n}") for n in (1, 2)]
 
 
+def test_promise_is_undecided_if_no_certificate_can_be_read(checks, serve):
+    verdict, _ = judge_certificates(checks, Simulation(MAIN + TLS.format("")))
+
+    assert verdict.outcome is Outcome.UNDECIDED
+    assert "port 5671 of lb1" in verdict.reason
+
+
 def test_served_intermediate_counts_although_the_certificates_file_lacks_it(checks, serve):
     stack, leaf, (root, intermediate) = Simulation(MAIN), pem(400), make_expired_intermediate()
     stack.listeners.append({"node": "rmq1", "protocol": "amqp/ssl", "port": 5671})

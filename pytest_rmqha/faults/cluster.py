@@ -36,8 +36,8 @@ def stopped_whole(cluster: Cluster, *, stop: Sequence[Node], start: Sequence[Nod
             node.stop_by_itself()
             await_match(node.state, lambda s: s == ServiceState.STOPPED, what=f"{node} to stop", within=seconds(40))
 
-    names = "".join(n.service[-1] for n in stop) + " started " + "".join(n.service[-1] for n in start)
-    title = f"whole cluster stopped in the order {names}"
+    stopped, started = ("".join(str(cluster.nodes.index(node) + 1) for node in order) for order in (stop, start))
+    title = f"whole cluster stopped in the order {stopped} started {started}"
     return replace(killed_whole(cluster), title=title, inject=inject, heal=lambda: start_in_order(start))
 
 

@@ -25,6 +25,11 @@ from pytest_rmqha.workload.workload import Workload
 
 pytestmark = [pytest.mark.rmq_requires("servers"), pytest.mark.rmq_on_servers, ALLOW_FAILED_BOOT]
 GIVEN_UP = ("dead", "failed")
+AFTER_CRASH = "add Restart=on-failure"
+AFTER_REBOOT = (
+    "enable it if it is not started. If it has failed, see journalctl -b: a program that binds an address "
+    "needs After=network-online.target, and net.ipv4.ip_nonlocal_bind = 1 in /etc/sysctl.d for the VIP"
+)
 VRRP_WATCH = seconds(8)
 """A balancer that hears no advertisements claims the VIP after three of their intervals, plus its check's rise time."""
 
@@ -43,7 +48,7 @@ def test_service_manager_restarts_each_killed_program(stage, budget, blamed):
                 fault = crashed(manager, member.service, program, limit)
                 # A killed keepalived leaves the VIP on its interface.
                 with stage.chaos.inject(stage.expect_two_holders(fault) if program == "keepalived" else fault):
-                    verdicts = [*check_serves_again(stage, (member.service,), limit, "its crash", "Restart=on-failure")]
+                    verdicts = [*check_serves_again(stage, (member.service,), limit, "its crash", AFTER_CRASH)]
                 judge_recovery(stage, verdicts)
         verify(workload.history, *build_safety_checkers(blamed))
 
@@ -61,7 +66,7 @@ def test_each_host_serves_again_after_a_reboot(stage, budget, blamed):
         with workload.running():
             with stage.chaos.inject(rebooted(manager, services, budget.of(HOST_REBOOT, "boot"), witnesses)):
                 pass
-            verdicts = [*check_serves_again(stage, services, limit, "its reboot", "enable it, after what it needs")]
+            verdicts = [*check_serves_again(stage, services, limit, "its reboot", AFTER_REBOOT)]
             verdicts += [*check_firewall(stage, services), *check_entry_point(stage, services)]
             judge_recovery(stage, verdicts)
         verify(workload.history, *build_safety_checkers(blamed))

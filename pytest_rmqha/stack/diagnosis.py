@@ -56,7 +56,8 @@ _COMPLAINT = re.compile(
     r"invalid|unknown|mismatch|unable|cannot|can't|error|disabling|ignoring|unsafe|expect|exist|not (used|found|present)",
     re.IGNORECASE,
 )
-_ALERT = re.compile(r"^\[ALERT\].*? : (?!.*no server available)(.+)", re.MULTILINE)
+_ALERT = re.compile(r"^\[ALERT\].*? : (?!.*no server available|.*exited with code 143)(.+)", re.MULTILINE)
+"""An alert that can explain an exit. HAProxy also reports an orderly stop as one."""
 _BROKER = re.compile(r"\[(erro|crit|warn)\w*\] +(?:<[\d.]+> )?(?!BOOT FAILED)([A-Za-z*].+)")
 _ROUTINE = re.compile(
     r"closing AMQP connection|client unexpectedly closed|ra_leave|exited with shutdown|rebuilding indices|balancer-check"

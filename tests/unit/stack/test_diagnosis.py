@@ -15,7 +15,7 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.masking.known import clean
-from pytest_rmqha.stack.diagnosis import diagnose
+from pytest_rmqha.stack.diagnosis import BalancerState, diagnose, quote_haproxy
 from pytest_rmqha.stack.exits import ExitMonitor
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.waiting import seconds
@@ -309,3 +309,11 @@ def test_a_program_that_is_restarted_or_not_yet_started_has_not_exited(world):
     for _ in range(6):
         world.stopped ^= {("lb2", "keepalived")}
         monitor.check()
+
+
+def test_orderly_stop_of_haproxy_is_not_quoted_as_the_cause():
+    log = (
+        "[ALERT]    (12) : Current worker (14) exited with code 143 (Terminated)\n[ALERT]    (8) : cannot bind socket\n"
+    )
+
+    assert [*quote_haproxy(BalancerState(log), BalancerState(""))] == [("HAProxy logged", "cannot bind socket")]

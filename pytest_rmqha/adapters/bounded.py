@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import io
 import secrets
+import socket
 import struct
 import threading
 import time
@@ -138,6 +139,21 @@ def _require_size(read: bytes, size: int) -> bytes:
     if len(read) < size:
         raise ToolFailed("the connection to the engine closed in the middle of the command's output")
     return read
+
+
+def receive_frame(connection: socket.socket) -> tuple[int, bytes]:
+    """Return the stream number and payload of the next frame on a raw socket. Raise EOFError if it has closed."""
+
+    def receive(size: int) -> bytes:
+        data = b""
+        while len(data) < size:
+            if not (part := connection.recv(size - len(data))):
+                raise EOFError
+            data += part
+        return data
+
+    kind, size = FRAME_HEADER.unpack(receive(FRAME_HEADER.size))
+    return kind, receive(size)
 
 
 def _await_exit_code(api: Any, exec_id: str) -> int | None:

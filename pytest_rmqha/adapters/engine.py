@@ -49,6 +49,17 @@ def has_file(container: Container, path: str) -> bool:
     return contains_file(chunks)
 
 
+def run_once(client: docker.DockerClient, image: str, *, within: float, **options: Any) -> tuple[int, str]:
+    """Run a temporary container without a network, and return its exit code and output. Engine errors propagate."""
+    container = client.containers.create(image, network_mode="none", **options)
+    try:
+        container.start()
+        code = int(container.wait(timeout=within)["StatusCode"])
+        return code, bytes(container.logs()).decode(errors="replace")
+    finally:
+        container.remove(force=True, v=True)
+
+
 class Engine:
     """The containers of one run. ``timeout`` bounds each call to the engine, in seconds."""
 

@@ -16,6 +16,7 @@ from concurrent.futures import TimeoutError as FutureTimeout
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
+from pytest_rmqha.adapters.bounded import receive_frame
 from pytest_rmqha.clock import RemoteClock, now
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.timeline import Timeline
@@ -149,23 +150,13 @@ class Wire:
         with contextlib.suppress(OSError):
             self._raw.close()
 
-    def _receive(self, size: int) -> bytes:
-        data = b""
-        while len(data) < size:
-            part = self._socket.recv(size - len(data))
-            if not part:
-                raise EOFError
-            data += part
-        return data
-
     def _read(self) -> None:
         pending = b""
         reason = "its stream ended"
         try:
             while True:
-                header = self._receive(8)
-                body = self._receive(int.from_bytes(header[4:], "big"))
-                if header[0] != 1:
+                stream, body = receive_frame(self._socket)
+                if stream != 1:
                     self.stderr.append(body.decode(errors="replace"))
                     del self.stderr[:-200]
                     continue

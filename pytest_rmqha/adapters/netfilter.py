@@ -6,10 +6,10 @@ A syntax error would leave the traffic flowing, so every rule is read back.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from typing import ClassVar
 
-from pytest_rmqha.adapters.bounded import ExecResult
 from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.errors import ToolFailed
 
@@ -18,11 +18,29 @@ HOOKS = ("input", "output")
 
 
 @dataclass(frozen=True)
-class PacketFilter:
-    """Drops packets to and from one member. A rule is a hook (input or output) and an nft match expression."""
+class _Rules:
+    """Rules on the host of ``service``. ``TITLE`` names them in errors."""
 
+    TITLE: ClassVar[str]
     engine: Engine
     service: str
+
+    def _run(self, script: str, action: str, is_done: Callable[[str], bool] = lambda _out: True) -> str:
+        result = self.engine.run_on_host(self.service, script)
+        if result.code != 0 or not is_done(result.out):
+            output = (result.err or result.out).strip()[:400]
+            raise ToolFailed(f"{self.TITLE} on {self.service} could not be {action}: {output}")
+        return result.out
+
+    def _count_packets(self, family: str, table: str) -> int | None:
+        out = self._run(f"nft list tables; nft list table {family} {table} 2>/dev/null || true", "listed")
+        return sum(int(n) for n in re.findall(r"packets (\d+)", out)) if table in out else None
+
+
+class PacketFilter(_Rules):
+    """Drops packets to and from one member. A rule is a hook (input or output) and an nft match expression."""
+
+    TITLE = "the drop rules"
 
     def drop(self, rules: Sequence[tuple[str, str]]) -> None:
         """Install all rules in one transaction. If rules already exist, keep them and raise ToolFailed."""
@@ -36,34 +54,23 @@ class PacketFilter:
             lines.append("  }")
         lines.append("}")
         script = "nft -f - <<'END'\n" + "\n".join(lines) + "\nEND\nnft list table inet " + TABLE
-        result = self.engine.run_on_host(self.service, script)
-        if result.code != 0 or result.out.count(" drop") != len(rules):
-            raise _failure(f"the drop rules on {self.service} could not be installed", result)
+        self._run(script, "installed", lambda out: out.count(" drop") == len(rules))
 
     def lift(self) -> None:
         """Remove the rules, if there are any. Raise ToolFailed if they remain."""
         script = f"nft delete table inet {TABLE} 2>/dev/null || true; nft list tables"
-        result = self.engine.run_on_host(self.service, script)
-        if result.code != 0 or TABLE in result.out:
-            raise _failure(f"the drop rules on {self.service} could not be removed", result)
+        self._run(script, "removed", lambda out: TABLE not in out)
 
     def dropped(self) -> int | None:
         """Return the number of dropped packets, or None if there are no rules. Raise ToolFailed if nft fails."""
-        script = f"nft list tables; nft list table inet {TABLE} 2>/dev/null || true"
-        result = self.engine.run_on_host(self.service, script)
-        if result.code != 0:
-            raise _failure(f"the drop rules on {self.service} could not be listed", result)
-        if TABLE not in result.out:
-            return None
-        return sum(int(n) for n in re.findall(r"packets (\d+)", result.out))
+        return self._count_packets("inet", TABLE)
 
 
 @dataclass(frozen=True)
-class NetworkRedirect:
+class NetworkRedirect(_Rules):
     """Redirects the traffic that ``service`` sends to ``target`` to ``via``; both are ``address:port``."""
 
-    engine: Engine
-    service: str
+    TITLE = "the detour"
     target: str
     via: str
 
@@ -82,29 +89,15 @@ class NetworkRedirect:
             "}",
         ]
         script = "nft -f - <<'END'\n" + "\n".join(lines) + f"\nEND\nnft list table ip {self._table}\n"
-        result = self.engine.run_on_host(self.service, script + _reset_script(self.target))
-        if result.code != 0 or "dnat to" not in result.out:
-            raise _failure(f"the detour on {self.service} could not be installed", result)
+        self._run(script + _reset_script(self.target), "installed", lambda out: "dnat to" in out)
 
     def lift(self) -> None:
         """Remove the redirection, if there is one. Raise ToolFailed if it remains."""
         script = f"nft delete table ip {self._table} 2>/dev/null || true\n{_reset_script(self.target)}\nnft list tables"
-        result = self.engine.run_on_host(self.service, script)
-        if result.code != 0 or self._table in result.out:
-            raise _failure(f"the detour on {self.service} could not be removed", result)
+        self._run(script, "removed", lambda out: self._table not in out)
 
     def connections(self) -> int | None:
-        script = f"nft list tables; nft list table ip {self._table} 2>/dev/null || true"
-        result = self.engine.run_on_host(self.service, script)
-        if result.code != 0:
-            raise _failure(f"the detour on {self.service} could not be listed", result)
-        if self._table not in result.out:
-            return None
-        return sum(int(n) for n in re.findall(r"packets (\d+)", result.out))
-
-
-def _failure(message: str, result: ExecResult) -> ToolFailed:
-    return ToolFailed(f"{message}: {(result.err or result.out).strip()[:400]}")
+        return self._count_packets("ip", self._table)
 
 
 def _reset_script(target: str) -> str:

@@ -11,7 +11,7 @@ from typing import Any
 import docker.errors
 import docker.types
 
-from pytest_rmqha.adapters.engine import ENGINE_ERRORS
+from pytest_rmqha.adapters.engine import ENGINE_ERRORS, run_once
 from pytest_rmqha.errors import ToolFailed
 
 LIMITS = {"broker": 65_536, "balancer": 524_288}
@@ -31,16 +31,6 @@ def granted_limits(client: Any, image: str, labels: Mapping[str, str]) -> dict[s
 
 
 def _hard_limit(client: Any, image: str, labels: Mapping[str, str], wanted: int | None) -> int:
-    container = client.containers.create(
-        image,
-        entrypoint=["sh", "-c", "ulimit -Hn"],
-        network_mode="none",
-        ulimits=[docker.types.Ulimit(name="nofile", soft=wanted, hard=wanted)] if wanted else [],
-        labels={**labels, "rmqha.role": "helper"},
-    )
-    try:
-        container.start()
-        container.wait(timeout=20)
-        return int(container.logs())
-    finally:
-        container.remove(force=True, v=True)
+    ulimits = [docker.types.Ulimit(name="nofile", soft=wanted, hard=wanted)] if wanted else []
+    entrypoint, labels = ["sh", "-c", "ulimit -Hn"], {**labels, "rmqha.role": "helper"}
+    return int(run_once(client, image, within=20, entrypoint=entrypoint, ulimits=ulimits, labels=labels)[1])

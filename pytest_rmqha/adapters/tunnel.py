@@ -12,8 +12,8 @@ import socket
 import threading
 from typing import Any
 
-from pytest_rmqha.adapters.bounded import FRAME_HEADER, STDERR
-from pytest_rmqha.client.relay import CHUNK, OPEN, Channel, Relay
+from pytest_rmqha.adapters.bounded import STDERR, receive_frame
+from pytest_rmqha.client.relay import OPEN, Channel, Relay
 from pytest_rmqha.errors import ToolFailed
 
 COMMAND = ("python3", "-m", "rmqha_client.relay")
@@ -29,7 +29,7 @@ class Tunnel:
         self._raw = raw
         self._socket: socket.socket = getattr(raw, "_sock", raw)
         self._socket.settimeout(None)
-        self._received, self._output, self._errors = bytearray(), bytearray(), bytearray()
+        self._output, self._errors = bytearray(), bytearray()
         self._numbers = itertools.count(1)
         self._relay = Relay(self._read, self._socket.sendall)
         self._reader = threading.Thread(target=self._serve, name="rmqha-tunnel", daemon=True)
@@ -73,23 +73,12 @@ class Tunnel:
 
     def _read(self, size: int) -> bytes:
         while len(self._output) < size:
-            kind, length = FRAME_HEADER.unpack(self._receive(FRAME_HEADER.size))
-            (self._errors if kind == STDERR else self._output).extend(self._receive(length))
+            kind, payload = receive_frame(self._socket)
+            (self._errors if kind == STDERR else self._output).extend(payload)
             del self._errors[:-300]
-        return _take(self._output, size)
-
-    def _receive(self, size: int) -> bytes:
-        while len(self._received) < size:
-            if not (part := self._socket.recv(CHUNK)):
-                raise EOFError
-            self._received.extend(part)
-        return _take(self._received, size)
-
-
-def _take(buffer: bytearray, size: int) -> bytes:
-    taken = bytes(buffer[:size])
-    del buffer[:size]
-    return taken
+        taken = bytes(self._output[:size])
+        del self._output[:size]
+        return taken
 
 
 def _accept_once(listener: socket.socket, channel: Channel) -> None:

@@ -37,15 +37,6 @@ def parse_registry(image: str) -> str:
     return first if slash and ("." in first or ":" in first or first == "localhost") else DEFAULT_REGISTRY
 
 
-def split_tag(image: str) -> tuple[str, str]:
-    """Split an image name. The tag defaults to ``latest``, because the engine would otherwise pull every tag."""
-    name, at, digest = image.partition("@")
-    if at:
-        return name, digest
-    name, colon, tag = image.rpartition(":")
-    return (name, tag) if colon and "/" not in tag else (image, "latest")
-
-
 def is_image_error(error: str) -> bool:
     """Return whether the registry responded and refused only this image, so that others may be available."""
     text = error.lower()
@@ -111,7 +102,6 @@ class Puller:
         return name
 
     def _pull(self, name: str) -> None:
-        repository, tag = split_tag(name)
         try:
             client = _LimitedClient(
                 version="auto", timeout=int(self.stall_timeout), **endpoint.resolve().sdk_arguments()
@@ -121,7 +111,7 @@ class Puller:
         reported_at = time.monotonic()
         try:
             login = self._find_credentials(parse_registry(name))
-            events = client.pull(repository, tag=tag, stream=True, decode=True, auth_config=login)
+            events = client.pull(name, stream=True, decode=True, auth_config=login)
             for event in self._watch_progress(events):
                 if time.monotonic() - reported_at > PROGRESS_INTERVAL:
                     reported_at = time.monotonic()

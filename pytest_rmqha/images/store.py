@@ -13,6 +13,7 @@ import docker.errors
 import requests
 
 from pytest_rmqha.adapters import engine_check
+from pytest_rmqha.adapters.engine import run_once
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations.line import REFERENCE, SERIES, find_newest_series, find_series
 from pytest_rmqha.images.building import build, build_base, toxiproxy_server
@@ -232,12 +233,4 @@ def _run(client: docker.DockerClient, spec: ImageSpec, command: list[str]) -> tu
     """Run a command in a temporary container without a network, and return its exit code and output."""
     labels = {"rmqha.image": spec.role}
     with _reporting(f"{spec.tag}: could not run its programs"):
-        container = client.containers.create(
-            spec.tag, entrypoint=command[:1], command=command[1:], network_mode="none", labels=labels
-        )
-        try:
-            container.start()
-            code = int(container.wait(timeout=60)["StatusCode"])
-            return code, bytes(container.logs()).decode(errors="replace")
-        finally:
-            container.remove(force=True, v=True)
+        return run_once(client, spec.tag, within=60, entrypoint=command[:1], command=command[1:], labels=labels)

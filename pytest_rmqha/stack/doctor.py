@@ -13,7 +13,8 @@ import docker
 
 from pytest_rmqha.adapters import endpoint, engine_check, leftovers
 from pytest_rmqha.adapters.disks import LoopDisks
-from pytest_rmqha.adapters.engine import Engine
+from pytest_rmqha.adapters.engine import Engine, run_once
+from pytest_rmqha.adapters.engine_check import require_compose
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations import line
 from pytest_rmqha.images.spec import image_specs
@@ -49,12 +50,17 @@ def run(check: Check) -> CheckResult:
         return None, f"could not be checked ({type(error).__name__}: {truncate(' '.join(str(error).split()), 120)})"
 
 
-def _engine() -> CheckResult:
+def _try(describe: Callable[[], str]) -> CheckResult:
+    """Return the result of a check that fails by raising UserInputError."""
     try:
-        version = _client().version()
+        return True, describe()
     except UserInputError as error:
         return False, f"{error.what}: {error.got}"
-    return True, f"{version['Version']}, API {version['ApiVersion']} (1.41 required)"
+
+
+def _engine() -> str:
+    version = _client().version()
+    return f"{version['Version']}, API {version['ApiVersion']} (1.41 required)"
 
 
 def _permission() -> CheckResult:
@@ -67,19 +73,9 @@ def _permission() -> CheckResult:
     return os.access(path, os.R_OK | os.W_OK), f"{user}, {path}"
 
 
-def _compose() -> CheckResult:
-    try:
-        return True, engine_check.require_compose()
-    except UserInputError as error:
-        return False, f"{error.what}: {error.got}"
-
-
-def _same_engine() -> CheckResult:
-    try:
-        engine_check.require_engine()
-    except UserInputError as error:
-        return False, f"{error.what}: {error.got}"
-    return True, f"the docker CLI and rmqha both use {endpoint.resolve()}"
+def _same_engine() -> str:
+    engine_check.require_engine()
+    return f"the docker CLI and rmqha both use {endpoint.resolve()}"
 
 
 def _client() -> docker.DockerClient:
@@ -91,16 +87,10 @@ def _nftables() -> CheckResult:
     balancer = next(spec for spec in image_specs(line.REFERENCE, {}) if spec.role == "balancer")
     if find_missing([balancer]):
         return None, "cannot be checked until the images are built (make images)"
-    container = endpoint.connect(timeout=30).containers.create(
-        balancer.tag, entrypoint=["sh"], command=["-c", NFT], network_mode="none", cap_add=["NET_ADMIN"], init=True
-    )
-    try:
-        container.start()
-        passed = container.wait(timeout=30)["StatusCode"] == 0
-        output = truncate(" ".join(bytes(container.logs()).decode(errors="replace").split()), 120)
-        return passed, f"a chain can be created in a container: {output}" if passed else output
-    finally:
-        container.remove(force=True, v=True)
+    options = {"entrypoint": ["sh"], "command": ["-c", NFT], "cap_add": ["NET_ADMIN"], "init": True}
+    code, output = run_once(endpoint.connect(timeout=30), balancer.tag, within=30, **options)
+    output = truncate(" ".join(output.split()), 120)
+    return code == 0, f"a chain can be created in a container: {output}" if code == 0 else output
 
 
 def _power_cuts() -> CheckResult:
@@ -133,10 +123,10 @@ def _disk() -> CheckResult:
 
 
 CHECKS: tuple[Check, ...] = (
-    Check("docker engine", _engine, f"install and start Docker Engine 20.10 or later ({INSTALL_HINT})"),
+    Check("docker engine", lambda: _try(_engine), f"install and start Docker Engine 20.10 or later ({INSTALL_HINT})"),
     Check("permission", _permission, "run as root or join the docker group, and start the engine"),
-    Check("compose plug-in", _compose, f"install the Compose v2 plugin ({INSTALL_HINT})"),
-    Check("one engine", _same_engine, "set DOCKER_HOST to the intended engine (see: docker context ls)"),
+    Check("compose plug-in", lambda: _try(require_compose), f"install the Compose v2 plugin ({INSTALL_HINT})"),
+    Check("one engine", lambda: _try(_same_engine), "set DOCKER_HOST to the intended engine (see: docker context ls)"),
     Check("nftables", _nftables, "use a kernel with nf_tables (network faults require it)"),
     Check("power cuts", _power_cuts, "use an engine that runs as root, on Linux 5.8 or later", stops=False),
     Check("memory", _memory, "give the engine's host more memory", stops=False),

@@ -9,7 +9,9 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
+import docker
 import pytest
 
 from pytest_rmqha import cli
@@ -23,7 +25,6 @@ from pytest_rmqha.images.pulling import (
     is_exact,
     is_image_error,
     parse_registry,
-    split_tag,
 )
 from pytest_rmqha.images.spec import PACKAGED, ROLES, image_specs
 
@@ -239,8 +240,16 @@ def test_whom_a_name_asks(image: str, host: str) -> None:
         ("rabbitmq@sha256:ab", ("rabbitmq", "sha256:ab")),
     ],
 )
-def test_one_tag_is_pulled_never_all(image: str, halves: tuple[str, str]) -> None:
-    assert split_tag(image) == halves
+def test_one_tag_is_pulled_never_all(image: str, halves: tuple[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
+    post = Mock(side_effect=OSError("not sent"))
+    monkeypatch.setattr(docker.APIClient, "_retrieve_server_version", lambda _: "1.41")
+    monkeypatch.setattr(docker.APIClient, "post", post, raising=False)
+    monkeypatch.setattr(Puller, "_find_credentials", lambda *_: {})
+
+    Puller(None, silent, failed_registries={}).pull(image)
+
+    asked = post.call_args.kwargs["params"]
+    assert (asked["fromImage"], asked["tag"]) == halves
 
 
 def test_a_prefix_has_no_say_in_a_name_with_its_own_registry_or_digest() -> None:

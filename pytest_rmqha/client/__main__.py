@@ -5,19 +5,21 @@ from __future__ import annotations
 import os
 import signal
 import sys
+import threading
 import time
 from typing import Any
 
-from . import progress
 from .session import Session
-from .wire import requests, send
+from .wire import event, requests, send
+
+PROGRESS_EVERY = 1.0
 
 
 def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
     session = Session()
     sessions = {"": session}  # a request may name a further session, whose workload runs beside the first
-    progress.start(lambda: session.ledger)
+    threading.Thread(target=_report_progress, args=(session,), name="progress", daemon=True).start()
     for request in requests():
         if request["do"] == "bye":
             send({"id": request["id"], "ok": True})
@@ -26,6 +28,15 @@ def main() -> None:
             sessions[name] = Session()
         send({"id": request["id"], **_answer(sessions[name], request), "clocks": _read_clocks()})
     os._exit(0)
+
+
+def _report_progress(session: Session) -> None:
+    """Report the totals of a workload that has streams. They feed the status line and never a verdict."""
+    while True:
+        time.sleep(PROGRESS_EVERY)
+        if session.ledger.streams:
+            confirmed, delivered = session.ledger.count_totals()
+            event("load", "load", confirmed=confirmed, delivered=delivered)
 
 
 def _read_clocks() -> tuple[float, float, float]:

@@ -1,10 +1,11 @@
-"""Connection parameters and timeouts for all clients, and the recording of each connection attempt."""
+"""What all clients share: their thread, connection parameters and timeouts, and the recording of each connection attempt."""
 
 from __future__ import annotations
 
 import contextlib
 import itertools
 import socket
+import threading
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
@@ -18,6 +19,7 @@ from .meter import Meter
 from .tls import create_unverified_context
 
 CONNECT, HANDSHAKE = 3.0, 5.0
+LONGEST = 900.0
 BACK_OFF = (0.2, 0.3, 0.5, 0.8, 1.0)
 _START_OFFSETS = itertools.count()
 _create_stream = SelectorIOServicesAdapter.create_streaming_connection
@@ -81,6 +83,21 @@ class Target:
             client_properties={"connection_name": role},
             tcp_options={"TCP_KEEPIDLE": 20, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3},
         )
+
+
+class Client(threading.Thread):
+    """A client in a thread of its own. It runs until ``stop``, and for ``longest`` seconds at most."""
+
+    def __init__(self, role: str, target: Target, longest: float = LONGEST) -> None:
+        super().__init__(name=role, daemon=True)
+        self.target, self.stopping = target, threading.Event()
+        self._deadline = time.monotonic() + longest
+
+    def stop(self) -> None:
+        self.stopping.set()
+
+    def _should_run(self) -> bool:
+        return not self.stopping.is_set() and time.monotonic() < self._deadline
 
 
 def open_blocking(target: Target, role: str, meter: Meter, handshake: float = HANDSHAKE) -> pika.BlockingConnection:

@@ -10,13 +10,12 @@ from typing import Any
 import pika
 
 from . import message, sabotage
-from .connection import Target, back_off, close_quietly, format_error, open_blocking
+from .connection import LONGEST, Client, Target, back_off, close_quietly, format_error, open_blocking
 from .ledger import Ledger
 from .meter import Meter
 from .watchdog import Watchdog
 from .wire import event
 
-LONGEST = 900.0
 POLL_INTERVAL = 0.1
 PATIENCE = 15.0
 """Seconds to wait for a delivery. In measurements, deliveries resumed within 11 s of a leader's death."""
@@ -42,21 +41,21 @@ class Starvation:
         return now - self._since > PATIENCE
 
 
-class Consumer(threading.Thread):
+class Consumer(Client):
     """A consumer that records each delivery in the ledger before acknowledging it, in one batch per poll.
 
     It reconnects if its queue confirms messages for 15 s but delivers none, because the broker may consider it served. With
     ``hold``, it acknowledges nothing until ``release``. With ``follow``, its queue may also receive messages that were
     published to other queues. With ``timed``, its waits count as stalls. If it subscribes to a stream with an offset, it
     resubscribes at the offset after its last message. With ``resume``, it reads a stream from where this workload's last
-    consumer stopped, and skips what others have left in it.
+    consumer stopped, and skips what others have left in it. When it stops, its unacknowledged messages are requeued.
     """
 
     def __init__(
         self, role: str, ledger: Ledger, lock: threading.Lock, target: Target, meter: Meter, options: dict[str, Any]
     ) -> None:
-        super().__init__(name=role, daemon=True)
-        self.ledger, self.lock, self.target, self.meter = ledger, lock, target, meter
+        super().__init__(role, target, float(options.get("longest") or LONGEST))
+        self.ledger, self.lock, self.meter = ledger, lock, meter
         self.queue = str(options["queue"])
         self.prefetch = int(options.get("prefetch", 200))
         self.ack = bool(options.get("ack", True))
@@ -69,12 +68,10 @@ class Consumer(threading.Thread):
         self.resume = bool(options.get("resume", False))
         if self.resume:
             self.arguments[OFFSET] = ledger.offsets.get((target.vhost, self.queue), "first")
-        self.stopping = threading.Event()
         self.connected = False
         self.last_arrival = time.monotonic()
         self.arrived = self.last_size = 0
         self.held = 0
-        self._deadline = time.monotonic() + float(options.get("longest") or LONGEST)
         self._first_due = False
         self._again = False
         self._resubscribe = False
@@ -107,13 +104,6 @@ class Consumer(threading.Thread):
                 break
             self.stopping.wait(back_off(0))
         self.meter.end(self.name, "deliver")
-
-    def _should_run(self) -> bool:
-        return not self.stopping.is_set() and time.monotonic() < self._deadline
-
-    def stop(self) -> None:
-        """Stop consuming. Unacknowledged messages are requeued."""
-        self.stopping.set()
 
     def end(self) -> None:
         """Stop consuming because the workload is over."""
@@ -188,9 +178,7 @@ class Consumer(threading.Thread):
         """Return whether messages confirmed since subscribing go undelivered. Older ones prove nothing: they may be gone."""
         if self.hold or not self.reconnect:
             return False
-        counts = [s.counts for s in list(self.ledger.streams.values()) if s.queue == self.queue]
-        confirmed, delivered = (sum(c[kind] for c in counts) for kind in ("confirmed", "delivered"))
-        return self._starvation.lasts(confirmed, delivered, time.monotonic())
+        return self._starvation.lasts(*self.ledger.count_totals(self.queue), time.monotonic())
 
     def _end_session(self) -> None:
         """Mark the held messages as owed, unless the workload is over and no consumer is left to receive them."""

@@ -9,15 +9,12 @@ import asyncio
 import contextlib
 import resource
 import socket
-import threading
-import time
 from typing import Any
 
 from pika import frame, spec
 
 from . import proxy_header
-from .connection import CONNECT, Target, back_off, format_error
-from .consumer import LONGEST
+from .connection import CONNECT, Client, Target, back_off, format_error
 from .tls import create_unverified_context
 from .watchdog import DEAD_PATH
 
@@ -28,29 +25,24 @@ HEARTBEAT = frame.Heartbeat().marshal()
 CLOSE = frame.Method(0, spec.Connection.Close(200, "", 0, 0)).marshal()
 
 
-class Crowd(threading.Thread):
+class Crowd(Client):
     """Holds ``count`` connections. Each is named ``ROLE.CLIENT.ATTEMPT``, which tells it from a stale one at the broker."""
 
     def __init__(self, role: str, target: Target, count: int) -> None:
-        super().__init__(name=role, daemon=True)
-        self.target, self.count = target, min(count, _allow_files(count + SPARE_FILES) - SPARE_FILES)
+        super().__init__(role, target)
+        self.count = min(count, _allow_files(count + SPARE_FILES) - SPARE_FILES)
         self.error = (
             "" if self.count == count else f"the load client may open only {self.count} connections (ulimit -n)"
         )
         self.names: dict[int, str] = {}
-        self.stopping = threading.Event()
         self._tls = create_unverified_context() if target.tls else None
 
     def run(self) -> None:
         asyncio.run(self._run_clients())
 
-    def stop(self) -> None:
-        self.stopping.set()
-
     async def _run_clients(self) -> None:
         clients = [asyncio.create_task(self._run_client(number)) for number in range(self.count)]
-        until = time.monotonic() + LONGEST
-        while not self.stopping.is_set() and time.monotonic() < until:
+        while self._should_run():
             await asyncio.sleep(0.1)
         self.stopping.set()
         for client in clients:

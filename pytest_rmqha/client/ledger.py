@@ -237,6 +237,11 @@ class Ledger:
             self.streams[name] = StreamLedger(name, queue, self.load)
         return self.streams[name]
 
+    def count_totals(self, queue: str | None = None) -> tuple[int, int]:
+        """Return (confirmed, delivered), summed over all streams or those of one queue."""
+        counts = [s.counts for s in list(self.streams.values()) if queue in (None, s.queue)]
+        return sum(one["confirmed"] for one in counts), sum(one["delivered"] for one in counts)
+
     def is_old(self, queue: tuple[str, str], load: str) -> bool:
         """Return whether a stream's message is another workload's, or precedes this one's: a stream cannot be purged."""
         if load == self.load:

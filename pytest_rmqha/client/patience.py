@@ -6,8 +6,8 @@ With ``heartbeat``, the clients ask for that timeout instead of the broker's, co
 LOG receives JSON lines with kind, name, opened, cut (monotonic seconds, or null while open), heartbeat, proposed and why.
 
 An idle client accepts the broker's heartbeat timeout and sends heartbeats at half that interval. A silent client sends
-nothing after the handshake, like a host that has lost power. Both reconnect when they are disconnected. AMQP is implemented
-by hand, because a library would send heartbeats for the silent client.
+nothing after the handshake, like a host that has lost power. Both reconnect when they are disconnected. They use a plain
+socket, because a library's connection would send heartbeats for the silent client.
 """
 
 from __future__ import annotations
@@ -22,42 +22,25 @@ import time
 from pathlib import Path
 from typing import Any
 
+from pika import frame, spec
+
 from . import proxy_header
 from .tls import create_unverified_context
 
 HANDSHAKE, BACK_OFF = 5.0, 1.0
-HEADER, HEARTBEAT, END = b"AMQP\x00\x00\x09\x01", b"\x08\x00\x00\x00\x00\x00\x00\xce", b"\xce"
+HEADER, HEARTBEAT = frame.ProtocolHeader().marshal(), frame.Heartbeat().marshal()
 GAVE_UP = "given up by the client itself"
 TURNS = itertools.count()
-METHOD, START, START_OK, TUNE, TUNE_OK, OPEN, OPEN_OK = 1, 10, 11, 30, 31, 40, 41
+METHOD, START, TUNE, OPEN_OK = 1, 10, 30, 41
+CAPABILITIES = {"authentication_failure_close": True}  # without it, the broker gives no reason for a failed login
 
 
 class HandshakeFailed(Exception):
     """The AMQP handshake failed."""
 
 
-def frame(method: int, arguments: bytes) -> bytes:
-    """Encode a method of class 10 (connection) on channel 0."""
-    payload = struct.pack(">HH", 10, method) + arguments
-    return struct.pack(">BHI", METHOD, 0, len(payload)) + payload + END
-
-
-def short(text: str) -> bytes:
-    raw = text.encode()
-    return bytes([len(raw)]) + raw
-
-
-def long(raw: bytes) -> bytes:
-    return struct.pack(">I", len(raw)) + raw
-
-
-def start_ok(name: str, user: str, password: str) -> bytes:
-    """Encode connection.start-ok with the capability without which the broker gives no reason for a failed login."""
-    capabilities = short("authentication_failure_close") + b"t\x01"
-    properties = (
-        short("capabilities") + b"F" + long(capabilities) + short("connection_name") + b"S" + long(name.encode())
-    )
-    return long(properties) + short("PLAIN") + long(f"\0{user}\0{password}".encode()) + short("en_US")
+def send_method(wire: socket.socket, method: Any) -> None:
+    wire.sendall(frame.Method(0, method).marshal())
 
 
 def read_exactly(wire: socket.socket, size: int) -> bytes:
@@ -89,10 +72,12 @@ def opened(settings: dict[str, Any], name: str) -> tuple[socket.socket, int]:
             wire = create_unverified_context().wrap_socket(wire)
         wire.sendall(HEADER)
         read_method(wire, START)
-        wire.sendall(frame(START_OK, start_ok(name, settings["user"], settings["password"])))
+        login = f"\0{settings['user']}\0{settings['password']}"
+        properties = {"capabilities": CAPABILITIES, "connection_name": name}
+        send_method(wire, spec.Connection.StartOk(properties, "PLAIN", login))
         channels, size, heartbeat = struct.unpack(">HIH", read_method(wire, TUNE)[:8])
-        wire.sendall(frame(TUNE_OK, struct.pack(">HIH", channels, size, settings.get("heartbeat", heartbeat))))
-        wire.sendall(frame(OPEN, short(settings["vhost"]) + b"\0\0"))
+        send_method(wire, spec.Connection.TuneOk(channels, size, settings.get("heartbeat", heartbeat)))
+        send_method(wire, spec.Connection.Open(settings["vhost"]))
         read_method(wire, OPEN_OK)
     except BaseException:
         wire.close()

@@ -17,7 +17,7 @@ from typing import Any
 import pika
 
 from . import message, sabotage
-from .connection import Target, back_off, format_error
+from .connection import LONGEST, Client, Target, back_off, format_error
 from .ledger import StreamLedger
 from .meter import Meter
 from .watchdog import Watchdog
@@ -26,19 +26,20 @@ from .wire import event
 TICK = 0.02
 CONFIRM_TIMEOUT = 8.0
 CLOSE_TIMEOUT = 2.0  # seconds for the broker to answer a close when the publisher is stopped
-LONGEST, GRACE = 900.0, 30.0
+GRACE = 30.0
 MOST = 2_000_000
 
 
-class Publisher(threading.Thread):
+class Publisher(Client):
     """Publishes ``limit`` messages at ``rate`` per second (0 is unlimited), with at most ``window`` unanswered.
 
     It reconnects when a confirm is ``patience`` seconds overdue, and stops after ``longest`` seconds in any case.
     """
 
     def __init__(self, ledger: StreamLedger, target: Target, meter: Meter, options: dict[str, Any]) -> None:
-        super().__init__(name=ledger.name, daemon=True)
-        self.ledger, self.target, self.meter = ledger, target, meter
+        self._longest = float(options.get("longest") or LONGEST)
+        super().__init__(ledger.name, target, self._longest)
+        self.ledger, self.meter = ledger, meter
         self.queue = str(options.get("queue", ledger.queue))
         self.exchange = str(options.get("exchange", ""))
         self.routing_key = str(options.get("routing_key", self.queue))
@@ -52,15 +53,12 @@ class Publisher(threading.Thread):
         self.patience = float(options.get("patience") or CONFIRM_TIMEOUT)
         self.size = int(options.get("body", 64))
         self.again: list[int] = list(options.get("again", ()))
-        self.stopping = threading.Event()
         self.connected = False
         self._role = ledger.name
         self._header, self._load = message.build_header(ledger.name), ledger.load.encode()
         self._properties = pika.BasicProperties(
             delivery_mode=2 if self.persistent else 1, headers=options.get("headers") or None
         )
-        self._longest = float(options.get("longest") or LONGEST)
-        self._deadline = time.monotonic() + self._longest
         self._stopped_at: float | None = None
         self._waiting: OrderedDict[int, tuple[int, float]] = OrderedDict()
         self._connection: Any = None
@@ -88,7 +86,7 @@ class Publisher(threading.Thread):
         self.meter.begin(self.name, "publish")
         tries = 0
         answered = True
-        while not self.stopping.is_set() and time.monotonic() < self._deadline:
+        while self._should_run():
             came_up = self._run_connection()
             self.connected = False
             answered = not self._waiting

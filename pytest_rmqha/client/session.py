@@ -11,13 +11,12 @@ from dataclasses import replace
 from typing import Any
 
 from . import message, sabotage
-from .connection import Target, close_quietly, open_blocking
+from .connection import Client, Target, close_quietly, open_blocking
 from .consumer import Consumer
 from .crowd import Crowd
-from .idle import Idle
 from .meter import Meter
-from .prober import Prober
 from .publisher import Publisher
+from .quiet import Idle, Prober
 
 PROTOCOL, CLOSING = 1, 10.0
 REPEATS = 0.3
@@ -35,7 +34,6 @@ REQUIRED_FIELDS = {
     "get": ("queue",),
 }
 Response = dict[str, Any]
-Role = Consumer | Idle | Prober | Crowd
 
 
 class InvalidRequest(Exception):
@@ -56,10 +54,10 @@ class Session:
         self.ledger, self.meter, self.lock = sabotage.create_ledger(load, self._loads), Meter(), threading.Lock()
         self._loads.append(load)
         self.publishers: dict[str, Publisher] = {}
-        self.roles: dict[str, Role] = {}
+        self.roles: dict[str, Client] = {}
 
     def do(self, verb: str, request: dict[str, Any]) -> Response:
-        verbs: dict[str, Callable[[dict[str, Any]], Response]] = {
+        verbs: dict[str, Callable[[dict[str, Any]], Response | None]] = {
             "hello": lambda _r: {"protocol": PROTOCOL, "monotonic": time.monotonic()},
             "open": self._open,
             "declare": self._declare,
@@ -84,22 +82,21 @@ class Session:
         missing = [name for name in REQUIRED_FIELDS.get(verb, ()) if name not in request]
         if missing:
             raise InvalidRequest(f"{verb} needs {', '.join(missing)}")
-        return verbs[verb](request)
+        return verbs[verb](request) or {}
 
     def _at(self, request: dict[str, Any]) -> Target:
         if self.target is None:
             raise InvalidRequest("no endpoint is set; send 'open' first")
         return replace(self.target.at(request.get("host")), vhost=request.get("vhost", self.target.vhost))
 
-    def _open(self, r: dict[str, Any]) -> Response:
+    def _open(self, r: dict[str, Any]) -> None:
         port, heartbeat = int(r.get("port", 5672)), int(r.get("heartbeat", 20))
         direct = (int(r["direct"][0]), bool(r["direct"][1])) if r.get("direct") else None
         self.target = Target(
             r["host"], port, r["user"], r["password"], r["vhost"], heartbeat, bool(r.get("tls")), direct
         )
-        return {}
 
-    def _declare(self, r: dict[str, Any]) -> Response:
+    def _declare(self, r: dict[str, Any]) -> None:
         connection = open_blocking(self._at(r), "declarer", self.meter)
         try:
             channel = connection.channel()
@@ -112,15 +109,13 @@ class Session:
                 )
         finally:
             close_quietly(connection)
-        return {}
 
-    def _publish(self, r: dict[str, Any]) -> Response:
+    def _publish(self, r: dict[str, Any]) -> None:
         name = str(r["stream"])
         old = self.publishers.get(name)
         if old is not None and old.is_alive():
             raise InvalidRequest(f"stream {name} already has a publisher")
         self._start_publisher(Publisher(self.ledger.stream(name, str(r["queue"])), self._at(r), self.meter, r))
-        return {}
 
     def _start_publisher(self, publisher: Publisher) -> None:
         self.publishers[publisher.name] = publisher
@@ -139,9 +134,8 @@ class Session:
         publisher.join(timeout=float(r.get("within", 20)))
         return {"republished": len(unknown), "unanswered": ledger.unanswered().count()}
 
-    def _consume(self, r: dict[str, Any]) -> Response:
+    def _consume(self, r: dict[str, Any]) -> None:
         self._start(Consumer(str(r["role"]), self.ledger, self.lock, self._at(r), self.meter, r))
-        return {}
 
     def _release(self, r: dict[str, Any]) -> Response:
         consumer = self.roles.get(str(r["role"]))
@@ -149,18 +143,15 @@ class Session:
             raise InvalidRequest(f"no consumer {r['role']!r}; known roles: {', '.join(self.roles) or 'none'}")
         return {"released": consumer.release()}
 
-    def _idle(self, r: dict[str, Any]) -> Response:
+    def _idle(self, r: dict[str, Any]) -> None:
         self._start(Idle(str(r["role"]), self._at(r), self.meter))
-        return {}
 
-    def _probe(self, r: dict[str, Any]) -> Response:
+    def _probe(self, r: dict[str, Any]) -> None:
         every, timeout = float(r.get("every", 0.5)), float(r.get("timeout", 5))
         self._start(Prober(str(r["role"]), self._at(r), self.meter, every, timeout))
-        return {}
 
-    def _crowd(self, r: dict[str, Any]) -> Response:
+    def _crowd(self, r: dict[str, Any]) -> None:
         self._start(Crowd(str(r["role"]), self._at(r), int(r["count"])))
-        return {}
 
     def _census(self, r: dict[str, Any]) -> Response:
         crowd = self.roles.get(str(r["role"]))
@@ -172,7 +163,7 @@ class Session:
         """Return the smallest size among each consumer's latest message, in bytes."""
         return {"smallest": min((c.last_size for c in self.roles.values() if isinstance(c, Consumer)), default=0)}
 
-    def _start(self, role: Role) -> None:
+    def _start(self, role: Client) -> None:
         old = self.roles.get(role.name)
         if old is not None and old.is_alive():
             raise InvalidRequest(f"role {role.name} is already running")
@@ -196,12 +187,12 @@ class Session:
         return {}
 
     @staticmethod
-    def _end(publishers: Sequence[Publisher], roles: Sequence[Role], within: float, is_over: bool = False) -> bool:
+    def _end(publishers: Sequence[Publisher], roles: Sequence[Client], within: float, is_over: bool = False) -> bool:
         """Stop all clients together, so that a frozen broker delays this only once. Return False if answers are missing.
 
         With ``is_over``, the workload has ended and the messages that consumers hold are not counted as owed.
         """
-        threads: list[Publisher | Role] = [*publishers, *roles]
+        threads = [*publishers, *roles]
         for thread in threads:
             if is_over and isinstance(thread, Consumer):
                 thread.end()
@@ -284,10 +275,9 @@ class Session:
             close_quietly(connection)
         return {"found": found, "is_empty": is_empty}
 
-    def _reset(self) -> Response:
+    def _reset(self) -> None:
         self._end(list(self.publishers.values()), list(self.roles.values()), 0.5, True)
         self._begin()
-        return {}
 
 
 def _publisher_status(publisher: Publisher | None) -> dict[str, Any]:

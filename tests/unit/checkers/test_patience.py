@@ -84,6 +84,14 @@ def test_a_silent_client_must_be_noticed_in_time(waits: Any, faults: Any, outcom
     assert silent_client_is_noticed(waits, faults, NOW, SILENT).outcome is outcome
 
 
+OPEN = 40
+
+
+def frame(method: int, arguments: bytes) -> bytes:
+    payload = struct.pack(">HH", 10, method) + arguments
+    return struct.pack(">BHI", 1, 0, len(payload)) + payload + b"\xce"
+
+
 class Broker(threading.Thread):
     """As much of a broker as an opening connection meets; ``closes`` instead of the method that it would send then."""
 
@@ -105,12 +113,12 @@ class Broker(threading.Thread):
                 (patience.OPEN_OK, b"\0"),
             ):
                 self.heard += wire.recv(4096)
-                if method == patience.OPEN_OK and patience.OPEN not in self.heard:
+                if method == patience.OPEN_OK and OPEN not in self.heard:
                     self.heard += wire.recv(4096)
                 if method == self.closes_before:
-                    wire.sendall(patience.frame(50, struct.pack(">H", 403) + patience.short("ACCESS_REFUSED")))
+                    wire.sendall(frame(50, struct.pack(">H", 403) + b"\x0eACCESS_REFUSED"))
                     return
-                wire.sendall(patience.frame(method, arguments))
+                wire.sendall(frame(method, arguments))
 
     def asked(self, **more: Any) -> dict[str, Any]:
         return {"host": "127.0.0.1", "port": self.port, "user": "u", "password": "p", "vhost": "v", **more}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.client import progress
 from pytest_rmqha.client.ledger import Ledger
 
 
@@ -11,8 +10,8 @@ def test_all_streams_are_told_together() -> None:
     for name, confirmed, delivered in (("a", 3, 2), ("b", 4, 4)):
         ledger.stream(name, "q").counts.update(confirmed=confirmed, delivered=delivered)
 
-    assert progress.count_totals(ledger) == (7, 6)
+    assert ledger.count_totals() == (7, 6)
 
 
 def test_an_empty_ledger_has_nothing() -> None:
-    assert progress.count_totals(Ledger()) == (0, 0)
+    assert Ledger().count_totals() == (0, 0)

@@ -1,0 +1,62 @@
+"""The clients that move no messages: an idle connection, and a prober that measures what a new client would experience."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import time
+
+from .connection import Client, Target, back_off, close_quietly, format_error, open_blocking
+from .meter import Meter
+from .watchdog import Watchdog
+from .wire import event
+
+
+class Idle(Client):
+    """A connection without traffic that reports when it is closed. Only heartbeats, keepalive probes and resets reveal a fault."""
+
+    def __init__(self, role: str, target: Target, meter: Meter) -> None:
+        super().__init__(role, target)
+        self.meter = meter
+        self.connected = False
+
+    def run(self) -> None:
+        tries, again = 0, False
+        while self._should_run():
+            watchdog = None
+            try:
+                connection = open_blocking(self.target, self.name, self.meter)
+                watchdog = Watchdog(connection, self.name, self.meter)
+                tries, self.connected = 0, True
+                event("connected", self.name, again=again)
+                again = True
+                while self._should_run():
+                    connection.process_data_events(time_limit=0.3)
+                connection.close()
+            except Exception as error:
+                if self.connected:
+                    event("disconnected", self.name, reason=format_error(error))
+                tries += 1
+            if watchdog is not None:
+                watchdog.stop()
+            self.connected = False
+            self.stopping.wait(back_off(tries))
+
+
+class Prober(Client):
+    """Opens and closes a connection at regular intervals, and records each attempt in the meter.
+
+    Closing happens in a separate thread, so that a broker freezing at that moment cannot block the next attempts.
+    """
+
+    def __init__(self, role: str, target: Target, meter: Meter, every: float, timeout: float) -> None:
+        super().__init__(role, target)
+        self.meter, self.every, self.timeout = meter, every, timeout
+
+    def run(self) -> None:
+        while self._should_run():
+            began = time.monotonic()
+            with contextlib.suppress(Exception):
+                connection = open_blocking(self.target, self.name, self.meter, handshake=self.timeout)
+                threading.Thread(target=close_quietly, args=(connection,), daemon=True).start()
+            self.stopping.wait(max(0.05, self.every - (time.monotonic() - began)))

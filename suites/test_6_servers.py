@@ -34,27 +34,8 @@ VRRP_WATCH = seconds(8)
 """A balancer that hears no advertisements claims the VIP after three of their intervals, plus its check's rise time."""
 
 
-@pytest.mark.rmq_scenario("H1")
-@pytest.mark.rmq_requires("majority")
-@experiment(seconds=100)
-def test_service_manager_restarts_each_killed_program(stage, budget, blamed):
-    """Each broker, HAProxy and keepalived gets SIGKILL in turn, under load. Its unit must start it again."""
-    manager, limit = stage.manager, budget.of(SERVICE_RESTART, "recovery")
-
-    for member in (*stage.balancers, *stage.cluster.nodes):
-        workload = load_through_the_entry_point(stage)
-        with workload.running():
-            for program in manager.list_programs(member.service):
-                fault = crashed(manager, member.service, program, limit)
-                # A killed keepalived leaves the VIP on its interface.
-                with stage.chaos.inject(stage.expect_two_holders(fault) if program == "keepalived" else fault):
-                    verdicts = [*check_serves_again(stage, (member.service,), limit, "its crash", AFTER_CRASH)]
-                judge_recovery(stage, verdicts)
-        verify(workload.history, *build_safety_checkers(blamed))
-
-
 @pytest.mark.rmq_scenario("H2")
-@pytest.mark.rmq_requires("majority")
+@pytest.mark.rmq_requires("two_nodes")
 @experiment(seconds=170)
 def test_each_host_serves_again_after_a_reboot(stage, budget, blamed):
     """Each host is rebooted in turn, under load. Its units must start, and its firewall must let its peers through."""
@@ -69,6 +50,26 @@ def test_each_host_serves_again_after_a_reboot(stage, budget, blamed):
             verdicts = [*check_serves_again(stage, services, limit, "its reboot", AFTER_REBOOT)]
             verdicts += [*check_firewall(stage, services), *check_entry_point(stage, services)]
             judge_recovery(stage, verdicts)
+        verify(workload.history, *build_safety_checkers(blamed))
+
+
+@pytest.mark.rmq_scenario("H1")
+@pytest.mark.rmq_requires("two_nodes")
+@experiment(seconds=100)
+def test_service_manager_restarts_each_killed_program(stage, budget, blamed):
+    """Each broker, HAProxy and keepalived gets SIGKILL in turn, under load. Its unit must start it again.
+    It follows H2, so that systemd has loaded the units that are on the disk."""
+    manager, limit = stage.manager, budget.of(SERVICE_RESTART, "recovery")
+
+    for member in (*stage.balancers, *stage.cluster.nodes):
+        workload = load_through_the_entry_point(stage)
+        with workload.running():
+            for program in manager.list_programs(member.service):
+                fault = crashed(manager, member.service, program, limit)
+                # A killed keepalived leaves the VIP on its interface.
+                with stage.chaos.inject(stage.expect_two_holders(fault) if program == "keepalived" else fault):
+                    verdicts = [*check_serves_again(stage, (member.service,), limit, "its crash", AFTER_CRASH)]
+                judge_recovery(stage, verdicts)
         verify(workload.history, *build_safety_checkers(blamed))
 
 
@@ -105,8 +106,12 @@ def test_vip_moves_to_each_balancer_through_its_firewall(stage, budget, blamed, 
 
 
 def load_through_the_entry_point(stage: Stage) -> Workload:
-    queue = stage.quorum(f"quorum.load.{len(stage.workloads)}", home=stage.cluster.nodes[0])
-    stage.cluster.await_written(queue)
+    name, home = f"load.{len(stage.workloads)}", stage.cluster.nodes[0]
+    if len(stage.cluster.nodes) > 2:
+        stage.cluster.await_written(queue := stage.quorum(f"quorum.{name}", home=home))
+    else:  # one of two is no majority
+        queue = stage.replicated(f"ha.{name}", home=home)
+        stage.cluster.at_once(lambda node: node.flush_metadata())
     return stage.workload(queue).shorten_heartbeats()
 
 

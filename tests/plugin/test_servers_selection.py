@@ -89,3 +89,9 @@ def test_promises_of_servers_do_not_run_on_a_copy(option, count):
     result = in_session(str(shipped.suites_folder() / "test_6_servers.py"), option, "--collect-only", "-q")
     assert sum("::test_" in line for line in result.outlines) == count
     assert ("3 deselected" in result.stdout.str()) == (count == 0)
+
+
+def test_reboots_come_first_so_that_units_and_firewalls_are_those_of_a_boot():
+    result = in_session(str(shipped.suites_folder() / "test_6_servers.py"), SERVERS, "--collect-only", "-q")
+
+    result.stdout.fnmatch_lines(["*after_a_reboot", "*each_killed_program", "*through_its_firewall"])

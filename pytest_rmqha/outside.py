@@ -102,8 +102,8 @@ class ServiceManager(Protocol):
     def dial(self, source: str, address: str, port: int) -> str:
         """Connect from the host of ``source``, and return "open", "refused" or "silent"."""
 
-    def count_vrrp(self, service: str) -> AbstractContextManager[Callable[[], int]]:
-        """Count the VRRP packets that the host's firewall lets in during the block."""
+    def count_vrrp(self, service: str, router: int | None = None) -> AbstractContextManager[Callable[[], int]]:
+        """Count the advertisements that the host's firewall lets in during the block, of one virtual router or of all."""
 
 
 class Disks(Protocol):

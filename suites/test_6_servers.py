@@ -13,6 +13,7 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, is_accepted, judge, verify
 from pytest_rmqha.checkers.vip import TRANSITION, one_holder_outside_transitions
+from pytest_rmqha.config.keepalived.vrrp import read_vrrp
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.service import crashed, rebooted
@@ -92,7 +93,7 @@ def test_vip_moves_to_each_balancer_through_its_firewall(stage, budget, blamed, 
                     stage, [moved, *([check_clients_are_served(workload, str(successor))] if successor else [])]
                 )
                 holders.add(successor)
-                with stage.manager.count_vrrp(balancer.service) as count:
+                with stage.manager.count_vrrp(balancer.service, find_router_id(stage, balancer)) as count:
                     stop.heal()
                     is_heard = matches_in_time(count, bool, what=f"an advertisement on {balancer}", within=VRRP_WATCH)
                 found = (
@@ -179,6 +180,14 @@ def check_entry_point(stage: Stage, services: tuple[str, ...]) -> Iterator[Verdi
                 "clients_can_connect", answer == "open", f"after the reboot of {member}, its port {port} is {answer}"
             )
             yield add_fix(verdict, f"Open port {port} in the firewall that {member} loads at boot.")
+
+
+def find_router_id(stage: Stage, balancer: Balancer) -> int | None:
+    """Return the id of the VIP's virtual router. The firewall may let the advertisements of another one through."""
+    vrrp = read_vrrp(stage.stack.config_files[balancer.service], balancer.hostname.partition(".")[0])
+    instances = (one for one in (vrrp.instances if vrrp else ()) if stage.vip.address in one.vips)
+    ids = (one.values["virtual_router_id"][1] for one in instances if "virtual_router_id" in one.values)
+    return next((int(one) for one in ids if one.isdecimal()), None)
 
 
 def allow_vrrp(host: str) -> str:

@@ -110,7 +110,7 @@ def _list_commands(server: Server, topology: Topology) -> Iterator[str]:
         commands += [firewall.CLOSE.format(address=peer) for peer in peers]
     if {HAPROXY, KEEPALIVED} <= server.survey.programs.keys():
         tables[firewall.FILTER] = "meta l4proto 112 counter drop (and the same for input)"
-        tables[firewall.COUNTER] = "meta l4proto 112 counter accept (for input instead)"
+        tables[firewall.COUNTER] = "ip protocol 112 @th,8,8 ROUTER counter accept (for input instead, and also 51)"
     for table, rule in tables.items():
         commands += [
             firewall.render_table(table, [("output", rule)], server.ssh.port),

@@ -17,6 +17,8 @@ FILTER, LINKS, COUNTER = "rmqha_fault", "rmqha_links", "rmqha_counter"
 PORTS = "{ 4369, 25672 }"
 DELETE = "nft 'add table inet {table}; delete table inet {table}'"
 CLOSE = "ss -K dst {address} dport = 25672 >/dev/null"
+ROUTER_ID = {112: 8, 51: 200}
+"""The bit at which an advertisement has its virtual router id, by IP protocol. ``auth_type AH`` puts a header first."""
 Rules = Sequence[tuple[str, str]]
 
 
@@ -58,8 +60,11 @@ def _count_packets(server: Server, table: str) -> int | None:
 
 
 @contextlib.contextmanager
-def counting_vrrp(server: Server) -> Iterator[Callable[[], int]]:
-    _install(server, COUNTER, [("input", 'meta l4proto 112 meta iifname != "lo" counter accept')])
+def counting_vrrp(server: Server, router: int | None = None) -> Iterator[Callable[[], int]]:
+    matches = (
+        f"ip protocol {protocol}" + (f" @th,{bit},8 {router}" if router else "") for protocol, bit in ROUTER_ID.items()
+    )
+    _install(server, COUNTER, [("input", f'{match} meta iifname != "lo" counter accept') for match in matches])
     try:
         yield lambda: _count_packets(server, COUNTER) or 0
     finally:

@@ -199,8 +199,8 @@ class Services:
     def dial(self, source: str, address: str, port: int) -> str:
         return self.servers[source].dial(address, port, 5)
 
-    def count_vrrp(self, service: str) -> AbstractContextManager[Callable[[], int]]:
-        return counting_vrrp(self.servers[service])
+    def count_vrrp(self, service: str, router: int | None = None) -> AbstractContextManager[Callable[[], int]]:
+        return counting_vrrp(self.servers[service], router)
 
 
 def _refuse(what: str) -> NoReturn:

@@ -2,6 +2,7 @@
 
 import importlib
 import math
+from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import MagicMock, Mock
 
@@ -12,6 +13,7 @@ from pytest_rmqha.adapters.ssh import Unreachable
 from pytest_rmqha.backends.servers.own_objects import OWN_PATH
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.service import crashed, rebooted
 from pytest_rmqha.queues.plan import Inventory
@@ -156,3 +158,15 @@ def test_systemd_that_does_not_answer_makes_the_host_unreachable():
 
     with pytest.raises(Unreachable, match="systemd"):
         Server(survey, []).read_unit("haproxy")
+
+
+@pytest.mark.parametrize(("vip", "router"), [("198.18.0.9", 51), ("198.18.1.9", 52), ("198.18.2.9", None)])
+def test_only_the_advertisements_of_the_vips_router_count(suite, stage, vip, router):
+    instance = "vrrp_instance i{0} {{\n virtual_router_id {0}\n virtual_ipaddress {{\n  {1}/24\n }}\n}}\n"
+    text = instance.format(51, "198.18.0.9") + instance.format(52, "198.18.1.9")
+    file = ConfigFile(
+        "keepalived.conf", Path("keepalived.conf"), "/etc/keepalived/keepalived.conf", text.encode(), 0o644
+    )
+    stage.stack.config_files, stage.vip.address = {"edge1": [file]}, vip
+
+    assert suite.find_router_id(stage, SimpleNamespace(service="edge1", hostname="edge1")) == router

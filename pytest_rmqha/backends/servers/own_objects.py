@@ -8,9 +8,12 @@ from typing import Any
 
 from pytest_rmqha.adapters.management import JSON, Management
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.steady import VHOST_PREFIX
 
+LONGEST_ABSENCE = 900
+"""The seconds for which a fault may keep consumers away: a reboot and the start of the programs, at their limits."""
 OWN_USER = r"rmqha-(?:admin|load|during\.\d+)"
 OWN_PATH = re.compile(rf"users/{OWN_USER}|(?:parameters/[\w-]+|(?!users/|parameters/)[a-z-]+)/rmqha\.[^/]+(?:/.*)?")
 
@@ -49,6 +52,8 @@ def explain_danger(queue: Mapping[str, Any], nodes: Collection[str], *, is_in_us
     A queue that ``is_in_use`` may get messages at any moment, so it does not help that it was empty.
     """
     replicas = Replicas.of(queue)
+    if is_in_use and Queue.from_api(queue).limit("expires") < LONGEST_ABSENCE * 1000:
+        return "expires while its consumers are away"
     if queue.get("type", "classic") != "classic" or (replicas.messages == 0 and not is_in_use):
         return ""
     if queue.get("exclusive") or queue.get("auto_delete"):
@@ -60,4 +65,6 @@ def explain_danger(queue: Mapping[str, Any], nodes: Collection[str], *, is_in_us
         return "" if len(nodes) == 1 and replicas.in_sync == replicas.members else "depends on its mirrors"
     if not queue.get("durable"):
         return "is transient"
+    if is_in_use:
+        return "may get transient messages"
     return "" if queue.get("messages_persistent", -1) == replicas.messages else "has transient messages"

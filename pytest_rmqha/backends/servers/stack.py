@@ -248,8 +248,10 @@ class ServerStack(RunningStack):
         is_partition = Measure.HEALED in fault.measures
         if is_partition and self.line.has_partition_strategies:
             self._require_strategy(fault)
-        # In a partition, the brokers decide which of them pause or restart.
-        nodes = {node.name for node in self.nodes if is_partition or node.service in targets}
+        nodes = {node.name for node in self.nodes if node.service in targets}
+        # In a partition, and without a majority, the brokers decide which of them pause or restart.
+        if is_partition or 2 * len(nodes) >= len(self.nodes):
+            nodes = {node.name for node in self.nodes}
         dangers = (
             (one, explain_danger(one, nodes, is_in_use=self.settings.allow_clients)) for one in self._foreign_queues
         )

@@ -86,6 +86,23 @@ def test_danger_to_a_foreign_queue(changes, nodes, danger):
     assert explain_danger(QUEUE | changes, [f"rabbit@mq{n}" for n in nodes]) == danger
 
 
+@pytest.mark.parametrize(
+    ("changes", "danger"),
+    [
+        ({"durable": True, "messages": 0, "messages_persistent": 0}, "may get transient messages"),
+        ({"type": "quorum", "arguments": {"x-expires": 10_000}}, "expires while its consumers are away"),
+        (
+            {"type": "quorum", "effective_policy_definition": {"expires": 10_000}},
+            "expires while its consumers are away",
+        ),
+        ({"type": "quorum", "arguments": {"x-expires": 86_400_000}}, ""),
+    ],
+)
+def test_danger_only_while_clients_use_the_queue(changes, danger):
+    assert explain_danger(QUEUE | changes, ["rabbit@mq1"], is_in_use=True) == danger
+    assert explain_danger(QUEUE | changes, ["rabbit@mq1"]) == ""
+
+
 def make_stack(queues=(), users=("rmqha-load",), strategy="pause_minority", allow_clients=False):
     stack, answers = (
         ServerStack.__new__(ServerStack),
@@ -129,6 +146,15 @@ def test_guard_refuses_before_anything_is_injected(stack, fault, error, message)
     with pytest.raises(error, match=message), chaos.inject(fault):
         pytest.fail("the fault was injected")
     assert not fault.inject.called and not fault.heal.called
+
+
+def test_guard_counts_the_broker_that_is_left_without_a_majority():
+    stack = make_stack([QUEUE])
+    stack.before_fault(make_fault("mq2"), ())
+    del stack.nodes[2]
+
+    with pytest.raises(UnsupportedSetting, match=r"jobs.* is transient"):
+        stack.before_fault(make_fault("mq2"), ())
 
 
 def test_guard_counts_the_faults_that_are_active():

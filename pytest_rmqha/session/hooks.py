@@ -17,6 +17,7 @@ from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.former_names import find_former_nodeid, to_present_nodeid
+from pytest_rmqha.results.model import PASSED
 from pytest_rmqha.runs.records import Run, ScenarioRecord
 from pytest_rmqha.runs.settings import CONSENT, OF_IMAGE, OPTIONS, Option, Settings, list_compose_images, resolve
 from pytest_rmqha.session import allure_view, config_base, ending, inapplicable, live, recorder, resumed_run
@@ -258,7 +259,9 @@ def _must_spare_servers(item: pytest.Item, record: ScenarioRecord) -> bool:
     """Return whether a message was lost, or the stack has not recovered by itself."""
     from pytest_rmqha.session.stack_fixture import STACK  # pytest must import it first, as a plugin
 
-    return bool(record.safety_failures) or STACK not in item.config.stash or item.config.stash[STACK].worn
+    if STACK not in item.config.stash:  # it did not come up, or the scenario reads only the files
+        return record.outcome != PASSED
+    return bool(record.safety_failures) or item.config.stash[STACK].worn
 
 
 @pytest.hookimpl(trylast=True)

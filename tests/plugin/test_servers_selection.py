@@ -95,3 +95,10 @@ def test_reboots_come_first_so_that_units_and_firewalls_are_those_of_a_boot():
     result = in_session(str(shipped.suites_folder() / "test_6_servers.py"), SERVERS, "--collect-only", "-q")
 
     result.stdout.fnmatch_lines(["*after_a_reboot", "*each_killed_program", "*through_its_firewall"])
+
+
+@pytest.mark.parametrize(("first", "count"), [("holds", 2), ("broken", 0)])
+def test_run_continues_after_a_scenario_that_passed_without_the_stack(session, first, count):
+    result = session(BODY.replace("test_one_member(): holds", f"test_one_member(): {first}"), SERVERS, CONFIRM)
+
+    assert result.parseoutcomes().get("passed", 0) == count

@@ -27,7 +27,7 @@ def crashed(manager: ServiceManager, service: str, program: str, limit: Budget) 
 def rebooted(manager: ServiceManager, services: Sequence[str], limit: Budget, witnesses: Sequence[str] = ()) -> Fault:
     """Reboot the host of these services. Nothing can heal that: the fault is gone when a new boot has started its units.
 
-    A host that stays silent has failed only if the ``witnesses`` answer. Otherwise the run has lost its own connection.
+    A host that stays silent has failed only if one of the ``witnesses`` answers. Otherwise the run has lost its own connection.
     """
     before, _ = manager.read_boot(services[0])
 
@@ -36,6 +36,12 @@ def rebooted(manager: ServiceManager, services: Sequence[str], limit: Budget, wi
             return manager.read_boot(services[0])[0] != before
         except HarnessError:
             return True
+
+    def answers(service: str) -> bool:
+        try:
+            return bool(manager.read_boot(service)[0])
+        except HarnessError:
+            return False
 
     def has_booted() -> bool:
         boot, is_finished = manager.read_boot(services[0])
@@ -50,5 +56,5 @@ def rebooted(manager: ServiceManager, services: Sequence[str], limit: Budget, wi
         within=seconds(120),
         gone_within=limit,
         targets=tuple(services),
-        undone=lambda: has_left() and all(manager.read_boot(service)[0] for service in witnesses),
+        undone=lambda: has_left() and any(map(answers, witnesses)),
     )

@@ -12,8 +12,11 @@ from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.waiting import seconds
 
 
-@pytest.mark.parametrize(("silent", "error"), [({"mq1"}, InvariantNotUpheld), ({"mq1", "mq2"}, NotHealed)])
-def test_silent_host_is_blamed_only_while_the_others_answer(silent, error):
+@pytest.mark.parametrize(
+    ("silent", "error"),
+    [({"mq1"}, InvariantNotUpheld), ({"mq1", "mq2"}, InvariantNotUpheld), ({"mq1", "mq2", "mq3"}, NotHealed)],
+)
+def test_silent_host_is_blamed_only_while_another_answers(silent, error):
     def read_boot(service):
         if manager.reboot.called and service in silent:
             raise Unreachable(f"{service}: no route to host")
@@ -21,5 +24,5 @@ def test_silent_host_is_blamed_only_while_the_others_answer(silent, error):
 
     manager = Mock(read_boot=read_boot)
 
-    with pytest.raises(error), Chaos(Timeline()).inject(rebooted(manager, ["mq1"], seconds(0.05), ["mq2"])):
+    with pytest.raises(error), Chaos(Timeline()).inject(rebooted(manager, ["mq1"], seconds(0.05), ["mq2", "mq3"])):
         pass
